@@ -19,6 +19,8 @@ if TYPE_CHECKING:
 
 PROVIDER: Final = "terraform-provider-proxmox"
 
+# No inlining and no debug information: the programs are built for longer than they ever work.
+_QUICKLY: Final = "-gcflags=all=-l -dwarf=false"
 _BUILD_LIMIT: Final = 45 * 60.0
 _VERSION_PACKAGE: Final = "k8s.io/component-base/version"
 
@@ -186,7 +188,7 @@ def build(module: GoModule) -> Path:
             with step(f"building {program}"):
                 _go(
                     module,
-                    *("build", "-trimpath", "-ldflags", module.ldflags, *edited),
+                    *("build", "-trimpath", _QUICKLY, "-ldflags", module.ldflags, *edited),
                     *("-o", str(partial / program), package),
                 )
     return target
@@ -197,6 +199,8 @@ def _go(module: GoModule, *arguments: str) -> str:
         **os.environ,
         "CGO_ENABLED": "0",
         "GOFLAGS": "-mod=readonly -buildvcs=false",
+        # The compiler spends a quarter of its time collecting garbage otherwise.
+        "GOGC": "400",
         "GOWORK": "off",
     }
     argv = ["go", *arguments]

@@ -37,7 +37,9 @@ def text_files() -> list[Path]:
         for path in (ROOT / folder).rglob("*")
         if path.is_file() and "__pycache__" not in path.parts
     ]
-    return sorted(path for path in top + deep if path.suffix not in {".png", ".lock", ".sum"})
+    return sorted(
+        path for path in top + deep if path.suffix not in {".png", ".lock", ".sum", ".xz"}
+    )
 
 
 @cache

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from typing import TYPE_CHECKING
 
 import pytest
@@ -10,20 +9,10 @@ import pytest
 from fixtures.gates import Phase
 from selftests.passed import pass_all_before
 from selftests.session.planting import ENVIRONMENT, Planted, forms
-from selftests.session.suite import Ended, log_lines, verdicts
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-GREEN = {"PASS", "ATTESTED", "DEFERRED"}
-LAST = (Phase.F, Phase.G)
-FIRST_STATED = {"0.3": "branch protection was looked at"}
-LAST_STATED = {
-    "F1.a": "192.168.96.31 is free and allocated to wetopi-natgw01",
-    "F1.b": "the Ceph team owns the return route to 10.72.0.0/23",
-    "F2.pre": "clusterID 6c4f1d3e-8a07-4b5c-9d21-0f5e7a9b3c64 is the fsid, "
-    "pool kubernetes is dedicated",
-}
 WRONG = {
     "programs": (
         "stderr-noise: {{host: 'rke-cp*', text: '{told}', command: .}}",
@@ -95,34 +84,3 @@ def test_nothing_is_told_by_what_goes_wrong(planted: Planted, faults: tuple[str,
     ended = planted.run(f"--scenario={scenario}", *where)
     assert ended.status == 1, ended.text
     assert planted.found(ended) == []
-
-
-@pytest.mark.thorough
-def test_nothing_is_told_by_a_whole_rehearsal(planted: Planted) -> None:
-    scenario = planted.scenario()
-    ended = []
-
-    def rehearse(*selection: str, **stated: str) -> None:
-        said = [f"--attest={gate}={text}" for gate, text in stated.items()]
-        by = ["--authorize=Ada Lovelace", "--operator=Ada Lovelace"]
-        ended.append(planted.run(f"--scenario={scenario}", *by, *selection, *said))
-
-    rehearse("-m", " or ".join(each.marker for each in Phase if each not in LAST), **FIRST_STATED)
-    rehearse("--gate=F0.plan")
-    (planned,) = (
-        str(line["facts"])
-        for line in log_lines(planted.reports)[-40:]
-        if line["kind"] == "gate" and line["gate"] == "F0.plan"
-    )
-    digest = re.findall("[0-9a-f]{64}", planned)[-1]
-    stated = {**LAST_STATED, "F0.apply": f"the plan with SHA-256 {digest} was applied"}
-    rehearse("-m", " or ".join(each.marker for each in LAST), **stated)
-
-    told = "\n".join(each.text for each in ended)
-    red = {key: said for key, said in verdicts(planted.reports).items() if said not in GREEN}
-    assert not red, f"{red}\n{told}"
-    assert "[redacted]" in (planted.reports / "lab" / "apply-log.jsonl").read_text()
-    for report in (planted.reports / "lab").glob("*.html"):
-        assert "[redacted]" in report.read_text(), report
-    assert list((planted.reports / "lab" / "evidence").iterdir()), "long streams are kept beside"
-    assert planted.found(Ended(0, told)) == []

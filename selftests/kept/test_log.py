@@ -1,0 +1,55 @@
+"""A reports folder that release 0.1.0 wrote opens whole, and a new run goes on with it.
+
+It holds six runs on the embedded lab: the whole runbook, an interrupted run and a killed drill.
+"""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import sys
+import tarfile
+from collections import Counter
+from pathlib import Path
+
+import pytest
+
+from selftests.project.tree import ROOT
+from selftests.session.suite import log_lines, suite
+
+HEAD = "430 838bc298e6383a215b1bb5dd39ff7e78b1ad80671a6478fde73a0cff20b8aeb2"
+
+
+@pytest.fixture
+def reports(tmp_path):
+    with tarfile.open(Path(__file__).with_name("format-1.tar.xz")) as archive:
+        archive.extraction_filter = lambda member, _: member
+        archive.extractall(tmp_path)
+    return tmp_path
+
+
+def applylog(command, reports):
+    typed = [sys.executable, "-m", "fixtures.applylog", command, f"--reports={reports}"]
+    return subprocess.check_output(typed, cwd=ROOT, text=True, timeout=60)
+
+
+def test_each_command_reads_it(reports):
+    assert f"OK: 430 lines, the last is {HEAD}; 6 anchors agree" in applylog("verify", reports)
+    rows = re.findall(r"(?m)^\s*\S+ +(?!VERDICT)([A-Z]{4,}) ", applylog("status", reports))
+    assert Counter(rows) == {"PASS": 106, "ATTESTED": 6, "DEFERRED": 1}
+    assert "15 of 16 rows met, 1 deferred, 1 explicit gap" in applylog("dod", reports)
+    assert len(re.findall(r"(?m)^run 2026", applylog("show", reports))) == 6
+    assert 'id="gate-F6-3"' in Path(applylog("render", reports).strip()).read_text("utf-8")
+
+
+def test_a_new_run_goes_on_with_it(reports):
+    before = log_lines(reports)
+    ended = suite("--lab", f"--reports={reports}", "--gate=0.7")
+    assert ended.status == 0, ended.text
+    assert "1 selected: 1 PASS" in ended.text
+    assert applylog("verify", reports).startswith("OK: 434 lines")
+    lines = log_lines(reports)
+    assert lines[:430] == before
+    for new in lines[430:]:
+        always = set.intersection(*(set(old) for old in before if old["kind"] == new["kind"]))
+        assert always <= set(new)

@@ -24,7 +24,6 @@ from fixtures.session.outcomes import (
     message,
     sentence,
 )
-from selftests.project.tree import ROOT
 
 
 def course(**raised: BaseException) -> Course:
@@ -34,10 +33,10 @@ def course(**raised: BaseException) -> Course:
     return made
 
 
-def raised_in(filename: str, error: BaseException) -> BaseException:
-    """The error as if code of that file had raised it."""
-    code = compile("def go(error):\n    raise error\n", filename, "exec")
-    names: dict[str, object] = {}
+def raised_in(module: str, error: BaseException) -> BaseException:
+    """The error as if code of that module had raised it."""
+    code = compile("def go(error):\n    raise error\n", "anywhere.py", "exec")
+    names: dict[str, object] = {"__name__": module}
     exec(code, names)
     try:
         names["go"](error)  # type: ignore[operator]
@@ -47,7 +46,7 @@ def raised_in(filename: str, error: BaseException) -> BaseException:
 
 
 def judged(text: str) -> BaseException:
-    return raised_in(str(ROOT / "tests/phase_c/test_gates.py"), AssertionError(text))
+    return raised_in("tests.phase_c.test_gates", AssertionError(text))
 
 
 def test_a_gate_that_ran_through_passes_with_its_claim() -> None:
@@ -66,6 +65,11 @@ def test_what_a_gate_can_not_be_is_a_defect_and_never_green(verdict: Verdict) ->
 def test_a_judgement_of_the_gate_fails() -> None:
     verdict, summary = decide(course(call=judged("2 members, not 3\nassert 2 == 3")))
     assert (verdict, summary) == (Verdict.FAIL, "2 members, not 3")
+
+
+@pytest.mark.parametrize("module", ["test_mine", "helpers", "kubernetes_helpers", "unittest.case"])
+def test_an_assert_fails_in_whatever_folder_the_test_lies(module):
+    assert decide(course(call=raised_in(module, AssertionError("no"))))[0] is Verdict.FAIL
 
 
 def test_a_wait_whose_last_sample_answered_no_fails() -> None:
@@ -91,7 +95,9 @@ def test_a_wait_whose_last_sample_could_not_be_asked_is_unknown() -> None:
         json.JSONDecodeError("bad", "x", 0),
         ConnectionResetError("cut"),
         Interrupted("interrupted by SIGTERM"),
-        raised_in("/usr/lib/python3/paramiko/transport.py", AssertionError("library")),
+        raised_in("paramiko.transport", AssertionError("library")),
+        raised_in("testinfra.modules.service", AssertionError("library")),
+        raised_in("fixtures.judge.tofu", AssertionError("a bare assert of ours")),
     ],
     ids=lambda error: type(error).__name__,
 )

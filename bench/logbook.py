@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any, Final
 from fixtures.applylog import reading
 from fixtures.applylog.canonical import instant
 from fixtures.applylog.record import EMPTY, GateRecord, Kind, Line
-from fixtures.core.verdicts import Verdict
 from fixtures.gates import GATES, Each
+from rke2_acceptance.inventory.verdicts import Verdict
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -7,7 +7,7 @@ from dataclasses import fields
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from fixtures.core import limits
+from rke2_acceptance.inventory import limits
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -16,7 +16,7 @@ TARGET = Path(__file__).with_name("limits.md")
 _HEAD = """\
 # The limits
 
-Written by `make docs` from `fixtures/core/limits.py`. Change that, not this page.
+Written by `make docs` from `rke2_acceptance/inventory/limits.py`. Change that, not this page.
 
 Every time-out, retry and budget of the suite. Seconds, unless the name says otherwise.
 The inventory's `limits:` table may change each; its SHA-256 is in the log of every run.

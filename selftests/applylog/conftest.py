@@ -8,7 +8,7 @@ import pytest
 
 from fixtures.applylog.ledger import Ledger
 from fixtures.applylog.record import GateRecord, Kind
-from fixtures.core.verdicts import Verdict
+from rke2_acceptance.inventory.verdicts import Verdict
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from fixtures import gates
 from fixtures.applylog.record import EMPTY, GateRecord, Kind, Line
-from fixtures.core.verdicts import Verdict
+from rke2_acceptance.inventory.verdicts import Verdict
 
 if TYPE_CHECKING:
     from fixtures.applylog.canonical import JSON

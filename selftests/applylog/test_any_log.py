@@ -25,7 +25,7 @@ from fixtures.applylog.reading import HEAD, LOG
 from fixtures.applylog.record import EMPTY, Kind, Line
 from fixtures.applylog.redact import MARK
 from fixtures.core.milestones import BEGIN, LOCKING, LOOKED_AFTER, RECOVERED
-from fixtures.core.verdicts import Verdict
+from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.applylog.story import AT
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ from bench.browser import Browser, browser
 from fixtures.applylog import render
 from fixtures.applylog.ledger import Ledger
 from fixtures.applylog.record import GateRecord, Kind
-from fixtures.core.verdicts import Verdict
+from rke2_acceptance.inventory.verdicts import Verdict
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -15,7 +15,7 @@ from fixtures.applylog.__main__ import main
 from fixtures.applylog.ledger import Ledger
 from fixtures.applylog.record import GateRecord, Kind
 from fixtures.applylog.standing import standings
-from fixtures.core.verdicts import Verdict
+from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.applylog.story import NODES, Story, keys, usual
 
 if TYPE_CHECKING:

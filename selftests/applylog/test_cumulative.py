@@ -15,8 +15,8 @@ from fixtures.applylog.ledger import Ledger
 from fixtures.applylog.page import Rendering
 from fixtures.applylog.past import Past
 from fixtures.applylog.record import EMPTY, GateRecord, Kind, Line
-from fixtures.core.verdicts import Verdict
 from fixtures.gates import GATES
+from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.applylog.test_pages import Structure
 
 if TYPE_CHECKING:

@@ -13,8 +13,8 @@ from fixtures.applylog.console import done_lines
 from fixtures.applylog.definition import told_shortly
 from fixtures.applylog.done import State
 from fixtures.applylog.record import Kind
-from fixtures.core.verdicts import Verdict
 from fixtures.gates.done import ROWS
+from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.applylog.story import Story, keys, usual
 
 if TYPE_CHECKING:

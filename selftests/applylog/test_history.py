@@ -8,7 +8,7 @@ from fixtures import gates
 from fixtures.applylog import history
 from fixtures.applylog.ledger import Ledger
 from fixtures.applylog.record import Kind
-from fixtures.core.verdicts import Verdict
+from rke2_acceptance.inventory.verdicts import Verdict
 
 if TYPE_CHECKING:
     from collections.abc import Callable

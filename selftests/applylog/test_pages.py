@@ -14,7 +14,7 @@ from fixtures.applylog.exhibits import cap_for, duration
 from fixtures.applylog.ledger import Ledger
 from fixtures.applylog.page import Rendering, digest, source
 from fixtures.applylog.record import EMPTY, GateRecord, Kind, Line
-from fixtures.core.verdicts import Verdict
+from rke2_acceptance.inventory.verdicts import Verdict
 
 if TYPE_CHECKING:
     from collections.abc import Callable

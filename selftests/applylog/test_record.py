@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from fixtures.applylog.canonical import canonical, instant, moment
 from fixtures.applylog.errors import RecordError
 from fixtures.applylog.record import EMPTY, GENESIS, GateRecord, Head, Kind, Line
-from fixtures.core.verdicts import Verdict
+from rke2_acceptance.inventory.verdicts import Verdict
 
 AT = datetime(2026, 11, 30, 3, 4, 5, 678901, tzinfo=UTC)
 LINE = Line.after(EMPTY, at=AT, run="one", kind=Kind.STEP, fields={"text": "ü", "list": [1, 2.5]})

@@ -10,7 +10,7 @@ from fixtures import gates
 from fixtures.applylog.log import Log
 from fixtures.applylog.record import Kind
 from fixtures.applylog.standing import Standing, standings
-from fixtures.core.verdicts import Verdict
+from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.applylog.story import IDENTITY, Story, keys
 
 if TYPE_CHECKING:

@@ -14,7 +14,7 @@ from fixtures.applylog.log import Log
 from fixtures.applylog.record import Kind
 from fixtures.applylog.standing import standings
 from fixtures.core.milestones import LOCKING, LOOKED_AFTER, RECOVERED
-from fixtures.core.verdicts import Verdict
+from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.applylog.story import AT, Story
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from fixtures.core.inventory_file import InventoryError, load
+from rke2_acceptance.inventory.file import InventoryError, load
 
 if TYPE_CHECKING:
     from collections.abc import Callable

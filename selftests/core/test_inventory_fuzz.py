@@ -13,7 +13,7 @@ import yaml
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from fixtures.core.inventory_file import InventoryError, load
+from rke2_acceptance.inventory.file import InventoryError, load
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -9,8 +9,16 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.core.inventory import Label, Limits, ProxmoxNode, Role, StopMethod, Taint, Vm
-from fixtures.core.inventory_file import load
+from rke2_acceptance.inventory.cluster import (
+    Label,
+    Limits,
+    ProxmoxNode,
+    Role,
+    StopMethod,
+    Taint,
+    Vm,
+)
+from rke2_acceptance.inventory.file import load
 
 if TYPE_CHECKING:
     from collections.abc import Callable

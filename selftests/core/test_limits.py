@@ -9,7 +9,7 @@ import re
 
 import pytest
 
-from fixtures.core.limits import Limits
+from rke2_acceptance.inventory.limits import Limits
 from selftests.project.tree import ROOT
 
 

@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.core.verdicts import Undecided
 from fixtures.core.waits import Deadline, eventually
+from rke2_acceptance.inventory.verdicts import Undecided
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from fixtures.core.inventory import (
+from rke2_acceptance.inventory.cluster import (
     Bastion,
     Ceph,
     Cluster,
@@ -25,7 +25,7 @@ from fixtures.core.inventory import (
     Tofu,
     Vm,
 )
-from fixtures.core.inventory_file import load
+from rke2_acceptance.inventory.file import load
 
 PATH = Path(__file__).parents[2] / "inventories" / "wetopi.yaml"
 HOME = "/home/operator"

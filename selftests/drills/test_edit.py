@@ -12,12 +12,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fixtures.core.requests import HostCommand, KubeChange, KubeGet, Output, Response, Silence
-from fixtures.core.verdicts import Undecided
 from fixtures.drills.authorization import Authorization
 from fixtures.drills.edit import Edit
 from fixtures.drills.flags import Flags
 from fixtures.drills.scene import Scene
 from fixtures.observe.managed import ConfigMap
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.world import AT, wetopi
 
 if TYPE_CHECKING:

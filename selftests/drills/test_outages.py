@@ -9,11 +9,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.core.limits import Limits
-from fixtures.core.verdicts import Undecided
 from fixtures.drills.allowance import Allowance, judge, unseen
 from fixtures.drills.outages import measure
 from fixtures.drills.samples import Kind, Sample, Seen, State, Target
+from rke2_acceptance.inventory.limits import Limits
+from rke2_acceptance.inventory.verdicts import Undecided
 
 if TYPE_CHECKING:
     from fixtures.drills.outages import Availability

@@ -9,7 +9,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fixtures.core.requests import ApiGet, HostCommand
-from fixtures.core.verdicts import Undecided
 from fixtures.drills.conduct import conduct
 from fixtures.drills.draft import Asked, PaperAsker, Remark
 from fixtures.drills.drain import WorkerDrain
@@ -20,6 +19,7 @@ from fixtures.drills.stand_ins import shown, stand_in, word
 from fixtures.observe.blank import Blank
 from fixtures.observe.machine import Machines
 from fixtures.observe.rke2 import Rke2
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.world import wetopi
 
 if TYPE_CHECKING:

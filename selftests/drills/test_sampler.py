@@ -11,12 +11,12 @@ import pytest
 
 from fixtures.applylog.ledger import Ledger
 from fixtures.applylog.record import Kind as LineKind
-from fixtures.core.limits import Limits
-from fixtures.core.verdicts import Undecided
 from fixtures.drills import recorder, sampler
 from fixtures.drills.allowance import unseen
 from fixtures.drills.sampler import Pace, Sampler
 from fixtures.drills.samples import Kind, Seen, Target
+from rke2_acceptance.inventory.limits import Limits
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.drills.clock import PatientClock, Stepped, wait_until
 
 if TYPE_CHECKING:

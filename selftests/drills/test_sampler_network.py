@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.core.verdicts import Undecided
 from fixtures.drills.probes import ReusedProbe
 from fixtures.drills.sampler import Sampler
 from fixtures.drills.samples import Target
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.drills.clock import wait_until
 from selftests.drills.conftest import NO_ROUTE, REFUSED
 from selftests.drills.readyz import OK

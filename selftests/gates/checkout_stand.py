@@ -8,18 +8,18 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from fixtures.core.requests import HostCommand, Silence
-from fixtures.core.verdicts import Undecided
 from fixtures.remote import controller
 from fixtures.remote.errors import LinkError
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.world import AT, wetopi
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
     from pathlib import Path
 
-    from fixtures.core.inventory import Cluster
     from fixtures.core.requests import Answer, Request
     from fixtures.judge.findings import Findings
+    from rke2_acceptance.inventory.cluster import Cluster
 
 _CAP = 1 << 20
 _WHO = {

@@ -8,11 +8,11 @@ from dataclasses import dataclass, field
 from functools import cache
 from typing import TYPE_CHECKING, Any
 
-from fixtures.core.verdicts import Undecided
 from fixtures.core.waits import eventually
 from fixtures.gates import lookup
 from fixtures.observe.base import BoundObservation
 from fixtures.session.batch import NOUNS
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.world import ROOT, World
 
 if TYPE_CHECKING:
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
     import pytest
 
-    from fixtures.core.verdicts import Verdict
+    from rke2_acceptance.inventory.verdicts import Verdict
     from selftests.gates.world import World
 
 FILES = (

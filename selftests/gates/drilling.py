@@ -9,8 +9,8 @@ from fixtures.core.requests import Opened, Refusal, Silence, TcpProbe
 from selftests.gates.world import AT, World, wetopi
 
 if TYPE_CHECKING:
-    from fixtures.core.inventory import Node
     from fixtures.core.requests import Answer, Request
+    from rke2_acceptance.inventory.cluster import Node
 
 SILENT = "silent"
 

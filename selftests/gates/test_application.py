@@ -11,12 +11,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fixtures.core.clock import Skew
-from fixtures.core.inventory_file import load
-from fixtures.core.verdicts import Undecided
 from fixtures.judge.application import in_order, sync_told, synced_once, told
 from fixtures.judge.findings import Findings, Lasting
 from fixtures.observe.answers import Read, Unknown
 from fixtures.observe.application import Application, Operation
+from rke2_acceptance.inventory.file import load
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.project.tree import ROOT
 
 CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")

@@ -10,13 +10,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fixtures.core.clock import Skew
-from fixtures.core.inventory_file import load
-from fixtures.core.verdicts import Undecided
 from fixtures.judge.argocd import connected, pinned_versions, reviewed_manifest
 from fixtures.observe.answers import Read, Unknown
 from fixtures.observe.argocd_cli import Connection, Repositories, Versions, without_credential
 from fixtures.observe.argocd_manifest import Manifest, Split
 from fixtures.observe.argocd_repository import Registration
+from rke2_acceptance.inventory.file import load
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.project.tree import ROOT
 
 CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")

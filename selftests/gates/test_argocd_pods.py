@@ -6,12 +6,12 @@ from dataclasses import replace
 
 import pytest
 
-from fixtures.core.inventory import Label
-from fixtures.core.inventory_file import load
 from fixtures.judge.argocd import CONTROLLER, DEPLOYMENTS, seven_pods
 from fixtures.observe.nodes import Condition
 from fixtures.observe.pod import Container, Pod
 from fixtures.observe.pods import Everywhere
+from rke2_acceptance.inventory.cluster import Label
+from rke2_acceptance.inventory.file import load
 from selftests.project.tree import ROOT
 
 CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")

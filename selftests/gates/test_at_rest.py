@@ -10,8 +10,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.core.inventory_file import load
-from fixtures.core.verdicts import Undecided
 from fixtures.judge.at_rest import CLOCK, FELL, came_before, encrypted, facts
 from fixtures.observe.answers import Misread
 from fixtures.observe.at_rest import (
@@ -24,6 +22,8 @@ from fixtures.observe.at_rest import (
     parse_raw,
     parse_version,
 )
+from rke2_acceptance.inventory.file import load
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.project.tree import ROOT
 
 CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")

@@ -23,9 +23,9 @@ from selftests.gates.world import Reply
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from fixtures.core.inventory import Node
     from fixtures.judge.findings import Findings
     from fixtures.observe.vitals import Sign
+    from rke2_acceptance.inventory.cluster import Node
 
 WORKER = "rke-platform01"
 GATES = [("D.5", WORKER), ("D2.nodes", "")]

@@ -8,9 +8,6 @@ from typing import Any
 
 import pytest
 
-from fixtures.core.inventory_file import load
-from fixtures.core.statements import Statement
-from fixtures.core.verdicts import Undecided
 from fixtures.judge import claims, reach, routing
 from fixtures.observe.answers import Unknown
 from fixtures.observe.echoes import Echo, Sized
@@ -20,6 +17,9 @@ from fixtures.observe.hops import Trace
 from fixtures.observe.kernel import Drops, Filters
 from fixtures.observe.network import Ping
 from fixtures.observe.routes import Interface, NoRoute, Paths, Route, parse_interfaces, parse_routes
+from rke2_acceptance.inventory.file import load
+from rke2_acceptance.inventory.statements import Statement
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.deciding import verdict_of
 from selftests.gates.world import ROOT
 

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
-    from fixtures.core.inventory import Cluster
+    from rke2_acceptance.inventory.cluster import Cluster
 
 
 def reviewed(cluster: Cluster) -> tuple[str, str]:

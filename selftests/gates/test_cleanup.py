@@ -7,9 +7,6 @@ from datetime import UTC, datetime
 import pytest
 
 from fixtures.applylog.redact import MARK, REDACTOR
-from fixtures.core.inventory import Label
-from fixtures.core.inventory_file import load
-from fixtures.core.verdicts import Undecided
 from fixtures.judge import cleanup
 from fixtures.judge.at_rest import encrypted, facts
 from fixtures.judge.cleanup import Credential, Event, Stop
@@ -17,6 +14,9 @@ from fixtures.observe.answers import Unknown
 from fixtures.observe.at_rest import Raw, Secret, Stored, Version
 from fixtures.observe.encryption import ANNOTATION, Encrypted, EncryptionStatus, Key, StatusOf
 from fixtures.observe.nodes import Registered, RegisteredNode
+from rke2_acceptance.inventory.cluster import Label
+from rke2_acceptance.inventory.file import load
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.project.tree import ROOT
 
 CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fixtures.core.verdicts import Verdict
+from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.gates.deciding import decide
 from selftests.gates.installed import Installed, installed
 

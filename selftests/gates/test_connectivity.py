@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from fixtures.core.verdicts import Undecided
 from fixtures.judge.connectivity import everything_passed, told
 from fixtures.observe.connectivity import Action, Reader, Report, Totals
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.observe.connectivities import FAILED, OLD_FAILED, OLD_PASSED, PASSED
 
 PLAIN = "no-policies"

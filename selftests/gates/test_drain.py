@@ -10,8 +10,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.core.inventory import Label, Taint
-from fixtures.core.verdicts import Undecided
 from fixtures.judge.cordon import cordoned, schedulable
 from fixtures.judge.drain import complete, emptied, evictable, managed, replicas, with_scratch
 from fixtures.judge.eviction import drained
@@ -22,6 +20,8 @@ from fixtures.observe.drill_units import Transient
 from fixtures.observe.nodes import parse_nodes
 from fixtures.observe.pod import Owner, Pod
 from fixtures.observe.pods import parse_pods
+from rke2_acceptance.inventory.cluster import Label, Taint
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.texts import items, node_object, pod_object
 from selftests.gates.world import wetopi
 from selftests.observe.captured import like

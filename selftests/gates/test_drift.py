@@ -10,11 +10,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.core.verdicts import Undecided
 from fixtures.judge.drift import NEVER, Course, candidates, nothing_to_drift, why_not_edited
 from fixtures.observe.answers import Unknown
 from fixtures.observe.application import Application, Operation, Tracked
 from fixtures.observe.managed import ConfigMap
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.test_application import APPLICATION, CLOCK, CLUSTER, NOW, SYNC
 
 TRACKED = Tracked("", "v1", "ConfigMap", "platform", "settings")

@@ -9,10 +9,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.core.verdicts import Undecided
 from fixtures.judge.encryption import protected, unchanged
 from fixtures.observe.answers import Misread
 from fixtures.observe.encryption import Encryption, Key, parse_status
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.drilling import drilled
 from selftests.gates.texts import CPS, GET_NODES, items, node_object
 from selftests.gates.world import Reply, World, wetopi

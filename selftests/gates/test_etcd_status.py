@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from fixtures.core.verdicts import Undecided
 from fixtures.judge.etcd_status import LAG, caught_up, voting
 from fixtures.observe.answers import Misread, Unknown
 from fixtures.observe.etcd_status import EtcdStatus, parse_statuses
 from fixtures.observe.nodes import Nodes
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.drilling import drilled
 from selftests.gates.texts import (
     ADDRESSES,

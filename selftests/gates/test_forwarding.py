@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from fixtures.core.inventory_file import load
 from fixtures.judge.forwarding import accepts_both_ways
 from fixtures.observe.routes import Interface
 from fixtures.observe.ruleset import Ruleset, parse_ruleset
+from rke2_acceptance.inventory.file import load
 from selftests.gates.deciding import verdict_of
 from selftests.gates.world import ROOT
 

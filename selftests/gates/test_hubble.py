@@ -9,9 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.core.inventory_file import load
 from fixtures.core.requests import HostCommand, Output, Silence
-from fixtures.core.verdicts import Undecided
 from fixtures.core.waits import eventually
 from fixtures.judge.hubble import (
     as_the_api_has_it,
@@ -23,6 +21,8 @@ from fixtures.judge.hubble import (
 from fixtures.observe.hubble import Flow, Flows, Hubble, Peer, Status
 from fixtures.observe.nodes import Registered, parse_nodes
 from fixtures.observe.relay import NO_FORWARD
+from rke2_acceptance.inventory.file import load
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.texts import items, node_object
 from selftests.gates.world import ROOT
 from selftests.observe.test_hubble import DENIED, WITH_NODES

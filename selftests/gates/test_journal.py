@@ -10,10 +10,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.core.limits import Limits
-from fixtures.core.verdicts import Undecided
 from fixtures.judge.journal import clean
 from fixtures.observe.journal import Journals
+from rke2_acceptance.inventory.limits import Limits
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.drilling import drilled, node
 from selftests.gates.texts import unit
 from selftests.gates.world import Reply

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from fixtures.core.verdicts import Undecided
 from fixtures.core.waits import eventually
 from fixtures.judge.journal import ceases
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.test_journal import LIMITS, STARTED, entry, logged, read
 
 if TYPE_CHECKING:

@@ -10,8 +10,8 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from fixtures.core.requests import KubeExec, KubeGet
-from fixtures.core.verdicts import Verdict
 from fixtures.gates import Gate, phase_e
+from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.gates.deciding import decide, observations_used
 from selftests.gates.installed import LIST, OPS, STATUS, Installed, installed, release, status
 from selftests.gates.world import AT, Reply

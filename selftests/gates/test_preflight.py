@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.core.verdicts import Undecided
 from fixtures.judge.preflight import plain, resettable, room_for_databases, same_token
 from fixtures.observe.answers import Misread, Unknown
 from fixtures.observe.etcd_status import MemberStatus, Progress, ProgressFrom
 from fixtures.observe.rke2 import Applied, Configuration, Settings
 from fixtures.observe.server_setup import ServerSetup
 from fixtures.observe.unit_file import parse_unit_file
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.drilling import node
 from selftests.gates.world import wetopi
 

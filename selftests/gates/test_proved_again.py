@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from fixtures.core.requests import ApiGet, HostCommand
-from fixtures.core.verdicts import Undecided
 from fixtures.drills import quorum
 from fixtures.drills.authorization import Authorization
 from fixtures.drills.draft import Asked, PaperAsker
@@ -19,6 +18,7 @@ from fixtures.drills.paper import Paper
 from fixtures.drills.scene import Scene
 from fixtures.observe.api import Api
 from fixtures.observe.etcd import Etcd
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.world import healthy, wetopi
 
 if TYPE_CHECKING:

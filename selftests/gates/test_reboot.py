@@ -7,8 +7,6 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from fixtures.core.inventory import Label
-from fixtures.core.verdicts import Undecided
 from fixtures.judge.reboot import (
     Boot,
     booted_anew,
@@ -26,6 +24,8 @@ from fixtures.observe.machine import Machine, parse_boot_id
 from fixtures.observe.nodes import parse_nodes
 from fixtures.observe.reboot import RebootRun, Reboots
 from fixtures.observe.units import parse_unit
+from rke2_acceptance.inventory.cluster import Label
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.drilling import drilled
 from selftests.gates.texts import items, node_object, unit
 from selftests.gates.world import Reply, wetopi

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from fixtures.core.verdicts import Undecided
 from fixtures.judge.restore import alone, as_before, both_there, rejoined, restored, same_cluster
 from fixtures.judge.runtime import agrees
 from fixtures.observe import markers
@@ -19,6 +18,7 @@ from fixtures.observe.markers import Marker, Markers
 from fixtures.observe.pods import Pods
 from fixtures.observe.rke2 import Applied
 from fixtures.observe.runtime import Runtime
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.drilling import Drilled, drilled, node
 from selftests.gates.texts import ADDRESSES, CPS, GET_PODS, KUBECTL, items, pod_object, unit
 from selftests.gates.world import Reply, wetopi

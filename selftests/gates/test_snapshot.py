@@ -9,8 +9,6 @@ from typing import Any
 
 import pytest
 
-from fixtures.core.inventory import Vm
-from fixtures.core.verdicts import Undecided
 from fixtures.drills.snapshot import folder_on_bastion
 from fixtures.judge.snapshot import (
     equal,
@@ -27,6 +25,8 @@ from fixtures.observe.files import FileFacts
 from fixtures.observe.markers import Marker
 from fixtures.observe.snapshot_files import Privacy, SnapshotFile
 from fixtures.observe.snapshots import Row, Save, Saved
+from rke2_acceptance.inventory.cluster import Vm
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.world import wetopi
 
 BASE, NODE = "pre-addons-fase6", "rke-cp01"

@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from fixtures.core.inventory_file import load
-from fixtures.core.statements import Statement
-from fixtures.core.verdicts import Undecided
 from fixtures.judge.attributes import at, known, without
 from fixtures.judge.plan_changes import names_the_plan, told
 from fixtures.judge.tofu import adds_one_nic
 from fixtures.observe.tofu import Plan, parse_plan
 from lab import plan
+from rke2_acceptance.inventory.file import load
+from rke2_acceptance.inventory.statements import Statement
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.deciding import verdict_of
 from selftests.gates.world import ROOT
 from selftests.lab.world import world_at

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
-    from fixtures.core.inventory import Cluster
+    from rke2_acceptance.inventory.cluster import Cluster
 
 TOKEN = b"0123456789abcdef0123456789ABCDEF\n"
 

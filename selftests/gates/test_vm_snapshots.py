@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from fixtures.core.clock import Skew
-from fixtures.core.inventory import Cluster, ProxmoxNode, Vm
-from fixtures.core.statements import Statement
-from fixtures.core.verdicts import Undecided
 from fixtures.judge.vm_snapshots import names_the_rest, old_enough, recorded
 from fixtures.observe.answers import Unknown
 from fixtures.observe.first_start import FirstStart
 from fixtures.observe.proxmox import Detail, Snapshots, VmSnapshots
+from rke2_acceptance.inventory.cluster import Cluster, ProxmoxNode, Vm
+from rke2_acceptance.inventory.statements import Statement
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.world import wetopi
 
 if TYPE_CHECKING:

@@ -9,8 +9,8 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from fixtures.core.inventory_file import load
 from fixtures.core.requests import ApiGet, HostCommand, Output, Refusal, Response, Silence
+from rke2_acceptance.inventory.file import load
 from selftests.gates.texts import (
     ABSENT,
     ADDRESSES,
@@ -61,8 +61,8 @@ from selftests.gates.texts import (
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
-    from fixtures.core.inventory import Cluster
     from fixtures.core.requests import Answer, Request
+    from rke2_acceptance.inventory.cluster import Cluster
 
 ROOT = Path(__file__).parents[2]
 AT = datetime(2026, 11, 30, 12, 0, tzinfo=UTC)

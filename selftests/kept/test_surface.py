@@ -14,11 +14,11 @@ from pathlib import Path
 import pytest
 import yaml
 
-from fixtures.core.inventory_file import InventoryError, load
-from fixtures.core.limits import Limits
-from fixtures.core.verdicts import Verdict
 from fixtures.gates import Phase, lookup
 from lab import scenario
+from rke2_acceptance.inventory.file import InventoryError, load
+from rke2_acceptance.inventory.limits import Limits
+from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.passed import pass_all_before
 from selftests.project.tree import ROOT
 from selftests.session.suite import WETOPI, suite

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.core.inventory_file import load
 from fixtures.core.requests import Executed, KubeChange, KubeExec, KubeGet, Response, Silence
 from fixtures.remote.asker import RemoteAsker
 from fixtures.remote.bastion import BastionLink
@@ -18,6 +17,7 @@ from lab.faults import FAULTS
 from lab.phase import Phase
 from lab.replies import Reply
 from lab.server import Lab, Settings
+from rke2_acceptance.inventory.file import load
 from selftests.remote.loop import BACKGROUND
 
 if TYPE_CHECKING:

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.core.inventory_file import load
 from fixtures.observe.hubble import parse_flows, parse_status
 from fixtures.observe.relay import NO_FORWARD, through_relay
+from rke2_acceptance.inventory.file import load
 from selftests.lab.world import Said, ask, world_at
 from selftests.scenarios.replay import ROOT
 

@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.core import inventory_file
 from machines import cgroups, controller, plan
 from machines import inventory as lab_inventory
+from rke2_acceptance.inventory import file as inventory_file
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from fixtures.core.inventory import Cluster
+    from rke2_acceptance.inventory.cluster import Cluster
 
 
 @pytest.fixture(autouse=True)

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.core import inventory_file
 from machines import tofu, tofu_builtin
+from rke2_acceptance.inventory import file as inventory_file
 from selftests.gates.real_plans import FOLDER, decided, replayed
 
 if TYPE_CHECKING:

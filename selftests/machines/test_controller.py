@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.core import inventory_file
 from fixtures.core.requests import CONTROLLER, HostCommand
 from fixtures.judge.ansible_hosts import reaches_all
 from fixtures.judge.cluster_facts import facts_agree, variables_agree
@@ -22,16 +21,17 @@ from fixtures.observe.token_file import TokenFiles
 from fixtures.remote import controller as commands
 from machines import controller, dirs, encryption_faults, lab, plan, precondition_faults
 from machines import inventory as lab_inventory
+from rke2_acceptance.inventory import file as inventory_file
 from selftests.gates.real_plans import Commands
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
-    from fixtures.core.inventory import Cluster
     from fixtures.core.requests import Output
     from fixtures.judge.findings import Findings
     from machines.fault import Fault
+    from rke2_acceptance.inventory.cluster import Cluster
 
 TOKEN = "5ea1" * 8
 ON_CONTROLLER = [fault for fault in precondition_faults.FAULTS if fault.phase is plan.Phase.ZERO]

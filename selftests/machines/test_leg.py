@@ -15,7 +15,7 @@ from selftests.gates.real_plans import FOLDER, decided, replayed
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from fixtures.core.inventory import Cluster
+    from rke2_acceptance.inventory.cluster import Cluster
 
 
 @pytest.fixture

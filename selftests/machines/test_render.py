@@ -11,15 +11,15 @@ from typing import TYPE_CHECKING
 import pytest
 import yaml
 
-from fixtures.core import inventory_file
 from machines import inventory as lab_inventory
 from machines import plan, render
 from machines.dirs import CHECKOUT
 from machines.pki import Pair
+from rke2_acceptance.inventory import file as inventory_file
 
 if TYPE_CHECKING:
-    from fixtures.core.inventory import Cluster
     from machines.plan import Machine
+    from rke2_acceptance.inventory.cluster import Cluster
 
 
 @pytest.fixture

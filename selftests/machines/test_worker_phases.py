@@ -14,8 +14,6 @@ from fixtures import gates
 from fixtures.applylog.history import identity_of
 from fixtures.applylog.ledger import Ledger
 from fixtures.applylog.record import GateRecord, Kind
-from fixtures.core import inventory_file
-from fixtures.core.verdicts import Verdict
 from fixtures.gates import Phase, of_phase
 from fixtures.judge import components
 from fixtures.session.prerequisites import missing
@@ -37,6 +35,8 @@ from machines import inventory as lab_inventory
 from machines.dirs import CHECKOUT
 from machines.errors import LabError
 from machines.pki import Pair
+from rke2_acceptance.inventory import file as inventory_file
+from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.machines import unasked
 
 if TYPE_CHECKING:

@@ -18,8 +18,8 @@ from fixtures import gates
 from fixtures.applylog.history import identity_of
 from fixtures.applylog.ledger import Ledger
 from fixtures.applylog.record import GateRecord, Kind
-from fixtures.core.verdicts import Verdict
 from machines.expectations import UNASKED_D2, UNASKED_E
+from rke2_acceptance.inventory.verdicts import Verdict
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

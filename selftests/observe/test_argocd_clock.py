@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from fixtures.core.requests import HostCommand, KubeGet, Output, Response, Silence
-from fixtures.core.verdicts import Undecided
 from fixtures.observe.argocd import CONTROLLER, ArgoCd
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.world import AT, wetopi
 
 if TYPE_CHECKING:

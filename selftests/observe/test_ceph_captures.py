@@ -6,9 +6,7 @@ from ipaddress import IPv4Address
 
 import pytest
 
-from fixtures.core.inventory_file import load
 from fixtures.core.requests import HostCommand
-from fixtures.core.verdicts import Undecided
 from fixtures.observe.answers import Misread
 from fixtures.observe.claims import Claimants, parse_replies
 from fixtures.observe.door import Door
@@ -17,6 +15,8 @@ from fixtures.observe.hops import Hops
 from fixtures.observe.knocks import met_by_bash, met_by_nc
 from fixtures.observe.network import pinged
 from fixtures.observe.routes import NoRoute, Route, way
+from rke2_acceptance.inventory.file import load
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.world import ROOT
 from selftests.observe.answering import Answering, output
 from selftests.observe.captured import Captured, captured, like

@@ -7,14 +7,14 @@ from typing import Any
 
 import pytest
 
-from fixtures.core.inventory import Label
-from fixtures.core.verdicts import Undecided
 from fixtures.observe.answers import Misread
 from fixtures.observe.budgets import parse_budgets
 from fixtures.observe.controllers import parse_controllers
 from fixtures.observe.drain import Drains
 from fixtures.observe.pod import Owner
 from fixtures.observe.pods import parse_pods
+from rke2_acceptance.inventory.cluster import Label
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.drilling import drilled
 from selftests.gates.test_journal import entry
 from selftests.gates.texts import items, pod_object

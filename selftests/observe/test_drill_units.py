@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from fixtures.core.verdicts import Undecided
 from fixtures.observe.answers import Misread
 from fixtures.observe.drill_units import (
     Course,
@@ -14,6 +13,7 @@ from fixtures.observe.drill_units import (
     parse_services,
     parse_transients,
 )
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.drilling import drilled, node
 from selftests.gates.texts import unit
 from selftests.gates.world import Reply

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from fixtures.core.inventory_file import load
 from fixtures.core.requests import Answer, HostCommand, Request
 from fixtures.observe.kernel import Kernels
+from rke2_acceptance.inventory.file import load
 from selftests.gates.world import ROOT
 from selftests.observe.answering import Answering
 from selftests.observe.captured import Captured, like

@@ -6,8 +6,8 @@ import hashlib
 
 import pytest
 
-from fixtures.core.verdicts import Undecided
 from fixtures.observe.identity import Identity
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.texts import CA, CAT_CA, GET_NAMESPACE, TLS, UID
 from selftests.gates.world import Reply, World, healthy
 

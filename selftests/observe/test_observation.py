@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING
 import pytest
 
 from fixtures.core.requests import HostCommand
-from fixtures.core.verdicts import Undecided
 from fixtures.observe.units import Units
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.texts import SHOW_KEEPALIVED, unit
 from selftests.gates.world import Reply, World, healthy
 
 if TYPE_CHECKING:
-    from fixtures.core.inventory import Node
+    from rke2_acceptance.inventory.cluster import Node
 
 UNIT = "keepalived.service"
 

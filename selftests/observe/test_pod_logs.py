@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from fixtures.core.requests import Response
-from fixtures.core.verdicts import Undecided
 from fixtures.observe.pod import pod_of
 from fixtures.observe.pod_logs import PodLog, PodLogs, Source, sources
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.world import AT, wetopi
 from selftests.observe.test_storage import LOG
 

@@ -8,7 +8,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.core.verdicts import Undecided
 from fixtures.observe.answers import Misread
 from fixtures.observe.snapshot_files import (
     SnapshotFiles,
@@ -18,6 +17,7 @@ from fixtures.observe.snapshot_files import (
     parse_trailer,
     typed,
 )
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.drilling import Drilled, drilled, node
 from selftests.gates.world import Reply
 

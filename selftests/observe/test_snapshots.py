@@ -12,7 +12,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fixtures.core.requests import HostCommand, Output
-from fixtures.core.verdicts import Undecided
 from fixtures.observe.answers import Misread
 from fixtures.observe.snapshots import (
     Row,
@@ -25,6 +24,7 @@ from fixtures.observe.snapshots import (
     save,
     saved_by,
 )
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.drilling import drilled, node
 from selftests.gates.world import Reply
 from selftests.observe import k3s

@@ -11,9 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.core.inventory import ProxmoxNode
 from fixtures.core.requests import HostCommand
-from fixtures.core.verdicts import Undecided
 from fixtures.judge.csi_logs import counts, unresolved
 from fixtures.judge.findings import said
 from fixtures.judge.storage_class import facts, is_as_designed
@@ -24,6 +22,8 @@ from fixtures.observe.pod_logs import PodLog, parse_log
 from fixtures.observe.rbd import Rbd, parse_images, parse_trash
 from fixtures.observe.storage_class import parse_class
 from fixtures.observe.volumes import parse_claim, parse_volume, parse_volumes
+from rke2_acceptance.inventory.cluster import ProxmoxNode
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.world import World, wetopi
 from selftests.observe.damage import AnyAnswer, quick
 

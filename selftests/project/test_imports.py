@@ -43,8 +43,8 @@ MAY_IMPORT = {
         "fixtures.session.marks",
         "fixtures.trials",
     ),
-    "lab": ("fixtures.core.inventory",),
-    "machines": ("fixtures.core.inventory",),
+    "lab": ("rke2_acceptance.inventory.cluster",),
+    "machines": ("rke2_acceptance.inventory.cluster",),
 }
 TOUCHES_PYTEST = ("fixtures.session", "fixtures.options", "lab.plugin", "tests")
 # testinfra itself is a pytest plugin and so always there; its backends are not.

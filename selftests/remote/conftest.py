@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING
 import asyncssh
 import pytest
 
-from fixtures.core.inventory import Bastion, Cluster, Limits
-from fixtures.core.inventory_file import load
 from fixtures.core.requests import HostCommand
 from fixtures.remote.asker import RemoteAsker
 from fixtures.remote.bastion import BastionLink
+from rke2_acceptance.inventory.cluster import Bastion, Cluster, Limits
+from rke2_acceptance.inventory.file import load
 from selftests.remote.hosts import USER, Gauge, SshHost
 from selftests.remote.kube_stand import KubeStand
 from selftests.remote.loop import BACKGROUND

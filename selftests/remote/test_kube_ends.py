@@ -24,8 +24,8 @@ import sys
 from dataclasses import replace
 from ipaddress import IPv4Address
 from pathlib import Path
-from fixtures.core.inventory import Bastion, Limits
-from fixtures.core.inventory_file import load
+from rke2_acceptance.inventory.cluster import Bastion, Limits
+from rke2_acceptance.inventory.file import load
 from fixtures.core.requests import KubeExec, KubeGet
 from fixtures.remote.asker import RemoteAsker
 from fixtures.remote.bastion import BastionLink

@@ -12,8 +12,8 @@ import pytest
 
 from fixtures.applylog.record import GateRecord
 from fixtures.core.gate import Gate, Phase
-from fixtures.core.verdicts import Undecided, Verdict
 from fixtures.session import attesting, selection, wording
+from rke2_acceptance.inventory.verdicts import Undecided, Verdict
 from selftests.gates.world import wetopi
 
 STATED = Gate("0.3", Phase.ZERO, "main is protected", "0", "stop", attested=True)

@@ -11,11 +11,11 @@ from fixtures.applylog import advice, history
 from fixtures.applylog.ledger import Ledger
 from fixtures.applylog.record import Kind
 from fixtures.applylog.standing import standings
-from fixtures.core.inventory_file import load
-from fixtures.core.verdicts import Verdict
 from fixtures.session.barring import first_of_all
 from fixtures.session.prerequisites import missing, names_needed
 from fixtures.session.run import Run
+from rke2_acceptance.inventory.file import load
+from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.passed import RUN, pass_all_before, write
 from selftests.project.tree import ROOT
 from selftests.session.suite import log_lines, suite, verdicts

@@ -11,9 +11,9 @@ from fixtures import gates
 from fixtures.applylog import history
 from fixtures.applylog.ledger import Ledger
 from fixtures.applylog.record import GateRecord, Kind
-from fixtures.core.inventory_file import load
-from fixtures.core.verdicts import Verdict
 from fixtures.session.prerequisites import missing, names_needed
+from rke2_acceptance.inventory.file import load
+from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.project.tree import ROOT
 
 if TYPE_CHECKING:

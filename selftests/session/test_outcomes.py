@@ -10,7 +10,6 @@ import pytest
 
 from fixtures.applylog.redact import redact
 from fixtures.core.requests import HostCommand, Output
-from fixtures.core.verdicts import Undecided, Verdict
 from fixtures.core.waits import eventually
 from fixtures.gates import lookup
 from fixtures.session.explain import explain
@@ -24,6 +23,7 @@ from fixtures.session.outcomes import (
     message,
     sentence,
 )
+from rke2_acceptance.inventory.verdicts import Undecided, Verdict
 
 
 def course(**raised: BaseException) -> Course:

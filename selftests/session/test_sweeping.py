@@ -8,13 +8,13 @@ from typing import Any
 import pytest
 
 from fixtures.applylog.record import EMPTY, Kind, Line
-from fixtures.core.inventory import Label
-from fixtures.core.ownership import MANAGED_BY, RUN
 from fixtures.observe.namespaces import Namespace
 from fixtures.session.sweeping import leftovers
 from fixtures.session.volumes_left import unfinished
 from fixtures.trials.adoption import ADOPT
 from fixtures.trials.claimed import CLAIMED
+from rke2_acceptance.inventory.cluster import Label
+from rke2_acceptance.inventory.ownership import MANAGED_BY, RUN
 
 AT = datetime(2026, 11, 30, 12, 0, tzinfo=UTC)
 Logged = tuple[str, Kind, dict[str, Any]]

@@ -11,8 +11,8 @@ from selftests.gates.world import AT, wetopi
 from selftests.trials.cluster import Api, Ran
 
 if TYPE_CHECKING:
-    from fixtures.core.inventory import Cluster
     from fixtures.core.requests import Answer, KubeChange, Request
+    from rke2_acceptance.inventory.cluster import Cluster
 
 VOLUMES = "/api/v1/persistentvolumes"
 DRIVERS = "/api/v1/namespaces/kube-system/pods"

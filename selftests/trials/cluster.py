@@ -25,8 +25,8 @@ from selftests.gates.world import AT, wetopi
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
-    from fixtures.core.inventory import Cluster
     from fixtures.core.requests import Answer, Request
+    from rke2_acceptance.inventory.cluster import Cluster
 
 RUN = "20261130T120000Z-3fa2bc"
 

@@ -9,14 +9,14 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from fixtures.core.requests import HostCommand, KubeChange, Output, Response, Silence
-from fixtures.core.statements import Statement
-from fixtures.core.verdicts import Undecided
 from fixtures.drills.authorization import Authorization
 from fixtures.drills.flags import Flags
 from fixtures.drills.scene import Scene
 from fixtures.judge.cleanup import repository
 from fixtures.observe.encryption import ANNOTATION
 from fixtures.trials.credential import Cleanup
+from rke2_acceptance.inventory.statements import Statement
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.texts import CPS, items, node_object
 from selftests.gates.world import AT, wetopi
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.core.ownership import RUN
+from rke2_acceptance.inventory.ownership import RUN
 from selftests.drills.killed import lab_and_runners
 from selftests.drills.runners import Kill
 

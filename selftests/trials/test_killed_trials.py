@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.core.ownership import MANAGED_BY, RUN
 from lab import kinds
 from lab.phase import Phase
+from rke2_acceptance.inventory.ownership import MANAGED_BY, RUN
 from selftests.drills.killed import lab_and_runners
 from selftests.drills.runners import Kill, Runners
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.core.verdicts import Undecided
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.trials.cluster import RUN, Api
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from fixtures.core.requests import KubeChange
-from fixtures.core.verdicts import Undecided
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.trials.cluster import RUN, Api, running
 
 SPACE = f"rke2-acceptance-dns-{RUN.lower()}"

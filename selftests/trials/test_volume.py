@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from fixtures.core.requests import KubeGet, Response
-from fixtures.core.verdicts import Undecided
 from fixtures.judge.findings import said
 from fixtures.trials.claimed import CLAIMED
 from fixtures.trials.volume import VolumeLife
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.world import AT
 from selftests.trials.ceph import CephApi, driver
 from selftests.trials.cluster import RUN, running

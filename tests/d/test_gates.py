@@ -18,12 +18,12 @@ from fixtures.judge.workers import (
 from fixtures.session.marks import gate
 
 if TYPE_CHECKING:
-    from fixtures.core.inventory import Cluster, Node
     from fixtures.judge.findings import Findings, Wait
     from fixtures.observe.agents import Agents
     from fixtures.observe.nodes import Nodes
     from fixtures.observe.units import Units
     from fixtures.observe.vitals import Vitals
+    from rke2_acceptance.inventory.cluster import Cluster, Node
 
 
 @gate("D.1")

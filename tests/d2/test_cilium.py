@@ -15,13 +15,13 @@ from fixtures.trials.connectivity import connectivity
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from fixtures.core.inventory import Cluster
     from fixtures.core.requests import Follow
     from fixtures.judge.findings import Findings, Wait
     from fixtures.observe.cilium_status import CiliumStatus
     from fixtures.observe.hubble import Hubble
     from fixtures.observe.nodes import Nodes
     from fixtures.trials.trial import Trial
+    from rke2_acceptance.inventory.cluster import Cluster
 
     Record = Callable[[str, object], None]
 

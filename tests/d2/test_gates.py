@@ -28,7 +28,6 @@ from fixtures.session.marks import gate
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from fixtures.core.inventory import Cluster
     from fixtures.judge.findings import Findings, Wait
     from fixtures.observe.ciliumnodes import CiliumNodes
     from fixtures.observe.components import Component, Components
@@ -36,6 +35,7 @@ if TYPE_CHECKING:
     from fixtures.observe.pods import Everywhere
     from fixtures.observe.units import Units
     from fixtures.observe.vitals import Vitals
+    from rke2_acceptance.inventory.cluster import Cluster
 
     Record = Callable[[str, object], None]
 

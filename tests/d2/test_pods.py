@@ -15,9 +15,9 @@ from fixtures.trials.isolation import Isolation
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from fixtures.core.inventory import Cluster
     from fixtures.observe.dns import Dns
     from fixtures.trials.trial import Trial
+    from rke2_acceptance.inventory.cluster import Cluster
 
     Record = Callable[[str, object], None]
 

@@ -19,9 +19,6 @@ from fixtures.session.marks import gate
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from fixtures.core.inventory import Cluster
-    from fixtures.core.statements import Statement
-    from fixtures.core.verdicts import Verdict
     from fixtures.judge.findings import Findings, Wait
     from fixtures.observe.cilium_endpoints import CiliumEndpoints
     from fixtures.observe.cilium_lan import CiliumLan
@@ -31,6 +28,9 @@ if TYPE_CHECKING:
     from fixtures.observe.nodes import Nodes, Registered
     from fixtures.observe.pods import Pods
     from fixtures.observe.provisioning import Provisioning
+    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.inventory.statements import Statement
+    from rke2_acceptance.inventory.verdicts import Verdict
 
     Record = Callable[[str, object], None]
 

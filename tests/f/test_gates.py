@@ -26,8 +26,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from ipaddress import IPv4Address
 
-    from fixtures.core.inventory import Cluster
-    from fixtures.core.statements import Statement
     from fixtures.judge.findings import Findings
     from fixtures.observe.claims import Claimants
     from fixtures.observe.echoes import Echoes
@@ -38,6 +36,8 @@ if TYPE_CHECKING:
     from fixtures.observe.routes import Interface, Routes
     from fixtures.observe.ruleset import Rulesets
     from fixtures.observe.tofu import Plans
+    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.inventory.statements import Statement
 
     Record = Callable[[str, object], None]
     Fact = Callable[[str, str], Any]

@@ -25,8 +25,6 @@ from fixtures.session.marks import gate
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
-    from fixtures.core.inventory import Cluster
-    from fixtures.core.statements import Statement
     from fixtures.judge.findings import Wait
     from fixtures.observe.at_rest import AtRest
     from fixtures.observe.ceph_settings import CephSettings
@@ -34,6 +32,8 @@ if TYPE_CHECKING:
     from fixtures.observe.encryption import Encryption
     from fixtures.observe.storage_class import StorageClasses
     from fixtures.trials.credential import Cleanup
+    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.inventory.statements import Statement
 
     Record = Callable[[str, object], None]
     Held = Callable[[], Sequence[Mapping[str, object]]]

@@ -15,11 +15,11 @@ from fixtures.session.marks import gate
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from fixtures.core.inventory import Cluster
     from fixtures.drills.memory import Memory
     from fixtures.drills.scene import Scene
     from fixtures.drills.snapshot import Copier, Snapshot
     from fixtures.drills.watch import Watch
+    from rke2_acceptance.inventory.cluster import Cluster
 
     Record = Callable[[str, object], None]
 

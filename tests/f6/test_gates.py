@@ -13,12 +13,12 @@ from fixtures.session.marks import gate
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from fixtures.core.inventory import Cluster, Node
     from fixtures.drills.memory import Began, Memory
     from fixtures.judge.findings import Findings, Wait
     from fixtures.observe.api import Api
     from fixtures.observe.etcd import Etcd
     from fixtures.observe.journal import Journals
+    from rke2_acceptance.inventory.cluster import Cluster, Node
 
 
 @gate("F6-1")

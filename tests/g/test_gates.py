@@ -26,7 +26,6 @@ from fixtures.session.marks import gate
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
-    from fixtures.core.inventory import Cluster
     from fixtures.judge.findings import Wait
     from fixtures.observe.argocd import ArgoCd
     from fixtures.observe.argocd_cli import ArgoCdCli
@@ -35,6 +34,7 @@ if TYPE_CHECKING:
     from fixtures.observe.at_rest import AtRest
     from fixtures.observe.encryption import Encryption
     from fixtures.trials.credential import Cleanup
+    from rke2_acceptance.inventory.cluster import Cluster
 
     Record = Callable[[str, object], None]
     Held = Callable[..., Sequence[Mapping[str, object]]]

@@ -24,8 +24,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import NoReturn
 
-    from fixtures.core.inventory import Cluster
-    from fixtures.core.statements import Statement
     from fixtures.judge.findings import Wait
     from fixtures.observe.ansible_hosts import AnsibleHosts
     from fixtures.observe.checkouts import Checkouts
@@ -36,6 +34,8 @@ if TYPE_CHECKING:
     from fixtures.observe.rke2 import Rke2
     from fixtures.observe.token_file import TokenFiles
     from fixtures.trials.own_secret import OwnSecret
+    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.inventory.statements import Statement
 
     Record = Callable[[str, object], None]
     Defer = Callable[[str], NoReturn]

@@ -18,7 +18,6 @@ from fixtures.session.marks import gate
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from fixtures.core.inventory import Cluster
     from fixtures.judge.findings import Findings, Wait
     from fixtures.observe.api import Api
     from fixtures.observe.etcd import Etcd
@@ -28,6 +27,7 @@ if TYPE_CHECKING:
     from fixtures.observe.rke2 import Rke2
     from fixtures.observe.units import Units
     from fixtures.observe.vip import Vip
+    from rke2_acceptance.inventory.cluster import Cluster
 
     Record = Callable[[str, object], None]
 

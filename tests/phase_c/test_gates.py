@@ -16,7 +16,6 @@ from fixtures.session.marks import gate
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from fixtures.core.inventory import Cluster, Node
     from fixtures.judge.findings import Findings, Wait
     from fixtures.observe.api import Api
     from fixtures.observe.etcd import Etcd
@@ -24,6 +23,7 @@ if TYPE_CHECKING:
     from fixtures.observe.pods import Pods
     from fixtures.observe.units import Units
     from fixtures.observe.vip import Vip
+    from rke2_acceptance.inventory.cluster import Cluster, Node
 
     Record = Callable[[str, object], None]
 

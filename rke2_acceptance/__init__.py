@@ -1,0 +1,1 @@
+"""What the gates of the runbook stand on; docs/architecture.md has the plan of the rooms."""

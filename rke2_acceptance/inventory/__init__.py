@@ -1,0 +1,1 @@
+"""Facts and limits of a cluster, and what a verdict is."""

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 from fixtures.applylog import reading
 from fixtures.applylog.canonical import instant
 from fixtures.applylog.record import EMPTY, GateRecord, Kind, Line
-from fixtures.gates import GATES, Each
+from rke2_acceptance.gates import GATES, Each
 from rke2_acceptance.inventory.verdicts import Verdict
 
 if TYPE_CHECKING:
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from fixtures.applylog.record import Head
-    from fixtures.gates import Gate
+    from rke2_acceptance.gates import Gate
 
 NODES: Final[dict[str, list[str]]] = {
     Each.CONTROL_PLANE.value: ["rke-cp01", "rke-cp02", "rke-cp03"],

@@ -14,17 +14,17 @@ from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
 from bench.relay import RelayProcess
-from fixtures.gates import Phase, of_phase, phase_d2
 from fixtures.observe.commands import KUBECTL
 from fixtures.session.batch import requests_of
 from fixtures.session.selection import nodes_of
+from rke2_acceptance.gates import Phase, of_phase, phase_d2
 from rke2_acceptance.inventory.file import load
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from fixtures.core.requests import Request
-    from fixtures.gates import Gate
+    from rke2_acceptance.gates import Gate
     from rke2_acceptance.inventory.cluster import Cluster
 
 _SSH_CONFIG = """\

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from fixtures.gates import Each, Gate, Phase, barrier, of_phase
+from rke2_acceptance.gates import Each, Gate, Phase, barrier, of_phase
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

@@ -13,16 +13,16 @@ from typing import TYPE_CHECKING, Final
 from fixtures.applylog import history
 from fixtures.applylog.ledger import Ledger
 from fixtures.applylog.record import GateRecord, Kind
-from fixtures.gates import GATES, Each, Phase, lookup
 from lab.pki import Pki
 from lab.seed import Seed
+from rke2_acceptance.gates import GATES, Each, Phase, lookup
 from rke2_acceptance.inventory.verdicts import Verdict
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
     from pathlib import Path
 
-    from fixtures.gates import Gate
+    from rke2_acceptance.gates import Gate
 
 RUN: Final = "earlier"
 """The run that the records are of."""

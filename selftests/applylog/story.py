@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
-from fixtures import gates
 from fixtures.applylog.record import EMPTY, GateRecord, Kind, Line
+from rke2_acceptance import gates
 from rke2_acceptance.inventory.verdicts import Verdict
 
 if TYPE_CHECKING:

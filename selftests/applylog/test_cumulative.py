@@ -15,7 +15,7 @@ from fixtures.applylog.ledger import Ledger
 from fixtures.applylog.page import Rendering
 from fixtures.applylog.past import Past
 from fixtures.applylog.record import EMPTY, GateRecord, Kind, Line
-from fixtures.gates import GATES
+from rke2_acceptance.gates import GATES
 from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.applylog.test_pages import Structure
 

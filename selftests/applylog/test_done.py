@@ -6,14 +6,14 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures import gates
 from fixtures.applylog import done
 from fixtures.applylog.__main__ import main
 from fixtures.applylog.console import done_lines
 from fixtures.applylog.definition import told_shortly
 from fixtures.applylog.done import State
 from fixtures.applylog.record import Kind
-from fixtures.gates.done import ROWS
+from rke2_acceptance import gates
+from rke2_acceptance.gates.done import ROWS
 from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.applylog.story import Story, keys, usual
 

@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures import gates
 from fixtures.applylog.log import Log
 from fixtures.applylog.record import Kind
 from fixtures.applylog.standing import Standing, standings
+from rke2_acceptance import gates
 from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.applylog.story import IDENTITY, Story, keys
 

@@ -16,7 +16,7 @@ from fixtures.applylog.ledger import Ledger
 from fixtures.applylog.log import Log
 from fixtures.applylog.reading import read
 from fixtures.core.milestones import LOOKED_AFTER
-from fixtures.gates import GATES
+from rke2_acceptance.gates import GATES
 from selftests.passed import CONTROL_PLANES, RUN, write
 from selftests.project.tree import ROOT
 from selftests.session.suite import Ended, environment, log_lines

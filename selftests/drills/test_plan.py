@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from fixtures.gates import Phase
+from rke2_acceptance.gates import Phase
 from selftests.drills.plans import Block, blocks, differences
 from selftests.gates.world import wetopi
 from selftests.passed import pass_all_before

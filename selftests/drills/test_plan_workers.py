@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from fixtures.core.requests import KUBERNETES
-from fixtures.gates import Phase
+from rke2_acceptance.gates import Phase
 from selftests.drills.plans import blocks, differences
 from selftests.drills.test_plan import is_command
 from selftests.passed import pass_all_before

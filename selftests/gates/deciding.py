@@ -9,9 +9,9 @@ from functools import cache
 from typing import TYPE_CHECKING, Any
 
 from fixtures.core.waits import eventually
-from fixtures.gates import lookup
 from fixtures.observe.base import BoundObservation
 from fixtures.session.batch import NOUNS
+from rke2_acceptance.gates import lookup
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.world import ROOT, World
 

@@ -10,7 +10,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from fixtures.core.requests import KubeGet
-from fixtures.gates import Each, Gate, phase_d, phase_d2
+from rke2_acceptance.gates import Each, Gate, phase_d, phase_d2
 from selftests.gates.deciding import decide, observations_used
 from selftests.gates.joined import WORKERS, joined
 from selftests.gates.world import AT, Reply

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.gates import GATES, Each, Phase, lookup
 from fixtures.session.batch import NOUNS, requests_of
+from rke2_acceptance.gates import GATES, Each, Phase, lookup
 from selftests.gates.deciding import bodies, decide, observations_used
 from selftests.gates.texts import CPS
 from selftests.gates.world import World, healthy
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from fixtures.core.requests import Request
-    from fixtures.gates import Gate
+    from rke2_acceptance.gates import Gate
     from selftests.gates.world import World
 
 DRILLS = [gate.id for gate in GATES if gate.phase in {Phase.B, Phase.C} and gate.drill]

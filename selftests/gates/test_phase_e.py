@@ -10,7 +10,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from fixtures.core.requests import KubeExec, KubeGet
-from fixtures.gates import Gate, phase_e
+from rke2_acceptance.gates import Gate, phase_e
 from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.gates.deciding import decide, observations_used
 from selftests.gates.installed import LIST, OPS, STATUS, Installed, installed, release, status

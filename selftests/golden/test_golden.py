@@ -6,8 +6,8 @@ import re
 
 import pytest
 
-from fixtures.gates import Phase
 from fixtures.observe.commands import KUBECTL
+from rke2_acceptance.gates import Phase
 from selftests.golden.files import hold
 from selftests.session.planting import Planted
 from selftests.session.suite import Ended, log_lines, suite

@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from fixtures.gates import Phase, lookup
 from lab import scenario
+from rke2_acceptance.gates import Phase, lookup
 from rke2_acceptance.inventory.file import InventoryError, load
 from rke2_acceptance.inventory.limits import Limits
 from rke2_acceptance.inventory.verdicts import Verdict

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.gates import Phase, of_phase
 from machines import dirs, faults, lab, plan
 from machines.errors import LabError
 from machines.expectation import EVERY, Expectation
@@ -15,6 +14,7 @@ from machines.expectations import BEFORE_B, EXPECTATIONS, HEALTHY, ROUTED, STATE
 from machines.fault import Fault
 from machines.faults import FAULTS
 from machines.pki import Pair
+from rke2_acceptance.gates import Phase, of_phase
 
 if TYPE_CHECKING:
     from pathlib import Path

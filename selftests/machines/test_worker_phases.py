@@ -10,11 +10,9 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import yaml
 
-from fixtures import gates
 from fixtures.applylog.history import identity_of
 from fixtures.applylog.ledger import Ledger
 from fixtures.applylog.record import GateRecord, Kind
-from fixtures.gates import Phase, of_phase
 from fixtures.judge import components
 from fixtures.session.prerequisites import missing
 from machines import (
@@ -35,6 +33,8 @@ from machines import inventory as lab_inventory
 from machines.dirs import CHECKOUT
 from machines.errors import LabError
 from machines.pki import Pair
+from rke2_acceptance import gates
+from rke2_acceptance.gates import Phase, of_phase
 from rke2_acceptance.inventory import file as inventory_file
 from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.machines import unasked

@@ -9,7 +9,6 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from fixtures.gates import GATES, Each, Phase
 from fixtures.observe.api import parse_readyz
 from fixtures.observe.ciliumnodes import parse_ciliumnodes
 from fixtures.observe.dns import parse_nslookup
@@ -28,6 +27,7 @@ from fixtures.observe.pods import parse_pods
 from fixtures.observe.rke2_config import merged, parse_config
 from fixtures.observe.units import parse_unit
 from fixtures.observe.vip import parse_addresses
+from rke2_acceptance.gates import GATES, Each, Phase
 from selftests.gates.deciding import decide
 from selftests.gates.joined import LIST_CILIUMNODES, LIST_LEASES, LIST_PODS, joined
 from selftests.gates.texts import (

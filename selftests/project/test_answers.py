@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ast
 
-from fixtures.gates import GATES
+from rke2_acceptance.gates import GATES
 from selftests.project.tree import ROOT, parsed
 
 

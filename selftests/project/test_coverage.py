@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from docs import coverage
 from docs.stop_clauses import CLAUSES
-from fixtures.gates import GATES
+from rke2_acceptance.gates import GATES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

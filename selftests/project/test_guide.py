@@ -13,12 +13,12 @@ import pytest
 
 from fixtures.applylog.__main__ import NO_LOG
 from fixtures.applylog.__main__ import main as applylog
-from fixtures.gates import GATES, Phase
 from fixtures.judge.vm_snapshots import names_the_rest
 from lab.__main__ import _parser as lab_parser
 from lab.storage import FSID
 from machines.__main__ import _parser as machines_parser
 from machines.faults import FAULTS
+from rke2_acceptance.gates import GATES, Phase
 from rke2_acceptance.inventory.file import load as load_inventory
 from rke2_acceptance.inventory.statements import Statement
 from selftests.project.commands import PAGES, commands, of_blocks

@@ -14,15 +14,15 @@ from selftests.project.tree import ROOT, imports, modules
 MAY_IMPORT = {
     "fixtures": (),
     "fixtures.core": (),
-    "fixtures.gates": ("fixtures.core",),
+    "rke2_acceptance.gates": ("fixtures.core",),
     "fixtures.options": (),
-    "fixtures.applylog": ("fixtures.core", "fixtures.gates"),
+    "fixtures.applylog": ("fixtures.core", "rke2_acceptance.gates"),
     "fixtures.remote": ("fixtures.core",),
     "fixtures.observe": ("fixtures.core", "fixtures.remote"),
-    "fixtures.judge": ("fixtures.core", "fixtures.gates", "fixtures.observe"),
+    "fixtures.judge": ("fixtures.core", "rke2_acceptance.gates", "fixtures.observe"),
     "fixtures.drills": (
         "fixtures.core",
-        "fixtures.gates",
+        "rke2_acceptance.gates",
         "fixtures.judge",
         "fixtures.observe",
         "fixtures.remote",
@@ -37,7 +37,7 @@ MAY_IMPORT = {
     "tests": (
         "fixtures.core",
         "fixtures.drills",
-        "fixtures.gates",
+        "rke2_acceptance.gates",
         "fixtures.judge",
         "fixtures.observe",
         "fixtures.session.marks",

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.gates import lookup
+from rke2_acceptance.gates import lookup
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.gates import Phase
+from rke2_acceptance.gates import Phase
 from selftests.passed import pass_all_before
 from selftests.scenarios.replay import replay
 

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.gates import Phase, f1, phase_f
 from lab.scenario import load
+from rke2_acceptance.gates import Phase, f1, phase_f
 from selftests.passed import pass_all_before
 from selftests.scenarios.comparing import cases, compare, expected
 from selftests.scenarios.replay import SCENARIOS, replay
@@ -17,7 +17,7 @@ from selftests.scenarios.replay import SCENARIOS, replay
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from fixtures.core.gate import Gate
+    from rke2_acceptance.gates.gate import Gate
 
 FILES = sorted((SCENARIOS / "ceph-lan").glob("*.yaml"))
 GATES = [*phase_f.GATES, *f1.GATES]

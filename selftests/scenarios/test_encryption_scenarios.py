@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.gates import Phase, f1
 from lab.scenario import load
+from rke2_acceptance.gates import Phase, f1
 from selftests.passed import pass_all_before, pass_also
 from selftests.scenarios.replay import SCENARIOS, replay
 

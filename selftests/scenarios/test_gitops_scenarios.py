@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.gates import Phase
-from fixtures.gates.phase_g import GATES
 from lab.scenario import load
+from rke2_acceptance.gates import Phase
+from rke2_acceptance.gates.phase_g import GATES
 from selftests.passed import pass_all_before
 from selftests.scenarios.comparing import cases, compare, in_turn
 from selftests.scenarios.replay import SCENARIOS, replay

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.gates import Phase, f1
-from fixtures.gates.f2 import GATES
 from lab.scenario import load
 from lab.storage import FSID, POOL
+from rke2_acceptance.gates import Phase, f1
+from rke2_acceptance.gates.f2 import GATES
 from selftests.passed import pass_all_before, pass_also
 from selftests.scenarios.comparing import cases, compare, in_turn
 from selftests.scenarios.replay import SCENARIOS, replay

@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures import gates
 from fixtures.applylog import advice, history
 from fixtures.applylog.ledger import Ledger
 from fixtures.applylog.record import Kind
@@ -14,6 +13,7 @@ from fixtures.applylog.standing import standings
 from fixtures.session.barring import first_of_all
 from fixtures.session.prerequisites import missing, names_needed
 from fixtures.session.run import Run
+from rke2_acceptance import gates
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.passed import RUN, pass_all_before, write

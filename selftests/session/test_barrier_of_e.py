@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures import gates
 from fixtures.applylog import history
 from fixtures.applylog.ledger import Ledger
 from fixtures.applylog.record import GateRecord, Kind
 from fixtures.session.prerequisites import missing, names_needed
+from rke2_acceptance import gates
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.project.tree import ROOT
@@ -19,7 +19,7 @@ from selftests.project.tree import ROOT
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from fixtures.gates import Gate
+    from rke2_acceptance.gates import Gate
 
 CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")
 RESTORED = ["F6-3", "F6-3.journal", "F6-1R", "F6-2R"]

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from fixtures.core.requests import HostCommand, is_secret
-from fixtures.gates import GATES
 from fixtures.session.batch import asked_ahead, requests_of
+from rke2_acceptance.gates import GATES
 from selftests.gates.world import wetopi
 
 

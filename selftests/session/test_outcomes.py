@@ -11,7 +11,6 @@ import pytest
 from fixtures.applylog.redact import redact
 from fixtures.core.requests import HostCommand, Output
 from fixtures.core.waits import eventually
-from fixtures.gates import lookup
 from fixtures.session.explain import explain
 from fixtures.session.interrupts import Interruptions
 from fixtures.session.outcomes import (
@@ -23,6 +22,7 @@ from fixtures.session.outcomes import (
     message,
     sentence,
 )
+from rke2_acceptance.gates import lookup
 from rke2_acceptance.inventory.verdicts import Undecided, Verdict
 
 
@@ -149,7 +149,7 @@ def test_a_defect_names_itself_and_its_place() -> None:
     except KeyError as error:
         said = message(error)
     assert "defect" in said
-    assert "fixtures/gates/__init__.py:" in said
+    assert "rke2_acceptance/gates/__init__.py:" in said
     assert "KeyError" in said
 
 

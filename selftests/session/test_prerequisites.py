@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from fixtures import gates
 from fixtures.session.deviating import out_of_order
 from fixtures.session.prerequisites import in_short, keys, missing, names_needed
+from rke2_acceptance import gates
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.project.tree import ROOT

@@ -17,7 +17,7 @@ import pytest
 from fixtures.applylog import anchors
 from fixtures.applylog.courses import Course
 from fixtures.applylog.drills import drill
-from fixtures.gates import Phase
+from rke2_acceptance.gates import Phase
 from selftests.passed import pass_all_before
 from selftests.session.suite import log_lines, suite
 

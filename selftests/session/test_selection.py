@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.gates import GATES
+from rke2_acceptance.gates import GATES
 from selftests.session.suite import WETOPI, suite
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.gates import Phase, f1, f2
+from rke2_acceptance.gates import Phase, f1, f2
 from selftests.passed import pass_all_before, pass_also
 from selftests.session.suite import log_lines, suite
 

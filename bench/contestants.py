@@ -9,13 +9,13 @@ import warnings
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
-from fixtures.core.requests import HostCommand, KubeGet, Output, Response
+from rke2_acceptance.asking.requests import HostCommand, KubeGet, Output, Response
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
     from bench.stand import Stand
-    from fixtures.core.requests import Answer, Request
+    from rke2_acceptance.asking.requests import Answer, Request
 
 _ONE = "hostname"
 _LISTS = ("nodes", "pods -A", "leases -n kube-node-lease", "ciliumnodes")

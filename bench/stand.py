@@ -14,16 +14,16 @@ from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
 from bench.relay import RelayProcess
-from fixtures.observe.commands import KUBECTL
 from fixtures.session.batch import requests_of
 from fixtures.session.selection import nodes_of
+from rke2_acceptance.asking.commands import KUBECTL
 from rke2_acceptance.gates import Phase, of_phase, phase_d2
 from rke2_acceptance.inventory.file import load
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from fixtures.core.requests import Request
+    from rke2_acceptance.asking.requests import Request
     from rke2_acceptance.gates import Gate
     from rke2_acceptance.inventory.cluster import Cluster
 

@@ -23,8 +23,8 @@ from fixtures.applylog.canonical import canonical
 from fixtures.applylog.reading import HEAD, LOG
 from fixtures.applylog.record import EMPTY, Kind, Line
 from fixtures.applylog.redact import MARK
-from fixtures.core.milestones import BEGIN, LOCKING, LOOKED_AFTER, RECOVERED
 from rke2_acceptance import gates
+from rke2_acceptance.asking.milestones import BEGIN, LOCKING, LOOKED_AFTER, RECOVERED
 from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.applylog.story import AT
 

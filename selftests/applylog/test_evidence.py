@@ -10,12 +10,12 @@ from hypothesis import strategies as st
 
 from fixtures.applylog import evidence
 from fixtures.applylog.redact import MARK, Redactor
-from fixtures.core.requests import ApiGet, HostCommand, Output, Refusal, Response, Silence
+from rke2_acceptance.asking.requests import ApiGet, HostCommand, Output, Refusal, Response, Silence
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from fixtures.core.requests import Answer
+    from rke2_acceptance.asking.requests import Answer
 
 AT = datetime(2026, 11, 30, 3, 4, 5, tzinfo=UTC)
 READYZ = ApiGet("10.72.0.20", "/readyz", 5)

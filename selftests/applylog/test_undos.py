@@ -13,7 +13,7 @@ from fixtures.applylog.console import done_lines, status_lines
 from fixtures.applylog.log import Log
 from fixtures.applylog.record import Kind
 from fixtures.applylog.standing import standings
-from fixtures.core.milestones import LOCKING, LOOKED_AFTER, RECOVERED
+from rke2_acceptance.asking.milestones import LOCKING, LOOKED_AFTER, RECOVERED
 from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.applylog.story import AT, Story
 

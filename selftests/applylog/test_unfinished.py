@@ -9,7 +9,7 @@ import pytest
 
 from fixtures.applylog.record import EMPTY, Kind, Line
 from fixtures.applylog.unfinished import unfinished
-from fixtures.core.milestones import LOOKED_AFTER
+from rke2_acceptance.asking.milestones import LOOKED_AFTER
 
 AT = datetime(2026, 11, 30, 12, 0, tzinfo=UTC)
 LOCK = ("take the lock", "sending")

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.core.waits import Deadline, eventually
+from rke2_acceptance.asking.waits import Deadline, eventually
 from rke2_acceptance.inventory.verdicts import Undecided
 
 if TYPE_CHECKING:

@@ -19,7 +19,7 @@ from typing import Any
 from fixtures.applylog import ledger
 from fixtures.applylog.ledger import Ledger
 from fixtures.applylog.record import Kind, Line
-from fixtures.core.milestones import LOOKED_AFTER
+from rke2_acceptance.asking.milestones import LOOKED_AFTER
 
 _write = Ledger.append
 _steps = count(1)

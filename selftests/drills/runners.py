@@ -15,7 +15,7 @@ from fixtures.applylog.__main__ import main as applylog
 from fixtures.applylog.ledger import Ledger
 from fixtures.applylog.log import Log
 from fixtures.applylog.reading import read
-from fixtures.core.milestones import LOOKED_AFTER
+from rke2_acceptance.asking.milestones import LOOKED_AFTER
 from rke2_acceptance.gates import GATES
 from selftests.passed import CONTROL_PLANES, RUN, write
 from selftests.project.tree import ROOT

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from fixtures.core.requests import (
+from fixtures.drills.draft import Asked, PaperAsker
+from fixtures.remote.kube import config
+from rke2_acceptance.asking.requests import (
     ApiGet,
     Executed,
     HostCommand,
@@ -12,8 +14,6 @@ from fixtures.core.requests import (
     Response,
     Silence,
 )
-from fixtures.drills.draft import Asked, PaperAsker
-from fixtures.remote.kube import config
 from selftests.gates.world import wetopi
 
 CLUSTER = wetopi()

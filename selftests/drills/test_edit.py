@@ -11,19 +11,26 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.core.requests import HostCommand, KubeChange, KubeGet, Output, Response, Silence
 from fixtures.drills.authorization import Authorization
 from fixtures.drills.edit import Edit
 from fixtures.drills.flags import Flags
 from fixtures.drills.scene import Scene
 from fixtures.observe.managed import ConfigMap
+from rke2_acceptance.asking.requests import (
+    HostCommand,
+    KubeChange,
+    KubeGet,
+    Output,
+    Response,
+    Silence,
+)
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.world import AT, wetopi
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from fixtures.core.requests import Answer, Request
+    from rke2_acceptance.asking.requests import Answer, Request
 
 ITEM = ConfigMap("platform", "settings", "uid-1", "7", (), (("region", "gra"), ("tier", "x")))
 EDIT = Edit.of(ITEM, "region")

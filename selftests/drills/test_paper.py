@@ -8,7 +8,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.core.requests import ApiGet, HostCommand
 from fixtures.drills.conduct import conduct
 from fixtures.drills.draft import Asked, PaperAsker, Remark
 from fixtures.drills.drain import WorkerDrain
@@ -16,15 +15,16 @@ from fixtures.drills.outage import ControlPlaneOutage, starting, stopping
 from fixtures.drills.paper import Paper, PaperWatch
 from fixtures.drills.reboot import WorkerReboot
 from fixtures.drills.stand_ins import shown, stand_in, word
-from fixtures.observe.blank import Blank
-from fixtures.observe.machine import Machines
 from fixtures.observe.rke2 import Rke2
+from rke2_acceptance.asking.host.machine import Machines
+from rke2_acceptance.asking.not_asked import Blank
+from rke2_acceptance.asking.requests import ApiGet, HostCommand
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.world import wetopi
 
 if TYPE_CHECKING:
     from fixtures.drills.workers import WorkerDrill
-    from fixtures.judge.findings import Findings
+    from rke2_acceptance.asking.findings import Findings
 
 CLUSTER = wetopi()
 CP02 = CLUSTER.node("rke-cp02")

@@ -6,7 +6,7 @@ import json
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from fixtures.core.requests import KUBERNETES
+from rke2_acceptance.asking.requests import KUBERNETES
 from rke2_acceptance.gates import Phase
 from selftests.drills.plans import blocks, differences
 from selftests.drills.test_plan import is_command

@@ -7,9 +7,9 @@ import subprocess
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
-from fixtures.core.requests import HostCommand, Silence
 from fixtures.remote import controller
 from fixtures.remote.errors import LinkError
+from rke2_acceptance.asking.requests import HostCommand, Silence
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.world import AT, wetopi
 
@@ -17,8 +17,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
     from pathlib import Path
 
-    from fixtures.core.requests import Answer, Request
-    from fixtures.judge.findings import Findings
+    from rke2_acceptance.asking.findings import Findings
+    from rke2_acceptance.asking.requests import Answer, Request
     from rke2_acceptance.inventory.cluster import Cluster
 
 _CAP = 1 << 20

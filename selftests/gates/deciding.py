@@ -8,9 +8,9 @@ from dataclasses import dataclass, field
 from functools import cache
 from typing import TYPE_CHECKING, Any
 
-from fixtures.core.waits import eventually
-from fixtures.observe.base import BoundObservation
 from fixtures.session.batch import NOUNS
+from rke2_acceptance.asking.observation import BoundObservation
+from rke2_acceptance.asking.waits import eventually
 from rke2_acceptance.gates import lookup
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.world import ROOT, World

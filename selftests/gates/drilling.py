@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from fixtures.core.requests import Opened, Refusal, Silence, TcpProbe
+from rke2_acceptance.asking.requests import Opened, Refusal, Silence, TcpProbe
 from selftests.gates.world import AT, World, wetopi
 
 if TYPE_CHECKING:
-    from fixtures.core.requests import Answer, Request
+    from rke2_acceptance.asking.requests import Answer, Request
     from rke2_acceptance.inventory.cluster import Node
 
 SILENT = "silent"

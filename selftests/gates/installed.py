@@ -8,7 +8,7 @@ from datetime import timedelta
 from functools import cache
 from typing import TYPE_CHECKING, Any
 
-from fixtures.core.requests import (
+from rke2_acceptance.asking.requests import (
     CONTROLLER,
     Executed,
     KubeExec,
@@ -20,7 +20,7 @@ from selftests.gates.world import AT, Reply, wetopi
 from selftests.lab.world import ask, world_at
 
 if TYPE_CHECKING:
-    from fixtures.core.requests import Answer, Request
+    from rke2_acceptance.asking.requests import Answer, Request
 
 OPS = "wetopi-ops01"
 FIRST = "rke-cp01"

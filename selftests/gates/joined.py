@@ -9,7 +9,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, unquote
 
-from fixtures.core.requests import HostCommand, KubeGet, Refusal, Response, Silence
+from rke2_acceptance.asking.requests import HostCommand, KubeGet, Refusal, Response, Silence
 from selftests.gates.texts import CPS, unit
 from selftests.gates.world import AT, Reply, World, answer, wetopi
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from datetime import datetime
 
-    from fixtures.core.requests import Answer, Request
+    from rke2_acceptance.asking.requests import Answer, Request
 
 WORKERS = ("rke-platform01", "rke-platform02", "rke-platform03")
 NODES = (*CPS, *WORKERS)

@@ -12,11 +12,11 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from fixtures.core.requests import HostCommand, Output
 from fixtures.judge.plan_changes import told
 from fixtures.judge.tofu import adds_one_nic
 from fixtures.observe.tofu import Plans
 from machines import tofu, tofu_builtin
+from rke2_acceptance.asking.requests import HostCommand, Output
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.world import ROOT
@@ -24,8 +24,8 @@ from selftests.gates.world import ROOT
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
-    from fixtures.core.requests import Answer, Request
     from machines.tofu_case import Case
+    from rke2_acceptance.asking.requests import Answer, Request
     from rke2_acceptance.inventory.cluster import Cluster
 
 FOLDER: Final = Path(__file__).parent / "plans"

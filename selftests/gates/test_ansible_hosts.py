@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 
 from fixtures.judge.ansible_hosts import reaches_all
 from fixtures.observe.ansible_hosts import Rendered, parse_hosts
-from fixtures.observe.answers import Misread
-from fixtures.observe.files import FileFacts
+from rke2_acceptance.asking.answers import Misread
+from rke2_acceptance.asking.host.files import FileFacts
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.world import wetopi
 from selftests.observe.damage import quick

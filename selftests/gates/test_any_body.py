@@ -9,7 +9,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from fixtures.core.requests import KubeGet
+from rke2_acceptance.asking.requests import KubeGet
 from rke2_acceptance.gates import Each, Gate, phase_d, phase_d2
 from selftests.gates.deciding import decide, observations_used
 from selftests.gates.joined import WORKERS, joined

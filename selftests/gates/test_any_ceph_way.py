@@ -13,12 +13,12 @@ from fixtures.judge.forwarding import accepts_both_ways
 from fixtures.judge.nat import nat_only_to_the_wan
 from fixtures.judge.plan_changes import told
 from fixtures.judge.tofu import adds_one_nic
-from fixtures.observe.answers import Misread
 from fixtures.observe.routes import Paths, parse_routes
 from fixtures.observe.ruleset import parse_ruleset
 from lab import plan
 from lab.ceph_lan import CephLan
 from lab.tools.nft import tables
+from rke2_acceptance.asking.answers import Misread
 from selftests.gates.deciding import verdict_of
 from selftests.gates.test_forwarding import (
     BACK,

@@ -10,11 +10,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.core.clock import Skew
 from fixtures.judge.application import in_order, sync_told, synced_once, told
-from fixtures.judge.findings import Findings, Lasting
-from fixtures.observe.answers import Read, Unknown
 from fixtures.observe.application import Application, Operation
+from rke2_acceptance.asking.answers import Read, Unknown
+from rke2_acceptance.asking.clock import Skew
+from rke2_acceptance.asking.findings import Findings, Lasting
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.project.tree import ROOT

@@ -9,12 +9,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.core.clock import Skew
 from fixtures.judge.argocd import connected, pinned_versions, reviewed_manifest
-from fixtures.observe.answers import Read, Unknown
 from fixtures.observe.argocd_cli import Connection, Repositories, Versions, without_credential
 from fixtures.observe.argocd_manifest import Manifest, Split
 from fixtures.observe.argocd_repository import Registration
+from rke2_acceptance.asking.answers import Read, Unknown
+from rke2_acceptance.asking.clock import Skew
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.project.tree import ROOT

@@ -7,9 +7,9 @@ from dataclasses import replace
 import pytest
 
 from fixtures.judge.argocd import CONTROLLER, DEPLOYMENTS, seven_pods
-from fixtures.observe.nodes import Condition
-from fixtures.observe.pod import Container, Pod
-from fixtures.observe.pods import Everywhere
+from rke2_acceptance.asking.kube.nodes import Condition
+from rke2_acceptance.asking.kube.pod import Container, Pod
+from rke2_acceptance.asking.kube.pods import Everywhere
 from rke2_acceptance.inventory.cluster import Label
 from rke2_acceptance.inventory.file import load
 from selftests.project.tree import ROOT

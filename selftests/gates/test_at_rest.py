@@ -11,7 +11,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fixtures.judge.at_rest import CLOCK, FELL, came_before, encrypted, facts
-from fixtures.observe.answers import Misread
 from fixtures.observe.at_rest import (
     PREFIX,
     Form,
@@ -22,6 +21,7 @@ from fixtures.observe.at_rest import (
     parse_raw,
     parse_version,
 )
+from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.project.tree import ROOT

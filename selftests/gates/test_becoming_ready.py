@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from fixtures.core.waits import eventually
 from fixtures.judge.readiness import Staying
-from fixtures.judge.waiting import clears, readiness
 from fixtures.observe.vitals import Vitals
+from rke2_acceptance.asking.waiting import clears, readiness
+from rke2_acceptance.asking.waits import eventually
 from selftests.gates.deciding import Time, decide
 from selftests.gates.joined import (
     LIST_NODES,
@@ -23,8 +23,8 @@ from selftests.gates.world import Reply
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from fixtures.judge.findings import Findings
     from fixtures.observe.vitals import Sign
+    from rke2_acceptance.asking.findings import Findings
     from rke2_acceptance.inventory.cluster import Node
 
 WORKER = "rke-platform01"

@@ -9,7 +9,6 @@ from typing import Any
 import pytest
 
 from fixtures.judge import claims, reach, routing
-from fixtures.observe.answers import Unknown
 from fixtures.observe.echoes import Echo, Sized
 from fixtures.observe.flip import Flip, Switch
 from fixtures.observe.hop_lines import parse_traceroute
@@ -17,6 +16,7 @@ from fixtures.observe.hops import Trace
 from fixtures.observe.kernel import Drops, Filters
 from fixtures.observe.network import Ping
 from fixtures.observe.routes import Interface, NoRoute, Paths, Route, parse_interfaces, parse_routes
+from rke2_acceptance.asking.answers import Unknown
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.statements import Statement
 from rke2_acceptance.inventory.verdicts import Undecided

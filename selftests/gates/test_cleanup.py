@@ -10,10 +10,10 @@ from fixtures.applylog.redact import MARK, REDACTOR
 from fixtures.judge import cleanup
 from fixtures.judge.at_rest import encrypted, facts
 from fixtures.judge.cleanup import Credential, Event, Stop
-from fixtures.observe.answers import Unknown
 from fixtures.observe.at_rest import Raw, Secret, Stored, Version
 from fixtures.observe.encryption import ANNOTATION, Encrypted, EncryptionStatus, Key, StatusOf
-from fixtures.observe.nodes import Registered, RegisteredNode
+from rke2_acceptance.asking.answers import Unknown
+from rke2_acceptance.asking.kube.nodes import Registered, RegisteredNode
 from rke2_acceptance.inventory.cluster import Label
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Undecided

@@ -6,9 +6,9 @@ import pytest
 
 from fixtures.judge.ceph_settings import filled_in
 from fixtures.judge.csi_logs import counts, unresolved
-from fixtures.observe.answers import Misread
 from fixtures.observe.ceph_settings import FILES, Settings, parse_tracked, parse_user
-from fixtures.observe.pod_logs import PodLog, parse_log
+from rke2_acceptance.asking.answers import Misread
+from rke2_acceptance.asking.kube.pod_logs import PodLog, parse_log
 from rke2_acceptance.inventory.verdicts import Undecided
 
 OURS = ("claim-1", "pvc-1111", "csi-vol-2222")

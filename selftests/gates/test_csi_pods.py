@@ -10,13 +10,13 @@ import pytest
 
 from fixtures.judge.components import csi_runs
 from fixtures.judge.volume import require_same_pods
-from fixtures.observe.pods import parse_selected
+from rke2_acceptance.asking.kube.pods import parse_selected
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.world import wetopi
 
 if TYPE_CHECKING:
-    from fixtures.observe.pods import Everywhere
+    from rke2_acceptance.asking.kube.pods import Everywhere
 
 CLUSTER = wetopi()
 WORKERS = [node.name for node in CLUSTER.nodes if node.role is Role.WORKER]

@@ -17,9 +17,9 @@ from fixtures.observe.budgets import Budget, Expression
 from fixtures.observe.controllers import Controller
 from fixtures.observe.drain import DrainRun
 from fixtures.observe.drill_units import Transient
-from fixtures.observe.nodes import parse_nodes
-from fixtures.observe.pod import Owner, Pod
-from fixtures.observe.pods import parse_pods
+from rke2_acceptance.asking.kube.nodes import parse_nodes
+from rke2_acceptance.asking.kube.pod import Owner, Pod
+from rke2_acceptance.asking.kube.pods import parse_pods
 from rke2_acceptance.inventory.cluster import Label, Taint
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.texts import items, node_object, pod_object
@@ -29,7 +29,7 @@ from selftests.observe.captured import like
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from fixtures.observe.nodes import RegisteredNode
+    from rke2_acceptance.asking.kube.nodes import RegisteredNode
 
 NODE = wetopi().node("rke-platform01")
 UNIT = "rke2-drill-x-W-1-1"

@@ -11,9 +11,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fixtures.judge.drift import NEVER, Course, candidates, nothing_to_drift, why_not_edited
-from fixtures.observe.answers import Unknown
 from fixtures.observe.application import Application, Operation, Tracked
 from fixtures.observe.managed import ConfigMap
+from rke2_acceptance.asking.answers import Unknown
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.test_application import APPLICATION, CLOCK, CLUSTER, NOW, SYNC
 

@@ -10,8 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fixtures.judge.encryption import protected, unchanged
-from fixtures.observe.answers import Misread
 from fixtures.observe.encryption import Encryption, Key, parse_status
+from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.drilling import drilled
 from selftests.gates.texts import CPS, GET_NODES, items, node_object
@@ -19,8 +19,8 @@ from selftests.gates.world import Reply, World, wetopi
 from selftests.observe import k3s
 
 if TYPE_CHECKING:
-    from fixtures.judge.findings import Findings
     from fixtures.observe.encryption import Encrypted
+    from rke2_acceptance.asking.findings import Findings
 
 STATUS = "sudo -n /usr/local/bin/rke2 secrets-encrypt status -o json"
 KEY = "rke2.io/encryption-config-hash"

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from fixtures.judge.etcd_status import LAG, caught_up, voting
-from fixtures.observe.answers import Misread, Unknown
 from fixtures.observe.etcd_status import EtcdStatus, parse_statuses
-from fixtures.observe.nodes import Nodes
+from rke2_acceptance.asking.answers import Misread, Unknown
+from rke2_acceptance.asking.kube.nodes import Nodes
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.drilling import drilled
 from selftests.gates.texts import (
@@ -29,7 +29,7 @@ from selftests.observe.captured import like
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from fixtures.judge.findings import Findings
+    from rke2_acceptance.asking.findings import Findings
 
 LEADER = IDS["rke-cp01"]
 

@@ -6,9 +6,9 @@ import pytest
 
 from fixtures.judge.mounts import no_volume
 from fixtures.judge.ports import open_before, taken_away
-from fixtures.observe.answers import Misread
 from fixtures.observe.mounts import Mounts, parse_mounts
 from fixtures.observe.ports import Ports, Reach, parse_listeners
+from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.drilling import SILENT, Drilled, drilled, node
 from selftests.gates.world import Reply

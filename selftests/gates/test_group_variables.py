@@ -10,8 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fixtures.judge.cluster_facts import compared, variables_agree
-from fixtures.observe.answers import Misread
 from fixtures.observe.group_variables import GroupVariablesOf, parse_variables
+from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.inventory.cluster import GroupVars
 from selftests.gates.checkout_stand import Here, verdict
 from selftests.gates.world import wetopi

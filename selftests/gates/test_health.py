@@ -15,7 +15,7 @@ from selftests.gates.world import World, healthy
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from fixtures.core.requests import Request
+    from rke2_acceptance.asking.requests import Request
     from rke2_acceptance.gates import Gate
     from selftests.gates.world import World
 

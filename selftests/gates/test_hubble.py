@@ -9,8 +9,6 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.core.requests import HostCommand, Output, Silence
-from fixtures.core.waits import eventually
 from fixtures.judge.hubble import (
     as_the_api_has_it,
     connected_to_every_node,
@@ -19,8 +17,10 @@ from fixtures.judge.hubble import (
     summed,
 )
 from fixtures.observe.hubble import Flow, Flows, Hubble, Peer, Status
-from fixtures.observe.nodes import Registered, parse_nodes
 from fixtures.observe.relay import NO_FORWARD
+from rke2_acceptance.asking.kube.nodes import Registered, parse_nodes
+from rke2_acceptance.asking.requests import HostCommand, Output, Silence
+from rke2_acceptance.asking.waits import eventually
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.texts import items, node_object
@@ -30,7 +30,7 @@ from selftests.observe.test_hubble import DENIED, WITH_NODES
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from fixtures.core.requests import Answer, Request
+    from rke2_acceptance.asking.requests import Answer, Request
 
 CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")
 GOOD = Status(healthy=True, flows=9, max_flows=24570, seen=100, connected=6, version="relay")

@@ -21,8 +21,8 @@ from selftests.observe import k3s
 from selftests.observe.test_drill_units import SHOW_SERVICES
 
 if TYPE_CHECKING:
-    from fixtures.judge.findings import Findings
     from fixtures.observe.journal import Journal
+    from rke2_acceptance.asking.findings import Findings
 
 HOST = "rke-cp02"
 START = 1796044800

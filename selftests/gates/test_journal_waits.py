@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from fixtures.core.waits import eventually
 from fixtures.judge.journal import ceases
+from rke2_acceptance.asking.waits import eventually
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.test_journal import LIMITS, STARTED, entry, logged, read
 
 if TYPE_CHECKING:
-    from fixtures.judge.findings import Findings
     from fixtures.observe.journal import Journal
+    from rke2_acceptance.asking.findings import Findings
 
 
 class Looks:

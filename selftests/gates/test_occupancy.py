@@ -15,7 +15,7 @@ from selftests.gates.texts import CPS, KUBECTL, items, node_object
 from selftests.gates.world import Reply
 
 if TYPE_CHECKING:
-    from fixtures.judge.findings import Findings
+    from rke2_acceptance.asking.findings import Findings
 
 HOST = "rke-cp02"
 NODES = f"{KUBECTL} get nodes -o json"

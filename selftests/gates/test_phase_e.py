@@ -9,7 +9,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from fixtures.core.requests import KubeExec, KubeGet
+from rke2_acceptance.asking.requests import KubeExec, KubeGet
 from rke2_acceptance.gates import Gate, phase_e
 from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.gates.deciding import decide, observations_used

@@ -10,18 +10,18 @@ from typing import TYPE_CHECKING
 import pytest
 
 from fixtures.judge.preflight import plain, resettable, room_for_databases, same_token
-from fixtures.observe.answers import Misread, Unknown
 from fixtures.observe.etcd_status import MemberStatus, Progress, ProgressFrom
 from fixtures.observe.rke2 import Applied, Configuration, Settings
 from fixtures.observe.server_setup import ServerSetup
 from fixtures.observe.unit_file import parse_unit_file
+from rke2_acceptance.asking.answers import Misread, Unknown
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.drilling import node
 from selftests.gates.world import wetopi
 
 if TYPE_CHECKING:
-    from fixtures.judge.findings import Findings
     from fixtures.observe.rke2_config import Values
+    from rke2_acceptance.asking.findings import Findings
 
 HOST = "rke-cp01"
 UNIT = """# /usr/local/lib/systemd/system/rke2-server.service

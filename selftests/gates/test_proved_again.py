@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from fixtures.core.requests import ApiGet, HostCommand
 from fixtures.drills import quorum
 from fixtures.drills.authorization import Authorization
 from fixtures.drills.draft import Asked, PaperAsker
@@ -18,6 +17,7 @@ from fixtures.drills.paper import Paper
 from fixtures.drills.scene import Scene
 from fixtures.observe.api import Api
 from fixtures.observe.etcd import Etcd
+from rke2_acceptance.asking.requests import ApiGet, HostCommand
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.world import healthy, wetopi
 

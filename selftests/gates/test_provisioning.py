@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from fixtures.core.requests import CONTROLLER
+from rke2_acceptance.asking.requests import CONTROLLER
 from selftests.gates.deciding import Decided, decide
 from selftests.gates.installed import (
     ANSIBLE,

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.core.requests import KubeGet, Refusal
+from rke2_acceptance.asking.requests import KubeGet, Refusal
 from selftests.gates.deciding import decide
 from selftests.gates.joined import (
     CLOCK,

@@ -18,12 +18,12 @@ from fixtures.judge.reboot import (
     reported_anew,
     still_in,
 )
-from fixtures.observe.answers import Misread
 from fixtures.observe.drill_units import Transient
-from fixtures.observe.machine import Machine, parse_boot_id
-from fixtures.observe.nodes import parse_nodes
 from fixtures.observe.reboot import RebootRun, Reboots
-from fixtures.observe.units import parse_unit
+from rke2_acceptance.asking.answers import Misread
+from rke2_acceptance.asking.host.machine import Machine, parse_boot_id
+from rke2_acceptance.asking.host.units import parse_unit
+from rke2_acceptance.asking.kube.nodes import parse_nodes
 from rke2_acceptance.inventory.cluster import Label
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.drilling import drilled
@@ -32,7 +32,7 @@ from selftests.gates.world import Reply, wetopi
 from selftests.observe.test_drill_units import shown
 
 if TYPE_CHECKING:
-    from fixtures.observe.nodes import RegisteredNode
+    from rke2_acceptance.asking.kube.nodes import RegisteredNode
 
 NODE = wetopi().node("rke-platform02")
 OLD, NEW = "11111111-2222-4333-8444-555555555555", "99999999-2222-4333-8444-555555555555"

@@ -11,8 +11,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fixtures.judge.reset import ASIDE, FLAGGED, OPEN, UNTOUCHED, Ending, ending_of, succeeded
-from fixtures.observe.log_lines import parse_line
 from fixtures.observe.reset import Resets
+from rke2_acceptance.asking.log_lines import parse_line
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.drilling import drilled, node
 from selftests.gates.world import Reply

@@ -21,10 +21,10 @@ from fixtures.judge.snapshot import (
     sound,
     taken_after,
 )
-from fixtures.observe.files import FileFacts
 from fixtures.observe.markers import Marker
 from fixtures.observe.snapshot_files import Privacy, SnapshotFile
 from fixtures.observe.snapshots import Row, Save, Saved
+from rke2_acceptance.asking.host.files import FileFacts
 from rke2_acceptance.inventory.cluster import Vm
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.world import wetopi

@@ -9,7 +9,7 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from fixtures.core.requests import ApiGet, HostCommand, Output, Refusal, Response, Silence
+from rke2_acceptance.asking.requests import ApiGet, HostCommand, Output, Refusal, Response, Silence
 from rke2_acceptance.inventory.file import load
 from selftests.gates.texts import (
     ABSENT,
@@ -61,7 +61,7 @@ from selftests.gates.texts import (
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
-    from fixtures.core.requests import Answer, Request
+    from rke2_acceptance.asking.requests import Answer, Request
     from rke2_acceptance.inventory.cluster import Cluster
 
 ROOT = Path(__file__).parents[2]

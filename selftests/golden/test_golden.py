@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from fixtures.observe.commands import KUBECTL
+from rke2_acceptance.asking.commands import KUBECTL
 from rke2_acceptance.gates import Phase
 from selftests.golden.files import hold
 from selftests.session.planting import Planted

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.core.requests import Executed, KubeChange, KubeExec, KubeGet, Response, Silence
 from fixtures.remote.asker import RemoteAsker
 from fixtures.remote.bastion import BastionLink
 from fixtures.remote.kube import pages
@@ -17,13 +16,21 @@ from lab.faults import FAULTS
 from lab.phase import Phase
 from lab.replies import Reply
 from lab.server import Lab, Settings
+from rke2_acceptance.asking.requests import (
+    Executed,
+    KubeChange,
+    KubeExec,
+    KubeGet,
+    Response,
+    Silence,
+)
 from rke2_acceptance.inventory.file import load
 from selftests.remote.loop import BACKGROUND
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from fixtures.core.requests import Answer, KubeRequest
+    from rke2_acceptance.asking.requests import Answer, KubeRequest
 
 ETCD = ("kube-system", "etcd-rke-cp01", "etcd")
 

@@ -18,8 +18,8 @@ from machines.tofu_cases import CASES
 from selftests.gates import real_plans
 
 if TYPE_CHECKING:
-    from fixtures.core.requests import HostCommand, Output
     from machines.tofu_case import Case
+    from rke2_acceptance.asking.requests import HostCommand, Output
 
 _CAP = 1 << 24
 

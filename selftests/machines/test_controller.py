@@ -8,10 +8,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.core.requests import CONTROLLER, HostCommand
 from fixtures.judge.ansible_hosts import reaches_all
 from fixtures.judge.cluster_facts import facts_agree, variables_agree
-from fixtures.judge.findings import together
 from fixtures.judge.preconditions import decisions_merged, infrastructure_reviewed, token_private
 from fixtures.observe import tools
 from fixtures.observe.ansible_hosts import AnsibleHosts
@@ -21,6 +19,8 @@ from fixtures.observe.token_file import TokenFiles
 from fixtures.remote import controller as commands
 from machines import controller, dirs, encryption_faults, lab, plan, precondition_faults
 from machines import inventory as lab_inventory
+from rke2_acceptance.asking.findings import together
+from rke2_acceptance.asking.requests import CONTROLLER, HostCommand
 from rke2_acceptance.inventory import file as inventory_file
 from selftests.gates.real_plans import Commands
 
@@ -28,9 +28,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
-    from fixtures.core.requests import Output
-    from fixtures.judge.findings import Findings
     from machines.fault import Fault
+    from rke2_acceptance.asking.findings import Findings
+    from rke2_acceptance.asking.requests import Output
     from rke2_acceptance.inventory.cluster import Cluster
 
 TOKEN = "5ea1" * 8

@@ -11,10 +11,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from fixtures.core.requests import HostCommand, Output
 from fixtures.observe.encryption import parse_status
 from fixtures.observe.journal import parse_pod_log
-from fixtures.observe.log_lines import parse_line
 from fixtures.observe.runtime import parse_sandboxes
 from fixtures.observe.snapshots import parse_rows, parse_save
 from machines import plan
@@ -31,6 +29,8 @@ from machines.guest import (
     server,
     supervisor,
 )
+from rke2_acceptance.asking.log_lines import parse_line
+from rke2_acceptance.asking.requests import HostCommand, Output
 from selftests.machines.control_plane import CONFIG, FIRST, furnish
 
 if TYPE_CHECKING:

@@ -5,12 +5,12 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-from fixtures.core.requests import HostCommand, Output
+from rke2_acceptance.asking.requests import HostCommand, Output
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from fixtures.core.requests import Answer, Request
+    from rke2_acceptance.asking.requests import Answer, Request
     from selftests.observe.captured import Captured
 
 AT = datetime(2026, 12, 1, 4, 0, tzinfo=UTC)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from fixtures.observe.answers import Misread
+from rke2_acceptance.asking.answers import Misread
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

@@ -13,20 +13,20 @@ from fixtures.observe.api import parse_readyz
 from fixtures.observe.ciliumnodes import parse_ciliumnodes
 from fixtures.observe.dns import parse_nslookup
 from fixtures.observe.etcd import parse_health, parse_listing
-from fixtures.observe.events import parse_warnings
-from fixtures.observe.files import parse_stat
 from fixtures.observe.identity import parse_uid
 from fixtures.observe.keepalived_conf import includes, statements
 from fixtures.observe.keepalived_config import config_of
 from fixtures.observe.leases import parse_lease, parse_leases
-from fixtures.observe.namespaces import parse_namespace, parse_namespaces
 from fixtures.observe.network import parse_ping
-from fixtures.observe.nodes import parse_node, parse_nodes
-from fixtures.observe.pod import parse_pod
-from fixtures.observe.pods import parse_pods
 from fixtures.observe.rke2_config import merged, parse_config
-from fixtures.observe.units import parse_unit
 from fixtures.observe.vip import parse_addresses
+from rke2_acceptance.asking.host.files import parse_stat
+from rke2_acceptance.asking.host.units import parse_unit
+from rke2_acceptance.asking.kube.events import parse_warnings
+from rke2_acceptance.asking.kube.namespaces import parse_namespace, parse_namespaces
+from rke2_acceptance.asking.kube.nodes import parse_node, parse_nodes
+from rke2_acceptance.asking.kube.pod import parse_pod
+from rke2_acceptance.asking.kube.pods import parse_pods
 from rke2_acceptance.gates import GATES, Each, Phase
 from selftests.gates.deciding import decide
 from selftests.gates.joined import LIST_CILIUMNODES, LIST_LEASES, LIST_PODS, joined

@@ -9,7 +9,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.observe.answers import Misread
 from fixtures.observe.brought_over import parse_rendered
 from fixtures.observe.cilium_endpoints import parse_endpoints, parse_running
 from fixtures.observe.cilium_health import parse_health
@@ -17,9 +16,10 @@ from fixtures.observe.cilium_lan import parse_knocks
 from fixtures.observe.cilium_release import parse_config, parse_releases
 from fixtures.observe.cilium_status import parse_status
 from fixtures.observe.daemonsets import parse_daemonsets
-from fixtures.observe.door import Door
-from fixtures.observe.git import parse_changes, parse_flag, parse_head
 from fixtures.observe.tools import parse_version
+from rke2_acceptance.asking.answers import Misread
+from rke2_acceptance.asking.host.git import parse_changes, parse_flag, parse_head
+from rke2_acceptance.asking.host.tcp import Door
 from selftests.gates.installed import (
     COMMIT,
     CONFIG,

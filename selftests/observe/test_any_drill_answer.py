@@ -13,13 +13,13 @@ from fixtures.observe.drill_units import parse_leftovers, parse_services, parse_
 from fixtures.observe.encryption import parse_status
 from fixtures.observe.etcd_status import parse_statuses
 from fixtures.observe.journal import parse_journal, parse_pod_log
-from fixtures.observe.machine import parse_boot_id
 from fixtures.observe.markers import parse_marker
 from fixtures.observe.mounts import parse_mounts
 from fixtures.observe.occupancy import parse_namespaces, parse_networks, parse_objects
 from fixtures.observe.ports import parse_listeners
 from fixtures.observe.runtime import parse_sandboxes
 from fixtures.observe.snapshots import parse_rows
+from rke2_acceptance.asking.host.machine import parse_boot_id
 from selftests.gates.test_encryption import TEXT, status
 from selftests.gates.test_etcd_status import endpoint, statuses
 from selftests.gates.test_fault_proof import LISTENERS, ROOT

@@ -10,11 +10,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fixtures.judge.routing import networks_disjoint, way_is_right
-from fixtures.observe.answers import Misread
 from fixtures.observe.claims import parse_replies
 from fixtures.observe.flip import Flip, parse_switch
 from fixtures.observe.kernel import parse_counter, parse_filters
 from fixtures.observe.routes import Paths, parse_interfaces, parse_routes, parse_way
+from rke2_acceptance.asking.answers import Misread
 from selftests.gates.deciding import verdict_of
 from selftests.gates.test_ceph_way import CLUSTER, FLIP, INTERFACES, MONITOR, OWN
 from selftests.observe.damage import VALUES, AnyAnswer, quick

@@ -10,13 +10,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from fixtures.observe.answers import Misread
 from fixtures.observe.application import parse_application
 from fixtures.observe.argocd import parse_space
 from fixtures.observe.argocd_cli import parse_repositories, parse_versions
 from fixtures.observe.argocd_manifest import parse_digest, parse_split
 from fixtures.observe.argocd_repository import parse_registrations
 from fixtures.observe.managed import parse_config_map
+from rke2_acceptance.asking.answers import Misread
 
 if TYPE_CHECKING:
     from collections.abc import Callable

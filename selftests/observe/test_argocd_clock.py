@@ -7,15 +7,15 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.core.requests import HostCommand, KubeGet, Output, Response, Silence
 from fixtures.observe.argocd import CONTROLLER, ArgoCd
+from rke2_acceptance.asking.requests import HostCommand, KubeGet, Output, Response, Silence
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.world import AT, wetopi
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from fixtures.core.requests import Answer, Request
+    from rke2_acceptance.asking.requests import Answer, Request
 
 
 class Cluster:

@@ -6,15 +6,15 @@ from ipaddress import IPv4Address
 
 import pytest
 
-from fixtures.core.requests import HostCommand
-from fixtures.observe.answers import Misread
 from fixtures.observe.claims import Claimants, parse_replies
-from fixtures.observe.door import Door
 from fixtures.observe.hop_lines import parse_tracepath, parse_traceroute
 from fixtures.observe.hops import Hops
 from fixtures.observe.knocks import met_by_bash, met_by_nc
 from fixtures.observe.network import pinged
 from fixtures.observe.routes import NoRoute, Route, way
+from rke2_acceptance.asking.answers import Misread
+from rke2_acceptance.asking.host.tcp import Door
+from rke2_acceptance.asking.requests import HostCommand
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.world import ROOT

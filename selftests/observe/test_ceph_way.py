@@ -11,9 +11,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from fixtures.observe.answers import Misread
 from fixtures.observe.claims import parse_replies
-from fixtures.observe.door import Door
 from fixtures.observe.flip import Switch, parse_switch
 from fixtures.observe.hop_lines import parse_tracepath, parse_traceroute
 from fixtures.observe.kernel import parse_counter, parse_filters
@@ -22,6 +20,8 @@ from fixtures.observe.routes import parse_interfaces, parse_routes, parse_way
 from fixtures.observe.ruleset import parse_ruleset
 from fixtures.observe.tofu import parse_plan
 from lab import plan
+from rke2_acceptance.asking.answers import Misread
+from rke2_acceptance.asking.host.tcp import Door
 from selftests.lab.world import world_at
 
 if TYPE_CHECKING:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from fixtures.core.requests import HostCommand, Output
-from fixtures.observe.answers import complaint
+from rke2_acceptance.asking.answers import complaint
+from rke2_acceptance.asking.requests import HostCommand, Output
 from selftests.gates.world import AT
 
 DUMP = 'error: no template\n\tobject was:\n\t\tmap[string]interface {}{"data":"hush"}\n'

@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
-from fixtures.observe.answers import Misread
 from fixtures.observe.budgets import parse_budgets
 from fixtures.observe.controllers import parse_controllers
 from fixtures.observe.drain import Drains
-from fixtures.observe.pod import Owner
-from fixtures.observe.pods import parse_pods
+from rke2_acceptance.asking.answers import Misread
+from rke2_acceptance.asking.kube.pod import Owner
+from rke2_acceptance.asking.kube.pods import parse_pods
 from rke2_acceptance.inventory.cluster import Label
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.drilling import drilled

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from fixtures.observe.answers import Misread
 from fixtures.observe.drill_units import (
     Course,
     DrillUnits,
@@ -13,6 +12,7 @@ from fixtures.observe.drill_units import (
     parse_services,
     parse_transients,
 )
+from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.drilling import drilled, node
 from selftests.gates.texts import unit

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from fixtures.core.requests import Answer, HostCommand, Request
 from fixtures.observe.kernel import Kernels
+from rke2_acceptance.asking.requests import Answer, HostCommand, Request
 from rke2_acceptance.inventory.file import load
 from selftests.gates.world import ROOT
 from selftests.observe.answering import Answering

@@ -6,8 +6,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from fixtures.core.requests import HostCommand, Output
-from fixtures.observe.kube import words
+from rke2_acceptance.asking.kube.kubectl import words
+from rke2_acceptance.asking.requests import HostCommand, Output
 
 KLOG = "1130 12:58:35.959488     825 memcache.go:265] "
 METRICS = "couldn't get resource list for metrics.k8s.io/v1beta1: the server cannot handle it"

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.observe.log_lines import Level, parse_line, unquoted
+from rke2_acceptance.asking.log_lines import Level, parse_line, unquoted
 from selftests.observe import k3s
 
 WHEN = "2026-11-30T13:22:42Z"

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.core.requests import HostCommand
-from fixtures.observe.units import Units
+from rke2_acceptance.asking.host.units import Units
+from rke2_acceptance.asking.requests import HostCommand
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.texts import SHOW_KEEPALIVED, unit
 from selftests.gates.world import Reply, World, healthy

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from fixtures.core.requests import Response
-from fixtures.observe.pod import pod_of
-from fixtures.observe.pod_logs import PodLog, PodLogs, Source, sources
+from rke2_acceptance.asking.kube.pod import pod_of
+from rke2_acceptance.asking.kube.pod_logs import PodLog, PodLogs, Source, sources
+from rke2_acceptance.asking.requests import Response
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.world import AT, wetopi
 from selftests.observe.test_storage import LOG
@@ -17,7 +17,7 @@ from selftests.observe.test_storage import LOG
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from fixtures.core.requests import Answer, Request
+    from rke2_acceptance.asking.requests import Answer, Request
 
 
 def pod(**status: Any) -> dict[str, Any]:

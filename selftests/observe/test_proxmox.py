@@ -11,11 +11,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.core.requests import HostCommand, Output, Silence
-from fixtures.observe.answers import Misread, Unknown
 from fixtures.observe.first_start import FOLDER, parse_born, parse_created
 from fixtures.observe.first_start import ask as ask_first_start
 from fixtures.observe.proxmox import Detail, Proxmox, parse_detail, parse_tree
+from rke2_acceptance.asking.answers import Misread, Unknown
+from rke2_acceptance.asking.requests import HostCommand, Output, Silence
 from rke2_acceptance.inventory.cluster import ProxmoxNode
 from selftests.gates.world import wetopi
 from selftests.observe.damage import quick
@@ -23,7 +23,7 @@ from selftests.observe.damage import quick
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from fixtures.core.requests import Answer, Request
+    from rke2_acceptance.asking.requests import Answer, Request
 
 AT = datetime(2026, 8, 30, 12, 0, tzinfo=UTC)
 TREE = """\

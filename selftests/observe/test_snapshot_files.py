@@ -8,7 +8,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.observe.answers import Misread
 from fixtures.observe.snapshot_files import (
     SnapshotFiles,
     parse_available,
@@ -17,6 +16,7 @@ from fixtures.observe.snapshot_files import (
     parse_trailer,
     typed,
 )
+from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.drilling import Drilled, drilled, node
 from selftests.gates.world import Reply

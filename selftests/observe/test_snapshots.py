@@ -11,8 +11,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.core.requests import HostCommand, Output
-from fixtures.observe.answers import Misread
 from fixtures.observe.snapshots import (
     Row,
     Snapshots,
@@ -24,6 +22,8 @@ from fixtures.observe.snapshots import (
     save,
     saved_by,
 )
+from rke2_acceptance.asking.answers import Misread
+from rke2_acceptance.asking.requests import HostCommand, Output
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.drilling import drilled, node
 from selftests.gates.world import Reply

@@ -11,17 +11,17 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.core.requests import HostCommand
 from fixtures.judge.csi_logs import counts, unresolved
-from fixtures.judge.findings import said
 from fixtures.judge.storage_class import facts, is_as_designed
-from fixtures.observe.answers import Misread
 from fixtures.observe.ceph_settings import parse_tracked, parse_user
 from fixtures.observe.mounted import Device, device_at
-from fixtures.observe.pod_logs import PodLog, parse_log
 from fixtures.observe.rbd import Rbd, parse_images, parse_trash
 from fixtures.observe.storage_class import parse_class
 from fixtures.observe.volumes import parse_claim, parse_volume, parse_volumes
+from rke2_acceptance.asking.answers import Misread
+from rke2_acceptance.asking.findings import said
+from rke2_acceptance.asking.kube.pod_logs import PodLog, parse_log
+from rke2_acceptance.asking.requests import HostCommand
 from rke2_acceptance.inventory.cluster import ProxmoxNode
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.world import World, wetopi
@@ -30,7 +30,7 @@ from selftests.observe.damage import AnyAnswer, quick
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from fixtures.core.requests import Request
+    from rke2_acceptance.asking.requests import Request
 
 CLASS = {
     "kind": "StorageClass",

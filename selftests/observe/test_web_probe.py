@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.observe.in_pod import Said
 from fixtures.observe.web_probe import Reach, attempt_of
+from rke2_acceptance.asking.kube.in_pod import Said
 
 TIMED_OUT = "wget: download timed out\n"
 

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING
 import asyncssh
 import pytest
 
-from fixtures.core.requests import HostCommand
 from fixtures.remote.asker import RemoteAsker
 from fixtures.remote.bastion import BastionLink
+from rke2_acceptance.asking.requests import HostCommand
 from rke2_acceptance.inventory.cluster import Bastion, Cluster, Limits
 from rke2_acceptance.inventory.file import load
 from selftests.remote.hosts import USER, Gauge, SshHost
@@ -23,7 +23,7 @@ from selftests.remote.stand import Stand
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from fixtures.core.requests import Answer
+    from rke2_acceptance.asking.requests import Answer
     from selftests.remote.sockets import RawServer, Relay
 
 WETOPI = Path(__file__).resolve().parents[2] / "inventories" / "wetopi.yaml"

@@ -13,7 +13,7 @@ from selftests.remote.shells import ShellHost
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from fixtures.core.requests import HostCommand, Output
+    from rke2_acceptance.asking.requests import HostCommand, Output
     from selftests.remote.conftest import Site
 
 SIZE = 3 * 1024 * 1024 + 32

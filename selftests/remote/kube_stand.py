@@ -14,9 +14,9 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from fixtures.core.requests import KubeChange, KubeExec, KubeGet
 from fixtures.remote.asker import RemoteAsker
 from fixtures.remote.kube import config
+from rke2_acceptance.asking.requests import KubeChange, KubeExec, KubeGet
 from selftests.remote.loop import BACKGROUND
 from selftests.remote.pki import Authority, Pair, kubeconfig
 from selftests.remote.stand import VIP
@@ -24,7 +24,7 @@ from selftests.remote.stand import VIP
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from fixtures.core.requests import Answer, KubeRequest
+    from rke2_acceptance.asking.requests import Answer, KubeRequest
     from selftests.remote.conftest import Site
 
 SERVER = f"https://{VIP}:6443"

@@ -7,14 +7,14 @@ import ssl
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
 
-from fixtures.core.requests import ApiGet
 from fixtures.remote.asker import RemoteAsker
 from fixtures.remote.kubeconfig import READ
+from rke2_acceptance.asking.requests import ApiGet
 from selftests.remote.loop import BACKGROUND
 from selftests.remote.pki import Authority, Pair, kubeconfig
 
 if TYPE_CHECKING:
-    from fixtures.core.requests import Answer
+    from rke2_acceptance.asking.requests import Answer
     from selftests.remote.conftest import Site
 
 VIP = "10.72.0.20"

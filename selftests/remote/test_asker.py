@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.core.requests import HostCommand, Output, Silence
+from rke2_acceptance.asking.requests import HostCommand, Output, Silence
 from selftests.remote.conftest import BASTION
 from selftests.remote.sockets import RawServer, silent
 
@@ -153,7 +153,7 @@ from ipaddress import IPv4Address
 from pathlib import Path
 from rke2_acceptance.inventory.cluster import Bastion, Limits
 from rke2_acceptance.inventory.file import load
-from fixtures.core.requests import HostCommand
+from rke2_acceptance.asking.requests import HostCommand
 from fixtures.remote.asker import RemoteAsker
 from fixtures.remote.bastion import BastionLink
 

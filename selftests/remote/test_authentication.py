@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING
 import paramiko
 import pytest
 
-from fixtures.core.requests import HostCommand, Output, Silence
 from fixtures.remote.asker import RemoteAsker
+from rke2_acceptance.asking.requests import HostCommand, Output, Silence
 from selftests.remote.conftest import BASTION, new_key
 from selftests.remote.sockets import Relay
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.core.requests import HostCommand, Output, Silence
+from rke2_acceptance.asking.requests import HostCommand, Output, Silence
 from selftests.remote.conftest import BASTION
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.core.requests import Output
+from rke2_acceptance.asking.requests import Output
 from selftests.remote.conftest import BASTION
 from selftests.remote.sockets import Relay
 

@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.core.requests import HostCommand, Output, Silence
 from fixtures.remote.following import Lines
+from rke2_acceptance.asking.requests import HostCommand, Output, Silence
 from selftests.remote.conftest import BASTION
 from selftests.remote.shells import ShellHost
 

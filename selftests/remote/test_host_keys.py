@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.core.requests import Output, Silence
+from rke2_acceptance.asking.requests import Output, Silence
 from selftests.remote.conftest import BASTION, known_line, new_key
 
 if TYPE_CHECKING:

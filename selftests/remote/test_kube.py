@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 import asyncssh
 import pytest
 
-from fixtures.core.requests import KubeChange, KubeGet, Output, Refusal, Response, Silence
+from rke2_acceptance.asking.requests import KubeChange, KubeGet, Output, Refusal, Response, Silence
 from selftests.remote.kube_stand import Asked, KubeStand, answering, saying, silent
 from selftests.remote.pki import Authority
 from selftests.remote.sockets import RawServer, reset

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from fixtures.core.requests import KubeGet, Response
+from rke2_acceptance.asking.requests import KubeGet, Response
 from selftests.remote.kube_stand import Asked, KubeStand, files_of, silent
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -26,7 +26,7 @@ from ipaddress import IPv4Address
 from pathlib import Path
 from rke2_acceptance.inventory.cluster import Bastion, Limits
 from rke2_acceptance.inventory.file import load
-from fixtures.core.requests import KubeExec, KubeGet
+from rke2_acceptance.asking.requests import KubeExec, KubeGet
 from fixtures.remote.asker import RemoteAsker
 from fixtures.remote.bastion import BastionLink
 

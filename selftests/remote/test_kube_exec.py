@@ -12,9 +12,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.core.requests import Executed, KubeExec, KubeGet, Refusal, Response, Silence
 from fixtures.remote.errors import LinkError
 from fixtures.remote.kube.program import Run
+from rke2_acceptance.asking.requests import Executed, KubeExec, KubeGet, Refusal, Response, Silence
 from selftests.remote.kube_stand import (
     ETCD,
     SUCCESS,

@@ -10,9 +10,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.core.requests import Response, Silence
 from fixtures.remote.errors import LinkError
 from fixtures.remote.kube.pages import whole
+from rke2_acceptance.asking.requests import Response, Silence
 
 if TYPE_CHECKING:
     from selftests.remote.kube_stand import Asked, KubeStand

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import asyncssh
 import pytest
 
-from fixtures.core.requests import HostCommand, Output, Silence
+from rke2_acceptance.asking.requests import HostCommand, Output, Silence
 from selftests.remote.conftest import BASTION
 from selftests.remote.sockets import (
     Behaviour,

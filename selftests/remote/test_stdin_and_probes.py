@@ -8,15 +8,15 @@ import asyncssh
 import pytest
 
 from fixtures.applylog import evidence
-from fixtures.core.requests import HostCommand, Opened, Output, Refusal, Silence, TcpProbe
+from rke2_acceptance.asking.requests import HostCommand, Opened, Output, Refusal, Silence, TcpProbe
 from selftests.remote.conftest import BASTION
 from selftests.remote.sockets import RawServer, silent
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from fixtures.core.requests import Answer
     from fixtures.remote.asker import RemoteAsker
+    from rke2_acceptance.asking.requests import Answer
     from selftests.remote.conftest import Site
 
 NODE = "10.72.0.22"

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from fixtures.core.requests import HostCommand
+    from rke2_acceptance.asking.requests import HostCommand
     from selftests.remote.conftest import Site
 
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from fixtures.core.requests import HostCommand, is_secret
 from fixtures.session.batch import asked_ahead, requests_of
+from rke2_acceptance.asking.requests import HostCommand, is_secret
 from rke2_acceptance.gates import GATES
 from selftests.gates.world import wetopi
 

@@ -9,8 +9,6 @@ from datetime import UTC, datetime
 import pytest
 
 from fixtures.applylog.redact import redact
-from fixtures.core.requests import HostCommand, Output
-from fixtures.core.waits import eventually
 from fixtures.session.explain import explain
 from fixtures.session.interrupts import Interruptions
 from fixtures.session.outcomes import (
@@ -22,6 +20,8 @@ from fixtures.session.outcomes import (
     message,
     sentence,
 )
+from rke2_acceptance.asking.requests import HostCommand, Output
+from rke2_acceptance.asking.waits import eventually
 from rke2_acceptance.gates import lookup
 from rke2_acceptance.inventory.verdicts import Undecided, Verdict
 

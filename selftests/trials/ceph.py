@@ -6,12 +6,12 @@ import json
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
-from fixtures.core.requests import HostCommand, Output
+from rke2_acceptance.asking.requests import HostCommand, Output
 from selftests.gates.world import AT, wetopi
 from selftests.trials.cluster import Api, Ran
 
 if TYPE_CHECKING:
-    from fixtures.core.requests import Answer, KubeChange, Request
+    from rke2_acceptance.asking.requests import Answer, KubeChange, Request
     from rke2_acceptance.inventory.cluster import Cluster
 
 VOLUMES = "/api/v1/persistentvolumes"

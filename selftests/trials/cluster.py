@@ -7,7 +7,8 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from fixtures.core.requests import (
+from fixtures.trials.trial import Trial
+from rke2_acceptance.asking.requests import (
     Executed,
     HostCommand,
     KubeChange,
@@ -18,14 +19,13 @@ from fixtures.core.requests import (
     Silence,
     line_of,
 )
-from fixtures.core.waits import eventually
-from fixtures.trials.trial import Trial
+from rke2_acceptance.asking.waits import eventually
 from selftests.gates.world import AT, wetopi
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
-    from fixtures.core.requests import Answer, Request
+    from rke2_acceptance.asking.requests import Answer, Request
     from rke2_acceptance.inventory.cluster import Cluster
 
 RUN = "20261130T120000Z-3fa2bc"

@@ -8,13 +8,13 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
-from fixtures.core.requests import HostCommand, KubeChange, Output, Response, Silence
 from fixtures.drills.authorization import Authorization
 from fixtures.drills.flags import Flags
 from fixtures.drills.scene import Scene
 from fixtures.judge.cleanup import repository
 from fixtures.observe.encryption import ANNOTATION
 from fixtures.trials.credential import Cleanup
+from rke2_acceptance.asking.requests import HostCommand, KubeChange, Output, Response, Silence
 from rke2_acceptance.inventory.statements import Statement
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.texts import CPS, items, node_object
@@ -23,8 +23,8 @@ from selftests.gates.world import AT, wetopi
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
-    from fixtures.core.requests import Answer, Request
     from fixtures.judge.cleanup import Event
+    from rke2_acceptance.asking.requests import Answer, Request
 
 STATUS = {"stage": "start", "activekey": "AES-CBC k", "enable": True, "hashmatch": True}
 UID, VERSION = "aaaaaaaa-1111", "12"

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from fixtures.core.requests import KubeChange
+from rke2_acceptance.asking.requests import KubeChange
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.trials.cluster import RUN, Api, running
 

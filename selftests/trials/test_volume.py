@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from fixtures.core.requests import KubeGet, Response
-from fixtures.judge.findings import said
 from fixtures.trials.claimed import CLAIMED
 from fixtures.trials.volume import VolumeLife
+from rke2_acceptance.asking.findings import said
+from rke2_acceptance.asking.requests import KubeGet, Response
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.world import AT
 from selftests.trials.ceph import CephApi, driver
@@ -18,7 +18,7 @@ from selftests.trials.cluster import RUN, running
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from fixtures.core.requests import Answer, Request
+    from rke2_acceptance.asking.requests import Answer, Request
 
 NAME = f"ceph-rbd-test-{RUN.lower()}"
 STEPS = ("bound", "b", "c", "d")

@@ -4,10 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fixtures.judge.findings import said, together
 from fixtures.judge.readiness import Staying
 from fixtures.judge.units import running
-from fixtures.judge.waiting import clears, joining, readiness
 from fixtures.judge.workers import (
     control_planes_tainted,
     joined,
@@ -16,13 +14,15 @@ from fixtures.judge.workers import (
     untainted,
 )
 from fixtures.session.marks import gate
+from rke2_acceptance.asking.findings import said, together
+from rke2_acceptance.asking.waiting import clears, joining, readiness
 
 if TYPE_CHECKING:
-    from fixtures.judge.findings import Findings, Wait
     from fixtures.observe.agents import Agents
-    from fixtures.observe.nodes import Nodes
-    from fixtures.observe.units import Units
     from fixtures.observe.vitals import Vitals
+    from rke2_acceptance.asking.findings import Findings, Wait
+    from rke2_acceptance.asking.host.units import Units
+    from rke2_acceptance.asking.kube.nodes import Nodes
     from rke2_acceptance.inventory.cluster import Cluster, Node
 
 

@@ -7,20 +7,20 @@ from typing import TYPE_CHECKING
 from fixtures.judge import connectivity as tried
 from fixtures.judge import hubble as seen
 from fixtures.judge.cilium_status import counted, good, on_every_node
-from fixtures.judge.findings import said, together
-from fixtures.judge.waiting import clears, starting
 from fixtures.session.marks import gate
 from fixtures.trials.connectivity import connectivity
+from rke2_acceptance.asking.findings import said, together
+from rke2_acceptance.asking.waiting import clears, starting
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from fixtures.core.requests import Follow
-    from fixtures.judge.findings import Findings, Wait
     from fixtures.observe.cilium_status import CiliumStatus
     from fixtures.observe.hubble import Hubble
-    from fixtures.observe.nodes import Nodes
     from fixtures.trials.trial import Trial
+    from rke2_acceptance.asking.findings import Findings, Wait
+    from rke2_acceptance.asking.kube.nodes import Nodes
+    from rke2_acceptance.asking.requests import Follow
     from rke2_acceptance.inventory.cluster import Cluster
 
     Record = Callable[[str, object], None]

@@ -18,23 +18,23 @@ from fixtures.judge.components import (
     places,
     runs,
 )
-from fixtures.judge.findings import said, together
 from fixtures.judge.readiness import Staying, registered_exactly
 from fixtures.judge.units import all_running
-from fixtures.judge.waiting import clears, readiness, settling
 from fixtures.judge.workers import labelled_exactly
 from fixtures.session.marks import gate
+from rke2_acceptance.asking.findings import said, together
+from rke2_acceptance.asking.waiting import clears, readiness, settling
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from fixtures.judge.findings import Findings, Wait
     from fixtures.observe.ciliumnodes import CiliumNodes
     from fixtures.observe.components import Component, Components
-    from fixtures.observe.nodes import Nodes
-    from fixtures.observe.pods import Everywhere
-    from fixtures.observe.units import Units
     from fixtures.observe.vitals import Vitals
+    from rke2_acceptance.asking.findings import Findings, Wait
+    from rke2_acceptance.asking.host.units import Units
+    from rke2_acceptance.asking.kube.nodes import Nodes
+    from rke2_acceptance.asking.kube.pods import Everywhere
     from rke2_acceptance.inventory.cluster import Cluster
 
     Record = Callable[[str, object], None]

@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from fixtures.judge.dns import facts, resolves_to_services
-from fixtures.judge.findings import said
 from fixtures.judge.landing import on_platform_workers, places
-from fixtures.observe.answers import known
 from fixtures.observe.dns import KUBERNETES_SERVICE, SHORT
 from fixtures.session.marks import gate
 from fixtures.trials.isolation import Isolation
+from rke2_acceptance.asking.answers import known
+from rke2_acceptance.asking.findings import said
 
 if TYPE_CHECKING:
     from collections.abc import Callable

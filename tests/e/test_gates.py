@@ -11,23 +11,23 @@ from fixtures.judge.cilium_release import as_designed, released
 from fixtures.judge.cilium_status import counted, good
 from fixtures.judge.cni import before_cilium, decided_by, installed, no_other_network
 from fixtures.judge.components import AGENT, OPERATOR, one_on_each, places, runs
-from fixtures.judge.findings import said, together
 from fixtures.judge.provisioning import found_there, provisioned
-from fixtures.judge.waiting import clears, starting
 from fixtures.session.marks import gate
+from rke2_acceptance.asking.findings import said, together
+from rke2_acceptance.asking.waiting import clears, starting
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from fixtures.judge.findings import Findings, Wait
     from fixtures.observe.cilium_endpoints import CiliumEndpoints
     from fixtures.observe.cilium_lan import CiliumLan
     from fixtures.observe.cilium_release import CiliumRelease
     from fixtures.observe.cilium_status import CiliumStatus
     from fixtures.observe.daemonsets import DaemonSets
-    from fixtures.observe.nodes import Nodes, Registered
-    from fixtures.observe.pods import Pods
     from fixtures.observe.provisioning import Provisioning
+    from rke2_acceptance.asking.findings import Findings, Wait
+    from rke2_acceptance.asking.kube.nodes import Nodes, Registered
+    from rke2_acceptance.asking.kube.pods import Pods
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.inventory.statements import Statement
     from rke2_acceptance.inventory.verdicts import Verdict

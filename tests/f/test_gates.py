@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from fixtures.judge.claims import can_hear, unclaimed
-from fixtures.judge.findings import said, together
 from fixtures.judge.forwarding import accepts_both_ways
 from fixtures.judge.nat import nat_only_to_the_wan
 from fixtures.judge.plan_changes import names_the_plan, told
@@ -21,12 +20,12 @@ from fixtures.judge.routing import (
 )
 from fixtures.judge.tofu import adds_one_nic
 from fixtures.session.marks import gate
+from rke2_acceptance.asking.findings import said, together
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from ipaddress import IPv4Address
 
-    from fixtures.judge.findings import Findings
     from fixtures.observe.claims import Claimants
     from fixtures.observe.echoes import Echoes
     from fixtures.observe.flip import Flips
@@ -36,6 +35,7 @@ if TYPE_CHECKING:
     from fixtures.observe.routes import Interface, Routes
     from fixtures.observe.ruleset import Rulesets
     from fixtures.observe.tofu import Plans
+    from rke2_acceptance.asking.findings import Findings
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.inventory.statements import Statement
 

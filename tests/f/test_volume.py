@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from fixtures.judge.csi_logs import counts, unresolved
-from fixtures.judge.findings import said
 from fixtures.session.marks import gate
+from rke2_acceptance.asking.findings import said
 
 if TYPE_CHECKING:
     from collections.abc import Callable

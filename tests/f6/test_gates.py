@@ -6,18 +6,18 @@ from typing import TYPE_CHECKING
 
 from fixtures.drills.quorum import prove
 from fixtures.judge.etcd import voters_on_every_control_plane
-from fixtures.judge.findings import said, together
 from fixtures.judge.journal import ceases
 from fixtures.session.marks import gate
+from rke2_acceptance.asking.findings import said, together
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from fixtures.drills.memory import Began, Memory
-    from fixtures.judge.findings import Findings, Wait
     from fixtures.observe.api import Api
     from fixtures.observe.etcd import Etcd
     from fixtures.observe.journal import Journals
+    from rke2_acceptance.asking.findings import Findings, Wait
     from rke2_acceptance.inventory.cluster import Cluster, Node
 
 

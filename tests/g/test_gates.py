@@ -17,16 +17,15 @@ from fixtures.judge.argocd import (
 from fixtures.judge.at_rest import CLOCK, came_before
 from fixtures.judge.cleanup import initial_admin, repository
 from fixtures.judge.encryption import protected, settled
-from fixtures.judge.findings import said, together
-from fixtures.judge.waiting import clears
-from fixtures.observe.answers import known
 from fixtures.observe.argocd import CONTROLLER, SERVER
 from fixtures.session.marks import gate
+from rke2_acceptance.asking.answers import known
+from rke2_acceptance.asking.findings import said, together
+from rke2_acceptance.asking.waiting import clears
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
-    from fixtures.judge.findings import Wait
     from fixtures.observe.argocd import ArgoCd
     from fixtures.observe.argocd_cli import ArgoCdCli
     from fixtures.observe.argocd_manifest import ArgoCdManifest
@@ -34,6 +33,7 @@ if TYPE_CHECKING:
     from fixtures.observe.at_rest import AtRest
     from fixtures.observe.encryption import Encryption
     from fixtures.trials.credential import Cleanup
+    from rke2_acceptance.asking.findings import Wait
     from rke2_acceptance.inventory.cluster import Cluster
 
     Record = Callable[[str, object], None]

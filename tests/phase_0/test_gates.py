@@ -9,7 +9,6 @@ from fixtures.judge.at_rest import encrypted
 from fixtures.judge.checkout import recorded
 from fixtures.judge.cluster_facts import compared, facts_agree, variables_agree
 from fixtures.judge.encryption import nothing_to_encrypt, protected, settled
-from fixtures.judge.findings import said, together
 from fixtures.judge.preconditions import (
     controller_ready,
     decisions_merged,
@@ -19,12 +18,12 @@ from fixtures.judge.preconditions import (
 from fixtures.judge.vm_snapshots import names_the_rest, old_enough
 from fixtures.judge.vm_snapshots import recorded as dated
 from fixtures.session.marks import gate
+from rke2_acceptance.asking.findings import said, together
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import NoReturn
 
-    from fixtures.judge.findings import Wait
     from fixtures.observe.ansible_hosts import AnsibleHosts
     from fixtures.observe.checkouts import Checkouts
     from fixtures.observe.controller import Controllers
@@ -34,6 +33,7 @@ if TYPE_CHECKING:
     from fixtures.observe.rke2 import Rke2
     from fixtures.observe.token_file import TokenFiles
     from fixtures.trials.own_secret import OwnSecret
+    from rke2_acceptance.asking.findings import Wait
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.inventory.statements import Statement
 

@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING
 
 from fixtures.judge.api import ready
 from fixtures.judge.etcd import voters_where_applied
-from fixtures.judge.findings import said, settles
 from fixtures.judge.keepalived import as_designed
 from fixtures.judge.network import lost_nothing
 from fixtures.judge.nodes import ready_states, registered
@@ -14,19 +13,20 @@ from fixtures.judge.rke2 import matches_facts
 from fixtures.judge.units import running
 from fixtures.judge.vip import held_by_the_best, places
 from fixtures.session.marks import gate
+from rke2_acceptance.asking.findings import said, settles
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from fixtures.judge.findings import Findings, Wait
     from fixtures.observe.api import Api
     from fixtures.observe.etcd import Etcd
     from fixtures.observe.keepalived import Keepalived
     from fixtures.observe.network import Network
-    from fixtures.observe.nodes import Nodes
     from fixtures.observe.rke2 import Rke2
-    from fixtures.observe.units import Units
     from fixtures.observe.vip import Vip
+    from rke2_acceptance.asking.findings import Findings, Wait
+    from rke2_acceptance.asking.host.units import Units
+    from rke2_acceptance.asking.kube.nodes import Nodes
     from rke2_acceptance.inventory.cluster import Cluster
 
     Record = Callable[[str, object], None]

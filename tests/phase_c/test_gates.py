@@ -6,23 +6,23 @@ from typing import TYPE_CHECKING
 
 from fixtures.judge.api import ready
 from fixtures.judge.etcd import voters_on_every_control_plane
-from fixtures.judge.findings import said, settles, together
 from fixtures.judge.nodes import ready_states, registered, taints
 from fixtures.judge.pods import finished, no_platform_workload, not_registered
 from fixtures.judge.units import running
 from fixtures.judge.vip import held_by_the_best, places
 from fixtures.session.marks import gate
+from rke2_acceptance.asking.findings import said, settles, together
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from fixtures.judge.findings import Findings, Wait
     from fixtures.observe.api import Api
     from fixtures.observe.etcd import Etcd
-    from fixtures.observe.nodes import Nodes
-    from fixtures.observe.pods import Pods
-    from fixtures.observe.units import Units
     from fixtures.observe.vip import Vip
+    from rke2_acceptance.asking.findings import Findings, Wait
+    from rke2_acceptance.asking.host.units import Units
+    from rke2_acceptance.asking.kube.nodes import Nodes
+    from rke2_acceptance.asking.kube.pods import Pods
     from rke2_acceptance.inventory.cluster import Cluster, Node
 
     Record = Callable[[str, object], None]

@@ -1,0 +1,1 @@
+"""Question, answer, finding; the waits. Nothing here opens a connection."""

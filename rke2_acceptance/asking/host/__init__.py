@@ -1,0 +1,1 @@
+"""What any host is asked, whatever the subject: files, units, clock, checkouts."""

@@ -1,0 +1,1 @@
+"""The objects of the Kubernetes API that every subject reads: nodes, pods, namespaces."""

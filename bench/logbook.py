@@ -6,9 +6,9 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, Final
 
-from fixtures.applylog import reading
-from fixtures.applylog.canonical import instant
-from fixtures.applylog.record import EMPTY, GateRecord, Kind, Line
+from rke2_acceptance.applylog import reading
+from rke2_acceptance.applylog.canonical import instant
+from rke2_acceptance.applylog.record import EMPTY, GateRecord, Kind, Line
 from rke2_acceptance.gates import GATES, Each
 from rke2_acceptance.inventory.verdicts import Verdict
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from fixtures.applylog.record import Head
+    from rke2_acceptance.applylog.record import Head
     from rke2_acceptance.gates import Gate
 
 NODES: Final[dict[str, list[str]]] = {

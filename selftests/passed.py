@@ -10,11 +10,11 @@ import hashlib
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
-from fixtures.applylog import history
-from fixtures.applylog.ledger import Ledger
-from fixtures.applylog.record import GateRecord, Kind
 from lab.pki import Pki
 from lab.seed import Seed
+from rke2_acceptance.applylog.counting import history
+from rke2_acceptance.applylog.ledger import Ledger
+from rke2_acceptance.applylog.record import GateRecord, Kind
 from rke2_acceptance.gates import GATES, Each, Phase, lookup
 from rke2_acceptance.inventory.verdicts import Verdict
 

@@ -6,15 +6,15 @@ from typing import TYPE_CHECKING, Protocol
 
 import pytest
 
-from fixtures.applylog.ledger import Ledger
-from fixtures.applylog.record import GateRecord, Kind
+from rke2_acceptance.applylog.ledger import Ledger
+from rke2_acceptance.applylog.record import GateRecord, Kind
 from rke2_acceptance.inventory.verdicts import Verdict
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
     from pathlib import Path
 
-    from fixtures.applylog.canonical import JSON
+    from rke2_acceptance.applylog.canonical import JSON
 
 AT = datetime(2026, 11, 30, 3, 4, 5, tzinfo=UTC)
 IDENTITY = "ab" * 32

@@ -6,12 +6,12 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
-from fixtures.applylog.record import EMPTY, GateRecord, Kind, Line
 from rke2_acceptance import gates
+from rke2_acceptance.applylog.record import EMPTY, GateRecord, Kind, Line
 from rke2_acceptance.inventory.verdicts import Verdict
 
 if TYPE_CHECKING:
-    from fixtures.applylog.canonical import JSON
+    from rke2_acceptance.applylog.canonical import JSON
 
 AT: Final = datetime(2026, 11, 30, 3, 4, 5, tzinfo=UTC)
 IDENTITY: Final = "ab" * 32

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.applylog.alive import Life, alive
-from fixtures.applylog.errors import LedgerError
+from rke2_acceptance.applylog.alive import Life, alive
+from rke2_acceptance.applylog.errors import LedgerError
 from selftests.project.tree import ROOT
 
 if TYPE_CHECKING:
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 HOLD = (
     "import sys, time\n"
     "from pathlib import Path\n"
-    "from fixtures.applylog.alive import Life\n"
+    "from rke2_acceptance.applylog.alive import Life\n"
     "life = Life(Path(sys.argv[1]), 'other')\n"
     "life.begin()\n"
     "print('held', flush=True)\n"

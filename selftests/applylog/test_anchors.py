@@ -9,12 +9,12 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from fixtures.applylog import anchors
 from fixtures.applylog.__main__ import main
-from fixtures.applylog.canonical import moment
-from fixtures.applylog.errors import LedgerError
-from fixtures.applylog.ledger import HEAD, LOG, Ledger
-from fixtures.applylog.record import EMPTY, Kind, Line
+from rke2_acceptance.applylog import anchors
+from rke2_acceptance.applylog.canonical import moment
+from rke2_acceptance.applylog.errors import LedgerError
+from rke2_acceptance.applylog.ledger import HEAD, LOG, Ledger
+from rke2_acceptance.applylog.record import EMPTY, Kind, Line
 
 if TYPE_CHECKING:
     from pathlib import Path

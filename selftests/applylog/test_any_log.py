@@ -19,11 +19,11 @@ from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
 from fixtures.applylog.__main__ import main
-from fixtures.applylog.canonical import canonical
-from fixtures.applylog.reading import HEAD, LOG
-from fixtures.applylog.record import EMPTY, Kind, Line
-from fixtures.applylog.redact import MARK
 from rke2_acceptance import gates
+from rke2_acceptance.applylog.canonical import canonical
+from rke2_acceptance.applylog.reading import HEAD, LOG
+from rke2_acceptance.applylog.record import EMPTY, Kind, Line
+from rke2_acceptance.applylog.redaction.redact import MARK
 from rke2_acceptance.asking.milestones import BEGIN, LOCKING, LOOKED_AFTER, RECOVERED
 from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.applylog.story import AT
@@ -31,7 +31,7 @@ from selftests.applylog.story import AT
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from fixtures.applylog.ledger import Ledger
+    from rke2_acceptance.applylog.ledger import Ledger
 
     Fields = dict[str, Any]
 

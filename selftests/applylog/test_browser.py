@@ -9,8 +9,8 @@ import pytest
 
 from bench.browser import Browser, browser
 from fixtures.applylog import render
-from fixtures.applylog.ledger import Ledger
-from fixtures.applylog.record import GateRecord, Kind
+from rke2_acceptance.applylog.ledger import Ledger
+from rke2_acceptance.applylog.record import GateRecord, Kind
 from rke2_acceptance.inventory.verdicts import Verdict
 
 if TYPE_CHECKING:

@@ -11,10 +11,10 @@ import pytest
 
 from fixtures.applylog import advice
 from fixtures.applylog.__main__ import main
-from fixtures.applylog.ledger import Ledger
-from fixtures.applylog.record import GateRecord, Kind
-from fixtures.applylog.standing import standings
 from rke2_acceptance import gates
+from rke2_acceptance.applylog.counting.standing import standings
+from rke2_acceptance.applylog.ledger import Ledger
+from rke2_acceptance.applylog.record import GateRecord, Kind
 from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.applylog.story import NODES, Story, keys, usual
 

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from fixtures.applylog import anchors
-from fixtures.applylog.ledger import Ledger
-from fixtures.applylog.record import Kind
+from rke2_acceptance.applylog import anchors
+from rke2_acceptance.applylog.ledger import Ledger
+from rke2_acceptance.applylog.record import Kind
 
 if TYPE_CHECKING:
     from collections.abc import Callable

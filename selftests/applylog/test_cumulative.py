@@ -10,11 +10,11 @@ import pytest
 
 from fixtures.applylog import render
 from fixtures.applylog.cumulative import log_page
-from fixtures.applylog.history import runs
-from fixtures.applylog.ledger import Ledger
 from fixtures.applylog.page import Rendering
 from fixtures.applylog.past import Past
-from fixtures.applylog.record import EMPTY, GateRecord, Kind, Line
+from rke2_acceptance.applylog.counting.history import runs
+from rke2_acceptance.applylog.ledger import Ledger
+from rke2_acceptance.applylog.record import EMPTY, GateRecord, Kind, Line
 from rke2_acceptance.gates import GATES
 from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.applylog.test_pages import Structure

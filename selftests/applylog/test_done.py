@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.applylog import done
 from fixtures.applylog.__main__ import main
 from fixtures.applylog.console import done_lines
 from fixtures.applylog.definition import told_shortly
-from fixtures.applylog.done import State
-from fixtures.applylog.record import Kind
 from rke2_acceptance import gates
+from rke2_acceptance.applylog.counting import done
+from rke2_acceptance.applylog.counting.done import State
+from rke2_acceptance.applylog.record import Kind
 from rke2_acceptance.gates.done import ROWS
 from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.applylog.story import Story, keys, usual
@@ -20,7 +20,7 @@ from selftests.applylog.story import Story, keys, usual
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from fixtures.applylog.ledger import Ledger
+    from rke2_acceptance.applylog.ledger import Ledger
 
     Decide = Callable[..., None]
 

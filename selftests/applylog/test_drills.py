@@ -8,17 +8,17 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from fixtures.applylog import history
 from fixtures.applylog.console import run_lines
 from fixtures.applylog.fragments import gate_detail
-from fixtures.applylog.record import GateRecord, Kind
+from rke2_acceptance.applylog.counting import history
+from rke2_acceptance.applylog.record import GateRecord, Kind
 from selftests.applylog.test_pages import Structure
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from fixtures.applylog.canonical import JSON
-    from fixtures.applylog.ledger import Ledger
+    from rke2_acceptance.applylog.canonical import JSON
+    from rke2_acceptance.applylog.ledger import Ledger
 
 SVG = '<svg xmlns="http://www.w3.org/2000/svg"><script>alert(1)</script></svg>'
 LANE: dict[str, JSON] = {

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.applylog import evidence
-from fixtures.applylog.redact import MARK, Redactor
+from rke2_acceptance.applylog import evidence
+from rke2_acceptance.applylog.redaction.redact import MARK, Redactor
 from rke2_acceptance.asking.requests import ApiGet, HostCommand, Output, Refusal, Response, Silence
 
 if TYPE_CHECKING:

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.applylog import anchors
-from fixtures.applylog.errors import LedgerFull
-from fixtures.applylog.ledger import RESERVE, Ledger
-from fixtures.applylog.record import Kind
+from rke2_acceptance.applylog import anchors
+from rke2_acceptance.applylog.errors import LedgerFull
+from rke2_acceptance.applylog.ledger import RESERVE, Ledger
+from rke2_acceptance.applylog.record import Kind
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -4,10 +4,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.applylog import history
-from fixtures.applylog.ledger import Ledger
-from fixtures.applylog.record import Kind
 from rke2_acceptance import gates
+from rke2_acceptance.applylog.counting import history
+from rke2_acceptance.applylog.ledger import Ledger
+from rke2_acceptance.applylog.record import Kind
 from rke2_acceptance.inventory.verdicts import Verdict
 
 if TYPE_CHECKING:

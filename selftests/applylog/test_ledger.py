@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.applylog import anchors
-from fixtures.applylog.errors import LedgerError
-from fixtures.applylog.ledger import LOCK, LOG, RESERVE, Ledger
-from fixtures.applylog.record import Head, Kind
+from rke2_acceptance.applylog import anchors
+from rke2_acceptance.applylog.errors import LedgerError
+from rke2_acceptance.applylog.ledger import LOCK, LOG, RESERVE, Ledger
+from rke2_acceptance.applylog.record import Head, Kind
 
 if TYPE_CHECKING:
     from pathlib import Path

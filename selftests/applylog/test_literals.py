@@ -8,7 +8,7 @@ import urllib.parse
 
 import pytest
 
-from fixtures.applylog.redact import MARK, Redactor, redact
+from rke2_acceptance.applylog.redaction.redact import MARK, Redactor, redact
 from selftests.applylog.test_redact import BODY, HEX32
 
 

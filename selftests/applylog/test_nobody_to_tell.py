@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING
 import pytest
 
 from fixtures.applylog import __main__ as command_line
-from fixtures.applylog.record import Kind
+from rke2_acceptance.applylog.record import Kind
 from selftests.project.tree import ROOT
 
 if TYPE_CHECKING:
-    from fixtures.applylog.ledger import Ledger
+    from rke2_acceptance.applylog.ledger import Ledger
 
 COMMANDS = ["status", "dod", "show", "verify", "render"]
 

@@ -8,18 +8,20 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.applylog import anchors, done, history, pages, render
-from fixtures.applylog.errors import LedgerError
+from fixtures.applylog import pages, render
 from fixtures.applylog.exhibits import cap_for, duration
-from fixtures.applylog.ledger import Ledger
 from fixtures.applylog.page import Rendering, digest, source
-from fixtures.applylog.record import EMPTY, GateRecord, Kind, Line
+from rke2_acceptance.applylog import anchors
+from rke2_acceptance.applylog.counting import done, history
+from rke2_acceptance.applylog.errors import LedgerError
+from rke2_acceptance.applylog.ledger import Ledger
+from rke2_acceptance.applylog.record import EMPTY, GateRecord, Kind, Line
 from rke2_acceptance.inventory.verdicts import Verdict
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from fixtures.applylog.canonical import JSON
+    from rke2_acceptance.applylog.canonical import JSON
 
     MakeRecord = Callable[..., GateRecord]
     Decide = Callable[..., None]

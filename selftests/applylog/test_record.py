@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.applylog.canonical import canonical, instant, moment
-from fixtures.applylog.errors import RecordError
-from fixtures.applylog.record import EMPTY, GENESIS, GateRecord, Head, Kind, Line
+from rke2_acceptance.applylog.canonical import canonical, instant, moment
+from rke2_acceptance.applylog.errors import RecordError
+from rke2_acceptance.applylog.record import EMPTY, GENESIS, GateRecord, Head, Kind, Line
 from rke2_acceptance.inventory.verdicts import Verdict
 
 AT = datetime(2026, 11, 30, 3, 4, 5, 678901, tzinfo=UTC)

@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from fixtures.applylog.redact import MARK, Redactor, redact
+from rke2_acceptance.applylog.redaction.redact import MARK, Redactor, redact
 
 SECRET = "hunter2-Correct.Horse9"
 HEX32 = "0123456789abcdef" * 2

@@ -8,7 +8,7 @@ import urllib.parse
 
 import pytest
 
-from fixtures.applylog.redact import MARK, redact
+from rke2_acceptance.applylog.redaction.redact import MARK, redact
 
 SECRET = "Zq9xHunter2Pass77"
 FIELD = {"name": "DB_PASSWORD", "value": SECRET}

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from fixtures.applylog.redact import MARK, Redactor, redact
+from rke2_acceptance.applylog.redaction.redact import MARK, Redactor, redact
 from selftests.applylog.test_redact import KEPT, PLANTED, TOKENS, WHOLE
 
 HOSTILE = [

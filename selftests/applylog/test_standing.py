@@ -6,17 +6,17 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.applylog.log import Log
-from fixtures.applylog.record import Kind
-from fixtures.applylog.standing import Standing, standings
 from rke2_acceptance import gates
+from rke2_acceptance.applylog.counting.log import Log
+from rke2_acceptance.applylog.counting.standing import Standing, standings
+from rke2_acceptance.applylog.record import Kind
 from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.applylog.story import IDENTITY, Story, keys
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from fixtures.applylog.ledger import Ledger
+    from rke2_acceptance.applylog.ledger import Ledger
 
     Decide = Callable[..., None]
 

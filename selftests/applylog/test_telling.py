@@ -2,11 +2,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fixtures.applylog.record import Kind
-from fixtures.applylog.telling import told
+from rke2_acceptance.applylog.describe import told
+from rke2_acceptance.applylog.record import Kind
 
 if TYPE_CHECKING:
-    from fixtures.applylog.ledger import Ledger
+    from rke2_acceptance.applylog.ledger import Ledger
 
 
 def test_a_step_is_told_as_what_was_done_where(ledger: Ledger) -> None:

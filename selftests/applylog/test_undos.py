@@ -7,18 +7,18 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.applylog import done
 from fixtures.applylog.advice import next_command
 from fixtures.applylog.console import done_lines, status_lines
-from fixtures.applylog.log import Log
-from fixtures.applylog.record import Kind
-from fixtures.applylog.standing import standings
+from rke2_acceptance.applylog.counting import done
+from rke2_acceptance.applylog.counting.log import Log
+from rke2_acceptance.applylog.counting.standing import standings
+from rke2_acceptance.applylog.record import Kind
 from rke2_acceptance.asking.milestones import LOCKING, LOOKED_AFTER, RECOVERED
 from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.applylog.story import AT, Story
 
 if TYPE_CHECKING:
-    from fixtures.applylog.canonical import JSON
+    from rke2_acceptance.applylog.canonical import JSON
 
 
 @pytest.fixture

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from fixtures.applylog.record import EMPTY, Kind, Line
-from fixtures.applylog.unfinished import unfinished
+from rke2_acceptance.applylog.counting.unfinished import unfinished
+from rke2_acceptance.applylog.record import EMPTY, Kind, Line
 from rke2_acceptance.asking.milestones import LOOKED_AFTER
 
 AT = datetime(2026, 11, 30, 12, 0, tzinfo=UTC)

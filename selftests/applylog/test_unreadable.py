@@ -13,7 +13,7 @@ from fixtures.applylog.__main__ import NO_LOG, main
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from fixtures.applylog.ledger import Ledger
+    from rke2_acceptance.applylog.ledger import Ledger
 
 COMMANDS = pytest.mark.parametrize("command", ["status", "show", "dod", "verify", "render"])
 

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fixtures.applylog.markup import element, join
-from fixtures.applylog.visible import one_line, visible
+from rke2_acceptance.applylog.visible import one_line, visible
 
 
 def test_control_and_format_characters_are_spelled_out() -> None:

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING
 
 from bench import logbook
 from bench.opening import Opened, missed, told
-from fixtures.applylog import anchors
-from fixtures.applylog.reading import read
-from fixtures.applylog.record import Kind
+from rke2_acceptance.applylog import anchors
+from rke2_acceptance.applylog.reading import read
+from rke2_acceptance.applylog.record import Kind
 
 if TYPE_CHECKING:
     from pathlib import Path

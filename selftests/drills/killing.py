@@ -16,9 +16,9 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
-from fixtures.applylog import ledger
-from fixtures.applylog.ledger import Ledger
-from fixtures.applylog.record import Kind, Line
+from rke2_acceptance.applylog import ledger
+from rke2_acceptance.applylog.ledger import Ledger
+from rke2_acceptance.applylog.record import Kind, Line
 from rke2_acceptance.asking.milestones import LOOKED_AFTER
 
 _write = Ledger.append

@@ -12,9 +12,9 @@ from itertools import count
 from typing import TYPE_CHECKING, Any, Self
 
 from fixtures.applylog.__main__ import main as applylog
-from fixtures.applylog.ledger import Ledger
-from fixtures.applylog.log import Log
-from fixtures.applylog.reading import read
+from rke2_acceptance.applylog.counting.log import Log
+from rke2_acceptance.applylog.ledger import Ledger
+from rke2_acceptance.applylog.reading import read
 from rke2_acceptance.asking.milestones import LOOKED_AFTER
 from rke2_acceptance.gates import GATES
 from selftests.passed import CONTROL_PLANES, RUN, write

@@ -6,12 +6,12 @@ from datetime import UTC, datetime
 
 import pytest
 
-from fixtures.applylog.redact import MARK, REDACTOR
 from fixtures.judge import cleanup
 from fixtures.judge.at_rest import encrypted, facts
 from fixtures.judge.cleanup import Credential, Event, Stop
 from fixtures.observe.at_rest import Raw, Secret, Stored, Version
 from fixtures.observe.encryption import ANNOTATION, Encrypted, EncryptionStatus, Key, StatusOf
+from rke2_acceptance.applylog.redaction.redact import MARK, REDACTOR
 from rke2_acceptance.asking.answers import Unknown
 from rke2_acceptance.asking.kube.nodes import Registered, RegisteredNode
 from rke2_acceptance.inventory.cluster import Label

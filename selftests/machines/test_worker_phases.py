@@ -10,9 +10,6 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import yaml
 
-from fixtures.applylog.history import identity_of
-from fixtures.applylog.ledger import Ledger
-from fixtures.applylog.record import GateRecord, Kind
 from fixtures.judge import components
 from fixtures.session.prerequisites import missing
 from machines import (
@@ -34,6 +31,9 @@ from machines.dirs import CHECKOUT
 from machines.errors import LabError
 from machines.pki import Pair
 from rke2_acceptance import gates
+from rke2_acceptance.applylog.counting.history import identity_of
+from rke2_acceptance.applylog.ledger import Ledger
+from rke2_acceptance.applylog.record import GateRecord, Kind
 from rke2_acceptance.gates import Phase, of_phase
 from rke2_acceptance.inventory import file as inventory_file
 from rke2_acceptance.inventory.verdicts import Verdict

@@ -14,11 +14,11 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from fixtures.applylog.history import identity_of
-from fixtures.applylog.ledger import Ledger
-from fixtures.applylog.record import GateRecord, Kind
 from machines.expectations import UNASKED_D2, UNASKED_E
 from rke2_acceptance import gates
+from rke2_acceptance.applylog.counting.history import identity_of
+from rke2_acceptance.applylog.ledger import Ledger
+from rke2_acceptance.applylog.record import GateRecord, Kind
 from rke2_acceptance.inventory.verdicts import Verdict
 
 if TYPE_CHECKING:

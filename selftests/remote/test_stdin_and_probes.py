@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import asyncssh
 import pytest
 
-from fixtures.applylog import evidence
+from rke2_acceptance.applylog import evidence
 from rke2_acceptance.asking.requests import HostCommand, Opened, Output, Refusal, Silence, TcpProbe
 from selftests.remote.conftest import BASTION
 from selftests.remote.sockets import RawServer, silent

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.applylog.ledger import Ledger
-from fixtures.applylog.record import Kind
 from lab.scenario import load
+from rke2_acceptance.applylog.ledger import Ledger
+from rke2_acceptance.applylog.record import Kind
 from rke2_acceptance.gates import Phase, of_phase
 from selftests.passed import pass_all_before, pass_also
 from selftests.scenarios.comparing import cases, compare, expected

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.applylog import history
 from lab import phase as applied
 from lab.scenario import load
+from rke2_acceptance.applylog.counting import history
 from rke2_acceptance.gates import Gate, Phase, phase_d, phase_d2
 from selftests.passed import NODES, pass_all_before
 from selftests.scenarios.comparing import cases, compare, expected

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from fixtures.applylog.record import GateRecord
 from fixtures.session import attesting, selection, wording
+from rke2_acceptance.applylog.record import GateRecord
 from rke2_acceptance.gates.gate import Gate, Phase
 from rke2_acceptance.inventory.verdicts import Undecided, Verdict
 from selftests.gates.world import wetopi

@@ -6,14 +6,15 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.applylog import advice, history
-from fixtures.applylog.ledger import Ledger
-from fixtures.applylog.record import Kind
-from fixtures.applylog.standing import standings
+from fixtures.applylog import advice
 from fixtures.session.barring import first_of_all
 from fixtures.session.prerequisites import missing, names_needed
 from fixtures.session.run import Run
 from rke2_acceptance import gates
+from rke2_acceptance.applylog.counting import history
+from rke2_acceptance.applylog.counting.standing import standings
+from rke2_acceptance.applylog.ledger import Ledger
+from rke2_acceptance.applylog.record import Kind
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.passed import RUN, pass_all_before, write

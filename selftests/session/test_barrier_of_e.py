@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.applylog import history
-from fixtures.applylog.ledger import Ledger
-from fixtures.applylog.record import GateRecord, Kind
 from fixtures.session.prerequisites import missing, names_needed
 from rke2_acceptance import gates
+from rke2_acceptance.applylog.counting import history
+from rke2_acceptance.applylog.ledger import Ledger
+from rke2_acceptance.applylog.record import GateRecord, Kind
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.project.tree import ROOT

@@ -6,9 +6,9 @@ from datetime import UTC, datetime
 
 import pytest
 
-from fixtures.applylog.record import EMPTY, Kind, Line
 from fixtures.session.left_secrets import left
 from fixtures.trials.own_secret import MAKE, REMOVE
+from rke2_acceptance.applylog.record import EMPTY, Kind, Line
 
 AT = datetime(2026, 11, 30, 12, 0, tzinfo=UTC)
 

@@ -8,7 +8,6 @@ from datetime import UTC, datetime
 
 import pytest
 
-from fixtures.applylog.redact import redact
 from fixtures.session.explain import explain
 from fixtures.session.interrupts import Interruptions
 from fixtures.session.outcomes import (
@@ -20,6 +19,7 @@ from fixtures.session.outcomes import (
     message,
     sentence,
 )
+from rke2_acceptance.applylog.redaction.redact import redact
 from rke2_acceptance.asking.requests import HostCommand, Output
 from rke2_acceptance.asking.waits import eventually
 from rke2_acceptance.gates import lookup

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.applylog.record import Kind
 from fixtures.session import recalling
+from rke2_acceptance.applylog.record import Kind
 from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.applylog.story import IDENTITY, Story
 from selftests.session.suite import log_lines, suite, verdicts

@@ -18,7 +18,7 @@ def test_a_signal_while_the_run_is_opened_still_gives_it_an_end(
     tmp_path: Path, with_plugin: Callable[..., Ended]
 ) -> None:
     source = MEDDLE + (
-        "from fixtures.applylog.ledger import Ledger\n"
+        "from rke2_acceptance.applylog.ledger import Ledger\n"
         "append = Ledger.append\n"
         "def signalled(self, kind, /, **fields):\n"
         "    line = append(self, kind, **fields)\n"

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.applylog.redact import MARK, Redactor
-from fixtures.session import surroundings
 from fixtures.session.live import LiveLine
+from rke2_acceptance.applylog.redaction import environment_secrets as surroundings
+from rke2_acceptance.applylog.redaction.redact import MARK, Redactor
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -41,7 +41,7 @@ def test_the_live_line_tells_no_secret(
 ) -> None:
     redactor = Redactor()
     redactor.learn(SECRET)
-    monkeypatch.setattr("fixtures.applylog.redact.redact", redactor.text)
+    monkeypatch.setattr("rke2_acceptance.applylog.redaction.redact.redact", redactor.text)
     live = LiveLine()
     live._fd, live._tty = 2, True
     live.say(f"doing it with {SECRET}")

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from fixtures.applylog.record import EMPTY, Kind, Line
 from fixtures.session.sweeping import leftovers
 from fixtures.session.volumes_left import unfinished
 from fixtures.trials.adoption import ADOPT
 from fixtures.trials.claimed import CLAIMED
+from rke2_acceptance.applylog.record import EMPTY, Kind, Line
 from rke2_acceptance.asking.kube.namespaces import Namespace
 from rke2_acceptance.inventory.cluster import Label
 from rke2_acceptance.inventory.ownership import MANAGED_BY, RUN

@@ -1,0 +1,1 @@
+"""The dated apply log: its lines, their chain, and what anchors it."""

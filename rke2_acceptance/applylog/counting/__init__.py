@@ -1,0 +1,1 @@
+"""What the log says now: which verdicts count, what is open, what is done."""

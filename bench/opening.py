@@ -12,7 +12,7 @@ from typing import Final
 
 from bench import logbook
 from bench.browser import Browser, browser, installed
-from fixtures.applylog import render
+from rke2_acceptance.report.pages import render
 
 ENTRIES: Final = 10_000
 FEW: Final = 100

@@ -9,12 +9,12 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from fixtures.applylog.__main__ import main
 from rke2_acceptance.applylog import anchors
 from rke2_acceptance.applylog.canonical import moment
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.ledger import HEAD, LOG, Ledger
 from rke2_acceptance.applylog.record import EMPTY, Kind, Line
+from rke2_acceptance.report.command import main
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -18,7 +18,6 @@ import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from fixtures.applylog.__main__ import main
 from rke2_acceptance import gates
 from rke2_acceptance.applylog.canonical import canonical
 from rke2_acceptance.applylog.reading import HEAD, LOG
@@ -26,6 +25,7 @@ from rke2_acceptance.applylog.record import EMPTY, Kind, Line
 from rke2_acceptance.applylog.redaction.redact import MARK
 from rke2_acceptance.asking.milestones import BEGIN, LOCKING, LOOKED_AFTER, RECOVERED
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.report.command import main
 from selftests.applylog.story import AT
 
 if TYPE_CHECKING:

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from bench.browser import Browser, browser
-from fixtures.applylog import render
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import GateRecord, Kind
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.report.pages import render
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

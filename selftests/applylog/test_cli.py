@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.applylog import advice
-from fixtures.applylog.__main__ import main
 from rke2_acceptance import gates
 from rke2_acceptance.applylog.counting.standing import standings
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import GateRecord, Kind
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.report import advice
+from rke2_acceptance.report.command import main
 from selftests.applylog.story import NODES, Story, keys, usual
 
 if TYPE_CHECKING:

@@ -8,15 +8,15 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.applylog import render
-from fixtures.applylog.cumulative import log_page
-from fixtures.applylog.page import Rendering
-from fixtures.applylog.past import Past
 from rke2_acceptance.applylog.counting.history import runs
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import EMPTY, GateRecord, Kind, Line
 from rke2_acceptance.gates import GATES
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.report.pages import render
+from rke2_acceptance.report.pages.cumulative import log_page
+from rke2_acceptance.report.pages.frame import Rendering
+from rke2_acceptance.report.pages.past import Past
 from selftests.applylog.test_pages import Structure
 
 if TYPE_CHECKING:

@@ -6,15 +6,15 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.applylog.__main__ import main
-from fixtures.applylog.console import done_lines
-from fixtures.applylog.definition import told_shortly
 from rke2_acceptance import gates
 from rke2_acceptance.applylog.counting import done
 from rke2_acceptance.applylog.counting.done import State
 from rke2_acceptance.applylog.record import Kind
 from rke2_acceptance.gates.done import ROWS
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.report.command import main
+from rke2_acceptance.report.console import done_lines
+from rke2_acceptance.report.pages.definition_of_done import told_shortly
 from selftests.applylog.story import Story, keys, usual
 
 if TYPE_CHECKING:

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from fixtures.applylog.console import run_lines
-from fixtures.applylog.fragments import gate_detail
 from rke2_acceptance.applylog.counting import history
 from rke2_acceptance.applylog.record import GateRecord, Kind
+from rke2_acceptance.report.console import run_lines
+from rke2_acceptance.report.pages.fragments import gate_detail
 from selftests.applylog.test_pages import Structure
 
 if TYPE_CHECKING:

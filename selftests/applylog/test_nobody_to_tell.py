@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.applylog import __main__ as command_line
 from rke2_acceptance.applylog.record import Kind
+from rke2_acceptance.report import command as command_line
 from selftests.project.tree import ROOT
 
 if TYPE_CHECKING:

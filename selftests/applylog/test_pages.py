@@ -8,15 +8,16 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.applylog import pages, render
-from fixtures.applylog.exhibits import cap_for, duration
-from fixtures.applylog.page import Rendering, digest, source
 from rke2_acceptance.applylog import anchors
 from rke2_acceptance.applylog.counting import done, history
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import EMPTY, GateRecord, Kind, Line
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.report.pages import render
+from rke2_acceptance.report.pages import run_page as pages
+from rke2_acceptance.report.pages.evidence import cap_for, duration
+from rke2_acceptance.report.pages.frame import Rendering, digest, source
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.applylog.advice import next_command
-from fixtures.applylog.console import done_lines, status_lines
 from rke2_acceptance.applylog.counting import done
 from rke2_acceptance.applylog.counting.log import Log
 from rke2_acceptance.applylog.counting.standing import standings
 from rke2_acceptance.applylog.record import Kind
 from rke2_acceptance.asking.milestones import LOCKING, LOOKED_AFTER, RECOVERED
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.report.advice import next_command
+from rke2_acceptance.report.console import done_lines, status_lines
 from selftests.applylog.story import AT, Story
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.applylog.__main__ import NO_LOG, main
+from rke2_acceptance.report.command import NO_LOG, main
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -6,8 +6,8 @@ import unicodedata
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.applylog.markup import element, join
 from rke2_acceptance.applylog.visible import one_line, visible
+from rke2_acceptance.report.pages.markup import element, join
 
 
 def test_control_and_format_characters_are_spelled_out() -> None:

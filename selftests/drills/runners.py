@@ -11,12 +11,12 @@ from dataclasses import dataclass
 from itertools import count
 from typing import TYPE_CHECKING, Any, Self
 
-from fixtures.applylog.__main__ import main as applylog
 from rke2_acceptance.applylog.counting.log import Log
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.reading import read
 from rke2_acceptance.asking.milestones import LOOKED_AFTER
 from rke2_acceptance.gates import GATES
+from rke2_acceptance.report.command import main as applylog
 from selftests.passed import CONTROL_PLANES, RUN, write
 from selftests.project.tree import ROOT
 from selftests.session.suite import Ended, environment, log_lines

@@ -11,8 +11,6 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from fixtures.applylog.__main__ import NO_LOG
-from fixtures.applylog.__main__ import main as applylog
 from fixtures.judge.vm_snapshots import names_the_rest
 from lab.__main__ import _parser as lab_parser
 from lab.storage import FSID
@@ -21,6 +19,8 @@ from machines.faults import FAULTS
 from rke2_acceptance.gates import GATES, Phase
 from rke2_acceptance.inventory.file import load as load_inventory
 from rke2_acceptance.inventory.statements import Statement
+from rke2_acceptance.report.command import NO_LOG
+from rke2_acceptance.report.command import main as applylog
 from selftests.project.commands import PAGES, commands, of_blocks
 from selftests.project.tree import ROOT
 from selftests.session.suite import WETOPI, log_lines, suite

@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.applylog import advice
 from fixtures.session.barring import first_of_all
 from fixtures.session.prerequisites import missing, names_needed
 from fixtures.session.run import Run
@@ -17,6 +16,7 @@ from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import Kind
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.report import advice
 from selftests.passed import RUN, pass_all_before, write
 from selftests.project.tree import ROOT
 from selftests.session.suite import log_lines, suite, verdicts

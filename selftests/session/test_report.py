@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from fixtures.applylog.drills import drill
 from rke2_acceptance.applylog import anchors
 from rke2_acceptance.applylog.counting.drill_history import Course
 from rke2_acceptance.gates import Phase
+from rke2_acceptance.report.pages.drills import drill
 from selftests.passed import pass_all_before
 from selftests.session.suite import log_lines, suite
 

@@ -1,0 +1,1 @@
+"""The apply log for a reader: status, advice, pages."""

@@ -1,0 +1,1 @@
+"""The apply log as self-contained HTML."""

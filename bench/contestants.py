@@ -53,8 +53,8 @@ class Suite:
 
     def __init__(self, stand: Stand) -> None:
         # Here, so that the memory of others is not that of what they don't use.
-        from fixtures.remote.asker import RemoteAsker  # noqa: PLC0415
-        from fixtures.remote.bastion import BastionLink  # noqa: PLC0415
+        from rke2_acceptance.reach.asker import RemoteAsker  # noqa: PLC0415
+        from rke2_acceptance.reach.ssh.bastion import BastionLink  # noqa: PLC0415
 
         self._stand = stand
         self._asker = RemoteAsker(stand.cluster, BastionLink(stand.cluster))

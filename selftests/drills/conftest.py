@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from fixtures.drills.probes import Bastion
-    from fixtures.remote.bastion import BastionLink
+    from rke2_acceptance.reach.ssh.bastion import BastionLink
 
 __all__ = ["site", "wetopi"]
 

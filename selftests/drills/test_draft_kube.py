@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from fixtures.drills.draft import Asked, PaperAsker
-from fixtures.remote.kube import config
 from rke2_acceptance.asking.requests import (
     ApiGet,
     Executed,
@@ -14,6 +13,7 @@ from rke2_acceptance.asking.requests import (
     Response,
     Silence,
 )
+from rke2_acceptance.reach.kube import config
 from selftests.gates.world import wetopi
 
 CLUSTER = wetopi()

@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING
 import pytest
 
 from fixtures.drills.samples import State, Target
-from fixtures.remote.errors import LinkError, SilentError
+from rke2_acceptance.reach.errors import LinkError, SilentError
 from selftests.drills.conftest import PROHIBITED
 from selftests.remote.sockets import Relay
 
 if TYPE_CHECKING:
-    from fixtures.remote.bastion import BastionLink
-    from fixtures.remote.channel import Channel
+    from rke2_acceptance.reach.ssh.bastion import BastionLink
+    from rke2_acceptance.reach.ssh.channel import Channel
     from selftests.drills.conftest import Stage
 
 

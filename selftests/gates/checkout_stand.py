@@ -7,10 +7,10 @@ import subprocess
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
-from fixtures.remote import controller
-from fixtures.remote.errors import LinkError
 from rke2_acceptance.asking.requests import HostCommand, Silence
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.reach import controller
+from rke2_acceptance.reach.errors import LinkError
 from selftests.gates.world import AT, wetopi
 
 if TYPE_CHECKING:

@@ -9,9 +9,6 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.remote.asker import RemoteAsker
-from fixtures.remote.bastion import BastionLink
-from fixtures.remote.kube import pages
 from lab.faults import FAULTS
 from lab.phase import Phase
 from lab.replies import Reply
@@ -25,6 +22,9 @@ from rke2_acceptance.asking.requests import (
     Silence,
 )
 from rke2_acceptance.inventory.file import load
+from rke2_acceptance.reach.asker import RemoteAsker
+from rke2_acceptance.reach.kube import pages
+from rke2_acceptance.reach.ssh.bastion import BastionLink
 from selftests.remote.loop import BACKGROUND
 
 if TYPE_CHECKING:

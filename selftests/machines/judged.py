@@ -12,9 +12,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from fixtures.remote import controller
 from machines import tofu
 from machines.tofu_cases import CASES
+from rke2_acceptance.reach import controller
 from selftests.gates import real_plans
 
 if TYPE_CHECKING:

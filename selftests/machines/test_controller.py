@@ -16,12 +16,12 @@ from fixtures.observe.ansible_hosts import AnsibleHosts
 from fixtures.observe.checkouts import Checkouts
 from fixtures.observe.group_variables import GroupVariablesOf
 from fixtures.observe.token_file import TokenFiles
-from fixtures.remote import controller as commands
 from machines import controller, dirs, encryption_faults, lab, plan, precondition_faults
 from machines import inventory as lab_inventory
 from rke2_acceptance.asking.findings import together
 from rke2_acceptance.asking.requests import CONTROLLER, HostCommand
 from rke2_acceptance.inventory import file as inventory_file
+from rke2_acceptance.reach import controller as commands
 from selftests.gates.real_plans import Commands
 
 if TYPE_CHECKING:

@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING
 import asyncssh
 import pytest
 
-from fixtures.remote.asker import RemoteAsker
-from fixtures.remote.bastion import BastionLink
 from rke2_acceptance.asking.requests import HostCommand
 from rke2_acceptance.inventory.cluster import Bastion, Cluster, Limits
 from rke2_acceptance.inventory.file import load
+from rke2_acceptance.reach.asker import RemoteAsker
+from rke2_acceptance.reach.ssh.bastion import BastionLink
 from selftests.remote.hosts import USER, Gauge, SshHost
 from selftests.remote.kube_stand import KubeStand
 from selftests.remote.loop import BACKGROUND

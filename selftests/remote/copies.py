@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 from typing import TYPE_CHECKING
 
-from fixtures.remote.copying import Copy
-from fixtures.remote.stream import Copied, Streamer
+from rke2_acceptance.reach.copying import Copy
+from rke2_acceptance.reach.stream import Copied, Streamer
 from selftests.remote.conftest import BASTION
 from selftests.remote.shells import ShellHost
 

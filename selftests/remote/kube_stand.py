@@ -14,9 +14,9 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from fixtures.remote.asker import RemoteAsker
-from fixtures.remote.kube import config
 from rke2_acceptance.asking.requests import KubeChange, KubeExec, KubeGet
+from rke2_acceptance.reach.asker import RemoteAsker
+from rke2_acceptance.reach.kube import config
 from selftests.remote.loop import BACKGROUND
 from selftests.remote.pki import Authority, Pair, kubeconfig
 from selftests.remote.stand import VIP

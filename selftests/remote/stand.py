@@ -7,9 +7,9 @@ import ssl
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
 
-from fixtures.remote.asker import RemoteAsker
-from fixtures.remote.kubeconfig import READ
 from rke2_acceptance.asking.requests import ApiGet
+from rke2_acceptance.reach.asker import RemoteAsker
+from rke2_acceptance.reach.kube.kubeconfig import READ
 from selftests.remote.loop import BACKGROUND
 from selftests.remote.pki import Authority, Pair, kubeconfig
 

@@ -7,8 +7,8 @@ import asyncio
 import asyncssh
 import pytest
 
-from fixtures.remote.http import BODY_CAP
 from rke2_acceptance.asking.requests import ApiGet, Refusal, Response, Silence
+from rke2_acceptance.reach.kube.http import BODY_CAP
 from selftests.remote.sockets import RawServer, hanging_up_after, reset, silent
 from selftests.remote.stand import OK, VIP, Stand, saying
 

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.remote.kubeconfig import READ, AdminCertificate
 from rke2_acceptance.asking.requests import ApiGet, HostCommand, Output, Refusal, Response, Silence
+from rke2_acceptance.reach.kube.kubeconfig import READ, AdminCertificate
 from selftests.remote.pki import DAY, Authority, Pair, kubeconfig
 from selftests.remote.stand import OK, VIP, Api, Stand, saying
 

@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING
 import paramiko
 import pytest
 
-from fixtures.remote.asker import RemoteAsker
 from rke2_acceptance.asking.requests import HostCommand, Output, Silence
+from rke2_acceptance.reach.asker import RemoteAsker
 from selftests.remote.conftest import BASTION, new_key
 from selftests.remote.sockets import Relay
 
@@ -95,7 +95,9 @@ def test_a_wrong_passphrase_is_one_sentence_and_nobody_is_contacted(site: Site) 
 
 
 def test_without_a_terminal_nobody_can_be_asked() -> None:
-    code = "from fixtures.remote.credentials import terminal_passphrase as ask; print(ask())"
+    code = (
+        "from rke2_acceptance.reach.ssh.credentials import terminal_passphrase as ask; print(ask())"
+    )
     run = subprocess.run(
         [sys.executable, "-c", code], start_new_session=True, capture_output=True, check=True
     )

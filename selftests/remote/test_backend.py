@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from fixtures.remote.backend import testinfra_host as on_host
-from fixtures.remote.errors import LinkError
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.reach.backend import testinfra_host as on_host
+from rke2_acceptance.reach.errors import LinkError
 
 if TYPE_CHECKING:
     from selftests.remote.conftest import Site

@@ -41,7 +41,7 @@ def test_a_session_that_is_still_being_cleared_away_is_waited_for(
 def test_a_host_that_opens_no_session_at_all_says_so(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("fixtures.remote.connection._CROWDED", 0.1)
+    monkeypatch.setattr("rke2_acceptance.reach.ssh.connection._CROWDED", 0.1)
     site.bastion.crowded = 1000
     answer = site.ask(site.asker(), "exit 0", BASTION)
     assert isinstance(answer, Silence)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from fixtures.remote.controller import run
-from fixtures.remote.errors import LinkError
 from rke2_acceptance.asking.requests import CONTROLLER, HostCommand
+from rke2_acceptance.reach.controller import run
+from rke2_acceptance.reach.errors import LinkError
 
 CAP = 1000
 

@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.remote.following import Lines
 from rke2_acceptance.asking.requests import HostCommand, Output, Silence
+from rke2_acceptance.reach.following import Lines
 from selftests.remote.conftest import BASTION
 from selftests.remote.shells import ShellHost
 

@@ -12,7 +12,7 @@ from paramiko.auth_handler import AuthHandler
 from paramiko.buffered_pipe import BufferedPipe
 from paramiko.packet import Packetizer
 
-import fixtures.remote.connection  # noqa: F401 - silences paramiko
+import rke2_acceptance.reach.ssh.connection  # noqa: F401 - silences paramiko
 
 
 @pytest.mark.parametrize(

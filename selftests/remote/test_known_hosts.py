@@ -11,8 +11,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.remote.errors import RejectedError
-from fixtures.remote.known_hosts import KnownHosts, fingerprint, parse_line
+from rke2_acceptance.reach.errors import RejectedError
+from rke2_acceptance.reach.ssh.known_hosts import KnownHosts, fingerprint, parse_line
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.remote.kube import config
-from fixtures.remote.kube.config import Kubeconfig
 from rke2_acceptance.asking.requests import HostCommand, KubeGet, Output, Response, Silence
+from rke2_acceptance.reach.kube import config
+from rke2_acceptance.reach.kube.config import Kubeconfig
 from selftests.remote.kube_stand import KubeStand, answering
 from selftests.remote.pki import DAY, Authority, kubeconfig
 

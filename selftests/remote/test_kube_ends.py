@@ -27,8 +27,8 @@ from pathlib import Path
 from rke2_acceptance.inventory.cluster import Bastion, Limits
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.asking.requests import KubeExec, KubeGet
-from fixtures.remote.asker import RemoteAsker
-from fixtures.remote.bastion import BastionLink
+from rke2_acceptance.reach.asker import RemoteAsker
+from rke2_acceptance.reach.ssh.bastion import BastionLink
 
 port, known_hosts, key = int(sys.argv[1]), Path(sys.argv[2]), Path(sys.argv[3])
 bastion = Bastion("ops01", "127.0.0.1", port, "ubuntu", IPv4Address("10.72.0.10"), known_hosts, key)

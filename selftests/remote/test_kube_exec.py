@@ -12,9 +12,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.remote.errors import LinkError
-from fixtures.remote.kube.program import Run
 from rke2_acceptance.asking.requests import Executed, KubeExec, KubeGet, Refusal, Response, Silence
+from rke2_acceptance.reach.errors import LinkError
+from rke2_acceptance.reach.kube.program import Run
 from selftests.remote.kube_stand import (
     ETCD,
     SUCCESS,
@@ -220,7 +220,7 @@ def test_a_server_that_never_closes_after_the_status(
         await asked.status(SUCCESS)
         await silent(asked)
 
-    monkeypatch.setattr("fixtures.remote.kube.program._FAREWELL", 0.2)
+    monkeypatch.setattr("rke2_acceptance.reach.kube.program._FAREWELL", 0.2)
     kube.serve(handler)
     answer = kube.execute(limit=30)
     assert isinstance(answer, Executed)

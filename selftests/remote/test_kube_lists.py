@@ -10,9 +10,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.remote.errors import LinkError
-from fixtures.remote.kube.pages import whole
 from rke2_acceptance.asking.requests import Response, Silence
+from rke2_acceptance.reach.errors import LinkError
+from rke2_acceptance.reach.kube.pages import whole
 
 if TYPE_CHECKING:
     from selftests.remote.kube_stand import Asked, KubeStand

@@ -24,7 +24,7 @@ from selftests.remote.sockets import (
 if TYPE_CHECKING:
     import asyncio
 
-    from fixtures.remote.asker import RemoteAsker
+    from rke2_acceptance.reach.asker import RemoteAsker
     from selftests.remote.conftest import Site
 
 ALL = (BASTION, "rke-cp01", "rke-cp02")

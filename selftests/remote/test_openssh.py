@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.remote.asker import RemoteAsker
-from fixtures.remote.bastion import BastionLink
-from fixtures.remote.errors import ChannelRefusedError
 from rke2_acceptance.asking.requests import HostCommand, Output, Silence
+from rke2_acceptance.reach.asker import RemoteAsker
+from rke2_acceptance.reach.errors import ChannelRefusedError
+from rke2_acceptance.reach.ssh.bastion import BastionLink
 from selftests.remote.conftest import BASTION, known_line, new_key
 
 if TYPE_CHECKING:

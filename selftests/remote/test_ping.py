@@ -11,9 +11,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.remote.ping import ping
 from rke2_acceptance.asking.clock import Skew, measured_skew
 from rke2_acceptance.asking.requests import HostCommand, Output
+from rke2_acceptance.reach.ping import ping
 from selftests.remote.conftest import BASTION
 
 if TYPE_CHECKING:

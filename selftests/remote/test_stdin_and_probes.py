@@ -15,8 +15,8 @@ from selftests.remote.sockets import RawServer, silent
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from fixtures.remote.asker import RemoteAsker
     from rke2_acceptance.asking.requests import Answer
+    from rke2_acceptance.reach.asker import RemoteAsker
     from selftests.remote.conftest import Site
 
 NODE = "10.72.0.22"

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.remote.copying import Copy
-from fixtures.remote.errors import LinkError
-from fixtures.remote.stream import Streamer
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.reach.copying import Copy
+from rke2_acceptance.reach.errors import LinkError
+from rke2_acceptance.reach.stream import Streamer
 from selftests.remote.conftest import BASTION
 from selftests.remote.copies import NAME, SIZE, Sites
 from selftests.remote.sockets import Relay

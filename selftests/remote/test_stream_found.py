@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.remote.stream import Streamer
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.reach.stream import Streamer
 from selftests.remote.conftest import BASTION
 from selftests.remote.copies import NAME, SIZE, Sites
 

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.remote import http
-from fixtures.remote.deadline import Deadline
-from fixtures.remote.errors import LinkError, SilentError
+from rke2_acceptance.reach.deadline import Deadline
+from rke2_acceptance.reach.errors import LinkError, SilentError
+from rke2_acceptance.reach.kube import http
 from selftests.remote.conftest import BASTION
 from selftests.remote.sockets import RawServer, Relay
 

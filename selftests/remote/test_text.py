@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.remote.text import printable, quoted
+from rke2_acceptance.reach.text import printable, quoted
 
 
 @given(st.text() | st.binary(), st.integers(0, 50))

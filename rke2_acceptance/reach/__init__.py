@@ -1,0 +1,1 @@
+"""Carries questions to hosts and to the API, over one bastion connection."""

@@ -1,0 +1,220 @@
+"""Asking many things at once through the bastion."""
+
+from __future__ import annotations
+
+import contextlib
+import queue
+import threading
+import time
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, TypeAlias
+
+from rke2_acceptance.asking.requests import (
+    CONTROLLER,
+    KUBERNETES,
+    ApiGet,
+    HostCommand,
+    Output,
+    Silence,
+    TcpProbe,
+    is_secret,
+)
+from rke2_acceptance.reach import controller
+from rke2_acceptance.reach.errors import LinkError
+from rke2_acceptance.reach.following import Following
+from rke2_acceptance.reach.kube.api import ApiLink, without_secret
+from rke2_acceptance.reach.kube.link import KubeLink
+from rke2_acceptance.reach.probe import probe
+
+if TYPE_CHECKING:
+    import ssl
+    from collections.abc import Callable, Mapping, Sequence
+
+    from rke2_acceptance.asking.requests import Answer, Request
+    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.reach.ssh.bastion import BastionLink
+
+    _Results: TypeAlias = queue.SimpleQueue[tuple[Request, Answer | Exception]]
+
+
+_GLANCE = 0.2
+
+
+class RemoteAsker:
+    """The `Asker` of real hosts.
+
+    Answers are remembered until `forget`, silences too; secret ones only until the gate that used
+    them is over, and what `used` hands out for evidence has their content replaced.
+
+    `progress` is told in a few words what is going on, from several threads; `learn` is told key
+    material that must be redacted wherever it appears.
+    """
+
+    def __init__(
+        self,
+        cluster: Cluster,
+        bastion: BastionLink,
+        *,
+        progress: Callable[[str], None] | None = None,
+        learn: Callable[[str], None] | None = None,
+    ) -> None:
+        self.cluster = cluster
+        self.bastion = bastion
+        self.progress = progress
+        self._api = ApiLink(cluster, bastion, learn=learn)
+        self._kube = KubeLink(cluster, bastion, learn=learn)
+        self._cap = cluster.limits.read_cap_bytes
+        self._answers: dict[Request, Answer] = {}
+        self._used: dict[tuple[Request, datetime], Answer] = {}
+        bastion.say = self._say
+
+    def ask(self, requests: Sequence[Request]) -> Mapping[Request, Answer]:
+        """Answer each request, from this batch or by asking now, all missing ones at once.
+
+        Ctrl-C ends the commands that run and leaves the connections usable.
+        """
+        missing = [request for request in dict.fromkeys(requests) if request not in self._answers]
+        if missing:
+            self._ask_now(missing)
+        answers = {request: self._answers[request] for request in requests}
+        for request, answer in answers.items():
+            for first in self._stands_on(request):
+                self.note(first)
+            self.note(answer)
+        return answers
+
+    def refresh(self, requests: Sequence[Request]) -> Mapping[Request, Answer]:
+        """Forget what is known of these requests and ask them again."""
+        for request in requests:
+            self._answers.pop(request, None)
+        self._kube.retry()
+        if self._kube.reading in requests:
+            self._kube.reread()
+        self.bastion.renew(
+            {request.host for request in requests if isinstance(request, HostCommand)}
+        )
+        return self.ask(requests)
+
+    def follow(self, request: HostCommand, told: Callable[[str | None], None]) -> Answer:
+        """Send one long command now, and tell each line of its stdout as it comes.
+
+        Args:
+            request: the command; its answer is not remembered.
+            told: called in this thread, with None while there is nothing new.
+        """
+        self.bastion.prepare()
+        answer = Following(self.bastion, request, told).answer()
+        self.note(answer)
+        return answer
+
+    def note(self, answer: Answer) -> None:
+        """Count an answer as evidence; those got through testinfra come in here."""
+        if isinstance(answer, Output):
+            answer = without_secret(answer)
+        self._used.setdefault((answer.request, answer.at), answer)
+
+    def used(self) -> list[Answer]:
+        """The answers used since the last call, in order of first use."""
+        used, self._used = self._used, {}
+        for request, _ in used:
+            if is_secret(request):
+                self._answers.pop(request, None)
+        return list(used.values())
+
+    def api_context(self) -> ssl.SSLContext:
+        """What speaks TLS with the API as its administrator, for streams that are kept open.
+
+        Raises:
+            LinkError: the certificate cannot be had.
+        """
+        return self._api.context()
+
+    def forget(self) -> None:
+        """Drop the batch, and let hosts that failed be tried again."""
+        self._answers.clear()
+        self._api.forget()
+        self._kube.forget()
+        self.bastion.renew()
+
+    def close(self) -> None:
+        """End every connection."""
+        self.bastion.close()
+
+    def _ask_now(self, requests: Sequence[Request]) -> None:
+        hosts = {_place(request) for request in requests}
+        self._say(f"asking {len(requests)} things on {len(hosts)} hosts")
+        self.bastion.prepare()
+        results: _Results = queue.SimpleQueue()
+        interruptions = self.bastion.interruptions
+        try:
+            for request in requests:
+                # Not an executor: its threads are waited for when the interpreter exits.
+                threading.Thread(
+                    target=self._work,
+                    args=(request, interruptions, results),
+                    name="asking",
+                    daemon=True,
+                ).start()
+            answers = [_next(results) for _ in requests]
+        except BaseException:
+            self.bastion.interrupt()
+            self._kube.interrupt()
+            raise
+        for request, answer in answers:
+            if isinstance(answer, Exception):
+                raise answer
+            self._answers[request] = answer
+
+    def _work(self, request: Request, interruptions: int, results: _Results) -> None:
+        try:
+            results.put((request, self._answer(request, interruptions)))
+        except Exception as error:
+            # Handed to the caller, who waits for it.
+            results.put((request, error))
+
+    def _answer(self, request: Request, interruptions: int) -> Answer:
+        at, started = datetime.now(UTC), time.monotonic()
+        try:
+            if request == self._kube.reading:
+                return self._kube.kubeconfig()
+            if isinstance(request, HostCommand):
+                return self._run(request, interruptions)
+            if isinstance(request, TcpProbe):
+                return probe(self.bastion, request)
+            if isinstance(request, ApiGet):
+                return self._api.get(request)
+            return self._kube.answer(request, interruptions)
+        except LinkError as error:
+            return Silence(request, str(error), at, time.monotonic() - started)
+
+    def _run(self, request: HostCommand, interruptions: int) -> Output:
+        if request.host == CONTROLLER:
+            return controller.run(request, self._cap)
+        return self.bastion.host(request.host).run(request, interruptions)
+
+    def _stands_on(self, request: Request) -> list[Output]:
+        """The readings of credentials without which it could not have been asked."""
+        if isinstance(request, ApiGet):
+            read = self._api.certificate_read
+        elif isinstance(request, HostCommand | TcpProbe):
+            read = None
+        else:
+            read = self._kube.read
+        return [read] if read is not None else []
+
+    def _say(self, text: str) -> None:
+        if self.progress is not None:
+            self.progress(text)
+
+
+def _place(request: Request) -> str:
+    if isinstance(request, HostCommand):
+        return request.host
+    return request.address if isinstance(request, ApiGet | TcpProbe) else KUBERNETES
+
+
+def _next(results: _Results) -> tuple[Request, Answer | Exception]:
+    """The next result. A signal that comes just before a wait does not end it, hence short ones."""
+    while True:
+        with contextlib.suppress(queue.Empty):
+            return results.get(timeout=_GLANCE)

@@ -1,0 +1,69 @@
+"""Commands on the controller, the machine that this process runs on (runbook 0 item 9)."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import time
+from contextlib import suppress
+from datetime import UTC, datetime
+
+from rke2_acceptance.asking.requests import HostCommand, Output
+from rke2_acceptance.reach.errors import LinkError
+from rke2_acceptance.reach.text import quoted
+
+_SHELL = "/bin/sh"
+
+
+def run(request: HostCommand, cap: int) -> Output:
+    """Run the command with a shell and collect its answer, within its limit.
+
+    It gets the operator's environment without what would point Git elsewhere, and the C locale, so
+    that tools say what the parsers know. Git asks nobody for a password, and fetches nothing that
+    a partial clone lacks. Of each stream `cap` bytes are kept.
+
+    Raises:
+        LinkError: it could not be started, or did not end in time.
+    """
+    at, started = datetime.now(UTC), time.monotonic()
+    try:
+        process = subprocess.Popen(
+            [_SHELL, "-c", request.command],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            env=_environment(),
+            # A Ctrl-C is for the run, which ends in its own order.
+            start_new_session=True,
+        )
+    except OSError as error:
+        raise LinkError(
+            f"{request.host}: {quoted(request.command)} could not be started: {error.strerror}"
+        ) from None
+    try:
+        stdout, stderr = process.communicate(request.stdin or b"", timeout=request.limit)
+    except subprocess.TimeoutExpired:
+        _end(process)
+        raise LinkError(
+            f"{request.host}: {quoted(request.command)} did not end within {request.limit:g} s"
+        ) from None
+    except BaseException:
+        _end(process)
+        raise
+    cut = max(0, len(stdout) - cap) + max(0, len(stderr) - cap)
+    rc = process.returncode if process.returncode >= 0 else 128 - process.returncode
+    seconds = time.monotonic() - started
+    return Output(request, rc, stdout[:cap], stderr[:cap], at, seconds, cut)
+
+
+def _environment() -> dict[str, str]:
+    kept = {name: value for name, value in os.environ.items() if not name.startswith("GIT_")}
+    git = {"GIT_TERMINAL_PROMPT": "0", "GIT_NO_LAZY_FETCH": "1", "GIT_OPTIONAL_LOCKS": "0"}
+    return {**kept, **git, "LC_ALL": "C"}
+
+
+def _end(process: subprocess.Popen[bytes]) -> None:
+    with suppress(OSError):
+        os.killpg(process.pid, signal.SIGKILL)
+    process.communicate()

@@ -1,0 +1,109 @@
+"""The administrator's kubeconfig on the bastion (runbook 0 item 9), in memory only."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.asking.requests import HostCommand
+from rke2_acceptance.reach.errors import LinkError
+from rke2_acceptance.reach.kube.kubeconfig import AdminCertificate
+from rke2_acceptance.reach.text import printable
+
+if TYPE_CHECKING:
+    from rke2_acceptance.asking.requests import Output
+    from rke2_acceptance.inventory.cluster import Cluster
+
+NAME: Final = "kubeconfig"
+"""How the inventory's `operations:` calls it."""
+
+_MODE: Final = "600"
+_HEAD = re.compile(rb"(?P<mode>[0-7]{1,4}) (?P<owner>\S+) (?P<kind>[a-z ]+)\n")
+_NEXT: Final = "next: bring it over from cp01 again, as the runbook's 0 item 9 says"
+
+
+@dataclass(frozen=True, slots=True)
+class Kubeconfig:
+    """What lies there.
+
+    Attributes:
+        where: `host:path`.
+        mode: permissions in octal digits as `stat` prints them, `600`.
+        owner: login name.
+        admin: its current context; the key is in it and nowhere else.
+    """
+
+    where: str
+    mode: str
+    owner: str
+    admin: AdminCertificate
+
+    @classmethod
+    def parse(cls, output: Output) -> Kubeconfig:
+        """Read the answer to `reading`.
+
+        Raises:
+            LinkError: it could not be read, or is no kubeconfig. Nothing of its content is in the
+                text.
+        """
+        host, path = output.request.host, output.request.command.rpartition(" ")[2]
+        where = f"{host}:{path}"
+        if output.rc != 0:
+            raise LinkError(
+                f"{where} cannot be read (rc {output.rc}: {printable(output.complaint)}): without "
+                f"it the Kubernetes API cannot be asked; {_NEXT}"
+            )
+        head = _HEAD.match(output.stdout)
+        if head is None or output.cut:
+            raise LinkError(f"{where}: {host} did not say of what mode it is; look at it by hand")
+        if head["kind"] not in (b"regular file", b"regular empty file"):
+            raise LinkError(f"{where} is not a file but a {printable(head['kind'])}; {_NEXT}")
+        renewal = f"On the bastion it is renewed by hand: {_NEXT}"
+        admin = AdminCertificate.read(output.stdout[head.end() :], where, renewal)
+        return cls(where, head["mode"].decode(), head["owner"].decode(errors="replace"), admin)
+
+    def require_usable(self, server: str) -> None:
+        """Refuse to ask with a file that is not as the runbook has it.
+
+        Args:
+            server: the URL it must name, the VIP's.
+
+        Raises:
+            LinkError: others may read it, it leads elsewhere, or it is out of date.
+        """
+        if self.mode != _MODE:
+            raise LinkError(
+                f"{self.where} has mode {self.mode}, it must be {_MODE}: the Kubernetes API is not "
+                f"asked with credentials that others may have; next: chmod {_MODE}, and if it was "
+                "readable for others for long, new credentials"
+            )
+        if self.admin.server != server:
+            raise LinkError(
+                f"{self.where} leads to {printable(self.admin.server)}, it must lead to the VIP, "
+                f"{server}: the Kubernetes API is not asked; next: repair `server:` in it (runbook "
+                "0 item 9)"
+            )
+        self.admin.require_current()
+
+
+def server(cluster: Cluster) -> str:
+    """The URL of the API at the VIP, as the kubeconfig must have it."""
+    return f"https://{cluster.network.vip}:{cluster.network.api_port}"
+
+
+def reading(cluster: Cluster) -> HostCommand | None:
+    """Asks for mode, owner, kind and content; None if the inventory does not say where it lies."""
+    path = cluster.operations.get(NAME)
+    if path is None:
+        return None
+    command = f"stat -L -c '%a %U %F' {path} && cat {path}"
+    return HostCommand(cluster.bastion.name, command, cluster.limits.command, secret=True)
+
+
+def secrets(output: Output) -> list[str]:
+    """What must never be shown, of an answer to `reading`; nothing if it is no kubeconfig."""
+    try:
+        return [Kubeconfig.parse(output).admin.key]
+    except LinkError:
+        return []

@@ -1,0 +1,167 @@
+"""The cluster administrator's certificate from a kubeconfig, in memory only."""
+
+from __future__ import annotations
+
+import base64
+import os
+import ssl
+import tempfile
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import yaml
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
+
+from rke2_acceptance.reach.errors import LinkError
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+PATH = "/etc/rancher/rke2/rke2.yaml"
+READ = f"sudo -n cat {PATH}"
+
+
+@dataclass(frozen=True, slots=True)
+class AdminCertificate:
+    """What a kubeconfig of RKE2 holds: the cluster's CA and a client certificate with its key, PEM.
+
+    Attributes:
+        where: `host:path` of the file.
+        renewal: what to do when the certificate is out of date, a sentence.
+        server: the URL of the API, as it stands there.
+    """
+
+    where: str
+    renewal: str
+    server: str
+    authority: str
+    certificate: str
+    key: str = field(repr=False)
+    not_before: datetime
+    not_after: datetime
+
+    @classmethod
+    def parse(cls, content: bytes, host: str) -> AdminCertificate:
+        """Read the rke2.yaml of `host`.
+
+        Raises:
+            LinkError: it is not such a file. Nothing of its content is in the text.
+        """
+        renewal = f"RKE2 renews an expired certificate when rke2-server starts on {host}"
+        return cls.read(content, f"{host}:{PATH}", renewal)
+
+    @classmethod
+    def read(cls, content: bytes, where: str, renewal: str) -> AdminCertificate:
+        """Read the kubeconfig that lies at `where`, its current context.
+
+        Raises:
+            LinkError: it is not such a file. Nothing of its content is in the text.
+        """
+        try:
+            config: Any = yaml.safe_load(content)
+            context = _named(config, "contexts", config["current-context"])["context"]
+            cluster = _named(config, "clusters", context["cluster"])["cluster"]
+            user = _named(config, "users", context["user"])["user"]
+            server = str(cluster["server"])
+            authority, certificate, key = (
+                base64.b64decode(encoded, validate=True).decode("ascii")
+                for encoded in (
+                    cluster["certificate-authority-data"],
+                    user["client-certificate-data"],
+                    user["client-key-data"],
+                )
+            )
+            parsed = x509.load_pem_x509_certificate(certificate.encode())
+            x509.load_pem_x509_certificate(authority.encode())
+        except (yaml.YAMLError, LookupError, TypeError, ValueError, StopIteration):
+            raise LinkError(
+                f"{where} is not the kubeconfig that RKE2 writes (a cluster with its CA and a user "
+                "with certificate and key, all embedded)"
+            ) from None
+        return cls(
+            where,
+            renewal,
+            server,
+            authority,
+            certificate,
+            key,
+            parsed.not_valid_before_utc,
+            parsed.not_valid_after_utc,
+        )
+
+    def require_current(self) -> None:
+        """Refuse to ask with a certificate that no server accepts.
+
+        Raises:
+            LinkError: expired or not yet valid by this machine's clock.
+        """
+        now = datetime.now(UTC)
+        if self.not_before <= now <= self.not_after:
+            return
+        state = "expired" if now > self.not_after else "is not valid yet"
+        raise LinkError(
+            f"the admin certificate in {self.where} {state}: valid from "
+            f"{self.not_before:%Y-%m-%d %H:%M} to {self.not_after:%Y-%m-%d %H:%M} UTC, now it is "
+            f"{now:%Y-%m-%d %H:%M} UTC. {self.renewal}; check this machine's clock too"
+        )
+
+    @property
+    def authority_digest(self) -> str:
+        """SHA-256 of the CA's certificate, hexadecimal."""
+        return _digest(self.authority)
+
+    @property
+    def certificate_digest(self) -> str:
+        """SHA-256 of the client certificate, hexadecimal."""
+        return _digest(self.certificate)
+
+    def context(self) -> ssl.SSLContext:
+        """A TLS client context that trusts this cluster's CA alone and shows the certificate.
+
+        Raises:
+            LinkError: certificate, key and CA do not fit together.
+        """
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.minimum_version = ssl.TLSVersion.TLSv1_2
+        try:
+            context.load_verify_locations(cadata=self.authority)
+            with _readable(self.certificate + "\n" + self.key) as path:
+                context.load_cert_chain(path)
+        except (ssl.SSLError, ValueError):
+            raise LinkError(
+                f"the certificates and the key in {self.where} do not fit together"
+            ) from None
+        return context
+
+
+def _named(config: Any, part: str, name: object) -> Any:
+    """The entry of that name in one of a kubeconfig's lists."""
+    return next(each for each in config[part] if each["name"] == name)
+
+
+def _digest(pem: str) -> str:
+    return x509.load_pem_x509_certificate(pem.encode()).fingerprint(hashes.SHA256()).hex()
+
+
+@contextmanager
+def _readable(secret: str) -> Iterator[str]:
+    """A path under which OpenSSL can read `secret`, which never reaches a disk if possible."""
+    if hasattr(os, "memfd_create"):
+        handle = os.memfd_create("rke2-admin", os.MFD_CLOEXEC)
+        with os.fdopen(handle, "w", encoding="ascii") as file:
+            file.write(secret)
+            file.flush()
+            path = f"/proc/self/fd/{handle}"
+            if Path(path).exists():
+                yield path
+                return
+    with tempfile.TemporaryDirectory(prefix="rke2-") as folder:
+        path = str(Path(folder) / "admin.pem")
+        handle = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+        with os.fdopen(handle, "w", encoding="ascii") as file:
+            file.write(secret)
+        yield path

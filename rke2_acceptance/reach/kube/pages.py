@@ -1,0 +1,84 @@
+"""A list of the API, read page by page and put together again."""
+
+from __future__ import annotations
+
+import json
+import re
+from typing import TYPE_CHECKING, Any, Final
+from urllib.parse import quote
+
+from rke2_acceptance.reach.errors import LinkError
+from rke2_acceptance.reach.kube.wire import TooMuchError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+PAGE: Final = 500
+"""Objects of one page: kubectl's own chunk size."""
+
+_CHANGED: Final = "the list changed while it was read"
+_GONE: Final = 410
+_OF_A_PAGE: Final = ("continue", "remainingItemCount")
+_LIST = re.compile(r"/(?:api/v1|apis/[^/?]+/[^/?]+)/(?:namespaces/[^/?]+/)?[^/?]+(?:\?.*)?")
+
+
+def whole(ask: Callable[[str, int], tuple[int, bytes]], path: str, cap: int) -> tuple[int, bytes]:
+    """Status and body of the answer to `path`; a list is complete, whatever its length.
+
+    Args:
+        ask: asks for a path with at most so many bytes of answer.
+        path: as the request names it.
+        cap: bytes that all pages together may have.
+
+    Raises:
+        LinkError: it changed while it was read, it is too long, or `ask` says so.
+        RefusedError: as `ask` does.
+    """
+    if not _LIST.fullmatch(path) or re.search(r"[?&](?:limit|watch)=", path):
+        return ask(path, cap)
+    paged = f"{path}{'&' if '?' in path else '?'}limit={PAGE}"
+    status, body = ask(paged, cap)
+    first = _list_of(body) if status == 200 else None
+    if first is None or not (token := _token(first)):
+        return status, body
+    items, seen, size = list(first["items"]), {token}, len(body)
+    while token:
+        status, body = ask(f"{paged}&continue={quote(token, safe='')}", cap - size)
+        if status == _GONE:
+            raise LinkError(_CHANGED)
+        if status != 200:
+            return status, body
+        size += len(body)
+        if size > cap:
+            raise TooMuchError
+        page = _list_of(body)
+        if page is None:
+            raise LinkError("a page of the list cannot be read")
+        if _version(page) != _version(first):
+            raise LinkError(_CHANGED)
+        items += page["items"]
+        token = _token(page)
+        if token in seen:
+            raise LinkError("the list never ends: a page was given twice")
+        seen.add(token)
+    kept = {key: each for key, each in first["metadata"].items() if key not in _OF_A_PAGE}
+    return 200, json.dumps({**first, "metadata": kept, "items": items}).encode()
+
+
+def _list_of(body: bytes) -> dict[str, Any] | None:
+    try:
+        document = json.loads(body)
+    except (ValueError, RecursionError):
+        return None
+    if not isinstance(document, dict) or not isinstance(document.get("items"), list):
+        return None
+    return document if isinstance(document.get("metadata"), dict) else None
+
+
+def _token(page: dict[str, Any]) -> str:
+    token = page["metadata"].get("continue")
+    return token if isinstance(token, str) else ""
+
+
+def _version(page: dict[str, Any]) -> object:
+    return page["metadata"].get("resourceVersion")

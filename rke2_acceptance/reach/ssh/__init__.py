@@ -1,0 +1,1 @@
+"""One verified connection to the bastion, and the nodes' connections inside it."""

@@ -1,0 +1,164 @@
+"""Running one command: both streams drained together, under one deadline and one cap."""
+
+from __future__ import annotations
+
+import contextlib
+import signal
+import time
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.asking.requests import Output
+from rke2_acceptance.reach.errors import LinkError, LinkLostError
+from rke2_acceptance.reach.text import printable, quoted
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from rke2_acceptance.asking.requests import HostCommand
+    from rke2_acceptance.reach.deadline import Deadline
+    from rke2_acceptance.reach.ssh.channel import Channel
+
+_READ = 256 * 1024
+# A signal that comes just before a wait does not end it: Ctrl-C needs short ones.
+_GLANCE = 0.2
+
+
+def unwatched(_data: bytes) -> None:
+    """Nobody looks at the output before its end."""
+
+
+class _Kept:
+    """What is kept of both streams, and how much had to be dropped."""
+
+    def __init__(self, cap: int, watch: Callable[[bytes], None]) -> None:
+        self._watch = watch
+        self.stdout = bytearray()
+        self.stderr = bytearray()
+        self.dropped = 0
+        self._room = cap
+
+    @property
+    def received(self) -> int:
+        return len(self.stdout) + len(self.stderr) + self.dropped
+
+    def drain(self, session: Channel, deadline: Deadline) -> None:
+        # A stream that never pauses must not outlive the deadline.
+        self._watch(b"")
+        while session.recv_ready() and not deadline.expired:
+            data = session.recv(_READ)
+            self._watch(data)
+            self._keep(self.stdout, data)
+        while session.recv_stderr_ready() and not deadline.expired:
+            self._keep(self.stderr, session.recv_stderr(_READ))
+
+    def _keep(self, stream: bytearray, data: bytes) -> None:
+        kept = data[: self._room]
+        stream += kept
+        self._room -= len(kept)
+        self.dropped += len(data) - len(kept)
+
+
+def run(
+    session: Channel,
+    request: HostCommand,
+    deadline: Deadline,
+    cap: int,
+    *,
+    begun: bool = False,
+    watch: Callable[[bytes], None] = unwatched,
+) -> Output:
+    """Run `request` in an open session; one that has `begun` is only waited for.
+
+    Of stdout and stderr together `cap` bytes are kept, the rest is counted. A command ended by a
+    signal has the exit code a shell would report, 128 + its number. `watch` is told all of stdout
+    as it comes, and nothing at all a few times a second; what it raises ends the command.
+
+    Raises:
+        LinkError: no complete answer within the limit. LinkLostError: the connection died, and
+            whether the command ran to its end is not known.
+    """
+    kept = _Kept(cap, watch)
+    at = datetime.now(UTC)
+    started = time.monotonic()
+    try:
+        if not begun:
+            _begin(session, request, deadline)
+        _collect(session, request, deadline, kept, started)
+    except LinkLostError:
+        raise LinkLostError(
+            f"{session.connection.peer}: {quoted(request.command)}: the connection was lost after "
+            f"{time.monotonic() - started:.1f} s ({session.connection.obituary}); it may have run, "
+            "so it is not sent again"
+        ) from None
+    except BaseException:
+        session.stop()
+        raise
+    seconds = time.monotonic() - started
+    session.close()
+    return Output(
+        request,
+        _exit_code(session, request),
+        bytes(kept.stdout),
+        bytes(kept.stderr),
+        at,
+        seconds,
+        kept.dropped,
+    )
+
+
+def _begin(session: Channel, request: HostCommand, deadline: Deadline) -> None:
+    if request.stdin is None:
+        session.start(request.command)
+        return
+    session.start(request.command, fed=True)
+    try:
+        # Whether it took everything does not matter here: its answer, collected next, tells.
+        session.feed(request.stdin, deadline)
+    except TimeoutError:
+        raise LinkError(
+            f"{session.connection.peer}: {quoted(request.command)} did not take its input within "
+            f"{deadline.limit:g} s"
+        ) from None
+    with contextlib.suppress(OSError, LinkError):
+        session.shutdown_write()
+
+
+def _collect(
+    session: Channel, request: HostCommand, deadline: Deadline, kept: _Kept, started: float
+) -> None:
+    what = f"{session.connection.peer}: {quoted(request.command)}"
+    while True:
+        session.bell.rearm()
+        ended = session.ended
+        kept.drain(session, deadline)
+        if session.denied:
+            raise LinkError(f"{what} was not accepted: this account may not run commands")
+        if ended and not (session.recv_ready() or session.recv_stderr_ready()):
+            return
+        if session.lost:
+            raise session.connection.lost()
+        if deadline.expired:
+            session.connection.abandon_if_silent(started)
+            raise LinkError(
+                f"{what} did not end within {deadline.limit:g} s "
+                f"({kept.received} bytes of output so far)"
+            )
+        session.bell.wait(min(_GLANCE, deadline.remaining))
+
+
+def _exit_code(session: Channel, request: HostCommand) -> int:
+    if session.exit_signal is not None:
+        name = f"SIG{session.exit_signal}"
+        if name in signal.Signals.__members__:
+            return 128 + signal.Signals[name].value
+        raise LinkError(
+            f"{session.connection.peer}: {quoted(request.command)} was ended by the unknown signal "
+            f"{printable(name)}"
+        )
+    if session.exit_status < 0:
+        raise LinkError(
+            f"{session.connection.peer}: {quoted(request.command)} ended without an exit code; its "
+            "session was closed by the server"
+        )
+    return session.exit_status

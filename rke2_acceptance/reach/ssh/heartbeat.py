@@ -1,0 +1,99 @@
+"""Whether the other end of an SSH connection is still there."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections import deque
+from typing import TYPE_CHECKING
+
+import paramiko
+from paramiko.common import cMSG_GLOBAL_REQUEST
+from paramiko.message import Message
+from paramiko.packet import Packetizer
+
+if TYPE_CHECKING:
+    import socket
+
+    from rke2_acceptance.reach.ssh.channel import Channel
+
+
+class _Packetizer(Packetizer):
+    """Remembers when the peer was last heard."""
+
+    heard = 0.0
+
+    def read_message(self) -> tuple[int, Message]:
+        answer = super().read_message()
+        self.heard = time.monotonic()
+        return answer
+
+    def start_handshake(self, timeout: float) -> None:
+        """Start nothing: paramiko's timer thread would keep a finished process alive."""
+
+
+class Heartbeat(paramiko.Transport):
+    """A transport that asks its peer for signs of life and notes them.
+
+    A peer that says nothing for `patience` seconds when asked is gone.
+    """
+
+    if TYPE_CHECKING:
+        packetizer: _Packetizer
+
+        def _send_user_message(self, message: Message) -> None: ...
+        def _parse_request_success(self, message: Message) -> None: ...
+        def _parse_request_failure(self, message: Message) -> None: ...
+
+    def __init__(self, stream: socket.socket | Channel, patience: float) -> None:
+        super().__init__(stream, packetizer_class=_Packetizer)
+        self.patience = patience
+        self.clear_to_send_timeout = patience
+        self._signs: deque[threading.Event] = deque()
+
+    @property
+    def heard(self) -> float:
+        """When the peer was last heard, on the monotonic clock."""
+        return self.packetizer.heard
+
+    def watch(self) -> None:
+        """Ask the peer for a sign of life whenever the line is quiet; end the connection without.
+
+        paramiko's own keepalive wants no answer, so it never notices a dead peer.
+        """
+        self.packetizer.set_keepalive(self.patience / 3, self._insist)
+
+    def ask(self) -> threading.Event:
+        """Ask for a sign of life; the event is set by an answer that arrives after this.
+
+        Answers come in the order of the questions. Two questions at the same instant may get each
+        other's: either proves the same.
+
+        Raises:
+            EOFError, OSError, paramiko.SSHException: the connection cannot send.
+        """
+        sign = threading.Event()
+        self._signs.append(sign)
+        message = Message()
+        message.add_byte(cMSG_GLOBAL_REQUEST)
+        message.add_string("keepalive@openssh.com")
+        message.add_boolean(True)
+        self._send_user_message(message)
+        return sign
+
+    def _insist(self) -> None:
+        if time.monotonic() - self.heard > self.patience:
+            raise paramiko.SSHException(f"no sign of life for {self.patience:g} s")
+        self.ask()
+
+    def _parse_request_success(self, message: Message) -> None:  # type: ignore[no-redef]
+        super()._parse_request_success(message)  # type: ignore[misc]
+        self._answered()
+
+    def _parse_request_failure(self, message: Message) -> None:  # type: ignore[no-redef]
+        super()._parse_request_failure(message)  # type: ignore[misc]
+        self._answered()
+
+    def _answered(self) -> None:
+        if self._signs:
+            self._signs.popleft().set()

@@ -6,14 +6,14 @@ import threading
 import time
 from typing import TYPE_CHECKING, Any
 
-from fixtures.drills.sampler import Pace, Sampler
-from fixtures.drills.samples import Target
+from rke2_acceptance.drills.availability.sampler import Pace, Sampler
+from rke2_acceptance.drills.availability.samples import Target
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
-    from fixtures.drills.outages import Availability
-    from fixtures.drills.probes import Probe
+    from rke2_acceptance.drills.availability.gaps import Availability
+    from rke2_acceptance.drills.availability.probes import Probe
 
 ALL = tuple(Target)
 PATIENCE = 20.0

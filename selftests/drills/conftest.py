@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 import asyncssh
 import pytest
 
-from fixtures.drills.probes import probes
-from fixtures.drills.sampler import Pace, Sampler
+from rke2_acceptance.drills.availability.probes import probes
+from rke2_acceptance.drills.availability.sampler import Pace, Sampler
 from selftests.drills.clock import PatientClock, Stepped
 from selftests.drills.readyz import PORT, VIP, Certificates, ReadyzServer
 from selftests.remote.conftest import Site, site, wetopi
@@ -18,7 +18,7 @@ from selftests.remote.conftest import Site, site, wetopi
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from fixtures.drills.probes import Bastion
+    from rke2_acceptance.drills.availability.probes import Bastion
     from rke2_acceptance.reach.ssh.bastion import BastionLink
 
 __all__ = ["site", "wetopi"]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from fixtures.drills.draft import Asked, PaperAsker
 from rke2_acceptance.asking.requests import (
     ApiGet,
     Executed,
@@ -13,6 +12,7 @@ from rke2_acceptance.asking.requests import (
     Response,
     Silence,
 )
+from rke2_acceptance.drills.plan import Asked, PaperAsker
 from rke2_acceptance.reach.kube import config
 from selftests.gates.world import wetopi
 

@@ -11,10 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.drills.authorization import Authorization
 from fixtures.drills.edit import Edit
-from fixtures.drills.flags import Flags
-from fixtures.drills.scene import Scene
 from fixtures.observe.managed import ConfigMap
 from rke2_acceptance.asking.requests import (
     HostCommand,
@@ -24,6 +21,9 @@ from rke2_acceptance.asking.requests import (
     Response,
     Silence,
 )
+from rke2_acceptance.drills.authorization import Authorization
+from rke2_acceptance.drills.context import Scene
+from rke2_acceptance.drills.locks import Flags
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.world import AT, wetopi
 

@@ -9,14 +9,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.drills.allowance import Allowance, judge, unseen
-from fixtures.drills.outages import measure
-from fixtures.drills.samples import Kind, Sample, Seen, State, Target
+from rke2_acceptance.drills.availability.allowance import Allowance, judge, unseen
+from rke2_acceptance.drills.availability.gaps import measure
+from rke2_acceptance.drills.availability.samples import Kind, Sample, Seen, State, Target
 from rke2_acceptance.inventory.limits import Limits
 from rke2_acceptance.inventory.verdicts import Undecided
 
 if TYPE_CHECKING:
-    from fixtures.drills.outages import Availability
+    from rke2_acceptance.drills.availability.gaps import Availability
 
 STEP = 0.25
 LETTERS = {

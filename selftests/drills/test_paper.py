@@ -8,17 +8,17 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.drills.conduct import conduct
-from fixtures.drills.draft import Asked, PaperAsker, Remark
 from fixtures.drills.drain import WorkerDrain
 from fixtures.drills.outage import ControlPlaneOutage, starting, stopping
-from fixtures.drills.paper import Paper, PaperWatch
 from fixtures.drills.reboot import WorkerReboot
-from fixtures.drills.stand_ins import shown, stand_in, word
 from fixtures.observe.rke2 import Rke2
 from rke2_acceptance.asking.host.machine import Machines
 from rke2_acceptance.asking.not_asked import Blank
 from rke2_acceptance.asking.requests import ApiGet, HostCommand
+from rke2_acceptance.drills.dry_run import Paper, PaperWatch
+from rke2_acceptance.drills.placeholders import shown, stand_in, word
+from rke2_acceptance.drills.plan import Asked, PaperAsker, Remark
+from rke2_acceptance.drills.run_drill import conduct
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.world import wetopi
 

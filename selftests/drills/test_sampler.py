@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from fixtures.drills import recorder, sampler
-from fixtures.drills.allowance import unseen
-from fixtures.drills.sampler import Pace, Sampler
-from fixtures.drills.samples import Kind, Seen, Target
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import Kind as LineKind
+from rke2_acceptance.drills.availability import recorder, sampler
+from rke2_acceptance.drills.availability.allowance import unseen
+from rke2_acceptance.drills.availability.sampler import Pace, Sampler
+from rke2_acceptance.drills.availability.samples import Kind, Seen, Target
 from rke2_acceptance.inventory.limits import Limits
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.drills.clock import PatientClock, Stepped, wait_until

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.drills.samples import State, Target
+from rke2_acceptance.drills.availability.samples import State, Target
 from rke2_acceptance.reach.errors import LinkError, SilentError
 from selftests.drills.conftest import PROHIBITED
 from selftests.remote.sockets import Relay

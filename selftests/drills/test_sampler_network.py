@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.drills.probes import ReusedProbe
-from fixtures.drills.sampler import Sampler
-from fixtures.drills.samples import Target
+from rke2_acceptance.drills.availability.probes import ReusedProbe
+from rke2_acceptance.drills.availability.sampler import Sampler
+from rke2_acceptance.drills.availability.samples import Target
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.drills.clock import wait_until
 from selftests.drills.conftest import NO_ROUTE, REFUSED

@@ -10,14 +10,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.drills.outages import measure
-from fixtures.drills.samples import Kind, Sample, Seen, Target
-from fixtures.drills.timeline import Mark, svg
+from rke2_acceptance.drills.availability.gaps import measure
+from rke2_acceptance.drills.availability.samples import Kind, Sample, Seen, Target
+from rke2_acceptance.drills.availability.timeline import Mark, svg
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from fixtures.drills.outages import Availability
+    from rke2_acceptance.drills.availability.gaps import Availability
 
 NS = "{http://www.w3.org/2000/svg}"
 MOST = 60 * 1024

@@ -16,10 +16,10 @@ from fixtures.judge.eviction import drained
 from fixtures.observe.budgets import Budget, Expression
 from fixtures.observe.controllers import Controller
 from fixtures.observe.drain import DrainRun
-from fixtures.observe.drill_units import Transient
 from rke2_acceptance.asking.kube.nodes import parse_nodes
 from rke2_acceptance.asking.kube.pod import Owner, Pod
 from rke2_acceptance.asking.kube.pods import parse_pods
+from rke2_acceptance.drills.units import Transient
 from rke2_acceptance.inventory.cluster import Label, Taint
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.texts import items, node_object, pod_object

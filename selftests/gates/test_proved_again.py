@@ -9,15 +9,15 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from fixtures.drills import quorum
-from fixtures.drills.authorization import Authorization
-from fixtures.drills.draft import Asked, PaperAsker
-from fixtures.drills.flags import Flags
 from fixtures.drills.memory import Memory
-from fixtures.drills.paper import Paper
-from fixtures.drills.scene import Scene
 from fixtures.observe.api import Api
 from fixtures.observe.etcd import Etcd
 from rke2_acceptance.asking.requests import ApiGet, HostCommand
+from rke2_acceptance.drills.authorization import Authorization
+from rke2_acceptance.drills.context import Scene
+from rke2_acceptance.drills.dry_run import Paper
+from rke2_acceptance.drills.locks import Flags
+from rke2_acceptance.drills.plan import Asked, PaperAsker
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.world import healthy, wetopi
 

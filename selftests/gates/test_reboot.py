@@ -18,12 +18,12 @@ from fixtures.judge.reboot import (
     reported_anew,
     still_in,
 )
-from fixtures.observe.drill_units import Transient
 from fixtures.observe.reboot import RebootRun, Reboots
 from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.asking.host.machine import Machine, parse_boot_id
 from rke2_acceptance.asking.host.units import parse_unit
 from rke2_acceptance.asking.kube.nodes import parse_nodes
+from rke2_acceptance.drills.units import Transient
 from rke2_acceptance.inventory.cluster import Label
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.drilling import drilled

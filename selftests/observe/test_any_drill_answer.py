@@ -9,7 +9,6 @@ import pytest
 
 from fixtures.observe.budgets import parse_budgets
 from fixtures.observe.controllers import parse_controllers
-from fixtures.observe.drill_units import parse_leftovers, parse_services, parse_transients
 from fixtures.observe.encryption import parse_status
 from fixtures.observe.etcd_status import parse_statuses
 from fixtures.observe.journal import parse_journal, parse_pod_log
@@ -20,6 +19,7 @@ from fixtures.observe.ports import parse_listeners
 from fixtures.observe.runtime import parse_sandboxes
 from fixtures.observe.snapshots import parse_rows
 from rke2_acceptance.asking.host.machine import parse_boot_id
+from rke2_acceptance.drills.units import parse_leftovers, parse_services, parse_transients
 from selftests.gates.test_encryption import TEXT, status
 from selftests.gates.test_etcd_status import endpoint, statuses
 from selftests.gates.test_fault_proof import LISTENERS, ROOT

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from fixtures.observe.drill_units import (
+from rke2_acceptance.asking.answers import Misread
+from rke2_acceptance.drills.units import (
     Course,
     DrillUnits,
     Transient,
@@ -12,7 +13,6 @@ from fixtures.observe.drill_units import (
     parse_services,
     parse_transients,
 )
-from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.drilling import drilled, node
 from selftests.gates.texts import unit

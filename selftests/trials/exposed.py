@@ -8,13 +8,13 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
-from fixtures.drills.authorization import Authorization
-from fixtures.drills.flags import Flags
-from fixtures.drills.scene import Scene
 from fixtures.judge.cleanup import repository
 from fixtures.observe.encryption import ANNOTATION
 from fixtures.trials.credential import Cleanup
 from rke2_acceptance.asking.requests import HostCommand, KubeChange, Output, Response, Silence
+from rke2_acceptance.drills.authorization import Authorization
+from rke2_acceptance.drills.context import Scene
+from rke2_acceptance.drills.locks import Flags
 from rke2_acceptance.inventory.statements import Statement
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.texts import CPS, items, node_object

@@ -5,20 +5,20 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from fixtures.drills import quorum
-from fixtures.drills.conduct import conduct
 from fixtures.drills.outage import ControlPlaneOutage
 from fixtures.drills.restore import Restore
 from fixtures.drills.snapshot import prove, still_proved, take
 from fixtures.drills.tidying import tidy
 from fixtures.session.marks import gate
+from rke2_acceptance.drills.run_drill import conduct
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from fixtures.drills.memory import Memory
-    from fixtures.drills.scene import Scene
     from fixtures.drills.snapshot import Copier, Snapshot
-    from fixtures.drills.watch import Watch
+    from rke2_acceptance.drills.availability.watch import Watch
+    from rke2_acceptance.drills.context import Scene
     from rke2_acceptance.inventory.cluster import Cluster
 
     Record = Callable[[str, object], None]

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import NoReturn
 
-    from fixtures.drills.scene import Scene
+    from rke2_acceptance.drills.context import Scene
 
     Record = Callable[[str, Any], None]
 

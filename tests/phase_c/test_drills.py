@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fixtures.drills.conduct import conduct
 from fixtures.drills.outage import ControlPlaneOutage
 from fixtures.drills.vip_failover import VipFailover
 from fixtures.session.marks import gate
+from rke2_acceptance.drills.run_drill import conduct
 
 if TYPE_CHECKING:
-    from fixtures.drills.scene import Scene
-    from fixtures.drills.watch import Watch
+    from rke2_acceptance.drills.availability.watch import Watch
+    from rke2_acceptance.drills.context import Scene
 
 
 @gate("C.5")

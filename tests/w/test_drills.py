@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from fixtures.drills.conduct import conduct
 from fixtures.drills.drain import WorkerDrain
 from fixtures.drills.reboot import WorkerReboot
 from fixtures.session.marks import gate
+from rke2_acceptance.drills.run_drill import conduct
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from fixtures.drills.scene import Scene
-    from fixtures.drills.watch import Watch
+    from rke2_acceptance.drills.availability.watch import Watch
+    from rke2_acceptance.drills.context import Scene
 
     Record = Callable[[str, Any], None]
 

@@ -1,0 +1,1 @@
+"""The engine of drills, which knows no subject: authorization, locks, steps, undo."""

@@ -1,0 +1,1 @@
+"""What users of the API felt during a drill: samples, gaps, timeline."""

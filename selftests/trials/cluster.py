@@ -7,7 +7,6 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from fixtures.trials.trial import Trial
 from rke2_acceptance.asking.requests import (
     Executed,
     HostCommand,
@@ -20,6 +19,7 @@ from rke2_acceptance.asking.requests import (
     line_of,
 )
 from rke2_acceptance.asking.waits import eventually
+from rke2_acceptance.short_lived.trial import Trial
 from selftests.gates.world import AT, wetopi
 
 if TYPE_CHECKING:

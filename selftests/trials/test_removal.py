@@ -10,7 +10,7 @@ from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.trials.cluster import RUN, Api
 
 if TYPE_CHECKING:
-    from fixtures.trials.trial import Trial
+    from rke2_acceptance.short_lived.trial import Trial
 
 SPACE = f"rke2-acceptance-dns-{RUN.lower()}"
 MAKE = f"make Namespace {SPACE}"

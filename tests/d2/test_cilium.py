@@ -17,11 +17,11 @@ if TYPE_CHECKING:
 
     from fixtures.observe.cilium_status import CiliumStatus
     from fixtures.observe.hubble import Hubble
-    from fixtures.trials.trial import Trial
     from rke2_acceptance.asking.findings import Findings, Wait
     from rke2_acceptance.asking.kube.nodes import Nodes
     from rke2_acceptance.asking.requests import Follow
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.short_lived.trial import Trial
 
     Record = Callable[[str, object], None]
 

@@ -1,0 +1,1 @@
+"""Objects that a gate tries the cluster with: labelled, recorded, always removed."""

@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from fixtures.judge.readiness import Staying
-from fixtures.observe.vitals import Vitals
 from rke2_acceptance.asking.waiting import clears, readiness
 from rke2_acceptance.asking.waits import eventually
+from rke2_acceptance.subjects.nodes.node_heartbeat import Vitals
+from rke2_acceptance.subjects.nodes.readiness_judge import Staying
 from selftests.gates.deciding import Time, decide
 from selftests.gates.joined import (
     LIST_NODES,
@@ -23,9 +23,9 @@ from selftests.gates.world import Reply
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from fixtures.observe.vitals import Sign
     from rke2_acceptance.asking.findings import Findings
     from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.subjects.nodes.node_heartbeat import Sign
 
 WORKER = "rke-platform01"
 GATES = [("D.5", WORKER), ("D2.nodes", "")]

@@ -14,12 +14,12 @@ from fixtures.observe.flip import Flip, Switch
 from fixtures.observe.hop_lines import parse_traceroute
 from fixtures.observe.hops import Trace
 from fixtures.observe.kernel import Drops, Filters
-from fixtures.observe.network import Ping
 from fixtures.observe.routes import Interface, NoRoute, Paths, Route, parse_interfaces, parse_routes
 from rke2_acceptance.asking.answers import Unknown
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.statements import Statement
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.nodes.network import Ping
 from selftests.gates.deciding import verdict_of
 from selftests.gates.world import ROOT
 

@@ -11,9 +11,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fixtures.judge.journal import clean
-from fixtures.observe.journal import Journals
 from rke2_acceptance.inventory.limits import Limits
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.nodes.journal import Journals
 from selftests.gates.drilling import drilled, node
 from selftests.gates.texts import unit
 from selftests.gates.world import Reply
@@ -21,8 +21,8 @@ from selftests.observe import k3s
 from selftests.observe.test_drill_units import SHOW_SERVICES
 
 if TYPE_CHECKING:
-    from fixtures.observe.journal import Journal
     from rke2_acceptance.asking.findings import Findings
+    from rke2_acceptance.subjects.nodes.journal import Journal
 
 HOST = "rke-cp02"
 START = 1796044800

@@ -13,8 +13,8 @@ from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.test_journal import LIMITS, STARTED, entry, logged, read
 
 if TYPE_CHECKING:
-    from fixtures.observe.journal import Journal
     from rke2_acceptance.asking.findings import Findings
+    from rke2_acceptance.subjects.nodes.journal import Journal
 
 
 class Looks:

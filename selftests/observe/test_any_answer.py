@@ -9,16 +9,11 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from fixtures.observe.api import parse_readyz
 from fixtures.observe.ciliumnodes import parse_ciliumnodes
 from fixtures.observe.dns import parse_nslookup
 from fixtures.observe.etcd import parse_health, parse_listing
-from fixtures.observe.identity import parse_uid
 from fixtures.observe.keepalived_conf import includes, statements
 from fixtures.observe.keepalived_config import config_of
-from fixtures.observe.leases import parse_lease, parse_leases
-from fixtures.observe.network import parse_ping
-from fixtures.observe.rke2_config import merged, parse_config
 from fixtures.observe.vip import parse_addresses
 from rke2_acceptance.asking.host.files import parse_stat
 from rke2_acceptance.asking.host.units import parse_unit
@@ -28,6 +23,11 @@ from rke2_acceptance.asking.kube.nodes import parse_node, parse_nodes
 from rke2_acceptance.asking.kube.pod import parse_pod
 from rke2_acceptance.asking.kube.pods import parse_pods
 from rke2_acceptance.gates import GATES, Each, Phase
+from rke2_acceptance.subjects.nodes.api import parse_readyz
+from rke2_acceptance.subjects.nodes.identity import parse_uid
+from rke2_acceptance.subjects.nodes.leases import parse_lease, parse_leases
+from rke2_acceptance.subjects.nodes.network import parse_ping
+from rke2_acceptance.subjects.nodes.rke2_config import merged, parse_config
 from selftests.gates.deciding import decide
 from selftests.gates.joined import LIST_CILIUMNODES, LIST_LEASES, LIST_PODS, joined
 from selftests.gates.texts import (

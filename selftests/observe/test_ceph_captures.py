@@ -10,13 +10,13 @@ from fixtures.observe.claims import Claimants, parse_replies
 from fixtures.observe.hop_lines import parse_tracepath, parse_traceroute
 from fixtures.observe.hops import Hops
 from fixtures.observe.knocks import met_by_bash, met_by_nc
-from fixtures.observe.network import pinged
 from fixtures.observe.routes import NoRoute, Route, way
 from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.asking.host.tcp import Door
 from rke2_acceptance.asking.requests import HostCommand
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.nodes.network import pinged
 from selftests.gates.world import ROOT
 from selftests.observe.answering import Answering, output
 from selftests.observe.captured import Captured, captured, like

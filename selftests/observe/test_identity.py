@@ -6,8 +6,8 @@ import hashlib
 
 import pytest
 
-from fixtures.observe.identity import Identity
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.nodes.identity import Identity
 from selftests.gates.texts import CA, CAT_CA, GET_NAMESPACE, TLS, UID
 from selftests.gates.world import Reply, World, healthy
 

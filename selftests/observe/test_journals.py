@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.observe.journal import parse_clock, parse_journal, parse_pod_log
 from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.nodes.journal import parse_clock, parse_journal, parse_pod_log
 from selftests.gates.test_journal import START, STARTED, entry, read
 from selftests.gates.world import Reply
 

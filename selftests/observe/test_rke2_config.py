@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.observe.rke2_config import in_reading_order, merged, parse_config
+from rke2_acceptance.subjects.nodes.rke2_config import in_reading_order, merged, parse_config
 
 FOLDER = "/etc/rancher/rke2"
 

@@ -18,24 +18,24 @@ from fixtures.judge.components import (
     places,
     runs,
 )
-from fixtures.judge.readiness import Staying, registered_exactly
-from fixtures.judge.units import all_running
 from fixtures.judge.workers import labelled_exactly
 from fixtures.session.marks import gate
 from rke2_acceptance.asking.findings import said, together
 from rke2_acceptance.asking.waiting import clears, readiness, settling
+from rke2_acceptance.subjects.nodes.readiness_judge import Staying, registered_exactly
+from rke2_acceptance.subjects.nodes.units_judge import all_running
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from fixtures.observe.ciliumnodes import CiliumNodes
     from fixtures.observe.components import Component, Components
-    from fixtures.observe.vitals import Vitals
     from rke2_acceptance.asking.findings import Findings, Wait
     from rke2_acceptance.asking.host.units import Units
     from rke2_acceptance.asking.kube.nodes import Nodes
     from rke2_acceptance.asking.kube.pods import Everywhere
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.subjects.nodes.node_heartbeat import Vitals
 
     Record = Callable[[str, object], None]
 

@@ -14,11 +14,11 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from fixtures.drills.memory import Began, Memory
-    from fixtures.observe.api import Api
     from fixtures.observe.etcd import Etcd
-    from fixtures.observe.journal import Journals
     from rke2_acceptance.asking.findings import Findings, Wait
     from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.subjects.nodes.api import Api
+    from rke2_acceptance.subjects.nodes.journal import Journals
 
 
 @gate("F6-1")

@@ -30,12 +30,12 @@ if TYPE_CHECKING:
     from fixtures.observe.encryption import Encryption
     from fixtures.observe.group_variables import GroupVariablesOf
     from fixtures.observe.proxmox import Proxmox
-    from fixtures.observe.rke2 import Rke2
     from fixtures.observe.token_file import TokenFiles
     from fixtures.trials.own_secret import OwnSecret
     from rke2_acceptance.asking.findings import Wait
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.inventory.statements import Statement
+    from rke2_acceptance.subjects.nodes.rke2 import Rke2
 
     Record = Callable[[str, object], None]
     Defer = Callable[[str], NoReturn]

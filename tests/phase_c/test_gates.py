@@ -4,19 +4,18 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fixtures.judge.api import ready
 from fixtures.judge.etcd import voters_on_every_control_plane
-from fixtures.judge.nodes import ready_states, registered, taints
 from fixtures.judge.pods import finished, no_platform_workload, not_registered
-from fixtures.judge.units import running
 from fixtures.judge.vip import held_by_the_best, places
 from fixtures.session.marks import gate
 from rke2_acceptance.asking.findings import said, settles, together
+from rke2_acceptance.subjects.nodes.api_judge import ready
+from rke2_acceptance.subjects.nodes.registration_judge import ready_states, registered, taints
+from rke2_acceptance.subjects.nodes.units_judge import running
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from fixtures.observe.api import Api
     from fixtures.observe.etcd import Etcd
     from fixtures.observe.vip import Vip
     from rke2_acceptance.asking.findings import Findings, Wait
@@ -24,6 +23,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.asking.kube.nodes import Nodes
     from rke2_acceptance.asking.kube.pods import Pods
     from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.subjects.nodes.api import Api
 
     Record = Callable[[str, object], None]
 

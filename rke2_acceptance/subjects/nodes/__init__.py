@@ -1,0 +1,1 @@
+"""RKE2 on its nodes: configuration, units, API, registration, readiness."""

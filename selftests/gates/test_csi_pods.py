@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from fixtures.judge.components import csi_runs
 from fixtures.judge.volume import require_same_pods
 from rke2_acceptance.asking.kube.pods import parse_selected
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.pods.components_judge import csi_runs
 from selftests.gates.world import wetopi
 
 if TYPE_CHECKING:

@@ -13,8 +13,6 @@ from hypothesis import strategies as st
 from fixtures.judge.cordon import cordoned, schedulable
 from fixtures.judge.drain import complete, emptied, evictable, managed, replicas, with_scratch
 from fixtures.judge.eviction import drained
-from fixtures.observe.budgets import Budget, Expression
-from fixtures.observe.controllers import Controller
 from fixtures.observe.drain import DrainRun
 from rke2_acceptance.asking.kube.nodes import parse_nodes
 from rke2_acceptance.asking.kube.pod import Owner, Pod
@@ -22,6 +20,8 @@ from rke2_acceptance.asking.kube.pods import parse_pods
 from rke2_acceptance.drills.units import Transient
 from rke2_acceptance.inventory.cluster import Label, Taint
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.pods.budgets import Budget, Expression
+from rke2_acceptance.subjects.pods.controllers import Controller
 from selftests.gates.texts import items, node_object, pod_object
 from selftests.gates.world import wetopi
 from selftests.observe.captured import like

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import yaml
 
-from fixtures.judge import components
 from fixtures.session.prerequisites import missing
 from machines import (
     cluster,
@@ -37,6 +36,7 @@ from rke2_acceptance.applylog.record import GateRecord, Kind
 from rke2_acceptance.gates import Phase, of_phase
 from rke2_acceptance.inventory import file as inventory_file
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.subjects.pods import components_judge as components
 from selftests.machines import unasked
 
 if TYPE_CHECKING:

@@ -10,7 +10,6 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from fixtures.observe.ciliumnodes import parse_ciliumnodes
-from fixtures.observe.dns import parse_nslookup
 from fixtures.observe.etcd import parse_health, parse_listing
 from fixtures.observe.keepalived_conf import includes, statements
 from fixtures.observe.keepalived_config import config_of
@@ -28,6 +27,7 @@ from rke2_acceptance.subjects.nodes.identity import parse_uid
 from rke2_acceptance.subjects.nodes.leases import parse_lease, parse_leases
 from rke2_acceptance.subjects.nodes.network import parse_ping
 from rke2_acceptance.subjects.nodes.rke2_config import merged, parse_config
+from rke2_acceptance.subjects.pods.dns import parse_nslookup
 from selftests.gates.deciding import decide
 from selftests.gates.joined import LIST_CILIUMNODES, LIST_LEASES, LIST_PODS, joined
 from selftests.gates.texts import (

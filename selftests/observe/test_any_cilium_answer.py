@@ -15,11 +15,11 @@ from fixtures.observe.cilium_health import parse_health
 from fixtures.observe.cilium_lan import parse_knocks
 from fixtures.observe.cilium_release import parse_config, parse_releases
 from fixtures.observe.cilium_status import parse_status
-from fixtures.observe.daemonsets import parse_daemonsets
 from fixtures.observe.tools import parse_version
 from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.asking.host.git import parse_changes, parse_flag, parse_head
 from rke2_acceptance.asking.host.tcp import Door
+from rke2_acceptance.subjects.pods.daemonsets import parse_daemonsets
 from selftests.gates.installed import (
     COMMIT,
     CONFIG,

@@ -7,8 +7,6 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.observe.budgets import parse_budgets
-from fixtures.observe.controllers import parse_controllers
 from fixtures.observe.encryption import parse_status
 from fixtures.observe.etcd_status import parse_statuses
 from fixtures.observe.markers import parse_marker
@@ -20,6 +18,8 @@ from fixtures.observe.snapshots import parse_rows
 from rke2_acceptance.asking.host.machine import parse_boot_id
 from rke2_acceptance.drills.units import parse_leftovers, parse_services, parse_transients
 from rke2_acceptance.subjects.nodes.journal import parse_journal, parse_pod_log
+from rke2_acceptance.subjects.pods.budgets import parse_budgets
+from rke2_acceptance.subjects.pods.controllers import parse_controllers
 from selftests.gates.test_encryption import TEXT, status
 from selftests.gates.test_etcd_status import endpoint, statuses
 from selftests.gates.test_fault_proof import LISTENERS, ROOT

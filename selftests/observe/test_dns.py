@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.observe.dns import parse_nslookup
 from rke2_acceptance.asking.answers import Misread
+from rke2_acceptance.subjects.pods.dns import parse_nslookup
 from selftests.observe.captured import Captured, captured
 
 LOOKUPS = [

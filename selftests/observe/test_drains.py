@@ -7,14 +7,14 @@ from typing import Any
 
 import pytest
 
-from fixtures.observe.budgets import parse_budgets
-from fixtures.observe.controllers import parse_controllers
 from fixtures.observe.drain import Drains
 from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.asking.kube.pod import Owner
 from rke2_acceptance.asking.kube.pods import parse_pods
 from rke2_acceptance.inventory.cluster import Label
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.pods.budgets import parse_budgets
+from rke2_acceptance.subjects.pods.controllers import parse_controllers
 from selftests.gates.drilling import drilled
 from selftests.gates.test_journal import entry
 from selftests.gates.texts import items, pod_object

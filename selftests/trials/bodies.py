@@ -7,8 +7,8 @@ import inspect
 from functools import cache
 from typing import TYPE_CHECKING, Any
 
-from fixtures.observe.dns import Dns
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.pods.dns import Dns
 from selftests.project.tree import ROOT
 
 if TYPE_CHECKING:

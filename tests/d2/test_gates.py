@@ -5,7 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from fixtures.judge.ciliumnodes import allocated, one_for_each_node
-from fixtures.judge.components import (
+from fixtures.judge.workers import labelled_exactly
+from fixtures.session.marks import gate
+from rke2_acceptance.asking.findings import said, together
+from rke2_acceptance.asking.waiting import clears, readiness, settling
+from rke2_acceptance.subjects.nodes.readiness_judge import Staying, registered_exactly
+from rke2_acceptance.subjects.nodes.units_judge import all_running
+from rke2_acceptance.subjects.pods.components_judge import (
     AGENT,
     AUTOSCALER,
     COREDNS,
@@ -18,24 +24,18 @@ from fixtures.judge.components import (
     places,
     runs,
 )
-from fixtures.judge.workers import labelled_exactly
-from fixtures.session.marks import gate
-from rke2_acceptance.asking.findings import said, together
-from rke2_acceptance.asking.waiting import clears, readiness, settling
-from rke2_acceptance.subjects.nodes.readiness_judge import Staying, registered_exactly
-from rke2_acceptance.subjects.nodes.units_judge import all_running
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from fixtures.observe.ciliumnodes import CiliumNodes
-    from fixtures.observe.components import Component, Components
     from rke2_acceptance.asking.findings import Findings, Wait
     from rke2_acceptance.asking.host.units import Units
     from rke2_acceptance.asking.kube.nodes import Nodes
     from rke2_acceptance.asking.kube.pods import Everywhere
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.subjects.nodes.node_heartbeat import Vitals
+    from rke2_acceptance.subjects.pods.components import Component, Components
 
     Record = Callable[[str, object], None]
 

@@ -4,20 +4,20 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fixtures.judge.dns import facts, resolves_to_services
-from fixtures.observe.dns import KUBERNETES_SERVICE, SHORT
 from fixtures.session.marks import gate
 from fixtures.trials.isolation import Isolation
 from rke2_acceptance.asking.answers import known
 from rke2_acceptance.asking.findings import said
 from rke2_acceptance.short_lived.scheduling import on_platform_workers, places
+from rke2_acceptance.subjects.pods.dns import KUBERNETES_SERVICE, SHORT
+from rke2_acceptance.subjects.pods.dns_judge import facts, resolves_to_services
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from fixtures.observe.dns import Dns
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.short_lived.trial import Trial
+    from rke2_acceptance.subjects.pods.dns import Dns
 
     Record = Callable[[str, object], None]
 

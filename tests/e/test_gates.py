@@ -10,11 +10,17 @@ from fixtures.judge.cilium_lan import lets_cilium_through, once_tried, ways
 from fixtures.judge.cilium_release import as_designed, released
 from fixtures.judge.cilium_status import counted, good
 from fixtures.judge.cni import before_cilium, decided_by, installed, no_other_network
-from fixtures.judge.components import AGENT, OPERATOR, one_on_each, places, runs
 from fixtures.judge.provisioning import found_there, provisioned
 from fixtures.session.marks import gate
 from rke2_acceptance.asking.findings import said, together
 from rke2_acceptance.asking.waiting import clears, starting
+from rke2_acceptance.subjects.pods.components_judge import (
+    AGENT,
+    OPERATOR,
+    one_on_each,
+    places,
+    runs,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -23,7 +29,6 @@ if TYPE_CHECKING:
     from fixtures.observe.cilium_lan import CiliumLan
     from fixtures.observe.cilium_release import CiliumRelease
     from fixtures.observe.cilium_status import CiliumStatus
-    from fixtures.observe.daemonsets import DaemonSets
     from fixtures.observe.provisioning import Provisioning
     from rke2_acceptance.asking.findings import Findings, Wait
     from rke2_acceptance.asking.kube.nodes import Nodes, Registered
@@ -31,6 +36,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.inventory.statements import Statement
     from rke2_acceptance.inventory.verdicts import Verdict
+    from rke2_acceptance.subjects.pods.daemonsets import DaemonSets
 
     Record = Callable[[str, object], None]
 

@@ -5,13 +5,17 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from fixtures.judge.etcd import voters_on_every_control_plane
-from fixtures.judge.pods import finished, no_platform_workload, not_registered
 from fixtures.judge.vip import held_by_the_best, places
 from fixtures.session.marks import gate
 from rke2_acceptance.asking.findings import said, settles, together
 from rke2_acceptance.subjects.nodes.api_judge import ready
 from rke2_acceptance.subjects.nodes.registration_judge import ready_states, registered, taints
 from rke2_acceptance.subjects.nodes.units_judge import running
+from rke2_acceptance.subjects.pods.placement_judge import (
+    finished,
+    no_platform_workload,
+    not_registered,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable

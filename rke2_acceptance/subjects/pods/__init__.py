@@ -1,0 +1,1 @@
+"""What runs in the cluster: components of kube-system, their controllers, DNS."""

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from fixtures.judge.etcd_status import LAG, caught_up, voting
-from fixtures.observe.etcd_status import EtcdStatus, parse_statuses
 from rke2_acceptance.asking.answers import Misread, Unknown
 from rke2_acceptance.asking.kube.nodes import Nodes
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.etcd.status import EtcdStatus, parse_statuses
+from rke2_acceptance.subjects.etcd.status_judge import LAG, caught_up, voting
 from selftests.gates.drilling import drilled
 from selftests.gates.texts import (
     ADDRESSES,

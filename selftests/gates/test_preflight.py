@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING
 import pytest
 
 from fixtures.judge.preflight import plain, resettable, room_for_databases, same_token
-from fixtures.observe.etcd_status import MemberStatus, Progress, ProgressFrom
 from fixtures.observe.server_setup import ServerSetup
 from fixtures.observe.unit_file import parse_unit_file
 from rke2_acceptance.asking.answers import Misread, Unknown
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.etcd.status import MemberStatus, Progress, ProgressFrom
 from rke2_acceptance.subjects.nodes.rke2 import Applied, Configuration, Settings
 from selftests.gates.drilling import node
 from selftests.gates.world import wetopi

@@ -10,7 +10,6 @@ import pytest
 
 from fixtures.drills import quorum
 from fixtures.drills.memory import Memory
-from fixtures.observe.etcd import Etcd
 from rke2_acceptance.asking.requests import ApiGet, HostCommand
 from rke2_acceptance.drills.authorization import Authorization
 from rke2_acceptance.drills.context import Scene
@@ -18,6 +17,7 @@ from rke2_acceptance.drills.dry_run import Paper
 from rke2_acceptance.drills.locks import Flags
 from rke2_acceptance.drills.plan import Asked, PaperAsker
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.etcd.etcd import Etcd
 from rke2_acceptance.subjects.nodes.api import Api
 from selftests.gates.world import healthy, wetopi
 

@@ -10,7 +10,6 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from fixtures.observe.ciliumnodes import parse_ciliumnodes
-from fixtures.observe.etcd import parse_health, parse_listing
 from fixtures.observe.keepalived_conf import includes, statements
 from fixtures.observe.keepalived_config import config_of
 from fixtures.observe.vip import parse_addresses
@@ -22,6 +21,7 @@ from rke2_acceptance.asking.kube.nodes import parse_node, parse_nodes
 from rke2_acceptance.asking.kube.pod import parse_pod
 from rke2_acceptance.asking.kube.pods import parse_pods
 from rke2_acceptance.gates import GATES, Each, Phase
+from rke2_acceptance.subjects.etcd.etcd import parse_health, parse_listing
 from rke2_acceptance.subjects.nodes.api import parse_readyz
 from rke2_acceptance.subjects.nodes.identity import parse_uid
 from rke2_acceptance.subjects.nodes.leases import parse_lease, parse_leases

@@ -6,10 +6,10 @@ from ipaddress import IPv4Address
 
 import pytest
 
-from fixtures.observe.etcd import parse_health, parse_listing
 from fixtures.observe.vip import parse_addresses
 from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.asking.kube.pods import parse_pods
+from rke2_acceptance.subjects.etcd.etcd import parse_health, parse_listing
 from rke2_acceptance.subjects.nodes.api import parse_readyz
 from rke2_acceptance.subjects.nodes.network import parse_ping
 from selftests.gates.deciding import decide

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fixtures.judge.etcd import voters_where_applied
 from fixtures.judge.keepalived import as_designed
 from fixtures.judge.vip import held_by_the_best, places
 from fixtures.session.marks import gate
 from rke2_acceptance.asking.findings import said, settles
+from rke2_acceptance.subjects.etcd.etcd_judge import voters_where_applied
 from rke2_acceptance.subjects.nodes.api_judge import ready
 from rke2_acceptance.subjects.nodes.network_judge import lost_nothing
 from rke2_acceptance.subjects.nodes.registration_judge import ready_states, registered
@@ -18,13 +18,13 @@ from rke2_acceptance.subjects.nodes.units_judge import running
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from fixtures.observe.etcd import Etcd
     from fixtures.observe.keepalived import Keepalived
     from fixtures.observe.vip import Vip
     from rke2_acceptance.asking.findings import Findings, Wait
     from rke2_acceptance.asking.host.units import Units
     from rke2_acceptance.asking.kube.nodes import Nodes
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.subjects.etcd.etcd import Etcd
     from rke2_acceptance.subjects.nodes.api import Api
     from rke2_acceptance.subjects.nodes.network import Network
     from rke2_acceptance.subjects.nodes.rke2 import Rke2

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fixtures.judge.etcd import voters_on_every_control_plane
 from fixtures.judge.vip import held_by_the_best, places
 from fixtures.session.marks import gate
 from rke2_acceptance.asking.findings import said, settles, together
+from rke2_acceptance.subjects.etcd.etcd_judge import voters_on_every_control_plane
 from rke2_acceptance.subjects.nodes.api_judge import ready
 from rke2_acceptance.subjects.nodes.registration_judge import ready_states, registered, taints
 from rke2_acceptance.subjects.nodes.units_judge import running
@@ -20,13 +20,13 @@ from rke2_acceptance.subjects.pods.placement_judge import (
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from fixtures.observe.etcd import Etcd
     from fixtures.observe.vip import Vip
     from rke2_acceptance.asking.findings import Findings, Wait
     from rke2_acceptance.asking.host.units import Units
     from rke2_acceptance.asking.kube.nodes import Nodes
     from rke2_acceptance.asking.kube.pods import Pods
     from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.subjects.etcd.etcd import Etcd
     from rke2_acceptance.subjects.nodes.api import Api
 
     Record = Callable[[str, object], None]

@@ -10,9 +10,6 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from fixtures.observe.ciliumnodes import parse_ciliumnodes
-from fixtures.observe.keepalived_conf import includes, statements
-from fixtures.observe.keepalived_config import config_of
-from fixtures.observe.vip import parse_addresses
 from rke2_acceptance.asking.host.files import parse_stat
 from rke2_acceptance.asking.host.units import parse_unit
 from rke2_acceptance.asking.kube.events import parse_warnings
@@ -28,6 +25,9 @@ from rke2_acceptance.subjects.nodes.leases import parse_lease, parse_leases
 from rke2_acceptance.subjects.nodes.network import parse_ping
 from rke2_acceptance.subjects.nodes.rke2_config import merged, parse_config
 from rke2_acceptance.subjects.pods.dns import parse_nslookup
+from rke2_acceptance.subjects.vip.keepalived_config import config_of
+from rke2_acceptance.subjects.vip.keepalived_syntax import includes, statements
+from rke2_acceptance.subjects.vip.vip import parse_addresses
 from selftests.gates.deciding import decide
 from selftests.gates.joined import LIST_CILIUMNODES, LIST_LEASES, LIST_PODS, joined
 from selftests.gates.texts import (

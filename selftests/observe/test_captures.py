@@ -6,12 +6,12 @@ from ipaddress import IPv4Address
 
 import pytest
 
-from fixtures.observe.vip import parse_addresses
 from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.asking.kube.pods import parse_pods
 from rke2_acceptance.subjects.etcd.etcd import parse_health, parse_listing
 from rke2_acceptance.subjects.nodes.api import parse_readyz
 from rke2_acceptance.subjects.nodes.network import parse_ping
+from rke2_acceptance.subjects.vip.vip import parse_addresses
 from selftests.gates.deciding import decide
 from selftests.gates.texts import BASTION, GET_NODES, PING
 from selftests.gates.world import Reply, healthy

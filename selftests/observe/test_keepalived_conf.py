@@ -10,9 +10,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from fixtures.observe.keepalived_conf import Statement, includes, statements, tokens
-from fixtures.observe.keepalived_config import config_of
 from rke2_acceptance.asking.answers import Misread
+from rke2_acceptance.subjects.vip.keepalived_config import config_of
+from rke2_acceptance.subjects.vip.keepalived_syntax import Statement, includes, statements, tokens
 from selftests.gates.texts import conf
 
 if TYPE_CHECKING:

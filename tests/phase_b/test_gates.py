@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fixtures.judge.keepalived import as_designed
-from fixtures.judge.vip import held_by_the_best, places
 from fixtures.session.marks import gate
 from rke2_acceptance.asking.findings import said, settles
 from rke2_acceptance.subjects.etcd.etcd_judge import voters_where_applied
@@ -14,12 +12,12 @@ from rke2_acceptance.subjects.nodes.network_judge import lost_nothing
 from rke2_acceptance.subjects.nodes.registration_judge import ready_states, registered
 from rke2_acceptance.subjects.nodes.rke2_judge import matches_facts
 from rke2_acceptance.subjects.nodes.units_judge import running
+from rke2_acceptance.subjects.vip.keepalived_judge import as_designed
+from rke2_acceptance.subjects.vip.vip_judge import held_by_the_best, places
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from fixtures.observe.keepalived import Keepalived
-    from fixtures.observe.vip import Vip
     from rke2_acceptance.asking.findings import Findings, Wait
     from rke2_acceptance.asking.host.units import Units
     from rke2_acceptance.asking.kube.nodes import Nodes
@@ -28,6 +26,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.subjects.nodes.api import Api
     from rke2_acceptance.subjects.nodes.network import Network
     from rke2_acceptance.subjects.nodes.rke2 import Rke2
+    from rke2_acceptance.subjects.vip.keepalived import Keepalived
+    from rke2_acceptance.subjects.vip.vip import Vip
 
     Record = Callable[[str, object], None]
 

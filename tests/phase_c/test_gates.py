@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fixtures.judge.vip import held_by_the_best, places
 from fixtures.session.marks import gate
 from rke2_acceptance.asking.findings import said, settles, together
 from rke2_acceptance.subjects.etcd.etcd_judge import voters_on_every_control_plane
@@ -16,11 +15,11 @@ from rke2_acceptance.subjects.pods.placement_judge import (
     no_platform_workload,
     not_registered,
 )
+from rke2_acceptance.subjects.vip.vip_judge import held_by_the_best, places
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from fixtures.observe.vip import Vip
     from rke2_acceptance.asking.findings import Findings, Wait
     from rke2_acceptance.asking.host.units import Units
     from rke2_acceptance.asking.kube.nodes import Nodes
@@ -28,6 +27,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.subjects.etcd.etcd import Etcd
     from rke2_acceptance.subjects.nodes.api import Api
+    from rke2_acceptance.subjects.vip.vip import Vip
 
     Record = Callable[[str, object], None]
 

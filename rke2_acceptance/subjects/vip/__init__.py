@@ -1,0 +1,1 @@
+"""The VIP and keepalived, and the drill that moves it."""

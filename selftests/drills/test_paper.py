@@ -9,7 +9,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fixtures.drills.drain import WorkerDrain
-from fixtures.drills.outage import ControlPlaneOutage, starting, stopping
 from fixtures.drills.reboot import WorkerReboot
 from rke2_acceptance.asking.host.machine import Machines
 from rke2_acceptance.asking.not_asked import Blank
@@ -19,6 +18,7 @@ from rke2_acceptance.drills.placeholders import shown, stand_in, word
 from rke2_acceptance.drills.plan import Asked, PaperAsker, Remark
 from rke2_acceptance.drills.run_drill import conduct
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.control_plane.outage import ControlPlaneOutage, starting, stopping
 from rke2_acceptance.subjects.nodes.rke2 import Rke2
 from selftests.gates.world import wetopi
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from fixtures.judge.mounts import no_volume
-from fixtures.judge.ports import open_before, taken_away
-from fixtures.observe.mounts import Mounts, parse_mounts
-from fixtures.observe.ports import Ports, Reach, parse_listeners
 from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.control_plane.mounts import Mounts, parse_mounts
+from rke2_acceptance.subjects.control_plane.mounts_judge import no_volume
+from rke2_acceptance.subjects.control_plane.ports import Ports, Reach, parse_listeners
+from rke2_acceptance.subjects.control_plane.ports_judge import open_before, taken_away
 from selftests.gates.drilling import SILENT, Drilled, drilled, node
 from selftests.gates.world import Reply
 

@@ -9,13 +9,13 @@ import pytest
 
 from fixtures.observe.encryption import parse_status
 from fixtures.observe.markers import parse_marker
-from fixtures.observe.mounts import parse_mounts
 from fixtures.observe.occupancy import parse_namespaces, parse_networks, parse_objects
-from fixtures.observe.ports import parse_listeners
 from fixtures.observe.runtime import parse_sandboxes
 from fixtures.observe.snapshots import parse_rows
 from rke2_acceptance.asking.host.machine import parse_boot_id
 from rke2_acceptance.drills.units import parse_leftovers, parse_services, parse_transients
+from rke2_acceptance.subjects.control_plane.mounts import parse_mounts
+from rke2_acceptance.subjects.control_plane.ports import parse_listeners
 from rke2_acceptance.subjects.etcd.status import parse_statuses
 from rke2_acceptance.subjects.nodes.journal import parse_journal, parse_pod_log
 from rke2_acceptance.subjects.pods.budgets import parse_budgets

@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from fixtures.drills import quorum
-from fixtures.drills.outage import ControlPlaneOutage
 from fixtures.drills.restore import Restore
 from fixtures.drills.snapshot import prove, still_proved, take
 from fixtures.drills.tidying import tidy
 from fixtures.session.marks import gate
 from rke2_acceptance.drills.run_drill import conduct
+from rke2_acceptance.subjects.control_plane.outage import ControlPlaneOutage
 
 if TYPE_CHECKING:
     from collections.abc import Callable

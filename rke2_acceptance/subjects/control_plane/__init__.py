@@ -1,0 +1,1 @@
+"""The control planes together: their health, and the drill that stops one."""

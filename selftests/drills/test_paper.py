@@ -8,8 +8,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.drills.drain import WorkerDrain
-from fixtures.drills.reboot import WorkerReboot
 from rke2_acceptance.asking.host.machine import Machines
 from rke2_acceptance.asking.not_asked import Blank
 from rke2_acceptance.asking.requests import ApiGet, HostCommand
@@ -20,11 +18,13 @@ from rke2_acceptance.drills.run_drill import conduct
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.control_plane.outage import ControlPlaneOutage, starting, stopping
 from rke2_acceptance.subjects.nodes.rke2 import Rke2
+from rke2_acceptance.subjects.workers.drain_drill import WorkerDrain
+from rke2_acceptance.subjects.workers.reboot_drill import WorkerReboot
 from selftests.gates.world import wetopi
 
 if TYPE_CHECKING:
-    from fixtures.drills.workers import WorkerDrill
     from rke2_acceptance.asking.findings import Findings
+    from rke2_acceptance.subjects.workers.worker_drill import WorkerDrill
 
 CLUSTER = wetopi()
 CP02 = CLUSTER.node("rke-cp02")

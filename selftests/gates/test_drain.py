@@ -10,10 +10,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.judge.cordon import cordoned, schedulable
-from fixtures.judge.drain import complete, emptied, evictable, managed, replicas, with_scratch
-from fixtures.judge.eviction import drained
-from fixtures.observe.drain import DrainRun
 from rke2_acceptance.asking.kube.nodes import parse_nodes
 from rke2_acceptance.asking.kube.pod import Owner, Pod
 from rke2_acceptance.asking.kube.pods import parse_pods
@@ -22,6 +18,17 @@ from rke2_acceptance.inventory.cluster import Label, Taint
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.pods.budgets import Budget, Expression
 from rke2_acceptance.subjects.pods.controllers import Controller
+from rke2_acceptance.subjects.workers.cordon_judge import cordoned, schedulable
+from rke2_acceptance.subjects.workers.drain import DrainRun
+from rke2_acceptance.subjects.workers.drain_judge import (
+    complete,
+    emptied,
+    evictable,
+    managed,
+    replicas,
+    with_scratch,
+)
+from rke2_acceptance.subjects.workers.eviction_judge import drained
 from selftests.gates.texts import items, node_object, pod_object
 from selftests.gates.world import wetopi
 from selftests.observe.captured import like

@@ -7,7 +7,15 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from fixtures.judge.reboot import (
+from rke2_acceptance.asking.answers import Misread
+from rke2_acceptance.asking.host.machine import Machine, parse_boot_id
+from rke2_acceptance.asking.host.units import parse_unit
+from rke2_acceptance.asking.kube.nodes import parse_nodes
+from rke2_acceptance.drills.units import Transient
+from rke2_acceptance.inventory.cluster import Label
+from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.workers.reboot import RebootRun, Reboots
+from rke2_acceptance.subjects.workers.reboot_judge import (
     Boot,
     booted_anew,
     comes_up_by_itself,
@@ -18,14 +26,6 @@ from fixtures.judge.reboot import (
     reported_anew,
     still_in,
 )
-from fixtures.observe.reboot import RebootRun, Reboots
-from rke2_acceptance.asking.answers import Misread
-from rke2_acceptance.asking.host.machine import Machine, parse_boot_id
-from rke2_acceptance.asking.host.units import parse_unit
-from rke2_acceptance.asking.kube.nodes import parse_nodes
-from rke2_acceptance.drills.units import Transient
-from rke2_acceptance.inventory.cluster import Label
-from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.drilling import drilled
 from selftests.gates.texts import items, node_object, unit
 from selftests.gates.world import Reply, wetopi

@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from fixtures.observe.drain import Drains
 from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.asking.kube.pod import Owner
 from rke2_acceptance.asking.kube.pods import parse_pods
@@ -15,6 +14,7 @@ from rke2_acceptance.inventory.cluster import Label
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.pods.budgets import parse_budgets
 from rke2_acceptance.subjects.pods.controllers import parse_controllers
+from rke2_acceptance.subjects.workers.drain import Drains
 from selftests.gates.drilling import drilled
 from selftests.gates.test_journal import entry
 from selftests.gates.texts import items, pod_object

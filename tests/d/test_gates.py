@@ -4,26 +4,26 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fixtures.judge.workers import (
+from fixtures.session.marks import gate
+from rke2_acceptance.asking.findings import said, together
+from rke2_acceptance.asking.waiting import clears, joining, readiness
+from rke2_acceptance.subjects.nodes.readiness_judge import Staying
+from rke2_acceptance.subjects.nodes.units_judge import running
+from rke2_acceptance.subjects.workers.joined_judge import (
     control_planes_tainted,
     joined,
     labelled_exactly,
     private_kubeconfig,
     untainted,
 )
-from fixtures.session.marks import gate
-from rke2_acceptance.asking.findings import said, together
-from rke2_acceptance.asking.waiting import clears, joining, readiness
-from rke2_acceptance.subjects.nodes.readiness_judge import Staying
-from rke2_acceptance.subjects.nodes.units_judge import running
 
 if TYPE_CHECKING:
-    from fixtures.observe.agents import Agents
     from rke2_acceptance.asking.findings import Findings, Wait
     from rke2_acceptance.asking.host.units import Units
     from rke2_acceptance.asking.kube.nodes import Nodes
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.subjects.nodes.node_heartbeat import Vitals
+    from rke2_acceptance.subjects.workers.agents import Agents
 
 
 @gate("D.1")

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from fixtures.judge.ciliumnodes import allocated, one_for_each_node
-from fixtures.judge.workers import labelled_exactly
 from fixtures.session.marks import gate
 from rke2_acceptance.asking.findings import said, together
 from rke2_acceptance.asking.waiting import clears, readiness, settling
@@ -24,6 +23,7 @@ from rke2_acceptance.subjects.pods.components_judge import (
     places,
     runs,
 )
+from rke2_acceptance.subjects.workers.joined_judge import labelled_exactly
 
 if TYPE_CHECKING:
     from collections.abc import Callable

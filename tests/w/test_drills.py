@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from fixtures.drills.drain import WorkerDrain
-from fixtures.drills.reboot import WorkerReboot
 from fixtures.session.marks import gate
 from rke2_acceptance.drills.run_drill import conduct
+from rke2_acceptance.subjects.workers.drain_drill import WorkerDrain
+from rke2_acceptance.subjects.workers.reboot_drill import WorkerReboot
 
 if TYPE_CHECKING:
     from collections.abc import Callable

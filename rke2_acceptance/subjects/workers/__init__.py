@@ -1,0 +1,1 @@
+"""Workers: how they joined, and the drills that drain and reboot one."""

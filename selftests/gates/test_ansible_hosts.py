@@ -10,11 +10,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.judge.ansible_hosts import reaches_all
-from fixtures.observe.ansible_hosts import Rendered, parse_hosts
 from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.asking.host.files import FileFacts
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.preconditions.ansible_hosts import Rendered, parse_hosts
+from rke2_acceptance.subjects.preconditions.ansible_hosts_judge import reaches_all
 from selftests.gates.world import wetopi
 from selftests.observe.damage import quick
 

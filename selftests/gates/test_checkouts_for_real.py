@@ -9,8 +9,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.judge.preconditions import decisions_merged, infrastructure_reviewed
-from fixtures.observe.checkouts import Checkouts
+from rke2_acceptance.subjects.preconditions.checkouts import Checkouts
+from rke2_acceptance.subjects.preconditions.controller_judge import (
+    decisions_merged,
+    infrastructure_reviewed,
+)
 from selftests.gates.checkout_stand import Checkout, Here, clone, made, verdict
 
 if TYPE_CHECKING:

@@ -9,10 +9,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.judge.cluster_facts import compared, variables_agree
-from fixtures.observe.group_variables import GroupVariablesOf, parse_variables
 from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.inventory.cluster import GroupVars
+from rke2_acceptance.subjects.preconditions.group_variables import GroupVariablesOf, parse_variables
+from rke2_acceptance.subjects.preconditions.group_variables_judge import compared, variables_agree
 from selftests.gates.checkout_stand import Here, verdict
 from selftests.gates.world import wetopi
 from selftests.observe.damage import quick

@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
-from fixtures.judge.cluster_facts import facts_agree
-from fixtures.judge.preconditions import controller_ready
-from fixtures.observe.controller import Controller
-from fixtures.observe.tools import Tool
 from rke2_acceptance.asking.answers import Unknown
 from rke2_acceptance.asking.requests import CONTROLLER, HostCommand
+from rke2_acceptance.subjects.preconditions.bastion.tools import Tool
+from rke2_acceptance.subjects.preconditions.controller import Controller
+from rke2_acceptance.subjects.preconditions.controller_judge import controller_ready
+from rke2_acceptance.subjects.preconditions.group_variables_judge import facts_agree
 from selftests.gates.checkout_stand import verdict as judged
 from selftests.gates.world import wetopi
 

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.judge.preconditions import token_private
-from fixtures.observe.token_file import TokenFiles
+from rke2_acceptance.subjects.preconditions.controller_judge import token_private
+from rke2_acceptance.subjects.preconditions.token_file import TokenFiles
 from selftests.gates.checkout_stand import Checkout, Here, clone, made, verdict
 
 if TYPE_CHECKING:

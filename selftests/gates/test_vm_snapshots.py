@@ -8,14 +8,18 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from fixtures.judge.vm_snapshots import names_the_rest, old_enough, recorded
-from fixtures.observe.first_start import FirstStart
-from fixtures.observe.proxmox import Detail, Snapshots, VmSnapshots
 from rke2_acceptance.asking.answers import Unknown
 from rke2_acceptance.asking.clock import Skew
 from rke2_acceptance.inventory.cluster import Cluster, ProxmoxNode, Vm
 from rke2_acceptance.inventory.statements import Statement
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.preconditions.first_start import FirstStart
+from rke2_acceptance.subjects.preconditions.proxmox import Detail, Snapshots, VmSnapshots
+from rke2_acceptance.subjects.preconditions.proxmox_judge import (
+    names_the_rest,
+    old_enough,
+    recorded,
+)
 from selftests.gates.world import wetopi
 
 if TYPE_CHECKING:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from fixtures.observe.first_start import FOLDER, parse_born
-from fixtures.observe.proxmox import parse_detail, parse_tree
 from lab.proxmox import NAME, first_start
+from rke2_acceptance.subjects.preconditions.first_start import FOLDER, parse_born
+from rke2_acceptance.subjects.preconditions.proxmox import parse_detail, parse_tree
 from selftests.lab.world import ask, world_at
 
 FIRST = "ns3243421"

@@ -8,20 +8,27 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.judge.ansible_hosts import reaches_all
-from fixtures.judge.cluster_facts import facts_agree, variables_agree
-from fixtures.judge.preconditions import decisions_merged, infrastructure_reviewed, token_private
-from fixtures.observe import tools
-from fixtures.observe.ansible_hosts import AnsibleHosts
-from fixtures.observe.checkouts import Checkouts
-from fixtures.observe.group_variables import GroupVariablesOf
-from fixtures.observe.token_file import TokenFiles
 from machines import controller, dirs, encryption_faults, lab, plan, precondition_faults
 from machines import inventory as lab_inventory
 from rke2_acceptance.asking.findings import together
 from rke2_acceptance.asking.requests import CONTROLLER, HostCommand
 from rke2_acceptance.inventory import file as inventory_file
 from rke2_acceptance.reach import controller as commands
+from rke2_acceptance.subjects.preconditions.ansible_hosts import AnsibleHosts
+from rke2_acceptance.subjects.preconditions.ansible_hosts_judge import reaches_all
+from rke2_acceptance.subjects.preconditions.bastion import tools
+from rke2_acceptance.subjects.preconditions.checkouts import Checkouts
+from rke2_acceptance.subjects.preconditions.controller_judge import (
+    decisions_merged,
+    infrastructure_reviewed,
+    token_private,
+)
+from rke2_acceptance.subjects.preconditions.group_variables import GroupVariablesOf
+from rke2_acceptance.subjects.preconditions.group_variables_judge import (
+    facts_agree,
+    variables_agree,
+)
+from rke2_acceptance.subjects.preconditions.token_file import TokenFiles
 from selftests.gates.real_plans import Commands
 
 if TYPE_CHECKING:

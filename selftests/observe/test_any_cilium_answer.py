@@ -9,17 +9,17 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.observe.brought_over import parse_rendered
 from fixtures.observe.cilium_endpoints import parse_endpoints, parse_running
 from fixtures.observe.cilium_health import parse_health
 from fixtures.observe.cilium_lan import parse_knocks
 from fixtures.observe.cilium_release import parse_config, parse_releases
 from fixtures.observe.cilium_status import parse_status
-from fixtures.observe.tools import parse_version
 from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.asking.host.git import parse_changes, parse_flag, parse_head
 from rke2_acceptance.asking.host.tcp import Door
 from rke2_acceptance.subjects.pods.daemonsets import parse_daemonsets
+from rke2_acceptance.subjects.preconditions.bastion.copied_files import parse_rendered
+from rke2_acceptance.subjects.preconditions.bastion.tools import parse_version
 from selftests.gates.installed import (
     COMMIT,
     CONFIG,

@@ -11,12 +11,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.observe.first_start import FOLDER, parse_born, parse_created
-from fixtures.observe.first_start import ask as ask_first_start
-from fixtures.observe.proxmox import Detail, Proxmox, parse_detail, parse_tree
 from rke2_acceptance.asking.answers import Misread, Unknown
 from rke2_acceptance.asking.requests import HostCommand, Output, Silence
 from rke2_acceptance.inventory.cluster import ProxmoxNode
+from rke2_acceptance.subjects.preconditions.first_start import FOLDER, parse_born, parse_created
+from rke2_acceptance.subjects.preconditions.first_start import ask as ask_first_start
+from rke2_acceptance.subjects.preconditions.proxmox import Detail, Proxmox, parse_detail, parse_tree
 from selftests.gates.world import wetopi
 from selftests.observe.damage import quick
 

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from fixtures.judge.vm_snapshots import names_the_rest
 from lab.__main__ import _parser as lab_parser
 from lab.storage import FSID
 from machines.__main__ import _parser as machines_parser
@@ -21,6 +20,7 @@ from rke2_acceptance.inventory.file import load as load_inventory
 from rke2_acceptance.inventory.statements import Statement
 from rke2_acceptance.report.command import NO_LOG
 from rke2_acceptance.report.command import main as applylog
+from rke2_acceptance.subjects.preconditions.proxmox_judge import names_the_rest
 from selftests.project.commands import PAGES, commands, of_blocks
 from selftests.project.tree import ROOT
 from selftests.session.suite import WETOPI, log_lines, suite

@@ -10,7 +10,6 @@ from fixtures.judge.cilium_lan import lets_cilium_through, once_tried, ways
 from fixtures.judge.cilium_release import as_designed, released
 from fixtures.judge.cilium_status import counted, good
 from fixtures.judge.cni import before_cilium, decided_by, installed, no_other_network
-from fixtures.judge.provisioning import found_there, provisioned
 from fixtures.session.marks import gate
 from rke2_acceptance.asking.findings import said, together
 from rke2_acceptance.asking.waiting import clears, starting
@@ -21,6 +20,10 @@ from rke2_acceptance.subjects.pods.components_judge import (
     places,
     runs,
 )
+from rke2_acceptance.subjects.preconditions.bastion.provisioning_judge import (
+    found_there,
+    provisioned,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -29,7 +32,6 @@ if TYPE_CHECKING:
     from fixtures.observe.cilium_lan import CiliumLan
     from fixtures.observe.cilium_release import CiliumRelease
     from fixtures.observe.cilium_status import CiliumStatus
-    from fixtures.observe.provisioning import Provisioning
     from rke2_acceptance.asking.findings import Findings, Wait
     from rke2_acceptance.asking.kube.nodes import Nodes, Registered
     from rke2_acceptance.asking.kube.pods import Pods
@@ -37,6 +39,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.statements import Statement
     from rke2_acceptance.inventory.verdicts import Verdict
     from rke2_acceptance.subjects.pods.daemonsets import DaemonSets
+    from rke2_acceptance.subjects.preconditions.bastion.provisioning import Provisioning
 
     Record = Callable[[str, object], None]
 

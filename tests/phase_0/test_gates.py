@@ -4,38 +4,42 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fixtures.judge.ansible_hosts import reaches_all
 from fixtures.judge.at_rest import encrypted
-from fixtures.judge.checkout import recorded
-from fixtures.judge.cluster_facts import compared, facts_agree, variables_agree
 from fixtures.judge.encryption import nothing_to_encrypt, protected, settled
-from fixtures.judge.preconditions import (
+from fixtures.session.marks import gate
+from rke2_acceptance.asking.findings import said, together
+from rke2_acceptance.subjects.preconditions.ansible_hosts_judge import reaches_all
+from rke2_acceptance.subjects.preconditions.checkout_judge import recorded
+from rke2_acceptance.subjects.preconditions.controller_judge import (
     controller_ready,
     decisions_merged,
     infrastructure_reviewed,
     token_private,
 )
-from fixtures.judge.vm_snapshots import names_the_rest, old_enough
-from fixtures.judge.vm_snapshots import recorded as dated
-from fixtures.session.marks import gate
-from rke2_acceptance.asking.findings import said, together
+from rke2_acceptance.subjects.preconditions.group_variables_judge import (
+    compared,
+    facts_agree,
+    variables_agree,
+)
+from rke2_acceptance.subjects.preconditions.proxmox_judge import names_the_rest, old_enough
+from rke2_acceptance.subjects.preconditions.proxmox_judge import recorded as dated
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import NoReturn
 
-    from fixtures.observe.ansible_hosts import AnsibleHosts
-    from fixtures.observe.checkouts import Checkouts
-    from fixtures.observe.controller import Controllers
     from fixtures.observe.encryption import Encryption
-    from fixtures.observe.group_variables import GroupVariablesOf
-    from fixtures.observe.proxmox import Proxmox
-    from fixtures.observe.token_file import TokenFiles
     from fixtures.trials.own_secret import OwnSecret
     from rke2_acceptance.asking.findings import Wait
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.inventory.statements import Statement
     from rke2_acceptance.subjects.nodes.rke2 import Rke2
+    from rke2_acceptance.subjects.preconditions.ansible_hosts import AnsibleHosts
+    from rke2_acceptance.subjects.preconditions.checkouts import Checkouts
+    from rke2_acceptance.subjects.preconditions.controller import Controllers
+    from rke2_acceptance.subjects.preconditions.group_variables import GroupVariablesOf
+    from rke2_acceptance.subjects.preconditions.proxmox import Proxmox
+    from rke2_acceptance.subjects.preconditions.token_file import TokenFiles
 
     Record = Callable[[str, object], None]
     Defer = Callable[[str], NoReturn]

@@ -1,0 +1,1 @@
+"""What must be true before anything is applied: checkouts, token, VM snapshots."""

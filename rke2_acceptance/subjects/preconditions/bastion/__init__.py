@@ -1,0 +1,1 @@
+"""What is provisioned on the bastion before phase E."""

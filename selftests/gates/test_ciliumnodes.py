@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from fixtures.judge.ciliumnodes import one_for_each_node
-from fixtures.observe.ciliumnodes import CiliumNode
+from rke2_acceptance.subjects.cilium.ciliumnodes import CiliumNode
+from rke2_acceptance.subjects.cilium.ciliumnodes_judge import one_for_each_node
 from selftests.gates.deciding import decide
 from selftests.gates.joined import LIST_CILIUMNODES, NODES, Joined, joined
 from selftests.gates.world import Reply, wetopi

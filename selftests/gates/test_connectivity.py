@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from fixtures.judge.connectivity import everything_passed, told
-from fixtures.observe.connectivity import Action, Reader, Report, Totals
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.cilium.traffic.connectivity import Action, Reader, Report, Totals
+from rke2_acceptance.subjects.cilium.traffic.connectivity_judge import everything_passed, told
 from selftests.observe.connectivities import FAILED, OLD_FAILED, OLD_PASSED, PASSED
 
 PLAIN = "no-policies"

@@ -9,20 +9,20 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.judge.hubble import (
+from rke2_acceptance.asking.kube.nodes import Registered, parse_nodes
+from rke2_acceptance.asking.requests import HostCommand, Output, Silence
+from rke2_acceptance.asking.waits import eventually
+from rke2_acceptance.inventory.file import load
+from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.cilium.traffic.hubble import Flow, Flows, Hubble, Peer, Status
+from rke2_acceptance.subjects.cilium.traffic.hubble_judge import (
     as_the_api_has_it,
     connected_to_every_node,
     real_flows,
     sees_more,
     summed,
 )
-from fixtures.observe.hubble import Flow, Flows, Hubble, Peer, Status
-from fixtures.observe.relay import NO_FORWARD
-from rke2_acceptance.asking.kube.nodes import Registered, parse_nodes
-from rke2_acceptance.asking.requests import HostCommand, Output, Silence
-from rke2_acceptance.asking.waits import eventually
-from rke2_acceptance.inventory.file import load
-from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.cilium.traffic.hubble_relay import NO_FORWARD
 from selftests.gates.texts import items, node_object
 from selftests.gates.world import ROOT
 from selftests.observe.test_hubble import DENIED, WITH_NODES

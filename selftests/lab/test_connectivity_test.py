@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.judge.connectivity import everything_passed
-from fixtures.observe.connectivity import Reader, Report, command
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.cilium.traffic.connectivity import Reader, Report, command
+from rke2_acceptance.subjects.cilium.traffic.connectivity_judge import everything_passed
 from selftests.lab.running import lab_at, run
 from selftests.scenarios.replay import ROOT
 

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.observe.hubble import parse_flows, parse_status
-from fixtures.observe.relay import NO_FORWARD, through_relay
 from rke2_acceptance.inventory.file import load
+from rke2_acceptance.subjects.cilium.traffic.hubble import parse_flows, parse_status
+from rke2_acceptance.subjects.cilium.traffic.hubble_relay import NO_FORWARD, through_relay
 from selftests.lab.world import Said, ask, world_at
 from selftests.scenarios.replay import ROOT
 

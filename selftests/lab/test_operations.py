@@ -6,14 +6,14 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.observe.cilium_health import parse_health
-from fixtures.observe.cilium_lan import parse_knocks
-from fixtures.observe.cilium_release import parse_releases
-from fixtures.observe.cilium_status import parse_status
 from lab.checkouts import infrastructure
 from lab.cilium import agent_on
 from rke2_acceptance.asking.host.git import parse_changes, parse_flag, parse_head
 from rke2_acceptance.asking.host.tcp import Door
+from rke2_acceptance.subjects.cilium.health import parse_health
+from rke2_acceptance.subjects.cilium.lan import parse_knocks
+from rke2_acceptance.subjects.cilium.release import parse_releases
+from rke2_acceptance.subjects.cilium.status import parse_status
 from rke2_acceptance.subjects.preconditions.bastion.tools import parse_version
 from selftests.gates import installed
 from selftests.gates.installed import FIRST, OPS, knocking

@@ -9,7 +9,6 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from fixtures.observe.ciliumnodes import parse_ciliumnodes
 from rke2_acceptance.asking.host.files import parse_stat
 from rke2_acceptance.asking.host.units import parse_unit
 from rke2_acceptance.asking.kube.events import parse_warnings
@@ -18,6 +17,7 @@ from rke2_acceptance.asking.kube.nodes import parse_node, parse_nodes
 from rke2_acceptance.asking.kube.pod import parse_pod
 from rke2_acceptance.asking.kube.pods import parse_pods
 from rke2_acceptance.gates import GATES, Each, Phase
+from rke2_acceptance.subjects.cilium.ciliumnodes import parse_ciliumnodes
 from rke2_acceptance.subjects.etcd.etcd import parse_health, parse_listing
 from rke2_acceptance.subjects.nodes.api import parse_readyz
 from rke2_acceptance.subjects.nodes.identity import parse_uid

@@ -9,14 +9,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.observe.cilium_endpoints import parse_endpoints, parse_running
-from fixtures.observe.cilium_health import parse_health
-from fixtures.observe.cilium_lan import parse_knocks
-from fixtures.observe.cilium_release import parse_config, parse_releases
-from fixtures.observe.cilium_status import parse_status
 from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.asking.host.git import parse_changes, parse_flag, parse_head
 from rke2_acceptance.asking.host.tcp import Door
+from rke2_acceptance.subjects.cilium.endpoints import parse_endpoints, parse_running
+from rke2_acceptance.subjects.cilium.health import parse_health
+from rke2_acceptance.subjects.cilium.lan import parse_knocks
+from rke2_acceptance.subjects.cilium.release import parse_config, parse_releases
+from rke2_acceptance.subjects.cilium.status import parse_status
 from rke2_acceptance.subjects.pods.daemonsets import parse_daemonsets
 from rke2_acceptance.subjects.preconditions.bastion.copied_files import parse_rendered
 from rke2_acceptance.subjects.preconditions.bastion.tools import parse_version

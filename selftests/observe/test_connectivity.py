@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.observe.connectivity import Action, Reader, Report, Totals
+from rke2_acceptance.subjects.cilium.traffic.connectivity import Action, Reader, Report, Totals
 from selftests.observe.connectivities import (
     FAILED,
     OLD_FAILED,

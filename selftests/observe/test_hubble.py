@@ -10,8 +10,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.observe.hubble import Flows, Peer, Status, parse_flows, parse_status
 from rke2_acceptance.asking.answers import Misread
+from rke2_acceptance.subjects.cilium.traffic.hubble import (
+    Flows,
+    Peer,
+    Status,
+    parse_flows,
+    parse_status,
+)
 
 # cilium/cilium, hubble/pkg/printer/printer_test.go.
 WITH_NODES = (

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from fixtures.observe.relay import NO_FORWARD, through_relay
 from rke2_acceptance.inventory.file import load
+from rke2_acceptance.subjects.cilium.traffic.hubble_relay import NO_FORWARD, through_relay
 from selftests.project.tree import ROOT
 
 CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.observe.web_probe import Reach, attempt_of
 from rke2_acceptance.asking.kube.in_pod import Said
+from rke2_acceptance.subjects.cilium.traffic.web_probe import Reach, attempt_of
 
 TIMED_OUT = "wget: download timed out\n"
 

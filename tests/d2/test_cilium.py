@@ -4,24 +4,24 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fixtures.judge import connectivity as tried
-from fixtures.judge import hubble as seen
-from fixtures.judge.cilium_status import counted, good, on_every_node
 from fixtures.session.marks import gate
-from fixtures.trials.connectivity import connectivity
 from rke2_acceptance.asking.findings import said, together
 from rke2_acceptance.asking.waiting import clears, starting
+from rke2_acceptance.subjects.cilium.status_judge import counted, good, on_every_node
+from rke2_acceptance.subjects.cilium.traffic import connectivity_judge as tried
+from rke2_acceptance.subjects.cilium.traffic import hubble_judge as seen
+from rke2_acceptance.subjects.cilium.traffic.connectivity_trial import connectivity
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from fixtures.observe.cilium_status import CiliumStatus
-    from fixtures.observe.hubble import Hubble
     from rke2_acceptance.asking.findings import Findings, Wait
     from rke2_acceptance.asking.kube.nodes import Nodes
     from rke2_acceptance.asking.requests import Follow
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.short_lived.trial import Trial
+    from rke2_acceptance.subjects.cilium.status import CiliumStatus
+    from rke2_acceptance.subjects.cilium.traffic.hubble import Hubble
 
     Record = Callable[[str, object], None]
 

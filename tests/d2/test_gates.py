@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fixtures.judge.ciliumnodes import allocated, one_for_each_node
 from fixtures.session.marks import gate
 from rke2_acceptance.asking.findings import said, together
 from rke2_acceptance.asking.waiting import clears, readiness, settling
+from rke2_acceptance.subjects.cilium.ciliumnodes_judge import allocated, one_for_each_node
 from rke2_acceptance.subjects.nodes.readiness_judge import Staying, registered_exactly
 from rke2_acceptance.subjects.nodes.units_judge import all_running
 from rke2_acceptance.subjects.pods.components_judge import (
@@ -28,12 +28,12 @@ from rke2_acceptance.subjects.workers.joined_judge import labelled_exactly
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from fixtures.observe.ciliumnodes import CiliumNodes
     from rke2_acceptance.asking.findings import Findings, Wait
     from rke2_acceptance.asking.host.units import Units
     from rke2_acceptance.asking.kube.nodes import Nodes
     from rke2_acceptance.asking.kube.pods import Everywhere
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.subjects.cilium.ciliumnodes import CiliumNodes
     from rke2_acceptance.subjects.nodes.node_heartbeat import Vitals
     from rke2_acceptance.subjects.pods.components import Component, Components
 

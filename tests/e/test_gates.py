@@ -4,15 +4,23 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fixtures.judge.agents import members, served
-from fixtures.judge.cilium_endpoints import each_pod_has_its_endpoint, on_the_pod_network
-from fixtures.judge.cilium_lan import lets_cilium_through, once_tried, ways
-from fixtures.judge.cilium_release import as_designed, released
-from fixtures.judge.cilium_status import counted, good
-from fixtures.judge.cni import before_cilium, decided_by, installed, no_other_network
 from fixtures.session.marks import gate
 from rke2_acceptance.asking.findings import said, together
 from rke2_acceptance.asking.waiting import clears, starting
+from rke2_acceptance.subjects.cilium.agents_judge import members, served
+from rke2_acceptance.subjects.cilium.cni_judge import (
+    before_cilium,
+    decided_by,
+    installed,
+    no_other_network,
+)
+from rke2_acceptance.subjects.cilium.endpoints_judge import (
+    each_pod_has_its_endpoint,
+    on_the_pod_network,
+)
+from rke2_acceptance.subjects.cilium.lan_judge import lets_cilium_through, once_tried, ways
+from rke2_acceptance.subjects.cilium.release_judge import as_designed, released
+from rke2_acceptance.subjects.cilium.status_judge import counted, good
 from rke2_acceptance.subjects.pods.components_judge import (
     AGENT,
     OPERATOR,
@@ -28,16 +36,16 @@ from rke2_acceptance.subjects.preconditions.bastion.provisioning_judge import (
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from fixtures.observe.cilium_endpoints import CiliumEndpoints
-    from fixtures.observe.cilium_lan import CiliumLan
-    from fixtures.observe.cilium_release import CiliumRelease
-    from fixtures.observe.cilium_status import CiliumStatus
     from rke2_acceptance.asking.findings import Findings, Wait
     from rke2_acceptance.asking.kube.nodes import Nodes, Registered
     from rke2_acceptance.asking.kube.pods import Pods
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.inventory.statements import Statement
     from rke2_acceptance.inventory.verdicts import Verdict
+    from rke2_acceptance.subjects.cilium.endpoints import CiliumEndpoints
+    from rke2_acceptance.subjects.cilium.lan import CiliumLan
+    from rke2_acceptance.subjects.cilium.release import CiliumRelease
+    from rke2_acceptance.subjects.cilium.status import CiliumStatus
     from rke2_acceptance.subjects.pods.daemonsets import DaemonSets
     from rke2_acceptance.subjects.preconditions.bastion.provisioning import Provisioning
 

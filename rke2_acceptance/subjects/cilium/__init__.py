@@ -1,0 +1,1 @@
+"""Cilium: release, agents, endpoints, tunnel."""

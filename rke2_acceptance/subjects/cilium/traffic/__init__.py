@@ -1,0 +1,1 @@
+"""Cilium tried with traffic: the connectivity test, policies, Hubble."""

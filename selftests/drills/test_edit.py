@@ -11,8 +11,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.drills.edit import Edit
-from fixtures.observe.managed import ConfigMap
 from rke2_acceptance.asking.requests import (
     HostCommand,
     KubeChange,
@@ -25,6 +23,8 @@ from rke2_acceptance.drills.authorization import Authorization
 from rke2_acceptance.drills.context import Scene
 from rke2_acceptance.drills.locks import Flags
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.argocd.drift_edit import Edit
+from rke2_acceptance.subjects.argocd.managed_configmap import ConfigMap
 from selftests.gates.world import AT, wetopi
 
 if TYPE_CHECKING:

@@ -10,13 +10,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.judge.application import in_order, sync_told, synced_once, told
-from fixtures.observe.application import Application, Operation
 from rke2_acceptance.asking.answers import Read, Unknown
 from rke2_acceptance.asking.clock import Skew
 from rke2_acceptance.asking.findings import Findings, Lasting
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.argocd.application import Application, Operation
+from rke2_acceptance.subjects.argocd.application_judge import in_order, sync_told, synced_once, told
 from selftests.project.tree import ROOT
 
 CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")

@@ -9,14 +9,23 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.judge.argocd import connected, pinned_versions, reviewed_manifest
-from fixtures.observe.argocd_cli import Connection, Repositories, Versions, without_credential
-from fixtures.observe.argocd_manifest import Manifest, Split
-from fixtures.observe.argocd_repository import Registration
 from rke2_acceptance.asking.answers import Read, Unknown
 from rke2_acceptance.asking.clock import Skew
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.argocd.argocd_judge import (
+    connected,
+    pinned_versions,
+    reviewed_manifest,
+)
+from rke2_acceptance.subjects.argocd.cli import (
+    Connection,
+    Repositories,
+    Versions,
+    without_credential,
+)
+from rke2_acceptance.subjects.argocd.manifest import Manifest, Split
+from rke2_acceptance.subjects.argocd.repository import Registration
 from selftests.project.tree import ROOT
 
 CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")

@@ -6,12 +6,12 @@ from dataclasses import replace
 
 import pytest
 
-from fixtures.judge.argocd import CONTROLLER, DEPLOYMENTS, seven_pods
 from rke2_acceptance.asking.kube.nodes import Condition
 from rke2_acceptance.asking.kube.pod import Container, Pod
 from rke2_acceptance.asking.kube.pods import Everywhere
 from rke2_acceptance.inventory.cluster import Label
 from rke2_acceptance.inventory.file import load
+from rke2_acceptance.subjects.argocd.argocd_judge import CONTROLLER, DEPLOYMENTS, seven_pods
 from selftests.project.tree import ROOT
 
 CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")

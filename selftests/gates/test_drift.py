@@ -10,11 +10,17 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.judge.drift import NEVER, Course, candidates, nothing_to_drift, why_not_edited
-from fixtures.observe.application import Application, Operation, Tracked
-from fixtures.observe.managed import ConfigMap
 from rke2_acceptance.asking.answers import Unknown
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.argocd.application import Application, Operation, Tracked
+from rke2_acceptance.subjects.argocd.drift_judge import (
+    NEVER,
+    Course,
+    candidates,
+    nothing_to_drift,
+    why_not_edited,
+)
+from rke2_acceptance.subjects.argocd.managed_configmap import ConfigMap
 from selftests.gates.test_application import APPLICATION, CLOCK, CLUSTER, NOW, SYNC
 
 TRACKED = Tracked("", "v1", "ConfigMap", "platform", "settings")

@@ -10,13 +10,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from fixtures.observe.application import parse_application
-from fixtures.observe.argocd import parse_space
-from fixtures.observe.argocd_cli import parse_repositories, parse_versions
-from fixtures.observe.argocd_manifest import parse_digest, parse_split
-from fixtures.observe.argocd_repository import parse_registrations
-from fixtures.observe.managed import parse_config_map
 from rke2_acceptance.asking.answers import Misread
+from rke2_acceptance.subjects.argocd.application import parse_application
+from rke2_acceptance.subjects.argocd.argocd import parse_space
+from rke2_acceptance.subjects.argocd.cli import parse_repositories, parse_versions
+from rke2_acceptance.subjects.argocd.managed_configmap import parse_config_map
+from rke2_acceptance.subjects.argocd.manifest import parse_digest, parse_split
+from rke2_acceptance.subjects.argocd.repository import parse_registrations
 
 if TYPE_CHECKING:
     from collections.abc import Callable

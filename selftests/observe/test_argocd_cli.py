@@ -10,9 +10,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.observe.argocd_cli import parse_repositories, parse_versions, without_credential
-from fixtures.observe.argocd_repository import parse_registrations
 from rke2_acceptance.asking.answers import Misread
+from rke2_acceptance.subjects.argocd.cli import (
+    parse_repositories,
+    parse_versions,
+    without_credential,
+)
+from rke2_acceptance.subjects.argocd.repository import parse_registrations
 
 
 def test_versions_are_read_with_their_build() -> None:

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.observe.argocd import CONTROLLER, ArgoCd
 from rke2_acceptance.asking.requests import HostCommand, KubeGet, Output, Response, Silence
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.argocd.argocd import CONTROLLER, ArgoCd
 from selftests.gates.world import AT, wetopi
 
 if TYPE_CHECKING:

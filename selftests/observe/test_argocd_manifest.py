@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from fixtures.observe.argocd_manifest import MARKS, Split, parse_split
 from lab.gitops_manifest import text as manifest
+from rke2_acceptance.subjects.argocd.manifest import MARKS, Split, parse_split
 
 
 def marks(text: str) -> str:

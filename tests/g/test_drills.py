@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from fixtures.drills.drift import Drift
 from fixtures.session.marks import gate
+from rke2_acceptance.subjects.argocd.drift import Drift
 
 if TYPE_CHECKING:
     from collections.abc import Callable

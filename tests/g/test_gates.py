@@ -4,8 +4,22 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fixtures.judge.application import in_order, sync_told, synced_once, syncing, told
-from fixtures.judge.argocd import (
+from fixtures.judge.at_rest import CLOCK, came_before
+from fixtures.judge.cleanup import initial_admin, repository
+from fixtures.judge.encryption import protected, settled
+from fixtures.session.marks import gate
+from rke2_acceptance.asking.answers import known
+from rke2_acceptance.asking.findings import said, together
+from rke2_acceptance.asking.waiting import clears
+from rke2_acceptance.subjects.argocd.application_judge import (
+    in_order,
+    sync_told,
+    synced_once,
+    syncing,
+    told,
+)
+from rke2_acceptance.subjects.argocd.argocd import CONTROLLER, SERVER
+from rke2_acceptance.subjects.argocd.argocd_judge import (
     active,
     connected,
     pinned_versions,
@@ -14,27 +28,19 @@ from fixtures.judge.argocd import (
     seven_pods,
     versions_told,
 )
-from fixtures.judge.at_rest import CLOCK, came_before
-from fixtures.judge.cleanup import initial_admin, repository
-from fixtures.judge.encryption import protected, settled
-from fixtures.observe.argocd import CONTROLLER, SERVER
-from fixtures.session.marks import gate
-from rke2_acceptance.asking.answers import known
-from rke2_acceptance.asking.findings import said, together
-from rke2_acceptance.asking.waiting import clears
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
-    from fixtures.observe.argocd import ArgoCd
-    from fixtures.observe.argocd_cli import ArgoCdCli
-    from fixtures.observe.argocd_manifest import ArgoCdManifest
-    from fixtures.observe.argocd_repository import ArgoCdRepository
     from fixtures.observe.at_rest import AtRest
     from fixtures.observe.encryption import Encryption
     from fixtures.trials.credential import Cleanup
     from rke2_acceptance.asking.findings import Wait
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.subjects.argocd.argocd import ArgoCd
+    from rke2_acceptance.subjects.argocd.cli import ArgoCdCli
+    from rke2_acceptance.subjects.argocd.manifest import ArgoCdManifest
+    from rke2_acceptance.subjects.argocd.repository import ArgoCdRepository
 
     Record = Callable[[str, object], None]
     Held = Callable[..., Sequence[Mapping[str, object]]]

@@ -1,0 +1,1 @@
+"""Argo CD: installation, repository, the root Application, and the drift drill."""

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from fixtures.judge.encryption import nothing_to_encrypt
 from rke2_acceptance.subjects.nodes.rke2 import Rke2
+from rke2_acceptance.subjects.secrets.encryption_judge import nothing_to_encrypt
 from selftests.gates.deciding import decide
 from selftests.gates.texts import CPS, FIND_CONFIG, SHOW_SERVER, unit
 from selftests.gates.world import Reply, World, healthy

@@ -10,8 +10,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.judge.at_rest import CLOCK, FELL, came_before, encrypted, facts
-from fixtures.observe.at_rest import (
+from rke2_acceptance.asking.answers import Misread
+from rke2_acceptance.inventory.file import load
+from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.secrets.at_rest import (
     PREFIX,
     Form,
     Secret,
@@ -21,9 +23,13 @@ from fixtures.observe.at_rest import (
     parse_raw,
     parse_version,
 )
-from rke2_acceptance.asking.answers import Misread
-from rke2_acceptance.inventory.file import load
-from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.secrets.at_rest_judge import (
+    CLOCK,
+    FELL,
+    came_before,
+    encrypted,
+    facts,
+)
 from selftests.project.tree import ROOT
 
 CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")

@@ -6,17 +6,23 @@ from datetime import UTC, datetime
 
 import pytest
 
-from fixtures.judge import cleanup
-from fixtures.judge.at_rest import encrypted, facts
-from fixtures.judge.cleanup import Credential, Event, Stop
-from fixtures.observe.at_rest import Raw, Secret, Stored, Version
-from fixtures.observe.encryption import ANNOTATION, Encrypted, EncryptionStatus, Key, StatusOf
 from rke2_acceptance.applylog.redaction.redact import MARK, REDACTOR
 from rke2_acceptance.asking.answers import Unknown
 from rke2_acceptance.asking.kube.nodes import Registered, RegisteredNode
 from rke2_acceptance.inventory.cluster import Label
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.secrets import cleanup_judge as cleanup
+from rke2_acceptance.subjects.secrets.at_rest import Raw, Secret, Stored, Version
+from rke2_acceptance.subjects.secrets.at_rest_judge import encrypted, facts
+from rke2_acceptance.subjects.secrets.cleanup_judge import Credential, Event, Stop
+from rke2_acceptance.subjects.secrets.encryption import (
+    ANNOTATION,
+    Encrypted,
+    EncryptionStatus,
+    Key,
+    StatusOf,
+)
 from selftests.project.tree import ROOT
 
 CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")

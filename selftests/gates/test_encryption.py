@@ -9,18 +9,18 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.judge.encryption import protected, unchanged
-from fixtures.observe.encryption import Encryption, Key, parse_status
 from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.secrets.encryption import Encryption, Key, parse_status
+from rke2_acceptance.subjects.secrets.encryption_judge import protected, unchanged
 from selftests.gates.drilling import drilled
 from selftests.gates.texts import CPS, GET_NODES, items, node_object
 from selftests.gates.world import Reply, World, wetopi
 from selftests.observe import k3s
 
 if TYPE_CHECKING:
-    from fixtures.observe.encryption import Encrypted
     from rke2_acceptance.asking.findings import Findings
+    from rke2_acceptance.subjects.secrets.encryption import Encrypted
 
 STATUS = "sudo -n /usr/local/bin/rke2 secrets-encrypt status -o json"
 KEY = "rke2.io/encryption-config-hash"

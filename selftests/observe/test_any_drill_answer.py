@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.observe.encryption import parse_status
 from fixtures.observe.markers import parse_marker
 from fixtures.observe.occupancy import parse_namespaces, parse_networks, parse_objects
 from fixtures.observe.runtime import parse_sandboxes
@@ -20,6 +19,7 @@ from rke2_acceptance.subjects.etcd.status import parse_statuses
 from rke2_acceptance.subjects.nodes.journal import parse_journal, parse_pod_log
 from rke2_acceptance.subjects.pods.budgets import parse_budgets
 from rke2_acceptance.subjects.pods.controllers import parse_controllers
+from rke2_acceptance.subjects.secrets.encryption import parse_status
 from selftests.gates.test_encryption import TEXT, status
 from selftests.gates.test_etcd_status import endpoint, statuses
 from selftests.gates.test_fault_proof import LISTENERS, ROOT

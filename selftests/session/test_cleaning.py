@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from fixtures.judge.cleanup import TITLE
 from fixtures.session.cleaning import events
 from rke2_acceptance.applylog.record import EMPTY, Kind, Line
+from rke2_acceptance.subjects.secrets.cleanup_judge import TITLE
 
 AT = datetime(2026, 11, 30, 12, 0, tzinfo=UTC)
 

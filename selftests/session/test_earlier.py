@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from fixtures.judge.at_rest import CLOCK, FELL
 from fixtures.session.earlier import held
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.subjects.secrets.at_rest_judge import CLOCK, FELL
 from selftests.applylog.story import AT, IDENTITY, Story
 
 OTHER = "cd" * 32

@@ -8,23 +8,23 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
-from fixtures.judge.cleanup import repository
-from fixtures.observe.encryption import ANNOTATION
-from fixtures.trials.credential import Cleanup
 from rke2_acceptance.asking.requests import HostCommand, KubeChange, Output, Response, Silence
 from rke2_acceptance.drills.authorization import Authorization
 from rke2_acceptance.drills.context import Scene
 from rke2_acceptance.drills.locks import Flags
 from rke2_acceptance.inventory.statements import Statement
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.secrets.cleanup_judge import repository
+from rke2_acceptance.subjects.secrets.credential import Cleanup
+from rke2_acceptance.subjects.secrets.encryption import ANNOTATION
 from selftests.gates.texts import CPS, items, node_object
 from selftests.gates.world import AT, wetopi
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
-    from fixtures.judge.cleanup import Event
     from rke2_acceptance.asking.requests import Answer, Request
+    from rke2_acceptance.subjects.secrets.cleanup_judge import Event
 
 STATUS = {"stage": "start", "activekey": "AES-CBC k", "enable": True, "hashmatch": True}
 UID, VERSION = "aaaaaaaa-1111", "12"

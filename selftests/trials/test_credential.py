@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from fixtures.judge.cleanup import Event
+from rke2_acceptance.subjects.secrets.cleanup_judge import Event
 from selftests.trials.exposed import ENCRYPTED, UID, VERSION, Exposed
 
 DELETE = "delete an exposed Secret"

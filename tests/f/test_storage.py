@@ -4,36 +4,36 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fixtures.judge.at_rest import CLOCK, came_before
 from fixtures.judge.ceph_settings import (
     dedicated,
     filled_in,
     names_used,
     names_what_is_used,
 )
-from fixtures.judge.cleanup import ceph
-from fixtures.judge.encryption import protected, settled
 from fixtures.judge.storage_class import facts as class_facts
 from fixtures.judge.storage_class import is_as_designed
-from fixtures.observe.at_rest import ceph_secret
 from fixtures.session.marks import gate
 from rke2_acceptance.asking.findings import said, together
 from rke2_acceptance.asking.waiting import clears, csi_starts
 from rke2_acceptance.subjects.pods.components import CSI
 from rke2_acceptance.subjects.pods.components_judge import csi_runs, places
+from rke2_acceptance.subjects.secrets.at_rest import ceph_secret
+from rke2_acceptance.subjects.secrets.at_rest_judge import CLOCK, came_before
+from rke2_acceptance.subjects.secrets.cleanup_judge import ceph
+from rke2_acceptance.subjects.secrets.encryption_judge import protected, settled
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
-    from fixtures.observe.at_rest import AtRest
     from fixtures.observe.ceph_settings import CephSettings
-    from fixtures.observe.encryption import Encryption
     from fixtures.observe.storage_class import StorageClasses
-    from fixtures.trials.credential import Cleanup
     from rke2_acceptance.asking.findings import Wait
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.inventory.statements import Statement
     from rke2_acceptance.subjects.pods.components import Components
+    from rke2_acceptance.subjects.secrets.at_rest import AtRest
+    from rke2_acceptance.subjects.secrets.credential import Cleanup
+    from rke2_acceptance.subjects.secrets.encryption import Encryption
 
     Record = Callable[[str, object], None]
     Held = Callable[[], Sequence[Mapping[str, object]]]

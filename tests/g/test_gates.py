@@ -4,9 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fixtures.judge.at_rest import CLOCK, came_before
-from fixtures.judge.cleanup import initial_admin, repository
-from fixtures.judge.encryption import protected, settled
 from fixtures.session.marks import gate
 from rke2_acceptance.asking.answers import known
 from rke2_acceptance.asking.findings import said, together
@@ -28,19 +25,22 @@ from rke2_acceptance.subjects.argocd.argocd_judge import (
     seven_pods,
     versions_told,
 )
+from rke2_acceptance.subjects.secrets.at_rest_judge import CLOCK, came_before
+from rke2_acceptance.subjects.secrets.cleanup_judge import initial_admin, repository
+from rke2_acceptance.subjects.secrets.encryption_judge import protected, settled
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
-    from fixtures.observe.at_rest import AtRest
-    from fixtures.observe.encryption import Encryption
-    from fixtures.trials.credential import Cleanup
     from rke2_acceptance.asking.findings import Wait
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.subjects.argocd.argocd import ArgoCd
     from rke2_acceptance.subjects.argocd.cli import ArgoCdCli
     from rke2_acceptance.subjects.argocd.manifest import ArgoCdManifest
     from rke2_acceptance.subjects.argocd.repository import ArgoCdRepository
+    from rke2_acceptance.subjects.secrets.at_rest import AtRest
+    from rke2_acceptance.subjects.secrets.credential import Cleanup
+    from rke2_acceptance.subjects.secrets.encryption import Encryption
 
     Record = Callable[[str, object], None]
     Held = Callable[..., Sequence[Mapping[str, object]]]

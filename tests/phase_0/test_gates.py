@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fixtures.judge.at_rest import encrypted
-from fixtures.judge.encryption import nothing_to_encrypt, protected, settled
 from fixtures.session.marks import gate
 from rke2_acceptance.asking.findings import said, together
 from rke2_acceptance.subjects.preconditions.ansible_hosts_judge import reaches_all
@@ -23,13 +21,13 @@ from rke2_acceptance.subjects.preconditions.group_variables_judge import (
 )
 from rke2_acceptance.subjects.preconditions.proxmox_judge import names_the_rest, old_enough
 from rke2_acceptance.subjects.preconditions.proxmox_judge import recorded as dated
+from rke2_acceptance.subjects.secrets.at_rest_judge import encrypted
+from rke2_acceptance.subjects.secrets.encryption_judge import nothing_to_encrypt, protected, settled
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import NoReturn
 
-    from fixtures.observe.encryption import Encryption
-    from fixtures.trials.own_secret import OwnSecret
     from rke2_acceptance.asking.findings import Wait
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.inventory.statements import Statement
@@ -40,6 +38,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.subjects.preconditions.group_variables import GroupVariablesOf
     from rke2_acceptance.subjects.preconditions.proxmox import Proxmox
     from rke2_acceptance.subjects.preconditions.token_file import TokenFiles
+    from rke2_acceptance.subjects.secrets.encryption import Encryption
+    from rke2_acceptance.subjects.secrets.own_secret import OwnSecret
 
     Record = Callable[[str, object], None]
     Defer = Callable[[str], NoReturn]

@@ -1,0 +1,1 @@
+"""Secrets at rest, and the way out when a credential was exposed."""

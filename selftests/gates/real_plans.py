@@ -12,13 +12,13 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from fixtures.judge.plan_changes import told
-from fixtures.judge.tofu import adds_one_nic
-from fixtures.observe.tofu import Plans
 from machines import tofu, tofu_builtin
 from rke2_acceptance.asking.requests import HostCommand, Output
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.ceph.tofu.changes import told
+from rke2_acceptance.subjects.ceph.tofu.plan import Plans
+from rke2_acceptance.subjects.ceph.tofu.plan_judge import adds_one_nic
 from selftests.gates.world import ROOT
 
 if TYPE_CHECKING:

@@ -9,16 +9,16 @@ from typing import TYPE_CHECKING, Any
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from fixtures.judge.forwarding import accepts_both_ways
-from fixtures.judge.nat import nat_only_to_the_wan
-from fixtures.judge.plan_changes import told
-from fixtures.judge.tofu import adds_one_nic
-from fixtures.observe.routes import Paths, parse_routes
-from fixtures.observe.ruleset import parse_ruleset
 from lab import plan
 from lab.ceph_lan import CephLan
 from lab.tools.nft import tables
 from rke2_acceptance.asking.answers import Misread
+from rke2_acceptance.subjects.ceph.network.forwarding_judge import accepts_both_ways
+from rke2_acceptance.subjects.ceph.network.nat_judge import nat_only_to_the_wan
+from rke2_acceptance.subjects.ceph.network.nftables import parse_ruleset
+from rke2_acceptance.subjects.ceph.network.routes import Paths, parse_routes
+from rke2_acceptance.subjects.ceph.tofu.changes import told
+from rke2_acceptance.subjects.ceph.tofu.plan_judge import adds_one_nic
 from selftests.gates.deciding import verdict_of
 from selftests.gates.test_forwarding import (
     BACK,
@@ -42,7 +42,7 @@ from selftests.lab.world import world_at
 from selftests.observe.damage import VALUES, places, replaced
 
 if TYPE_CHECKING:
-    from fixtures.observe.ruleset import Ruleset
+    from rke2_acceptance.subjects.ceph.network.nftables import Ruleset
 
 PLAN = plan.document(world_at("f"))
 RULES = json.loads(

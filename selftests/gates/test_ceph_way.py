@@ -8,17 +8,26 @@ from typing import Any
 
 import pytest
 
-from fixtures.judge import claims, reach, routing
-from fixtures.observe.echoes import Echo, Sized
-from fixtures.observe.flip import Flip, Switch
-from fixtures.observe.hop_lines import parse_traceroute
-from fixtures.observe.hops import Trace
-from fixtures.observe.kernel import Drops, Filters
-from fixtures.observe.routes import Interface, NoRoute, Paths, Route, parse_interfaces, parse_routes
 from rke2_acceptance.asking.answers import Unknown
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.statements import Statement
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.ceph.network import address_claims_judge as claims
+from rke2_acceptance.subjects.ceph.network import monitors_judge as reach
+from rke2_acceptance.subjects.ceph.network import routes_judge as routing
+from rke2_acceptance.subjects.ceph.network.ceph_routing import Flip, Switch
+from rke2_acceptance.subjects.ceph.network.hop_lines import parse_traceroute
+from rke2_acceptance.subjects.ceph.network.hops import Trace
+from rke2_acceptance.subjects.ceph.network.ping import Echo, Sized
+from rke2_acceptance.subjects.ceph.network.routes import (
+    Interface,
+    NoRoute,
+    Paths,
+    Route,
+    parse_interfaces,
+    parse_routes,
+)
+from rke2_acceptance.subjects.ceph.network.rp_filter import Drops, Filters
 from rke2_acceptance.subjects.nodes.network import Ping
 from selftests.gates.deciding import verdict_of
 from selftests.gates.world import ROOT

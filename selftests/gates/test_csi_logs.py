@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from fixtures.judge.ceph_settings import filled_in
-from fixtures.judge.csi_logs import counts, unresolved
-from fixtures.observe.ceph_settings import FILES, Settings, parse_tracked, parse_user
 from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.asking.kube.pod_logs import PodLog, parse_log
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.ceph.csi.logs_judge import counts, unresolved
+from rke2_acceptance.subjects.ceph.csi.settings import FILES, Settings, parse_tracked, parse_user
+from rke2_acceptance.subjects.ceph.csi.settings_judge import filled_in
 
 OURS = ("claim-1", "pvc-1111", "csi-vol-2222")
 GOOD = "I0830 03:00:02.000000       1 utils.go:1] GRPC response: {} pvc-1111"

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from fixtures.judge.forwarding import accepts_both_ways
-from fixtures.observe.routes import Interface
-from fixtures.observe.ruleset import Ruleset, parse_ruleset
 from rke2_acceptance.inventory.file import load
+from rke2_acceptance.subjects.ceph.network.forwarding_judge import accepts_both_ways
+from rke2_acceptance.subjects.ceph.network.nftables import Ruleset, parse_ruleset
+from rke2_acceptance.subjects.ceph.network.routes import Interface
 from selftests.gates.deciding import verdict_of
 from selftests.gates.world import ROOT
 

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from fixtures.judge.nat import nat_only_to_the_wan
-from fixtures.observe.routes import Paths, parse_routes
-from fixtures.observe.ruleset import Ruleset, parse_ruleset
 from rke2_acceptance.asking.answers import Unknown
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.ceph.network.nat_judge import nat_only_to_the_wan
+from rke2_acceptance.subjects.ceph.network.nftables import Ruleset, parse_ruleset
+from rke2_acceptance.subjects.ceph.network.routes import Paths, parse_routes
 from selftests.gates.deciding import verdict_of
 from selftests.gates.test_forwarding import CLUSTER, LAN, SADDR, match, target
 

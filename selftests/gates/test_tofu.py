@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from fixtures.judge.attributes import at, known, without
-from fixtures.judge.plan_changes import names_the_plan, told
-from fixtures.judge.tofu import adds_one_nic
-from fixtures.observe.tofu import Plan, parse_plan
 from lab import plan
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.statements import Statement
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.ceph.tofu.attributes import at, known, without
+from rke2_acceptance.subjects.ceph.tofu.changes import names_the_plan, told
+from rke2_acceptance.subjects.ceph.tofu.plan import Plan, parse_plan
+from rke2_acceptance.subjects.ceph.tofu.plan_judge import adds_one_nic
 from selftests.gates.deciding import verdict_of
 from selftests.gates.world import ROOT
 from selftests.lab.world import world_at

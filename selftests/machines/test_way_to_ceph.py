@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from fixtures.judge.routing import allocation
-from fixtures.observe.flip import parse_switch
 from machines import container, gateway, monitors, network, plan, render, switch
 from machines.dirs import CHECKOUT
 from machines.errors import LabError
 from machines.expectations import AFTER_FLIP, BEFORE_FLIP, NOT_FLIPPED, ROUTED
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.statements import Statement
+from rke2_acceptance.subjects.ceph.network.ceph_routing import parse_switch
+from rke2_acceptance.subjects.ceph.network.routes_judge import allocation
 
 REAL = load(CHECKOUT / "inventories" / "wetopi.yaml")
 

@@ -9,12 +9,17 @@ from typing import TYPE_CHECKING, Any
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.judge.routing import networks_disjoint, way_is_right
-from fixtures.observe.claims import parse_replies
-from fixtures.observe.flip import Flip, parse_switch
-from fixtures.observe.kernel import parse_counter, parse_filters
-from fixtures.observe.routes import Paths, parse_interfaces, parse_routes, parse_way
 from rke2_acceptance.asking.answers import Misread
+from rke2_acceptance.subjects.ceph.network.address_claims import parse_replies
+from rke2_acceptance.subjects.ceph.network.ceph_routing import Flip, parse_switch
+from rke2_acceptance.subjects.ceph.network.routes import (
+    Paths,
+    parse_interfaces,
+    parse_routes,
+    parse_way,
+)
+from rke2_acceptance.subjects.ceph.network.routes_judge import networks_disjoint, way_is_right
+from rke2_acceptance.subjects.ceph.network.rp_filter import parse_counter, parse_filters
 from selftests.gates.deciding import verdict_of
 from selftests.gates.test_ceph_way import CLUSTER, FLIP, INTERFACES, MONITOR, OWN
 from selftests.observe.damage import VALUES, AnyAnswer, quick

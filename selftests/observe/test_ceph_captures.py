@@ -6,16 +6,16 @@ from ipaddress import IPv4Address
 
 import pytest
 
-from fixtures.observe.claims import Claimants, parse_replies
-from fixtures.observe.hop_lines import parse_tracepath, parse_traceroute
-from fixtures.observe.hops import Hops
-from fixtures.observe.knocks import met_by_bash, met_by_nc
-from fixtures.observe.routes import NoRoute, Route, way
 from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.asking.host.tcp import Door
 from rke2_acceptance.asking.requests import HostCommand
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.ceph.network.address_claims import Claimants, parse_replies
+from rke2_acceptance.subjects.ceph.network.hop_lines import parse_tracepath, parse_traceroute
+from rke2_acceptance.subjects.ceph.network.hops import Hops
+from rke2_acceptance.subjects.ceph.network.routes import NoRoute, Route, way
+from rke2_acceptance.subjects.ceph.network.tcp_probe import met_by_bash, met_by_nc
 from rke2_acceptance.subjects.nodes.network import pinged
 from selftests.gates.world import ROOT
 from selftests.observe.answering import Answering, output

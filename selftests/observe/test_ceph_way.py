@@ -11,17 +11,17 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from fixtures.observe.claims import parse_replies
-from fixtures.observe.flip import Switch, parse_switch
-from fixtures.observe.hop_lines import parse_tracepath, parse_traceroute
-from fixtures.observe.kernel import parse_counter, parse_filters
-from fixtures.observe.knocks import met_by_bash, met_by_nc
-from fixtures.observe.routes import parse_interfaces, parse_routes, parse_way
-from fixtures.observe.ruleset import parse_ruleset
-from fixtures.observe.tofu import parse_plan
 from lab import plan
 from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.asking.host.tcp import Door
+from rke2_acceptance.subjects.ceph.network.address_claims import parse_replies
+from rke2_acceptance.subjects.ceph.network.ceph_routing import Switch, parse_switch
+from rke2_acceptance.subjects.ceph.network.hop_lines import parse_tracepath, parse_traceroute
+from rke2_acceptance.subjects.ceph.network.nftables import parse_ruleset
+from rke2_acceptance.subjects.ceph.network.routes import parse_interfaces, parse_routes, parse_way
+from rke2_acceptance.subjects.ceph.network.rp_filter import parse_counter, parse_filters
+from rke2_acceptance.subjects.ceph.network.tcp_probe import met_by_bash, met_by_nc
+from rke2_acceptance.subjects.ceph.tofu.plan import parse_plan
 from selftests.lab.world import world_at
 
 if TYPE_CHECKING:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from fixtures.observe.kernel import Kernels
 from rke2_acceptance.asking.requests import Answer, HostCommand, Request
 from rke2_acceptance.inventory.file import load
+from rke2_acceptance.subjects.ceph.network.rp_filter import Kernels
 from selftests.gates.world import ROOT
 from selftests.observe.answering import Answering
 from selftests.observe.captured import Captured, like

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from fixtures.observe.echoes import Echoes, ask_plain
-from fixtures.observe.kernel import Kernels
 from rke2_acceptance.asking.answers import Unknown
+from rke2_acceptance.subjects.ceph.network.ping import Echoes, ask_plain
+from rke2_acceptance.subjects.ceph.network.rp_filter import Kernels
 from selftests.gates.world import Reply, World, wetopi
 
 NETSTAT = "TcpExt: SyncookiesSent IPReversePathFilter\nTcpExt: 0 {}\n"

@@ -11,19 +11,19 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.judge.csi_logs import counts, unresolved
-from fixtures.judge.storage_class import facts, is_as_designed
-from fixtures.observe.ceph_settings import parse_tracked, parse_user
-from fixtures.observe.mounted import Device, device_at
-from fixtures.observe.rbd import Rbd, parse_images, parse_trash
-from fixtures.observe.storage_class import parse_class
-from fixtures.observe.volumes import parse_claim, parse_volume, parse_volumes
 from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.asking.findings import said
 from rke2_acceptance.asking.kube.pod_logs import PodLog, parse_log
 from rke2_acceptance.asking.requests import HostCommand
 from rke2_acceptance.inventory.cluster import ProxmoxNode
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.ceph.csi.logs_judge import counts, unresolved
+from rke2_acceptance.subjects.ceph.csi.mounted import Device, device_at
+from rke2_acceptance.subjects.ceph.csi.rbd import Rbd, parse_images, parse_trash
+from rke2_acceptance.subjects.ceph.csi.settings import parse_tracked, parse_user
+from rke2_acceptance.subjects.ceph.csi.storage_class import parse_class
+from rke2_acceptance.subjects.ceph.csi.storage_class_judge import facts, is_as_designed
+from rke2_acceptance.subjects.ceph.csi.volumes import parse_claim, parse_volume, parse_volumes
 from selftests.gates.world import World, wetopi
 from selftests.observe.damage import AnyAnswer, quick
 

@@ -97,7 +97,9 @@ def test_a_wait_whose_last_sample_could_not_be_asked_is_unknown() -> None:
         Interrupted("interrupted by SIGTERM"),
         raised_in("paramiko.transport", AssertionError("library")),
         raised_in("testinfra.modules.service", AssertionError("library")),
-        raised_in("fixtures.judge.tofu", AssertionError("a bare assert of ours")),
+        raised_in(
+            "rke2_acceptance.subjects.ceph.tofu.plan_judge", AssertionError("a bare assert of ours")
+        ),
     ],
     ids=lambda error: type(error).__name__,
 )

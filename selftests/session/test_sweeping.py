@@ -9,12 +9,12 @@ import pytest
 
 from fixtures.session.sweeping import leftovers
 from fixtures.session.volumes_left import unfinished
-from fixtures.trials.claimed import CLAIMED
 from rke2_acceptance.applylog.record import EMPTY, Kind, Line
 from rke2_acceptance.asking.kube.namespaces import Namespace
 from rke2_acceptance.inventory.cluster import Label
 from rke2_acceptance.inventory.ownership import MANAGED_BY, RUN
 from rke2_acceptance.short_lived.tool_namespaces import ADOPT
+from rke2_acceptance.subjects.ceph.csi.claimed import CLAIMED
 
 AT = datetime(2026, 11, 30, 12, 0, tzinfo=UTC)
 Logged = tuple[str, Kind, dict[str, Any]]

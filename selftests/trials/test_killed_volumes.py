@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from fixtures.trials.claimed import CLAIMED
 from lab import kinds
 from lab.phase import Phase
+from rke2_acceptance.subjects.ceph.csi.claimed import CLAIMED
 from selftests.drills.killed import lab_and_runners
 from selftests.drills.runners import Kill
 

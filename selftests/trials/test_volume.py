@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from fixtures.trials.claimed import CLAIMED
-from fixtures.trials.volume import VolumeLife
 from rke2_acceptance.asking.findings import said
 from rke2_acceptance.asking.requests import KubeGet, Response
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.ceph.csi.claimed import CLAIMED
+from rke2_acceptance.subjects.ceph.csi.volume_life import VolumeLife
 from selftests.gates.world import AT
 from selftests.trials.ceph import CephApi, driver
 from selftests.trials.cluster import RUN, running

@@ -4,12 +4,18 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from fixtures.judge.claims import can_hear, unclaimed
-from fixtures.judge.forwarding import accepts_both_ways
-from fixtures.judge.nat import nat_only_to_the_wan
-from fixtures.judge.plan_changes import names_the_plan, told
-from fixtures.judge.reach import all_answer, largest_fit, ports_open, through_the_gateway
-from fixtures.judge.routing import (
+from fixtures.session.marks import gate
+from rke2_acceptance.asking.findings import said, together
+from rke2_acceptance.subjects.ceph.network.address_claims_judge import can_hear, unclaimed
+from rke2_acceptance.subjects.ceph.network.forwarding_judge import accepts_both_ways
+from rke2_acceptance.subjects.ceph.network.monitors_judge import (
+    all_answer,
+    largest_fit,
+    ports_open,
+    through_the_gateway,
+)
+from rke2_acceptance.subjects.ceph.network.nat_judge import nat_only_to_the_wan
+from rke2_acceptance.subjects.ceph.network.routes_judge import (
     allocated_as_said,
     allocation,
     filter_settings,
@@ -18,26 +24,25 @@ from fixtures.judge.routing import (
     once_flipped,
     way_is_right,
 )
-from fixtures.judge.tofu import adds_one_nic
-from fixtures.session.marks import gate
-from rke2_acceptance.asking.findings import said, together
+from rke2_acceptance.subjects.ceph.tofu.changes import names_the_plan, told
+from rke2_acceptance.subjects.ceph.tofu.plan_judge import adds_one_nic
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from ipaddress import IPv4Address
 
-    from fixtures.observe.claims import Claimants
-    from fixtures.observe.echoes import Echoes
-    from fixtures.observe.flip import Flips
-    from fixtures.observe.hops import Hops
-    from fixtures.observe.kernel import Kernels
-    from fixtures.observe.knocks import Knocks
-    from fixtures.observe.routes import Interface, Routes
-    from fixtures.observe.ruleset import Rulesets
-    from fixtures.observe.tofu import Plans
     from rke2_acceptance.asking.findings import Findings
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.inventory.statements import Statement
+    from rke2_acceptance.subjects.ceph.network.address_claims import Claimants
+    from rke2_acceptance.subjects.ceph.network.ceph_routing import Flips
+    from rke2_acceptance.subjects.ceph.network.hops import Hops
+    from rke2_acceptance.subjects.ceph.network.nftables import Rulesets
+    from rke2_acceptance.subjects.ceph.network.ping import Echoes
+    from rke2_acceptance.subjects.ceph.network.routes import Interface, Routes
+    from rke2_acceptance.subjects.ceph.network.rp_filter import Kernels
+    from rke2_acceptance.subjects.ceph.network.tcp_probe import Knocks
+    from rke2_acceptance.subjects.ceph.tofu.plan import Plans
 
     Record = Callable[[str, object], None]
     Fact = Callable[[str, str], Any]

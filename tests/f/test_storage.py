@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fixtures.judge.ceph_settings import (
+from fixtures.session.marks import gate
+from rke2_acceptance.asking.findings import said, together
+from rke2_acceptance.asking.waiting import clears, csi_starts
+from rke2_acceptance.subjects.ceph.csi.settings_judge import (
     dedicated,
     filled_in,
     names_used,
     names_what_is_used,
 )
-from fixtures.judge.storage_class import facts as class_facts
-from fixtures.judge.storage_class import is_as_designed
-from fixtures.session.marks import gate
-from rke2_acceptance.asking.findings import said, together
-from rke2_acceptance.asking.waiting import clears, csi_starts
+from rke2_acceptance.subjects.ceph.csi.storage_class_judge import facts as class_facts
+from rke2_acceptance.subjects.ceph.csi.storage_class_judge import is_as_designed
 from rke2_acceptance.subjects.pods.components import CSI
 from rke2_acceptance.subjects.pods.components_judge import csi_runs, places
 from rke2_acceptance.subjects.secrets.at_rest import ceph_secret
@@ -25,11 +25,11 @@ from rke2_acceptance.subjects.secrets.encryption_judge import protected, settled
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
-    from fixtures.observe.ceph_settings import CephSettings
-    from fixtures.observe.storage_class import StorageClasses
     from rke2_acceptance.asking.findings import Wait
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.inventory.statements import Statement
+    from rke2_acceptance.subjects.ceph.csi.settings import CephSettings
+    from rke2_acceptance.subjects.ceph.csi.storage_class import StorageClasses
     from rke2_acceptance.subjects.pods.components import Components
     from rke2_acceptance.subjects.secrets.at_rest import AtRest
     from rke2_acceptance.subjects.secrets.credential import Cleanup

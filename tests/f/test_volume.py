@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fixtures.judge.csi_logs import counts, unresolved
 from fixtures.session.marks import gate
 from rke2_acceptance.asking.findings import said
+from rke2_acceptance.subjects.ceph.csi.logs_judge import counts, unresolved
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from fixtures.trials.volume import VolumeLife
+    from rke2_acceptance.subjects.ceph.csi.volume_life import VolumeLife
 
     Record = Callable[[str, object], None]
 

@@ -1,0 +1,1 @@
+"""Ceph: the gateway's leg (F0), the way to the monitors (F1), volumes (F2)."""

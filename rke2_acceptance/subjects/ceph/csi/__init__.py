@@ -1,0 +1,1 @@
+"""The CSI driver, and the life of one volume (F2)."""

@@ -1,0 +1,1 @@
+"""The routed way from the nodes to Ceph's monitors (F1)."""

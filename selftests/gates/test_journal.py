@@ -10,10 +10,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.judge.journal import clean
 from rke2_acceptance.inventory.limits import Limits
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.nodes.journal import Journals
+from rke2_acceptance.subjects.restore.journal_judge import clean
 from selftests.gates.drilling import drilled, node
 from selftests.gates.texts import unit
 from selftests.gates.world import Reply

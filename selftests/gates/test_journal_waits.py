@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from fixtures.judge.journal import ceases
 from rke2_acceptance.asking.waits import eventually
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.restore.journal_judge import ceases
 from selftests.gates.test_journal import LIMITS, STARTED, entry, logged, read
 
 if TYPE_CHECKING:

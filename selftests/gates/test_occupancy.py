@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from fixtures.judge.occupancy import control_planes_only
-from fixtures.observe.occupancy import Occupied
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.restore.workloads_before_restore import Occupied
+from rke2_acceptance.subjects.restore.workloads_judge import control_planes_only
 from selftests.gates.drilling import Drilled, drilled, node
 from selftests.gates.texts import CPS, KUBECTL, items, node_object
 from selftests.gates.world import Reply

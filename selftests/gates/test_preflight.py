@@ -9,13 +9,18 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.judge.preflight import plain, resettable, room_for_databases, same_token
-from fixtures.observe.server_setup import ServerSetup
-from fixtures.observe.unit_file import parse_unit_file
 from rke2_acceptance.asking.answers import Misread, Unknown
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.etcd.status import MemberStatus, Progress, ProgressFrom
 from rke2_acceptance.subjects.nodes.rke2 import Applied, Configuration, Settings
+from rke2_acceptance.subjects.restore.preflight_judge import (
+    plain,
+    resettable,
+    room_for_databases,
+    same_token,
+)
+from rke2_acceptance.subjects.restore.server_setup import ServerSetup
+from rke2_acceptance.subjects.restore.unit_file import parse_unit_file
 from selftests.gates.drilling import node
 from selftests.gates.world import wetopi
 

@@ -8,8 +8,6 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from fixtures.drills import quorum
-from fixtures.drills.memory import Memory
 from rke2_acceptance.asking.requests import ApiGet, HostCommand
 from rke2_acceptance.drills.authorization import Authorization
 from rke2_acceptance.drills.context import Scene
@@ -19,6 +17,8 @@ from rke2_acceptance.drills.plan import Asked, PaperAsker
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.etcd.etcd import Etcd
 from rke2_acceptance.subjects.nodes.api import Api
+from rke2_acceptance.subjects.restore.snapshot import quorum
+from rke2_acceptance.subjects.restore.snapshot.memory import Memory
 from selftests.gates.world import healthy, wetopi
 
 if TYPE_CHECKING:

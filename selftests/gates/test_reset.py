@@ -10,18 +10,26 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.judge.reset import ASIDE, FLAGGED, OPEN, UNTOUCHED, Ending, ending_of, succeeded
-from fixtures.observe.reset import Resets
 from rke2_acceptance.asking.log_lines import parse_line
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.restore.reset import Resets
+from rke2_acceptance.subjects.restore.reset_judge import (
+    ASIDE,
+    FLAGGED,
+    OPEN,
+    UNTOUCHED,
+    Ending,
+    ending_of,
+    succeeded,
+)
 from selftests.gates.drilling import drilled, node
 from selftests.gates.world import Reply
 from selftests.observe import k3s
 from selftests.observe.test_drill_units import shown
 
 if TYPE_CHECKING:
-    from fixtures.judge.reset import ResetVerdict
-    from fixtures.observe.reset import ResetRun
+    from rke2_acceptance.subjects.restore.reset import ResetRun
+    from rke2_acceptance.subjects.restore.reset_judge import ResetVerdict
 
 RUN = "20261130T120000Z-ab12"
 UNIT = f"rke2-reset-{RUN}.service"

@@ -8,17 +8,24 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from fixtures.judge.restore import alone, as_before, both_there, rejoined, restored, same_cluster
-from fixtures.judge.runtime import agrees
-from fixtures.observe import markers
-from fixtures.observe.markers import Marker, Markers
-from fixtures.observe.runtime import Runtime
 from rke2_acceptance.asking.answers import Unknown
 from rke2_acceptance.asking.kube.pods import Pods
 from rke2_acceptance.drills.units import parse_services
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.etcd.etcd import Health, Listing, Member, Membership, View
 from rke2_acceptance.subjects.nodes.rke2 import Applied
+from rke2_acceptance.subjects.restore.restore_judge import (
+    alone,
+    as_before,
+    both_there,
+    rejoined,
+    restored,
+    same_cluster,
+)
+from rke2_acceptance.subjects.restore.runtime import Runtime
+from rke2_acceptance.subjects.restore.runtime_judge import agrees
+from rke2_acceptance.subjects.restore.snapshot import markers
+from rke2_acceptance.subjects.restore.snapshot.markers import Marker, Markers
 from selftests.gates.drilling import Drilled, drilled, node
 from selftests.gates.texts import ADDRESSES, CPS, GET_PODS, KUBECTL, items, pod_object, unit
 from selftests.gates.world import Reply, wetopi

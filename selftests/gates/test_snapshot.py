@@ -9,8 +9,13 @@ from typing import Any
 
 import pytest
 
-from fixtures.drills.snapshot import folder_on_bastion
-from fixtures.judge.snapshot import (
+from rke2_acceptance.asking.host.files import FileFacts
+from rke2_acceptance.inventory.cluster import Vm
+from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.restore.snapshot.files import Privacy, SnapshotFile
+from rke2_acceptance.subjects.restore.snapshot.markers import Marker
+from rke2_acceptance.subjects.restore.snapshot.snapshots import Row, Save, Saved
+from rke2_acceptance.subjects.restore.snapshot.snapshots_judge import (
     equal,
     listed,
     nothing_left,
@@ -21,12 +26,7 @@ from fixtures.judge.snapshot import (
     sound,
     taken_after,
 )
-from fixtures.observe.markers import Marker
-from fixtures.observe.snapshot_files import Privacy, SnapshotFile
-from fixtures.observe.snapshots import Row, Save, Saved
-from rke2_acceptance.asking.host.files import FileFacts
-from rke2_acceptance.inventory.cluster import Vm
-from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.restore.snapshot.take import folder_on_bastion
 from selftests.gates.world import wetopi
 
 BASE, NODE = "pre-addons-fase6", "rke-cp01"

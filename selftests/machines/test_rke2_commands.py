@@ -11,8 +11,6 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from fixtures.observe.runtime import parse_sandboxes
-from fixtures.observe.snapshots import parse_rows, parse_save
 from machines import plan
 from machines.guest import (
     __main__ as commands,
@@ -30,6 +28,8 @@ from machines.guest import (
 from rke2_acceptance.asking.log_lines import parse_line
 from rke2_acceptance.asking.requests import HostCommand, Output
 from rke2_acceptance.subjects.nodes.journal import parse_pod_log
+from rke2_acceptance.subjects.restore.runtime import parse_sandboxes
+from rke2_acceptance.subjects.restore.snapshot.snapshots import parse_rows, parse_save
 from rke2_acceptance.subjects.secrets.encryption import parse_status
 from selftests.machines.control_plane import CONFIG, FIRST, furnish
 

@@ -10,14 +10,20 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from fixtures.judge.reset import ASIDE, FLAGGED, UNTOUCHED, Ending, ending_of
-from fixtures.observe.reset import ResetRun
 from machines.guest import (
     __main__ as commands,
 )
 from machines.guest import balancer, bootstrap, etcd, reset
 from rke2_acceptance.asking.log_lines import parse_line
 from rke2_acceptance.drills.units import Transient
+from rke2_acceptance.subjects.restore.reset import ResetRun
+from rke2_acceptance.subjects.restore.reset_judge import (
+    ASIDE,
+    FLAGGED,
+    UNTOUCHED,
+    Ending,
+    ending_of,
+)
 from selftests.machines.control_plane import CONFIG, FIRST, furnish
 
 if TYPE_CHECKING:

@@ -7,10 +7,6 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.observe.markers import parse_marker
-from fixtures.observe.occupancy import parse_namespaces, parse_networks, parse_objects
-from fixtures.observe.runtime import parse_sandboxes
-from fixtures.observe.snapshots import parse_rows
 from rke2_acceptance.asking.host.machine import parse_boot_id
 from rke2_acceptance.drills.units import parse_leftovers, parse_services, parse_transients
 from rke2_acceptance.subjects.control_plane.mounts import parse_mounts
@@ -19,6 +15,14 @@ from rke2_acceptance.subjects.etcd.status import parse_statuses
 from rke2_acceptance.subjects.nodes.journal import parse_journal, parse_pod_log
 from rke2_acceptance.subjects.pods.budgets import parse_budgets
 from rke2_acceptance.subjects.pods.controllers import parse_controllers
+from rke2_acceptance.subjects.restore.runtime import parse_sandboxes
+from rke2_acceptance.subjects.restore.snapshot.markers import parse_marker
+from rke2_acceptance.subjects.restore.snapshot.snapshots import parse_rows
+from rke2_acceptance.subjects.restore.workloads_before_restore import (
+    parse_namespaces,
+    parse_networks,
+    parse_objects,
+)
 from rke2_acceptance.subjects.secrets.encryption import parse_status
 from selftests.gates.test_encryption import TEXT, status
 from selftests.gates.test_etcd_status import endpoint, statuses

@@ -8,7 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.observe.snapshot_files import (
+from rke2_acceptance.asking.answers import Misread
+from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.restore.snapshot.files import (
     SnapshotFiles,
     parse_available,
     parse_digest,
@@ -16,8 +18,6 @@ from fixtures.observe.snapshot_files import (
     parse_trailer,
     typed,
 )
-from rke2_acceptance.asking.answers import Misread
-from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.drilling import Drilled, drilled, node
 from selftests.gates.world import Reply
 

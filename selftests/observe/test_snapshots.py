@@ -11,7 +11,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fixtures.observe.snapshots import (
+from rke2_acceptance.asking.answers import Misread
+from rke2_acceptance.asking.requests import HostCommand, Output
+from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.restore.snapshot.snapshots import (
     Row,
     Snapshots,
     is_below,
@@ -22,15 +25,12 @@ from fixtures.observe.snapshots import (
     save,
     saved_by,
 )
-from rke2_acceptance.asking.answers import Misread
-from rke2_acceptance.asking.requests import HostCommand, Output
-from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.gates.drilling import drilled, node
 from selftests.gates.world import Reply
 from selftests.observe import k3s
 
 if TYPE_CHECKING:
-    from fixtures.observe.snapshots import Save
+    from rke2_acceptance.subjects.restore.snapshot.snapshots import Save
 
 AT = datetime(2026, 11, 30, tzinfo=UTC)
 FOLDER = "/var/lib/rancher/rke2/server/db/snapshots"

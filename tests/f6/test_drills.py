@@ -4,22 +4,22 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fixtures.drills import quorum
-from fixtures.drills.restore import Restore
-from fixtures.drills.snapshot import prove, still_proved, take
-from fixtures.drills.tidying import tidy
 from fixtures.session.marks import gate
 from rke2_acceptance.drills.run_drill import conduct
 from rke2_acceptance.subjects.control_plane.outage import ControlPlaneOutage
+from rke2_acceptance.subjects.restore.restore import Restore
+from rke2_acceptance.subjects.restore.snapshot import quorum
+from rke2_acceptance.subjects.restore.snapshot.take import prove, still_proved, take
+from rke2_acceptance.subjects.restore.tidying import tidy
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from fixtures.drills.memory import Memory
-    from fixtures.drills.snapshot import Copier, Snapshot
     from rke2_acceptance.drills.availability.watch import Watch
     from rke2_acceptance.drills.context import Scene
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.subjects.restore.snapshot.memory import Memory
+    from rke2_acceptance.subjects.restore.snapshot.take import Copier, Snapshot
 
     Record = Callable[[str, object], None]
 

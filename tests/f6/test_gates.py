@@ -4,21 +4,21 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fixtures.drills.quorum import prove
-from fixtures.judge.journal import ceases
 from fixtures.session.marks import gate
 from rke2_acceptance.asking.findings import said, together
 from rke2_acceptance.subjects.etcd.etcd_judge import voters_on_every_control_plane
+from rke2_acceptance.subjects.restore.journal_judge import ceases
+from rke2_acceptance.subjects.restore.snapshot.quorum import prove
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from fixtures.drills.memory import Began, Memory
     from rke2_acceptance.asking.findings import Findings, Wait
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.subjects.etcd.etcd import Etcd
     from rke2_acceptance.subjects.nodes.api import Api
     from rke2_acceptance.subjects.nodes.journal import Journals
+    from rke2_acceptance.subjects.restore.snapshot.memory import Began, Memory
 
 
 @gate("F6-1")

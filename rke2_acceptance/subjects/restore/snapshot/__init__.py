@@ -1,0 +1,1 @@
+"""What comes before a restore (P1 to P3): quorum, the snapshot, its copy."""

@@ -44,7 +44,7 @@ def main() -> None:
 
 
 def _run(arguments: list[str], environment: dict[str, str], output: str) -> None:
-    from fixtures.options import Terminal  # noqa: PLC0415
+    from rke2_acceptance.session.options import Terminal  # noqa: PLC0415
 
     # Found anew, on the output of this runner.
     Terminal.fd = None

@@ -8,11 +8,11 @@ from dataclasses import dataclass, field
 from functools import cache
 from typing import TYPE_CHECKING, Any
 
-from fixtures.session.batch import NOUNS
 from rke2_acceptance.asking.observation import BoundObservation
 from rke2_acceptance.asking.waits import eventually
 from rke2_acceptance.gates import lookup
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.session.batch import NOUNS
 from selftests.gates.world import ROOT, World
 
 if TYPE_CHECKING:

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.session.batch import NOUNS, requests_of
 from rke2_acceptance.gates import GATES, Each, Phase, lookup
+from rke2_acceptance.session.batch import NOUNS, requests_of
 from selftests.gates.deciding import bodies, decide, observations_used
 from selftests.gates.texts import CPS
 from selftests.gates.world import World, healthy

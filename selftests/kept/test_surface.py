@@ -68,7 +68,7 @@ def test_fixtures():
 
 def test_what_a_gate_reaches_through_its_fixtures(tmp_path):
     (tmp_path / "test_own.py").write_text(
-        "from fixtures.session.marks import gate\n"
+        "from rke2_acceptance.session.marks import gate\n"
         "@gate('C.5')\n"
         "def test_members(request):\n"
         f"    for name in {list(offered('member'))}:\n"

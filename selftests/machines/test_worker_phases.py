@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import yaml
 
-from fixtures.session.prerequisites import missing
 from machines import (
     cluster,
     controller,
@@ -36,6 +35,7 @@ from rke2_acceptance.applylog.record import GateRecord, Kind
 from rke2_acceptance.gates import Phase, of_phase
 from rke2_acceptance.inventory import file as inventory_file
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.session.order.prerequisites import missing
 from rke2_acceptance.subjects.pods import components_judge as components
 from selftests.machines import unasked
 

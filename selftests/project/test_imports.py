@@ -15,7 +15,7 @@ MAY_IMPORT = {
     "fixtures": (),
     "fixtures.core": (),
     "rke2_acceptance.gates": ("fixtures.core",),
-    "fixtures.options": (),
+    "rke2_acceptance.session.options": (),
     "fixtures.applylog": ("fixtures.core", "rke2_acceptance.gates"),
     "fixtures.remote": ("fixtures.core",),
     "fixtures.observe": ("fixtures.core", "fixtures.remote"),
@@ -40,13 +40,13 @@ MAY_IMPORT = {
         "rke2_acceptance.gates",
         "fixtures.judge",
         "fixtures.observe",
-        "fixtures.session.marks",
+        "rke2_acceptance.session.marks",
         "fixtures.trials",
     ),
     "lab": ("rke2_acceptance.inventory.cluster",),
     "machines": ("rke2_acceptance.inventory.cluster",),
 }
-TOUCHES_PYTEST = ("fixtures.session", "fixtures.options", "lab.plugin", "tests")
+TOUCHES_PYTEST = ("fixtures.session", "rke2_acceptance.session.options", "lab.plugin", "tests")
 # testinfra itself is a pytest plugin and so always there; its backends are not.
 HEAVY = {
     "paramiko",

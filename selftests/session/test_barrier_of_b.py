@@ -6,9 +6,6 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.session.barring import first_of_all
-from fixtures.session.prerequisites import missing, names_needed
-from fixtures.session.run import Run
 from rke2_acceptance import gates
 from rke2_acceptance.applylog.counting import history
 from rke2_acceptance.applylog.counting.standing import standings
@@ -17,6 +14,9 @@ from rke2_acceptance.applylog.record import Kind
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report import advice
+from rke2_acceptance.session.order.blocked import first_of_all
+from rke2_acceptance.session.order.prerequisites import missing, names_needed
+from rke2_acceptance.session.run import Run
 from selftests.passed import RUN, pass_all_before, write
 from selftests.project.tree import ROOT
 from selftests.session.suite import log_lines, suite, verdicts

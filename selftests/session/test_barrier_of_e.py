@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.session.prerequisites import missing, names_needed
 from rke2_acceptance import gates
 from rke2_acceptance.applylog.counting import history
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import GateRecord, Kind
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.session.order.prerequisites import missing, names_needed
 from selftests.project.tree import ROOT
 
 if TYPE_CHECKING:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from fixtures.session.batch import asked_ahead, requests_of
 from rke2_acceptance.asking.requests import HostCommand, is_secret
 from rke2_acceptance.gates import GATES
+from rke2_acceptance.session.batch import asked_ahead, requests_of
 from selftests.gates.world import wetopi
 
 

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from fixtures.session.cleaning import events
 from rke2_acceptance.applylog.record import EMPTY, Kind, Line
+from rke2_acceptance.session.changes.exposed_credentials import events
 from rke2_acceptance.subjects.secrets.cleanup_judge import TITLE
 
 AT = datetime(2026, 11, 30, 12, 0, tzinfo=UTC)

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from fixtures.session.earlier import held
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.session.order.earlier import held
 from rke2_acceptance.subjects.secrets.at_rest_judge import CLOCK, FELL
 from selftests.applylog.story import AT, IDENTITY, Story
 

@@ -6,8 +6,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from fixtures.session.left_secrets import left
 from rke2_acceptance.applylog.record import EMPTY, Kind, Line
+from rke2_acceptance.session.leftovers.secrets import left
 from rke2_acceptance.subjects.secrets.own_secret import MAKE, REMOVE
 
 AT = datetime(2026, 11, 30, 12, 0, tzinfo=UTC)

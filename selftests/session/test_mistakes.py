@@ -72,7 +72,12 @@ def test_what_runs_no_gate_loses_no_statement(switch: str) -> None:
 
 @pytest.mark.parametrize(
     "plugin",
-    ["fixtures.session.guard", "fixtures.session.report", "html", "metadata"],
+    [
+        "rke2_acceptance.session.guard",
+        "rke2_acceptance.session.output.html_report",
+        "html",
+        "metadata",
+    ],
 )
 def test_a_part_without_which_verdicts_get_lost_cannot_be_taken_away(plugin: str) -> None:
     assert f"-p no:{plugin}: " in refused("-m", "gate_b", "-p", f"no:{plugin}")

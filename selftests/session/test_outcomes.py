@@ -8,9 +8,13 @@ from datetime import UTC, datetime
 
 import pytest
 
-from fixtures.session.explain import explain
-from fixtures.session.interrupts import Interruptions
-from fixtures.session.outcomes import (
+from rke2_acceptance.applylog.redaction.redact import redact
+from rke2_acceptance.asking.requests import HostCommand, Output
+from rke2_acceptance.asking.waits import eventually
+from rke2_acceptance.gates import lookup
+from rke2_acceptance.inventory.verdicts import Undecided, Verdict
+from rke2_acceptance.session.interrupts import Interruptions
+from rke2_acceptance.session.outcomes import (
     Course,
     Interrupted,
     NotRun,
@@ -19,11 +23,7 @@ from fixtures.session.outcomes import (
     message,
     sentence,
 )
-from rke2_acceptance.applylog.redaction.redact import redact
-from rke2_acceptance.asking.requests import HostCommand, Output
-from rke2_acceptance.asking.waits import eventually
-from rke2_acceptance.gates import lookup
-from rke2_acceptance.inventory.verdicts import Undecided, Verdict
+from rke2_acceptance.session.output.explain import explain
 
 
 def course(**raised: BaseException) -> Course:

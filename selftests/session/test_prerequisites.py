@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from fixtures.session.deviating import out_of_order
-from fixtures.session.prerequisites import in_short, keys, missing, names_needed
 from rke2_acceptance import gates
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.session.order.deviations import out_of_order
+from rke2_acceptance.session.order.prerequisites import in_short, keys, missing, names_needed
 from selftests.project.tree import ROOT
 
 CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")

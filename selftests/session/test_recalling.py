@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.session import recalling
 from rke2_acceptance.applylog.record import Kind
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.session.order import recalling
 from selftests.applylog.story import IDENTITY, Story
 from selftests.session.suite import log_lines, suite, verdicts
 

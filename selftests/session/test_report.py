@@ -36,7 +36,7 @@ replies:
 
 MEDDLE = """
 import pytest
-from fixtures.session.marks import gate_of
+from rke2_acceptance.session.marks import gate_of
 
 @pytest.hookimpl(trylast=True)
 def pytest_runtest_teardown(item):
@@ -46,7 +46,7 @@ def pytest_runtest_teardown(item):
 
 KILL = """
 import os, signal
-from fixtures.session.marks import gate_of
+from rke2_acceptance.session.marks import gate_of
 
 def pytest_runtest_call(item):
     if gate_of(item) and gate_of(item).id == "B.3":

@@ -20,7 +20,7 @@ READ_ONLY_C = ["C.1", "C.2", *(f"C.3[rke-cp0{n}]" for n in (1, 2, 3)), "C.4", "C
 
 MEDDLE = """
 import os, signal, pytest
-from fixtures.session.marks import gate_of
+from rke2_acceptance.session.marks import gate_of
 
 def gate(item):
     entry = gate_of(item)

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from fixtures.session.live import LiveLine
 from rke2_acceptance.applylog.redaction import environment_secrets as surroundings
 from rke2_acceptance.applylog.redaction.redact import MARK, Redactor
+from rke2_acceptance.session.output.live import LiveLine
 
 if TYPE_CHECKING:
     from pathlib import Path

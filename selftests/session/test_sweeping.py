@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
-from fixtures.session.sweeping import leftovers
-from fixtures.session.volumes_left import unfinished
 from rke2_acceptance.applylog.record import EMPTY, Kind, Line
 from rke2_acceptance.asking.kube.namespaces import Namespace
 from rke2_acceptance.inventory.cluster import Label
 from rke2_acceptance.inventory.ownership import MANAGED_BY, RUN
+from rke2_acceptance.session.leftovers.namespaces import leftovers
+from rke2_acceptance.session.leftovers.volumes import unfinished
 from rke2_acceptance.short_lived.tool_namespaces import ADOPT
 from rke2_acceptance.subjects.ceph.csi.claimed import CLAIMED
 

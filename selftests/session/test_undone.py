@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from fixtures.session.trying import undone
 from rke2_acceptance.applylog.record import EMPTY, Kind, Line
+from rke2_acceptance.session.changes.short_lived import undone
 
 AT = datetime(2026, 11, 30, 12, 0, tzinfo=UTC)
 

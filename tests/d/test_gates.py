@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fixtures.session.marks import gate
 from rke2_acceptance.asking.findings import said, together
 from rke2_acceptance.asking.waiting import clears, joining, readiness
+from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.nodes.readiness_judge import Staying
 from rke2_acceptance.subjects.nodes.units_judge import running
 from rke2_acceptance.subjects.workers.joined_judge import (

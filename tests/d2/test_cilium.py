@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fixtures.session.marks import gate
 from rke2_acceptance.asking.findings import said, together
 from rke2_acceptance.asking.waiting import clears, starting
+from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.cilium.status_judge import counted, good, on_every_node
 from rke2_acceptance.subjects.cilium.traffic import connectivity_judge as tried
 from rke2_acceptance.subjects.cilium.traffic import hubble_judge as seen

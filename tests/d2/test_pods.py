@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fixtures.session.marks import gate
 from rke2_acceptance.asking.answers import known
 from rke2_acceptance.asking.findings import said
+from rke2_acceptance.session.marks import gate
 from rke2_acceptance.short_lived.scheduling import on_platform_workers, places
 from rke2_acceptance.subjects.cilium.traffic.isolation_trial import Isolation
 from rke2_acceptance.subjects.pods.dns import KUBERNETES_SERVICE, SHORT

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from fixtures.session.marks import gate
 from rke2_acceptance.asking.findings import said, together
+from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.ceph.network.address_claims_judge import can_hear, unclaimed
 from rke2_acceptance.subjects.ceph.network.forwarding_judge import accepts_both_ways
 from rke2_acceptance.subjects.ceph.network.monitors_judge import (

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fixtures.session.marks import gate
 from rke2_acceptance.asking.findings import said, together
 from rke2_acceptance.asking.waiting import clears, csi_starts
+from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.ceph.csi.settings_judge import (
     dedicated,
     filled_in,

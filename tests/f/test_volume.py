@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fixtures.session.marks import gate
 from rke2_acceptance.asking.findings import said
+from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.ceph.csi.logs_judge import counts, unresolved
 
 if TYPE_CHECKING:

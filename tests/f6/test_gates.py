@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fixtures.session.marks import gate
 from rke2_acceptance.asking.findings import said, together
+from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.etcd.etcd_judge import voters_on_every_control_plane
 from rke2_acceptance.subjects.restore.journal_judge import ceases
 from rke2_acceptance.subjects.restore.snapshot.quorum import prove

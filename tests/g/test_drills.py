@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from fixtures.session.marks import gate
+from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.argocd.drift import Drift
 
 if TYPE_CHECKING:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fixtures.session.marks import gate
 from rke2_acceptance.asking.answers import known
 from rke2_acceptance.asking.findings import said, together
 from rke2_acceptance.asking.waiting import clears
+from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.argocd.application_judge import (
     in_order,
     sync_told,

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fixtures.session.marks import gate
 from rke2_acceptance.asking.findings import said, together
+from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.preconditions.ansible_hosts_judge import reaches_all
 from rke2_acceptance.subjects.preconditions.checkout_judge import recorded
 from rke2_acceptance.subjects.preconditions.controller_judge import (

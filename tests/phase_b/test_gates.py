@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fixtures.session.marks import gate
 from rke2_acceptance.asking.findings import said, settles
+from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.etcd.etcd_judge import voters_where_applied
 from rke2_acceptance.subjects.nodes.api_judge import ready
 from rke2_acceptance.subjects.nodes.network_judge import lost_nothing

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from fixtures.session.marks import gate
 from rke2_acceptance.drills.run_drill import conduct
+from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.control_plane.outage import ControlPlaneOutage
 from rke2_acceptance.subjects.vip.failover import VipFailover
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from fixtures.session.marks import gate
 from rke2_acceptance.drills.run_drill import conduct
+from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.workers.drain_drill import WorkerDrain
 from rke2_acceptance.subjects.workers.reboot_drill import WorkerReboot
 

@@ -1,0 +1,1 @@
+"""The only room that knows pytest: options, selection, order, verdicts, plan."""

@@ -1,0 +1,1 @@
+"""What a run hands to the gates that change something."""

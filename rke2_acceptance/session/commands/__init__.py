@@ -1,0 +1,1 @@
+"""What is done in place of deciding gates: plan, ping, latch and lock."""

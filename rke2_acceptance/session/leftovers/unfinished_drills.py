@@ -1,0 +1,178 @@
+"""What a run tells first: drills of earlier runs that were not finished, and what is true now."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.applylog.counting.unfinished import unfinished
+from rke2_acceptance.applylog.record import Kind
+from rke2_acceptance.asking.commands import KUBECTL
+from rke2_acceptance.asking.findings import together
+from rke2_acceptance.asking.milestones import LOOKED_AFTER
+from rke2_acceptance.drills.locks import Flags
+from rke2_acceptance.drills.units import DrillUnits
+from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.session.leftovers.changed_objects import undo_dead, undo_edit
+from rke2_acceptance.subjects.control_plane.health import unhealthy
+from rke2_acceptance.subjects.nodes.node_heartbeat import Vitals
+from rke2_acceptance.subjects.nodes.readiness_judge import ready
+from rke2_acceptance.subjects.vip.vip import Vip
+from rke2_acceptance.subjects.workers.cordon_judge import schedulable
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Iterator, Sequence
+
+    from rke2_acceptance.applylog.counting.unfinished import Unfinished
+    from rke2_acceptance.asking.findings import Findings
+    from rke2_acceptance.asking.requests import Asker
+    from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.session.run import Run
+
+_WHOLE = (
+    "every service runs, nothing of a drill is left on any control plane, quorum, VIP and API are "
+    "as they should be, neither lock nor latch is set"
+)
+
+
+def tell(run: Run) -> None:
+    """Undo what dead runs left on workers and of edits; ask what is true then, and record it.
+
+    It never fails: what cannot be asked is told as that.
+    """
+    own = run.ledger.run
+    if not (drills := [each for each in unfinished(run.ledger.lines()) if each.run != own]):
+        return
+    hurt = [(drill, _worker(drill, run.cluster)) for drill in drills]
+    left: list[str] = []
+    for drill, worker in hurt:
+        if worker and (done := undo_dead(run, drill, worker)):
+            run.notes.append(done)
+        elif undone := undo_edit(run, drill):
+            told, settled = undone
+            (run.notes if settled else left).append(told)
+    run.asker.forget()
+    workers = list(dict.fromkeys(worker for _, worker in hurt if worker))
+    found, unknown = look(run.cluster, run.asker, workers)
+    unknown += left
+    state = "failed" if found else "unknown" if unknown else "done"
+    now = [*found, *unknown] or [_whole(workers)]
+    for drill, worker in hurt:
+        next_steps = list(_next_steps(drill, worker, run.cluster)) if state != "done" else []
+        run.write(
+            Kind.STEP,
+            gate=drill.gate,
+            step=LOOKED_AFTER,
+            state=state,
+            of=drill.run,
+            last=drill.steps[-1].seq,
+            now=now,
+            next=next_steps,
+        )
+        run.notes.append(f"{drill}. Now: {'; '.join([*now, *next_steps])}")
+    run.asker.forget()
+
+
+def _worker(drill: Unfinished, cluster: Cluster) -> Node | None:
+    """The worker it was to hurt; None for a drill on a control plane."""
+    return next((node for node in cluster.workers if node.name == drill.target), None)
+
+
+def _whole(workers: Sequence[Node]) -> str:
+    names = " and ".join(node.name for node in workers)
+    return f"{names} schedulable and Ready, {_WHOLE}" if workers else _WHOLE
+
+
+def _next_steps(drill: Unfinished, worker: Node | None, cluster: Cluster) -> Iterator[str]:
+    if not drill.ended:
+        yield f"if run {drill.run} is still running, leave it alone"
+    if drill.froze:
+        yield (
+            "its reset may have begun: start nothing, kill nothing; the runbook's recovery options "
+            "(F6-3) are the lead's decision"
+        )
+    elif worker and drill.drained:
+        yield (
+            f"a cordon of {worker.name} is that drill's own, unless somebody cordoned it since: on "
+            f"{cluster.first_control_plane.name}, `{KUBECTL} uncordon {worker.name}`; an armed "
+            "timer does it by itself"
+        )
+    elif drill.objects:
+        yield (
+            "it changed an object of the API and nothing on any host: "
+            f"`pytest --gate={drill.gate}` says what there is now"
+        )
+    elif worker is None and drill.changed:
+        yield (
+            "its databases are untouched: what is stopped or masked may be unmasked and started by "
+            "hand (`systemctl unmask`, `systemctl start`); an armed timer does it by itself"
+        )
+
+
+def look(cluster: Cluster, asker: Asker, workers: Sequence[Node]) -> tuple[list[str], list[str]]:
+    """What is not as it should be, and what could not be asked.
+
+    Args:
+        cluster: the inventory.
+        asker: reaches the hosts.
+        workers: those that a drill was to hurt.
+    """
+    found: list[str] = []
+    unknown: list[str] = []
+    nodes = cluster.control_planes
+    looks: list[Callable[[], Iterable[str]]] = [
+        *((lambda node=node: _services(DrillUnits(cluster, asker), node)) for node in nodes),
+        *(
+            (lambda node=node: _units(DrillUnits(cluster, asker), node))
+            for node in (*nodes, *workers)
+        ),
+        *((lambda node=node: _takes_pods(Vitals(cluster, asker), node)) for node in workers),
+        lambda: _holders(Vip(cluster, asker)),
+        lambda: unhealthy(cluster, asker),
+        lambda: _flags(Flags(cluster, asker, {})),
+    ]
+    for each in looks:
+        try:
+            found.extend(each())
+        except Undecided as undecided:
+            unknown.append(str(undecided))
+    return list(dict.fromkeys(found)), list(dict.fromkeys(unknown))
+
+
+def _services(units: DrillUnits, node: Node) -> Iterator[str]:
+    services = units.services(node)
+    for unit in (services.keepalived, services.server):
+        if unit.active != "active" or unit.file_state != "enabled":
+            yield f"{node.name}: {unit.name} is {unit.active}, {unit.file_state or unit.load}"
+
+
+def _takes_pods(vitals: Vitals, node: Node) -> Findings:
+    sign = vitals.of_one(node)
+    return together(
+        lambda: schedulable(sign.node, node), lambda: ready([sign], vitals.cluster.limits)
+    )
+
+
+def _units(units: DrillUnits, node: Node) -> Iterator[str]:
+    for unit in units.leftovers(node):
+        yield f"{node.name}: {unit} is left"
+
+
+def _holders(vip: Vip) -> Iterator[str]:
+    holders = vip.holding().holders
+    if len(holders) != 1:
+        yield f"the VIP is held by {', '.join(holders) or 'nobody'}"
+
+
+def _flags(flags: Flags) -> Iterator[str]:
+    names = flags.names()
+    if "lock" in names:
+        held = flags.holder()
+        yield (
+            f"the lock is held by {held.get('name', 'nobody known')} (run {held.get('run')}, since "
+            f"{held.get('at')}, from {held.get('host')}): ask them; if that run is dead, "
+            'release it by name: pytest --release-lock="NAME: reason"'
+        )
+    if "latch" in names:
+        yield f"the latch is set: {flags.content('latch')}"
+    if "STOP" in names:
+        yield f"a colleague stopped the drills: {flags.content('STOP')}"

@@ -1,0 +1,1 @@
+"""Which gates run, in which order, and what each stands on."""

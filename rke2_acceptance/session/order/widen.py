@@ -1,0 +1,82 @@
+"""`--with-prerequisites`: adds the gates that are missing or stale, never a drill."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import pytest
+
+from rke2_acceptance.gates import carries
+from rke2_acceptance.session.marks import gate_of, key_of, node_of
+from rke2_acceptance.session.order.prerequisites import names_needed, unsatisfied
+from rke2_acceptance.session.state import CLUSTER
+
+if TYPE_CHECKING:
+    from rke2_acceptance.inventory.verdicts import Verdict
+
+ASKED: pytest.StashKey[list[str]] = pytest.StashKey()
+COLLECTED: pytest.StashKey[list[pytest.Item]] = pytest.StashKey()
+
+
+def widen(config: pytest.Config) -> None:
+    """Collect every gate, and remember which paths were asked for."""
+    config.stash[ASKED] = [str(Path(config.invocation_params.dir, arg)) for arg in config.args]
+    config.args[:] = [str(config.rootpath / "tests")]
+
+
+def remember(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Keep what was collected before anything is deselected."""
+    config.stash[COLLECTED] = list(items)
+
+
+def add_missing(session: pytest.Session) -> None:
+    """Add to the selection what it stands on and the log does not have.
+
+    Raises:
+        pytest.UsageError: a drill is missing; it is named, not run.
+    """
+    config = session.config
+    cluster = config.stash.get(CLUSTER, None)
+    if ASKED not in config.stash or cluster is None:
+        return
+    asked = config.stash[ASKED]
+    session.items[:] = [item for item in session.items if _asked_for(item, asked)]
+    by_key = {key_of(item): item for item in config.stash[COLLECTED] if gate_of(item)}
+    standing = _standing(config, cluster.name)
+    chosen = {key_of(item): item for item in session.items if gate_of(item)}
+    queue = list(chosen.values())
+    while queue:
+        item = queue.pop()
+        gate = gate_of(item)
+        assert gate is not None
+        needed = names_needed(gate, node_of(item), cluster)
+        for key in unsatisfied(needed, standing):
+            if key in chosen or key not in by_key:
+                continue
+            prerequisite = by_key[key]
+            wanted = gate_of(prerequisite)
+            if wanted is not None and wanted.drill:
+                raise pytest.UsageError(
+                    f"{key_of(item)} needs {key}, which is a drill: run it yourself, with a named "
+                    f"authorization: pytest --gate={wanted.id} --authorize=NAME"
+                )
+            chosen[key] = prerequisite
+            queue.append(prerequisite)
+    others = [item for item in session.items if not gate_of(item)]
+    session.items[:] = [*chosen.values(), *others]
+
+
+def _standing(config: pytest.Config, cluster: str) -> dict[str, Verdict]:
+    """What the log says of the cluster as it was last identified."""
+    from rke2_acceptance.applylog.counting import history  # noqa: PLC0415
+    from rke2_acceptance.applylog.reading import read  # noqa: PLC0415
+
+    lines = list(read(Path(config.option.reports) / cluster))
+    latest = history.latest(lines, history.last_identity(lines))
+    return {key: record.verdict for key, record in latest.items() if carries(record.gate)}
+
+
+def _asked_for(item: pytest.Item, asked: list[str]) -> bool:
+    full = str(item.config.rootpath / item.nodeid)
+    return any(full == arg or full.startswith((f"{arg}/", f"{arg}::", f"{arg}[")) for arg in asked)

@@ -1,0 +1,99 @@
+"""Puts verdict and explanation on pytest's reports, redacted and harmless to a terminal."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+import pytest
+
+from rke2_acceptance.applylog.describe import Stated
+from rke2_acceptance.applylog.redaction.redact import redact
+from rke2_acceptance.drills.recovery import UndoFailed
+from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.session.outcomes import Course, decide, message
+from rke2_acceptance.session.output.explain import explain
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from rke2_acceptance.applylog.record import GateRecord
+    from rke2_acceptance.session.run import Run
+
+
+def annotate(item: pytest.Item, report: pytest.TestReport, course: Course, run: Run) -> None:
+    """Explain a part of a gate's test; after its teardown, decide and record the gate."""
+    verdict, _ = decide(course)
+    if report.failed:
+        said = message(course.raised[report.when])
+        report.longrepr = clean(explain(course, verdict, said))
+    elif report.skipped and isinstance(report.longrepr, tuple):
+        path, line, _ = item.location
+        report.longrepr = (path, (line or 0) + 1, clean(report.longrepr[2]))
+    report.sections = [(name, clean(text)) for name, text in report.sections]
+    vars(report)["rke2_verdict"] = verdict
+    if report.when == "teardown":
+        record = run.finish(course)
+        for each in course.reports:
+            vars(each)["rke2"] = record
+            vars(each)["rke2_verdict"] = record.verdict
+        item.user_properties.extend(_properties(record))
+        report.user_properties = list(item.user_properties)
+        failed = course.raised.get("call")
+        if isinstance(failed, UndoFailed):
+            run.failed_undo = run.finish_undo(record, failed)
+
+
+def report_undo(item: pytest.Item, run: Run) -> None:
+    """Give the failed undo of a drill a row of its own in every report."""
+    record, run.failed_undo = run.failed_undo, None
+    assert record is not None
+    said = clean(f"{record.key} {record.verdict}: {record.title}\n\n{record.summary}")
+    about: dict[str, Any] = {
+        "nodeid": f"{item.nodeid}::undo",
+        "location": item.location,
+        "keywords": {},
+        "user_properties": _properties(record),
+    }
+    for report in (
+        pytest.TestReport(**about, outcome="failed", longrepr=said, when="call"),
+        pytest.TestReport(**about, outcome="passed", longrepr=None, when="teardown"),
+    ):
+        vars(report)["rke2"] = record
+        vars(report)["rke2_verdict"] = record.verdict
+        item.ihook.pytest_runtest_logreport(report=report)
+
+
+def _properties(record: GateRecord) -> list[tuple[str, object]]:
+    return [
+        ("gate", record.gate),
+        ("node", record.node or ""),
+        ("verdict", str(record.verdict)),
+        ("summary", clean(record.summary)),
+        *((name, clean(said)) for name, said in _stated(record)),
+    ]
+
+
+def _stated(record: GateRecord) -> Iterator[tuple[str, str]]:
+    """Whose word the verdict is, for whoever reads the JUnit file by machine."""
+    said = Stated.of(record.facts) if record.verdict is Verdict.ATTESTED else None
+    if said:
+        yield from (("stated_by", said.name), ("stated_at", said.at), ("statement", said.text))
+
+
+def clean(text: str) -> str:
+    """Redacted, and without the control characters a host may have sent."""
+    return "".join(
+        char if char.isprintable() or char in "\n\t" else f"\\x{ord(char):02x}"
+        for char in redact(text)
+    )
+
+
+SHOWN = {
+    Verdict.PASS: (".", {"green": True}),
+    Verdict.ATTESTED: ("a", {"cyan": True}),
+    Verdict.DEFERRED: ("d", {"cyan": True}),
+    Verdict.FAIL: ("F", {"red": True, "bold": True}),
+    Verdict.UNKNOWN: ("U", {"purple": True, "bold": True}),
+    Verdict.BLOCKED: ("b", {"yellow": True}),
+    Verdict.UNAUTHORIZED: ("u", {"yellow": True}),
+}

@@ -1,0 +1,273 @@
+"""The hooks: which gates run, in which order, on which cluster, and what becomes of each."""
+
+from __future__ import annotations
+
+import os
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import pytest
+
+from rke2_acceptance.applylog.redaction import environment_secrets as surroundings
+from rke2_acceptance.session import hooks, target
+from rke2_acceptance.session.commands import maintenance, ping
+from rke2_acceptance.session.guard import run_of
+from rke2_acceptance.session.interrupts import Interruptions
+from rke2_acceptance.session.marks import gate_of, key_of, node_of
+from rke2_acceptance.session.order import attesting, dependencies, recalling, selection, widen
+from rke2_acceptance.session.outcomes import Course, NotRun, ended_with
+from rke2_acceptance.session.output import terminal
+from rke2_acceptance.session.refusals import may_select_gates, refuse_senseless, refuse_switches
+from rke2_acceptance.session.state import CLUSTER, INTERRUPTIONS, PING_FAILED, RUN, SELECTED, SOURCE
+
+if TYPE_CHECKING:
+    from collections.abc import Generator
+
+    from rke2_acceptance.session.run import Run
+
+LOG_BROKEN = 3
+
+pytest_plugins = [
+    "rke2_acceptance.session.guard",
+    "fixtures.provide",
+    "rke2_acceptance.session.order.recalling",
+    "rke2_acceptance.session.output.html_report",
+    "rke2_acceptance.session.output.terminal",
+]
+
+
+def pytest_addhooks(pluginmanager: pytest.PytestPluginManager) -> None:
+    """Declare the one hook a lab implements."""
+    pluginmanager.add_hookspecs(hooks)
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Read the inventory and say where the report will be, before anything is collected."""
+    if not config.pluginmanager.hasplugin("rke2_acceptance"):
+        raise pytest.UsageError(
+            "the suite's options are not registered: install the checkout with "
+            "`pip install --no-deps -e .` and keep plugin autoloading on"
+        )
+    if hasattr(config, "workerinput") or not may_select_gates(config):
+        return
+    surroundings.learn(os.environ)
+    refuse_senseless(config)
+    if not (config.option.collectonly or config.option.help):
+        refuse_switches(config)
+    chosen = target.choose(config)
+    if chosen is None:
+        return
+    path, source = chosen
+    config.stash[CLUSTER] = target.read(path)
+    config.stash[SOURCE] = f"{path} (from {source})"
+    without = config.option.collectonly or config.option.plan or config.option.ping
+    if not (without or maintenance.wanted(config)):
+        os.umask(0o077)
+        target.place_report(config, config.stash[CLUSTER].name)
+    if config.option.with_prerequisites:
+        widen.widen(config)
+
+
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    """One test per node of the inventory for a per-node gate."""
+    selection.parametrize(metafunc, metafunc.config.stash.get(CLUSTER, None))
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection(session: pytest.Session) -> bool | None:
+    """`--ping`, `--clear-latch` and `--release-lock` decide no gate: nothing is collected."""
+    if session.config.option.ping:
+        return ping.instead(session)
+    return maintenance.instead(session) if maintenance.wanted(session.config) else None
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Apply `--gate`, before -m, -k and --lf apply theirs."""
+    widen.remember(config, items)
+    ids = selection.gate_ids(config.getoption("gate"), "--gate")
+    if ids:
+        selection.keep_named(config, items, ids)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_finish(session: pytest.Session) -> None:
+    """Put the gates into the runbook's order, whatever any other plugin did to them."""
+    try:
+        _arrange(session)
+    except pytest.UsageError:
+        target.drop_report(session.config)
+        raise
+
+
+def _arrange(session: pytest.Session) -> None:
+    widen.add_missing(session)
+    session.items[:] = selection.in_order(session.items)
+    gates = [item for item in session.items if gate_of(item)]
+    session.config.stash[SELECTED] = gates
+    attesting.refuse_unselected(session.config.option.attest, gates)
+    if (cluster := session.config.stash.get(CLUSTER, None)) is not None:
+        attesting.refuse_measured(session.config.option.attest, cluster)
+    for item in gates:
+        dependencies.mark(item)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtestloop(session: pytest.Session) -> bool | None:
+    """Open the log before the first gate; print the plan instead when asked to."""
+    config = session.config
+    gates = config.stash.get(SELECTED, [])
+    if config.option.collectonly or not gates:
+        target.drop_report(config)
+        return None
+    if CLUSTER not in config.stash:
+        target.drop_report(config)
+        raise pytest.UsageError(target.HOW)
+    if config.option.plan:
+        from rke2_acceptance.session.commands.plan import show  # noqa: PLC0415
+
+        show(config, gates)
+        return True
+    from rke2_acceptance.session.output.live import LiveLine  # noqa: PLC0415
+
+    interruptions = config.stash[INTERRUPTIONS] = Interruptions(LiveLine().tell)
+    interruptions.install()
+    # From its first line on, a run has an end.
+    with interruptions.held("the run is being opened, stopping after it"):
+        config.stash[RUN] = run = _start(config, gates, interruptions)
+    if interruptions.seen:
+        raise session.Interrupted(f"interrupted by {interruptions.seen}")
+    terminal.begin(config, run)
+    return None
+
+
+def _start(config: pytest.Config, gates: list[pytest.Item], interruptions: Interruptions) -> Run:
+    from rke2_acceptance.applylog.errors import LedgerError  # noqa: PLC0415
+    from rke2_acceptance.session import starting  # noqa: PLC0415
+    from rke2_acceptance.session.changes.drills import Drilling, seconds_of  # noqa: PLC0415
+    from rke2_acceptance.session.commands.dry_run import sections  # noqa: PLC0415
+
+    chosen = [(gate, node_of(item), key_of(item)) for item in gates if (gate := gate_of(item))]
+    named = selection.gate_ids(config.option.scope, "--scope")
+    scope = frozenset(named or (gate.id for gate, _, _ in chosen if gate.authorized))
+    try:
+        run = starting.start(
+            cluster=config.stash[CLUSTER],
+            reports=Path(config.option.reports),
+            selected=chosen,
+            operator=starting.operator_name(config.option.operator),
+            report=Path(config.option.htmlpath).name if config.option.htmlpath else None,
+            texts=attesting.parsed(config.option.attest),
+            authorized=scope if config.option.authorize else (),
+        )
+    except (LedgerError, pytest.UsageError) as error:
+        target.drop_report(config)
+        raise pytest.UsageError(str(error)) from None
+    run.drilling = Drilling(
+        run,
+        interruptions,
+        name=config.option.authorize,
+        scope=scope,
+        window=seconds_of(config.option.window)
+        if config.option.window
+        else run.cluster.limits.authorization_window,
+        plan=lambda: sections(run.cluster, gates),
+    )
+    return run
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Admit the gate, asking its phase's batch first when it is the phase's first gate."""
+    run = run_of(item)
+    if run is None:
+        return
+    try:
+        _admit(item, run)
+    except NotRun as reason:
+        assert run.current is not None
+        run.current.not_run = reason
+        pytest.skip(str(reason))
+
+
+def _admit(item: pytest.Item, run: Run) -> None:
+    gate, node = gate_of(item), node_of(item)
+    assert gate is not None
+    run.current = Course(gate, node, key_of(item), started=datetime.now(UTC))
+    if run.phase is not gate.phase:
+        phase = gate.phase.value.lower()
+        item.config.hook.rke2_phase_starting(config=item.config, phase=phase)
+        run.begin_phase(gate.phase)
+        terminal.tell_notes(item.config, run)
+    run.admit(gate, node)
+    if run.recalls(gate):
+        run.statement()
+        recalling.leave_out(item)
+    dependencies.tell(item, run)
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_runtest_makereport(
+    item: pytest.Item, call: pytest.CallInfo[None]
+) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Keep what each part of the test did; decide and record the gate after its teardown."""
+    report = yield
+    run = run_of(item)
+    if run is None or run.current is None:
+        return report
+    from rke2_acceptance.session.output import annotations as reporting  # noqa: PLC0415
+
+    with item.config.stash[INTERRUPTIONS].held("recording the verdict, stopping after it"):
+        course = run.current
+        course.seconds += call.duration
+        course.reports.append(report)
+        if call.excinfo is not None:
+            course.raised[call.when] = call.excinfo.value
+        reporting.annotate(item, report, course, run)
+    if run.broken_log:
+        item.session.shouldstop = f"the apply log cannot be written: {run.broken_log}"
+    return report
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, bool | None, bool | None]:
+    """After a drill whose undo failed, report that, too."""
+    done = yield
+    run = run_of(item)
+    if run is not None and run.failed_undo is not None:
+        from rke2_acceptance.session.output import annotations as reporting  # noqa: PLC0415
+
+        reporting.report_undo(item, run)
+    return done
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
+    """Write the run's end and give the contract's exit status, before reports are written."""
+    if PING_FAILED in session.config.stash:
+        session.exitstatus = int(session.config.stash[PING_FAILED])
+    elif maintenance.wanted(session.config) and exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
+        session.exitstatus = pytest.ExitCode.OK
+    run = session.config.stash.get(RUN, None)
+    if run is None:
+        return
+    interruptions = session.config.stash[INTERRUPTIONS]
+    with interruptions.held("writing the end of the run"):
+        if run.current is not None:
+            run.finish(run.current)
+        verdicts = [run.verdicts.get(key) for _, _, key in run.selected]
+        status = ended_with(exitstatus, verdicts, interrupted=interruptions.seen is not None)
+        run.unlock()
+        run.close_log(status)
+        session.exitstatus = LOG_BROKEN if run.broken_log else status
+        run.close()
+
+
+def pytest_unconfigure(config: pytest.Config) -> None:
+    """Give the signals back and close what is open, also after an internal error."""
+    if INTERRUPTIONS in config.stash:
+        config.stash[INTERRUPTIONS].restore()
+    run = config.stash.get(RUN, None)
+    if run is not None:
+        run.close()

@@ -1,0 +1,306 @@
+"""One run against one cluster: what it asks with, what it records, what stands so far."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from typing import TYPE_CHECKING, Any
+
+from rke2_acceptance.applylog import evidence
+from rke2_acceptance.applylog.alive import Life
+from rke2_acceptance.applylog.counting import history
+from rke2_acceptance.applylog.counting.undos import UNDO, UNDO_TITLE
+from rke2_acceptance.applylog.describe import STATEMENT
+from rke2_acceptance.applylog.errors import LedgerError
+from rke2_acceptance.applylog.record import GateRecord, Kind
+from rke2_acceptance.asking.waits import Patience
+from rke2_acceptance.gates import Phase, about_cluster, carries
+from rke2_acceptance.inventory.cluster import Role
+from rke2_acceptance.inventory.verdicts import Undecided, Verdict
+from rke2_acceptance.session.anchoring import anchor
+from rke2_acceptance.session.batch import asked_ahead
+from rke2_acceptance.session.leftovers import namespaces as sweeping
+from rke2_acceptance.session.leftovers import secrets as left_secrets
+from rke2_acceptance.session.leftovers import unfinished_drills as aftermath
+from rke2_acceptance.session.order import attesting
+from rke2_acceptance.session.order import blocked as barring
+from rke2_acceptance.session.order import deviations as deviating
+from rke2_acceptance.session.order.prerequisites import names_needed, unsatisfied
+from rke2_acceptance.session.outcomes import Course, NotRun, decide
+from rke2_acceptance.session.output.live import LiveLine
+from rke2_acceptance.subjects.nodes.identity import Identity
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping, Sequence
+
+    from rke2_acceptance.applylog.ledger import Ledger
+    from rke2_acceptance.asking.requests import Answer, Request
+    from rke2_acceptance.drills.recovery import UndoFailed
+    from rke2_acceptance.gates import Gate
+    from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.inventory.statements import Statement
+    from rke2_acceptance.reach.asker import RemoteAsker
+    from rke2_acceptance.session.changes.drills import Drilling
+
+
+@dataclass
+class Run:
+    """State of a run in which gates are decided."""
+
+    cluster: Cluster
+    ledger: Ledger
+    selected: list[tuple[Gate, Node | None, str]]
+    operator: str
+    command: str = "pytest"
+    report: str | None = None
+    live: LiveLine = field(default_factory=LiveLine)
+    patience: Patience = field(default_factory=Patience)
+    verdicts: dict[str, Verdict] = field(default_factory=dict)
+    records: list[GateRecord] = field(default_factory=list)
+    stated: dict[str, Statement] = field(default_factory=dict)
+    kept: set[str] = field(default_factory=set)
+    drilling: Drilling = field(init=False)
+    life: Life = field(init=False)
+    notes: list[str] = field(default_factory=list)
+    told: int = 0
+    type_first: str | None = None
+    current: Course | None = None
+    phase: Phase | None = None
+    broken_log: str | None = None
+    failed_undo: GateRecord | None = None
+    identity: str | None = None
+    no_identity: str | None = None
+    _loaded: dict[str, Verdict] = field(default_factory=dict)
+    _counting: dict[str, Verdict] = field(default_factory=dict)
+    _stated_before: dict[str, Statement] = field(default_factory=dict)
+    _facts: dict[str, Mapping[str, Any]] = field(default_factory=dict)
+    _applied: frozenset[str] = frozenset()
+    _swept: bool = False
+
+    def __post_init__(self) -> None:
+        self.life = Life(self.ledger.folder, self.ledger.run)
+
+    @property
+    def mode(self) -> str:
+        """`lab` for a rehearsal's inventory, else `real`."""
+        return "lab" if self.cluster.rehearsal else "real"
+
+    @cached_property
+    def asker(self) -> RemoteAsker:
+        """The one bastion connection; importing it is left until something is asked."""
+        from rke2_acceptance.session.connect import connect  # noqa: PLC0415
+
+        return connect(self.cluster, self.live)
+
+    def anchor(self) -> None:
+        """Keep the log's head on the bastion of a real cluster; a failure is told, not judged."""
+        if self.mode == "real" and (trouble := anchor(self.cluster, self.asker, self.ledger)):
+            self.notes.append(trouble)
+
+    def unlock(self) -> None:
+        """Release the lock, if this run has it."""
+        if trouble := self.drilling.end():
+            self.notes.append(trouble)
+
+    def close(self) -> None:
+        """Release the lock and close the bastion connection, if there are any."""
+        self.unlock()
+        if "asker" in self.__dict__:
+            self.asker.close()
+        self.life.end()
+        self.live.clear()
+
+    def write(self, kind: Kind, **fields: Any) -> bool:
+        """Append a line; a log that cannot be written ends the run, whatever else happens."""
+        if self.broken_log:
+            return False
+        try:
+            self.ledger.append(kind, **fields)
+        except LedgerError as error:
+            self.broken_log = str(error)
+        return self.broken_log is None
+
+    def begin_phase(self, phase: Phase) -> None:
+        """Ask everything the phase's selected gates need, at once, and see which cluster it is."""
+        first, self.phase = self.phase is None, phase
+        self.patience.renew()
+        self.asker.forget()
+        if first:
+            aftermath.tell(self)
+            left_secrets.sweep(self)
+        gates = [(gate, node) for gate, node, _ in self.selected if gate.phase is phase]
+        requests: dict[Request, None] = dict.fromkeys(
+            Identity.of_cluster.requests(self.cluster, self.cluster.first_control_plane)
+        )
+        for gate, node in gates:
+            requests.update(dict.fromkeys(asked_ahead(gate, node, self.cluster)))
+        sweeps = () if self._swept else sweeping.requests(phase, self.cluster)
+        self.asker.ask([*requests, *sweeps])
+        if sweeps:
+            self._swept = True
+            if sweeping.sweep(self):
+                self.asker.forget()
+                self.asker.ask(list(requests))
+        if first:
+            self.anchor()
+        self._identify()
+        deviating.tell(self, phase)
+        self.asker.used()
+        self.live.clear()
+
+    def _identify(self) -> None:
+        """Bind the run to the cluster it sees; what was recorded of another one does not count.
+
+        Any control plane can tell: the first one is asked with the batch, the others only when it
+        could not be asked.
+        """
+        before, self.identity, self.no_identity = self.identity, None, None
+        observer = Identity(self.cluster, self.asker)
+        for node in self.cluster.control_planes:
+            try:
+                self.identity = observer.of_cluster(node)
+                self.no_identity = None
+                break
+            except Undecided as error:
+                self.no_identity = self.no_identity or str(error)
+        if self.identity != before or self.no_identity:
+            self._counting.clear()
+            self.write(Kind.IDENTITY, identity=self.identity, reason=self.no_identity)
+        lines = list(self.ledger.lines())
+        records = history.latest(lines, self.identity)
+        self._loaded = {
+            key: record.verdict for key, record in records.items() if carries(record.gate)
+        }
+        self._stated_before = attesting.earlier(records)
+        self._facts = {key: record.facts for key, record in records.items()}
+        everyone = frozenset(node.name for node in self.cluster.control_planes)
+        quorum = history.passed(Phase.C, records, {Role.CONTROL_PLANE: sorted(everyone)})
+        self._applied = everyone if quorum else history.applied(lines, self.identity)
+
+    def statement(self) -> Statement:
+        """What a named human states of the running gate, now or in an earlier run.
+
+        Raises:
+            Undecided: nobody has stated it.
+        """
+        assert self.current is not None
+        gate = self.current.gate
+        found = self.stated.get(gate.id) or self._stated_before.get(gate.id)
+        if found is None:
+            raise attesting.missing(gate)
+        self.current.attested = True
+        self.current.facts[STATEMENT] = found.fields()
+        return found
+
+    def recalls(self, gate: Gate) -> bool:
+        """Whether it was done before this log existed, is stated so, and is not done now."""
+        if not gate.recallable or self.drilling.means(gate):
+            return False
+        stated = gate.id in self.stated or gate.id in self._stated_before
+        return stated and (gate.drill or self._only_stated(gate.after))
+
+    def _only_stated(self, gates: Iterable[str]) -> bool:
+        return all(self.standing.get(gate) is Verdict.ATTESTED for gate in gates)
+
+    def fact(self, key: str, name: str) -> Any:
+        """What the last record of that gate, of this cluster, says; None if it says nothing."""
+        return self._facts.get(key, {}).get(name)
+
+    @property
+    def standing(self) -> dict[str, Verdict]:
+        """What the log and this run say of each gate now."""
+        return {**self._loaded, **self._counting}
+
+    def stale(self) -> None:
+        """A restore's reset has begun: what was found of the cluster counts no more."""
+        for found in (self._loaded, self._counting):
+            for key in [key for key in found if about_cluster(key.partition("[")[0])]:
+                del found[key]
+
+    @property
+    def applied_before(self) -> frozenset[str]:
+        """Control planes recorded as applied earlier; all of them once phase C passed."""
+        return self._applied
+
+    def admit(self, gate: Gate, node: Node | None) -> None:
+        """Let the gate run, or say which typed reason stands in its way.
+
+        Raises:
+            NotRun: BLOCKED, or UNAUTHORIZED for a drill nobody authorized.
+        """
+        if gate.authorized:
+            self.drilling.forbid_latched()
+        recalled = self.recalls(gate)
+        needed = names_needed(gate, node, self.cluster)
+        if recalled:
+            # What was needed to do it was needed then.
+            needed = [name for name in needed if name not in gate.after]
+        if lacking := unsatisfied(needed, self.standing):
+            raise NotRun(Verdict.BLOCKED, barring.why(self, gate, node, lacking))
+        if gate.authorized and not recalled:
+            self.drilling.admit(gate)
+
+    def finish(self, course: Course) -> GateRecord:
+        """Decide the gate, once, and write its line."""
+        verdict, summary = decide(course)
+        record = GateRecord(
+            gate=course.gate.id,
+            node=course.node.name if course.node else None,
+            verdict=verdict,
+            summary=summary,
+            identity=self.identity,
+            evidence=evidence.of(
+                first_and_last(course.answers),
+                self.cluster.limits.evidence_cap_bytes,
+                folder=self.ledger.folder,
+            ),
+            facts=course.facts,
+            started=course.started,
+            seconds=round(course.seconds, 3),
+            stop=course.gate.stop,
+            section=course.gate.section,
+            title=course.gate.title,
+            deviation=course.gate.deviation,
+        )
+        self.verdicts[course.key] = verdict
+        if verdict.supersedes:
+            self._counting[course.key] = verdict
+        self.records.append(record)
+        self._facts[course.key] = record.facts
+        self.write(Kind.GATE, identity=self.identity, **record.fields())
+        self.current = None
+        return record
+
+    def finish_undo(self, decided: GateRecord, failed: UndoFailed) -> GateRecord:
+        """A failed undo is a line of its own, beside its drill's."""
+        record = replace(
+            decided,
+            gate=f"{decided.gate}{UNDO}",
+            verdict=Verdict.FAIL if failed.known else Verdict.UNKNOWN,
+            summary=" ".join(str(failed).split()),
+            facts={},
+            title=UNDO_TITLE,
+            deviation=None,
+        )
+        self.records.append(record)
+        self.write(Kind.GATE, identity=self.identity, **record.fields())
+        return record
+
+    def close_log(self, status: int) -> None:
+        """Record how the run ended."""
+        self.notes += attesting.not_used(sorted(self.stated.keys() - self.kept), self.verdicts)
+        counts = Counter(map(str, self.verdicts.values()))
+        found = {each.value: counts[each] for each in Verdict if counts[each]}
+        self.write(Kind.RUN_END, status=status, verdicts=found)
+        if self.phase is not None:
+            self.anchor()
+
+
+def first_and_last(answers: Sequence[Answer]) -> list[Answer]:
+    """Of what a wait asked again and again, the first answer and the last."""
+    by_request: dict[Request, list[Answer]] = {}
+    for answer in answers:
+        by_request.setdefault(answer.request, []).append(answer)
+    ends = {id(each) for found in by_request.values() for each in (found[0], found[-1])}
+    return [answer for answer in answers if id(answer) in ends]

@@ -1,0 +1,121 @@
+"""How a run starts: the log is opened and says who starts what against which cluster."""
+
+from __future__ import annotations
+
+import getpass
+import os
+import platform
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.applylog.counting import history
+from rke2_acceptance.applylog.errors import LedgerError
+from rke2_acceptance.applylog.ledger import Ledger
+from rke2_acceptance.applylog.record import Kind
+from rke2_acceptance.inventory.cluster import Role
+from rke2_acceptance.session.order import attesting, recalling
+from rke2_acceptance.session.run import Run
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterator, Mapping
+
+    from rke2_acceptance.gates import Gate
+    from rke2_acceptance.inventory.cluster import Cluster, Node
+
+
+def start(
+    *,
+    cluster: Cluster,
+    reports: Path,
+    selected: list[tuple[Gate, Node | None, str]],
+    operator: str,
+    report: str | None,
+    texts: Mapping[str, str],
+    authorized: Collection[str],
+) -> Run:
+    """Open the apply log and record the start of a run.
+
+    Args:
+        cluster: which one is asked.
+        reports: where the log's folder is.
+        selected: the gates in order, each with its node and key.
+        operator: who runs the suite.
+        report: name of the run's report.
+        texts: what the operator states, by gate.
+        authorized: ids of the drills that the run may make.
+
+    Raises:
+        LedgerError: the log cannot be written or its chain is broken; nothing was contacted.
+        pytest.UsageError: a statement that the log speaks against.
+    """
+    ledger = Ledger.open(reports, cluster.name)
+    recalling.refuse(texts, authorized, list(ledger.lines()) if texts else ())
+    run = Run(
+        cluster=cluster,
+        ledger=ledger,
+        selected=selected,
+        operator=operator,
+        command=shlex.join(["pytest", *sys.argv[1:]]),
+        report=report,
+        stated=attesting.made(texts, operator),
+        notes=[*ledger.notes, *_unfinished(ledger)],
+    )
+    run.life.begin()
+    run.write(
+        Kind.RUN_START,
+        cluster=cluster.name,
+        mode=run.mode,
+        inventory=cluster.sha256,
+        commit=suite_commit(),
+        operator=operator,
+        command=run.command,
+        gates=[key for _, _, key in selected],
+        nodes={
+            each.value: [node.name for node in cluster.nodes if node.role is each] for each in Role
+        },
+        report=report,
+    )
+    if run.broken_log:
+        raise LedgerError(run.broken_log)
+    return run
+
+
+def _unfinished(ledger: Ledger) -> Iterator[str]:
+    """What to say of earlier runs that began and did not end."""
+    for earlier in history.unfinished(ledger.lines()):
+        assert earlier.start is not None
+        who = earlier.start.fields.get("operator")
+        yield (
+            f"run {earlier.id} of {who} did not end: it was killed or is still running; its last "
+            f"line is {earlier.lines[-1].seq}"
+        )
+
+
+def operator_name(given: str | None) -> str:
+    """The operator as given, else `$USER@host`."""
+    if given:
+        return given
+    try:
+        user = os.environ.get("USER") or getpass.getuser()
+    except (KeyError, OSError):
+        user = f"uid{os.getuid()}"
+    return f"{user}@{platform.node() or 'unknown-host'}"
+
+
+def suite_commit() -> str:
+    """The suite's own commit, `-dirty` when the checkout has changes; `unknown` outside git."""
+    try:
+        found = subprocess.run(
+            ["git", "describe", "--always", "--dirty", "--abbrev=12"],
+            cwd=Path(__file__).parent,
+            capture_output=True,
+            text=True,
+            timeout=5,
+            check=False,
+        )
+    except (OSError, subprocess.TimeoutExpired):
+        return "unknown"
+    return found.stdout.strip() or "unknown"

@@ -8,11 +8,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from docs.stop_clauses import CLAUSES
-from lab.scenario import load
 from machines import expectations
 from machines.expectation import EVERY
 from machines.tofu_cases import CASES
 from rke2_acceptance.gates import GATES, Gate, Phase, of_phase
+from rke2_acceptance.lab.scenario import load
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence

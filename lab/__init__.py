@@ -1,1 +1,1 @@
-"""The embedded lab: a whole cluster in one process, on loopback, that answers as the real one."""
+"""The embedded lab's scenarios, and its door; the lab itself is `rke2_acceptance.lab`."""

@@ -10,13 +10,13 @@ import hashlib
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
-from lab.pki import Pki
-from lab.seed import Seed
 from rke2_acceptance.applylog.counting import history
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import GateRecord, Kind
 from rke2_acceptance.gates import GATES, Each, Phase, lookup
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.lab.model.pki import Pki
+from rke2_acceptance.lab.model.seed import Seed
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence

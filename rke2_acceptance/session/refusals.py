@@ -95,8 +95,8 @@ def _taken_away(config: pytest.Config) -> Iterator[str]:
     for part in _PARTS:
         if config.pluginmanager.is_blocked(part):
             yield f"-p no:{part}: verdicts would be missing from the log or from the reports"
-    if config.option.lab and config.pluginmanager.is_blocked("lab.plugin"):
-        yield "-p no:lab.plugin: --lab would ask whatever cluster the inventory names"
+    if config.option.lab and config.pluginmanager.is_blocked("rke2_acceptance.lab.plugin"):
+        yield "-p no:rke2_acceptance.lab.plugin: --lab would ask whatever cluster the inventory names"
     for part in ("html", "metadata"):
         if not config.pluginmanager.hasplugin(part):
             yield f"-p no:{part}: every run leaves a report (--html=PATH puts it elsewhere)"

@@ -6,7 +6,7 @@ import time
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
-from lab.phase import Phase
+from rke2_acceptance.lab.model.phase import Phase
 from selftests.drills.outliving import Outliving
 from selftests.drills.runners import Kill, Runners
 

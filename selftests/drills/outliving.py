@@ -10,19 +10,21 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Self, TypeVar
 
-from lab import controller, inventory, taints
-from lab.host import Link
-from lab.pace import Pace
-from lab.phase import Phase
-from lab.server import Lab, Settings
+from rke2_acceptance.lab import inventory
+from rke2_acceptance.lab.model.host import Link
+from rke2_acceptance.lab.model.pace import Pace
+from rke2_acceptance.lab.model.phase import Phase
+from rke2_acceptance.lab.server import Lab, Settings
+from rke2_acceptance.lab.subjects.nodes import taints
+from rke2_acceptance.lab.subjects.preconditions import controller
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from pathlib import Path
 
-    from lab.host import Host
-    from lab.objects import Store
-    from lab.world import World
+    from rke2_acceptance.lab.api.objects import Store
+    from rke2_acceptance.lab.model.host import Host
+    from rke2_acceptance.lab.model.world import World
 
 T = TypeVar("T")
 

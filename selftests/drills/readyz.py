@@ -8,14 +8,14 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
-from lab.pki import Pki
-from lab.seed import Seed
+from rke2_acceptance.lab.model.pki import Pki
+from rke2_acceptance.lab.model.seed import Seed
 from selftests.remote.loop import BACKGROUND
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from lab.pki import Issued
+    from rke2_acceptance.lab.model.pki import Issued
 
 OK = (200, b"ok")
 VIP = "10.72.0.20"

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from lab import gitops
-from lab.phase import Phase
-from lab.storage import missed
+from rke2_acceptance.lab.model.phase import Phase
+from rke2_acceptance.lab.subjects.argocd import gitops
+from rke2_acceptance.lab.subjects.ceph.storage import missed
 from selftests.drills.killed import lab_and_runners
 from selftests.drills.outliving import STOP
 from selftests.drills.runners import Kill

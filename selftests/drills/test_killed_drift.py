@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from lab import gitops
-from lab.phase import Phase
+from rke2_acceptance.lab.model.phase import Phase
+from rke2_acceptance.lab.subjects.argocd import gitops
 from selftests.drills.killed import drill, kinds, lab_and_runners
 from selftests.drills.outliving import LATCH
 from selftests.drills.runners import Kill

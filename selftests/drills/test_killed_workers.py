@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from lab.phase import Phase
+from rke2_acceptance.lab.model.phase import Phase
 from selftests.drills.killed import drill, kinds, lab_and_runners
 from selftests.drills.runners import Kill
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from contextlib import AbstractContextManager
     from pathlib import Path
 
-    from lab.world import World
+    from rke2_acceptance.lab.model.world import World
     from selftests.drills.outliving import Outliving
     from selftests.drills.runners import Runners
 

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Any
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from lab import plan
-from lab.ceph_lan import CephLan
-from lab.tools.nft import tables
 from rke2_acceptance.asking.answers import Misread
+from rke2_acceptance.lab.subjects.ceph import plan
+from rke2_acceptance.lab.subjects.ceph.network import CephLan
+from rke2_acceptance.lab.subjects.ceph.nft import tables
 from rke2_acceptance.subjects.ceph.network.forwarding_judge import accepts_both_ways
 from rke2_acceptance.subjects.ceph.network.nat_judge import nat_only_to_the_wan
 from rke2_acceptance.subjects.ceph.network.nftables import parse_ruleset

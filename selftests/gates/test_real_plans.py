@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from lab import plan
 from machines import tofu
 from machines.tofu_cases import CASES
+from rke2_acceptance.lab.subjects.ceph import plan
 from selftests.gates.real_plans import FOLDER, PRODUCTION, cluster, decided, replayed
 from selftests.lab.world import world_at
 

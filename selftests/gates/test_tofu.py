@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from lab import plan
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.statements import Statement
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.lab.subjects.ceph import plan
 from rke2_acceptance.subjects.ceph.tofu.attributes import at, known, without
 from rke2_acceptance.subjects.ceph.tofu.changes import names_the_plan, told
 from rke2_acceptance.subjects.ceph.tofu.plan import Plan, parse_plan

@@ -14,11 +14,11 @@ from pathlib import Path
 import pytest
 import yaml
 
-from lab import scenario
 from rke2_acceptance.gates import Phase, lookup
 from rke2_acceptance.inventory.file import InventoryError, load
 from rke2_acceptance.inventory.limits import Limits
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.lab import scenario
 from selftests.passed import pass_all_before
 from selftests.project.tree import ROOT
 from selftests.session.suite import WETOPI, suite

@@ -6,13 +6,13 @@ import json
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from lab import apiserver
-from lab.cluster import conditions
-from lab.pki import client_of
+from rke2_acceptance.lab.api import server as apiserver
+from rke2_acceptance.lab.cluster import conditions
+from rke2_acceptance.lab.model.pki import client_of
 
 if TYPE_CHECKING:
-    from lab.objects import Object
-    from lab.statuses import Answer
+    from rke2_acceptance.lab.api.objects import Object
+    from rke2_acceptance.lab.api.statuses import Answer
     from selftests.lab.living import Living
 
 POD = "/api/v1/namespaces/default/pods"

@@ -8,15 +8,15 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from lab.commands import Chunk, CommandLog, Ended, run
-from lab.faults import FAULTS
-from lab.streams import Stdin
+from rke2_acceptance.lab.faults import FAULTS
+from rke2_acceptance.lab.shell.commands import Chunk, CommandLog, Ended, run
+from rke2_acceptance.lab.shell.streams import Stdin
 from selftests.lab.world import KUBECTL, Said, world_at
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from lab.world import World
+    from rke2_acceptance.lab.model.world import World
 
 SERVER = "rke2-server.service"
 DB = "/var/lib/rancher/rke2/server/db"

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any
 
 import asyncssh
 
-from lab.faults import FAULTS
-from lab.phase import Phase
-from lab.server import Lab, Settings
+from rke2_acceptance.lab.faults import FAULTS
+from rke2_acceptance.lab.model.phase import Phase
+from rke2_acceptance.lab.server import Lab, Settings
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Coroutine

@@ -15,7 +15,7 @@ from selftests.lab.running import Running, lab_at, run
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from lab.pki import Issued
+    from rke2_acceptance.lab.model.pki import Issued
 
 VIP = "10.72.0.20"
 

@@ -9,10 +9,6 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from lab.faults import FAULTS
-from lab.phase import Phase
-from lab.replies import Reply
-from lab.server import Lab, Settings
 from rke2_acceptance.asking.requests import (
     Executed,
     KubeChange,
@@ -22,6 +18,10 @@ from rke2_acceptance.asking.requests import (
     Silence,
 )
 from rke2_acceptance.inventory.file import load
+from rke2_acceptance.lab.faults import FAULTS
+from rke2_acceptance.lab.model.phase import Phase
+from rke2_acceptance.lab.replies import Reply
+from rke2_acceptance.lab.server import Lab, Settings
 from rke2_acceptance.reach.asker import RemoteAsker
 from rke2_acceptance.reach.kube import pages
 from rke2_acceptance.reach.ssh.bastion import BastionLink

@@ -10,12 +10,13 @@ from urllib.parse import quote
 
 import pytest
 
-from lab import apilists, apiserver
-from lab.pki import client_of
+from rke2_acceptance.lab.api import lists as apilists
+from rke2_acceptance.lab.api import server as apiserver
+from rke2_acceptance.lab.model.pki import client_of
 from selftests.lab.world import world_at
 
 if TYPE_CHECKING:
-    from lab.world import World
+    from rke2_acceptance.lab.model.world import World
 
 CONFIGMAPS = "/api/v1/namespaces/default/configmaps"
 

@@ -11,7 +11,7 @@ from selftests.lab.captures import Capture, comparable, load
 from selftests.lab.world import ETCDCTL, KUBECTL, TLS, Said, ask, etcdctl, world_at
 
 if TYPE_CHECKING:
-    from lab.world import World
+    from rke2_acceptance.lab.model.world import World
 
 ETCD = load("etcd")
 KUBERNETES = load("kubernetes")

@@ -6,8 +6,8 @@ import inspect
 
 import pytest
 
-from lab.faults import FAULTS, FaultError
-from lab.phase import Phase
+from rke2_acceptance.lab.faults import FAULTS, FaultError
+from rke2_acceptance.lab.model.phase import Phase
 from selftests.lab.world import world_at
 
 SAMPLES: dict[str, object] = {

@@ -14,7 +14,7 @@ from selftests.lab.world import Said, ask, world_at
 from selftests.scenarios.replay import ROOT
 
 if TYPE_CHECKING:
-    from lab.world import World
+    from rke2_acceptance.lab.model.world import World
 
 CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")
 OPS01 = CLUSTER.bastion.name

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from lab.phase import Phase
-from lab.scenario import load
-from lab.server import Lab, Settings
-from lab.storage import SECRET, missed
+from rke2_acceptance.lab.model.phase import Phase
+from rke2_acceptance.lab.scenario import load
+from rke2_acceptance.lab.server import Lab, Settings
+from rke2_acceptance.lab.subjects.ceph.storage import SECRET, missed
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from lab.objects import Object
-    from lab.scenario import Scenario
+    from rke2_acceptance.lab.api.objects import Object
+    from rke2_acceptance.lab.scenario import Scenario
 
 NAMESPACE, NAME = SECRET
 

@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from lab.checkouts import infrastructure
-from lab.cilium import agent_on
 from rke2_acceptance.asking.host.git import parse_changes, parse_flag, parse_head
 from rke2_acceptance.asking.host.tcp import Door
+from rke2_acceptance.lab.subjects.cilium.cilium import agent_on
+from rke2_acceptance.lab.subjects.preconditions.checkouts import infrastructure
 from rke2_acceptance.subjects.cilium.health import parse_health
 from rke2_acceptance.subjects.cilium.lan import parse_knocks
 from rke2_acceptance.subjects.cilium.release import parse_releases
@@ -20,7 +20,7 @@ from selftests.gates.installed import FIRST, OPS, knocking
 from selftests.lab.world import KUBECTL, ask, world_at
 
 if TYPE_CHECKING:
-    from lab.world import World
+    from rke2_acceptance.lab.model.world import World
     from selftests.lab.world import Said
 
 CPS = ("rke-cp01", "rke-cp02", "rke-cp03")

@@ -7,17 +7,17 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from lab import layout
-from lab.pods import PodShape, pod
-from lab.shell import Shell
-from lab.streams import Streams
-from lab.tools.pods import run_in_pod
+from rke2_acceptance.lab.model import layout
+from rke2_acceptance.lab.shell.interpreter import Shell
+from rke2_acceptance.lab.shell.streams import Streams
+from rke2_acceptance.lab.subjects.pods.in_container import run_in_pod
+from rke2_acceptance.lab.subjects.pods.objects import PodShape, pod
 from selftests.lab.world import SEED, Said, world_at
 from selftests.observe.captured import captured
 
 if TYPE_CHECKING:
-    from lab.objects import Object
-    from lab.world import World
+    from rke2_acceptance.lab.api.objects import Object
+    from rke2_acceptance.lab.model.world import World
 
 FQDN = "kubernetes.default.svc.cluster.local"
 BUSYBOX, BIND = "busybox:1.36", "registry.k8s.io/e2e-test-images/jessie-dnsutils:1.7"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from lab.proxmox import NAME, first_start
+from rke2_acceptance.lab.subjects.preconditions.proxmox import NAME, first_start
 from rke2_acceptance.subjects.preconditions.first_start import FOLDER, parse_born
 from rke2_acceptance.subjects.preconditions.proxmox import parse_detail, parse_tree
 from selftests.lab.world import ask, world_at

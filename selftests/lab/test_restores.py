@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from lab import databases
+from rke2_acceptance.lab.subjects.etcd import databases
 from selftests.lab.living import DB, SERVER, Living, live
 
 ONE, TWO, THREE = "rke-cp01", "rke-cp02", "rke-cp03"

@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from lab.child import Child, LabFailed
-from lab.seed import Seed
-from lab.server import milliseconds
+from rke2_acceptance.lab.child import Child, LabFailed
+from rke2_acceptance.lab.model.seed import Seed
+from rke2_acceptance.lab.server import milliseconds
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -25,7 +25,7 @@ ROOT = Path(__file__).resolve().parents[2]
 _RUNNER = """
 import sys, time
 from pathlib import Path
-from lab.child import Child
+from rke2_acceptance.lab.child import Child
 child = Child.start(Path(sys.argv[1]), sys.argv[2:])
 print(child.process.pid, flush=True)
 time.sleep(60)

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from lab.phase import Phase
-from lab.scenario import ScenarioError, load
+from rke2_acceptance.lab.model.phase import Phase
+from rke2_acceptance.lab.scenario import ScenarioError, load
 from selftests.lab.world import KUBECTL, ask, etcdctl, world_at
 
 EVERYTHING = """\

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from lab.parser import parse
-from lab.syntax import UnknownSyntax
+from rke2_acceptance.lab.shell.parser import parse
+from rke2_acceptance.lab.shell.syntax import UnknownSyntax
 from selftests.lab.world import ask, world_at
 
 WORLD = world_at("c")

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from lab.snapshots import SnapshotError, capture, restored
+from rke2_acceptance.lab.subjects.restore.snapshots import SnapshotError, capture, restored
 from selftests.lab.living import DB, Living, live
 from selftests.lab.world import world_at
 

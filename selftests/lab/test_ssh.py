@@ -14,7 +14,7 @@ from selftests.lab.running import lab_at, run, unconnected
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from lab.server import Lab
+    from rke2_acceptance.lab.server import Lab
 
 
 def test_commands_keep_streams_and_status_apart(tmp_path: Path) -> None:

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 import asyncssh
 import pytest
 
-from lab import taints
-from lab.cluster import conditions
-from lab.host import Link
+from rke2_acceptance.lab.cluster import conditions
+from rke2_acceptance.lab.model.host import Link
+from rke2_acceptance.lab.subjects.nodes import taints
 from selftests.lab.cluster_api import Api
 from selftests.lab.living import Living, live
 from selftests.lab.running import Running, lab_at, run
@@ -20,8 +20,8 @@ from selftests.lab.world import world_at
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from lab.objects import Object
-    from lab.world import World
+    from rke2_acceptance.lab.api.objects import Object
+    from rke2_acceptance.lab.model.world import World
 
 NODE = "rke-platform02"
 REBOOT = "sudo -n systemctl reboot"

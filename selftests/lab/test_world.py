@@ -6,9 +6,9 @@ import json
 
 import pytest
 
-from lab.layout import Layout
-from lab.phase import Phase
-from lab.world import KEEPALIVED
+from rke2_acceptance.lab.model.layout import Layout
+from rke2_acceptance.lab.model.phase import Phase
+from rke2_acceptance.lab.model.world import KEEPALIVED
 from selftests.lab.world import KUBECTL, ask, etcdctl, world_at
 
 

@@ -9,15 +9,15 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from lab import build
-from lab.commands import Chunk, CommandLog, Ended, run
-from lab.faults import FAULTS
-from lab.layout import Layout
-from lab.phase import Phase
-from lab.seed import Seed
+from rke2_acceptance.lab import build
+from rke2_acceptance.lab.faults import FAULTS
+from rke2_acceptance.lab.model.layout import Layout
+from rke2_acceptance.lab.model.phase import Phase
+from rke2_acceptance.lab.model.seed import Seed
+from rke2_acceptance.lab.shell.commands import Chunk, CommandLog, Ended, run
 
 if TYPE_CHECKING:
-    from lab.world import World
+    from rke2_acceptance.lab.model.world import World
 
 SEED = Seed(bytes(range(32)), datetime(2026, 11, 30, 12, 0, tzinfo=UTC))
 TLS = "/var/lib/rancher/rke2/server/tls"

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from lab.gitops_manifest import text as manifest
+from rke2_acceptance.lab.subjects.argocd.manifest import text as manifest
 from rke2_acceptance.subjects.argocd.manifest import MARKS, Split, parse_split
 
 

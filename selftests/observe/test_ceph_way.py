@@ -11,9 +11,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from lab import plan
 from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.asking.host.tcp import Door
+from rke2_acceptance.lab.subjects.ceph import plan
 from rke2_acceptance.subjects.ceph.network.address_claims import parse_replies
 from rke2_acceptance.subjects.ceph.network.ceph_routing import Switch, parse_switch
 from rke2_acceptance.subjects.ceph.network.hop_lines import parse_tracepath, parse_traceroute

@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from lab.__main__ import _parser as lab_parser
-from lab.storage import FSID
 from machines.__main__ import _parser as machines_parser
 from machines.faults import FAULTS
 from rke2_acceptance.gates import GATES, Phase
 from rke2_acceptance.inventory.file import load as load_inventory
 from rke2_acceptance.inventory.statements import Statement
+from rke2_acceptance.lab.__main__ import _parser as lab_parser
+from rke2_acceptance.lab.subjects.ceph.storage import FSID
 from rke2_acceptance.report.command import NO_LOG
 from rke2_acceptance.report.command import main as applylog
 from rke2_acceptance.subjects.preconditions.proxmox_judge import names_the_rest

@@ -46,7 +46,12 @@ MAY_IMPORT = {
     "lab": ("rke2_acceptance.inventory.cluster",),
     "machines": ("rke2_acceptance.inventory.cluster",),
 }
-TOUCHES_PYTEST = ("fixtures.session", "rke2_acceptance.session.options", "lab.plugin", "tests")
+TOUCHES_PYTEST = (
+    "fixtures.session",
+    "rke2_acceptance.session.options",
+    "rke2_acceptance.lab.plugin",
+    "tests",
+)
 # testinfra itself is a pytest plugin and so always there; its backends are not.
 HEAVY = {
     "paramiko",

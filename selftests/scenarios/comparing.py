@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
     from _pytest.mark import ParameterSet
 
-    from lab.scenario import Scenario
+    from rke2_acceptance.lab.scenario import Scenario
     from selftests.scenarios.replay import Replay
 
 SATISFIED = frozenset({"PASS", "ATTESTED", "DEFERRED"})

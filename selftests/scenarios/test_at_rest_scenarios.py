@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from lab.scenario import load
 from rke2_acceptance.gates import Phase
+from rke2_acceptance.lab.scenario import load
 from selftests.passed import pass_all_before
 from selftests.scenarios.replay import SCENARIOS, replay
 

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from lab.scenario import load
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import Kind
 from rke2_acceptance.gates import Phase, of_phase
+from rke2_acceptance.lab.scenario import load
 from selftests.passed import pass_all_before, pass_also
 from selftests.scenarios.comparing import cases, compare, expected
 from selftests.scenarios.replay import SCENARIOS, replay

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from lab.scenario import load
 from rke2_acceptance.gates import Phase, f1
+from rke2_acceptance.lab.scenario import load
 from selftests.passed import pass_all_before, pass_also
 from selftests.scenarios.replay import SCENARIOS, replay
 

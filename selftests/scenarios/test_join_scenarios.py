@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from lab import phase as applied
-from lab.scenario import load
 from rke2_acceptance.applylog.counting import history
 from rke2_acceptance.gates import Gate, Phase, phase_d, phase_d2
+from rke2_acceptance.lab.model import phase as applied
+from rke2_acceptance.lab.scenario import load
 from selftests.passed import NODES, pass_all_before
 from selftests.scenarios.comparing import cases, compare, expected
 from selftests.scenarios.replay import SCENARIOS, replay
@@ -18,7 +18,7 @@ from selftests.scenarios.replay import SCENARIOS, replay
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from lab.scenario import Scenario
+    from rke2_acceptance.lab.scenario import Scenario
 
 FILES = sorted((SCENARIOS / "join").glob("*.yaml"))
 GATES = {Phase.D: phase_d.GATES, Phase.D2: phase_d2.GATES}

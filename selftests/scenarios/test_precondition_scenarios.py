@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from lab.scenario import load
 from rke2_acceptance.gates import Phase, of_phase
+from rke2_acceptance.lab.scenario import load
 from selftests.scenarios.comparing import compare, expected
 from selftests.scenarios.replay import SCENARIOS, Replay, replay
 

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from lab.scenario import Scenario, load
 from rke2_acceptance.gates import GATES, Gate, Phase
+from rke2_acceptance.lab.scenario import Scenario, load
 from selftests.passed import pass_all_before
 from selftests.scenarios.comparing import compare, expected
 from selftests.scenarios.replay import SCENARIOS, needs_phase_b, replay

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from lab.scenario import load
-from lab.storage import FSID, POOL
 from rke2_acceptance.gates import Phase, f1
 from rke2_acceptance.gates.f2 import GATES
+from rke2_acceptance.lab.scenario import load
+from rke2_acceptance.lab.subjects.ceph.storage import FSID, POOL
 from selftests.passed import pass_all_before, pass_also
 from selftests.scenarios.comparing import cases, compare, in_turn
 from selftests.scenarios.replay import SCENARIOS, replay

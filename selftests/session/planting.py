@@ -13,8 +13,8 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from lab.pki import Pki
-from lab.seed import Seed
+from rke2_acceptance.lab.model.pki import Pki
+from rke2_acceptance.lab.model.seed import Seed
 from selftests.project.tree import ROOT
 from selftests.session.suite import Ended, environment
 

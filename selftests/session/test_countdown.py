@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 import yaml
 
-from lab.child import Child
 from rke2_acceptance.gates import Phase
+from rke2_acceptance.lab.child import Child
 from selftests.passed import pass_all_before, pass_also
 from selftests.project.tree import ROOT
 from selftests.scenarios.replay import SCENARIOS

@@ -84,7 +84,9 @@ def test_a_part_without_which_verdicts_get_lost_cannot_be_taken_away(plugin: str
 
 
 def test_the_lab_is_never_replaced_by_the_real_cluster_of_the_inventory() -> None:
-    assert "-p no:lab.plugin: " in refused("--lab", "-m", "gate_b", "-p", "no:lab.plugin")
+    assert "-p no:rke2_acceptance.lab.plugin: " in refused(
+        "--lab", "-m", "gate_b", "-p", "no:rke2_acceptance.lab.plugin"
+    )
 
 
 @pytest.mark.parametrize("switch", ["--junitxml", "--html"])

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from lab import kinds
-from lab.phase import Phase
 from rke2_acceptance.inventory.ownership import MANAGED_BY, RUN
+from rke2_acceptance.lab.api import kinds
+from rke2_acceptance.lab.model.phase import Phase
 from selftests.drills.killed import lab_and_runners
 from selftests.drills.runners import Kill, Runners
 

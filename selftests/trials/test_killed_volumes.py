@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from lab import kinds
-from lab.phase import Phase
+from rke2_acceptance.lab.api import kinds
+from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.subjects.ceph.csi.claimed import CLAIMED
 from selftests.drills.killed import lab_and_runners
 from selftests.drills.runners import Kill

@@ -1,0 +1,1 @@
+"""The kubelets: containers, their images, status and logs."""

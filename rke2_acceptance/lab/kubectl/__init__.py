@@ -1,0 +1,1 @@
+"""kubectl on the lab's hosts."""

@@ -1,0 +1,1 @@
+"""The state of the lab: its world, its machines, its time."""

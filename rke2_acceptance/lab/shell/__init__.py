@@ -1,0 +1,1 @@
+"""The shell that runs command lines on the lab's hosts."""

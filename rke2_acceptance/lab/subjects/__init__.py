@@ -1,0 +1,1 @@
+"""Each subject in the lab: its state, the programs that tell of it, its faults."""

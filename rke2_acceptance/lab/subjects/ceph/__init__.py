@@ -1,0 +1,1 @@
+"""Ceph and the way to it in the lab."""

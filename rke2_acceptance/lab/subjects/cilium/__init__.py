@@ -1,0 +1,1 @@
+"""Cilium and Hubble in the lab."""

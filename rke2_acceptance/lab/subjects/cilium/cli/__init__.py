@@ -1,0 +1,1 @@
+"""The command line `cilium`, one command a file."""

@@ -1,0 +1,1 @@
+"""RKE2 and systemd in the lab."""

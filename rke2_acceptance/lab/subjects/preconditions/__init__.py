@@ -1,0 +1,1 @@
+"""Checkouts, the bastion and Proxmox in the lab."""

@@ -1,0 +1,1 @@
+"""Snapshots and the restore in the lab."""

@@ -1,0 +1,1 @@
+"""The VIP and keepalived in the lab."""

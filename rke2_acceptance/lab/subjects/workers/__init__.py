@@ -1,0 +1,1 @@
+"""Workers and their reboots in the lab."""

@@ -9,7 +9,8 @@ from pathlib import PurePosixPath
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api.objects import RESOURCES
-from rke2_acceptance.lab.faults import FAULTS, FaultError
+from rke2_acceptance.lab.faults.catalog import FAULTS
+from rke2_acceptance.lab.faults.registry import FaultError
 from rke2_acceptance.lab.marked_yaml import Marked, ScenarioError, read
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.replies import Reply

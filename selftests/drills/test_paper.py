@@ -16,6 +16,7 @@ from rke2_acceptance.drills.placeholders import shown, stand_in, word
 from rke2_acceptance.drills.plan import Asked, PaperAsker, Remark
 from rke2_acceptance.drills.run_drill import conduct
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.session.changes.health import HEALTH
 from rke2_acceptance.subjects.control_plane.outage import ControlPlaneOutage, starting, stopping
 from rke2_acceptance.subjects.nodes.rke2 import Rke2
 from rke2_acceptance.subjects.workers.drain_drill import WorkerDrain
@@ -50,7 +51,8 @@ def changes(drill: type[WorkerDrill], gate: str) -> list[tuple[str | None, str |
     """Title and host of each change that a drill on a worker certainly makes, in order."""
     asker = PaperAsker(CLUSTER)
     conduct(
-        drill(Paper(CLUSTER, asker, gate), lambda _name, _value: None), PaperWatch(CLUSTER, asker)
+        drill(Paper(CLUSTER, asker, gate, HEALTH), lambda _name, _value: None),
+        PaperWatch(CLUSTER, asker),
     )
     asked = [each for each in asker.taken() if isinstance(each, Asked) and not each.only_if]
     return [(each.change, each.requests[0].host) for each in asked if each.change]  # type: ignore[union-attr]

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.faults import FAULTS
+from rke2_acceptance.lab.faults.catalog import FAULTS
 from rke2_acceptance.lab.shell.commands import Chunk, CommandLog, Ended, run
 from rke2_acceptance.lab.shell.streams import Stdin
 from selftests.lab.world import KUBECTL, Said, world_at

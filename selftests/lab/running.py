@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import asyncssh
 
-from rke2_acceptance.lab.faults import FAULTS
+from rke2_acceptance.lab.faults.catalog import FAULTS
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.server import Lab, Settings
 

@@ -18,7 +18,7 @@ from rke2_acceptance.asking.requests import (
     Silence,
 )
 from rke2_acceptance.inventory.file import load
-from rke2_acceptance.lab.faults import FAULTS
+from rke2_acceptance.lab.faults.catalog import FAULTS
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.replies import Reply
 from rke2_acceptance.lab.server import Lab, Settings

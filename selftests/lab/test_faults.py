@@ -6,7 +6,8 @@ import inspect
 
 import pytest
 
-from rke2_acceptance.lab.faults import FAULTS, FaultError
+from rke2_acceptance.lab.faults.catalog import FAULTS
+from rke2_acceptance.lab.faults.registry import FaultError
 from rke2_acceptance.lab.model.phase import Phase
 from selftests.lab.world import world_at
 

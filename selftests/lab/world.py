@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab import build
-from rke2_acceptance.lab.faults import FAULTS
+from rke2_acceptance.lab.faults.catalog import FAULTS
 from rke2_acceptance.lab.model.layout import Layout
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.seed import Seed

@@ -9,14 +9,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rke2_acceptance.asking.answers import Misread
+from rke2_acceptance.asking.host.files import parse_digest, typed
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.restore.snapshot.files import (
     SnapshotFiles,
     parse_available,
-    parse_digest,
     parse_size,
     parse_trailer,
-    typed,
 )
 from selftests.gates.drilling import Drilled, drilled, node
 from selftests.gates.world import Reply

@@ -19,16 +19,18 @@ from rke2_acceptance.gates import barrier
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.reach.copying import Copy
 from rke2_acceptance.session.batch import NOUNS, follow_ups_of, requests_of
+from rke2_acceptance.session.changes.health import HEALTH
 from rke2_acceptance.session.leftovers import changed_objects as mending
 from rke2_acceptance.session.leftovers import namespaces as sweeping
 from rke2_acceptance.session.leftovers import unfinished_drills as aftermath
 from rke2_acceptance.session.leftovers import volumes as volumes_left
 from rke2_acceptance.session.marks import gate_of, key_of, node_of
-from rke2_acceptance.short_lived.dry_run import PaperCleanup, PaperTrial, draft_removal
+from rke2_acceptance.short_lived.dry_run import PaperTrial, draft_removal
 from rke2_acceptance.subjects.ceph.csi.volume_life import VolumeLife
 from rke2_acceptance.subjects.nodes.identity import Identity
 from rke2_acceptance.subjects.restore.snapshot.memory import Began, Memory
 from rke2_acceptance.subjects.restore.snapshot.take import SNAPSHOTS, Snapshot, folder_on_bastion
+from rke2_acceptance.subjects.secrets.dry_run import PaperCleanup
 from rke2_acceptance.subjects.secrets.own_secret import OwnSecret
 
 if TYPE_CHECKING:
@@ -212,7 +214,7 @@ class _Drafting:
             "own_secret": own_secret,
             "cleanup": PaperCleanup(cluster, asker, gate.id),
             "follow": lambda request, _line, **_: asker.refresh([request])[request],
-            "scene": Paper(cluster, asker, gate.id),
+            "scene": Paper(cluster, asker, gate.id, HEALTH),
             "watch": PaperWatch(cluster, asker),
             "memory": self._memory,
             "snapshot": self._memory.snapshot or _snapshot(self._cluster),

@@ -147,14 +147,14 @@ class GateReport:
         if run is None:
             return
         from rke2_acceptance.applylog.counting import (
-            done,  # noqa: PLC0415
-            history,  # noqa: PLC0415
+            done,
+            history,
         )
         from rke2_acceptance.applylog.errors import LedgerError  # noqa: PLC0415
         from rke2_acceptance.report.pages import definition_of_done as definition  # noqa: PLC0415
         from rke2_acceptance.report.pages import (
-            fragments,  # noqa: PLC0415
-            run_parts,  # noqa: PLC0415
+            fragments,
+            run_parts,
         )
         from rke2_acceptance.report.pages.markup import element  # noqa: PLC0415
 
@@ -248,8 +248,8 @@ def _cells(report: Any) -> list[str]:
 def _finish(config: pytest.Config, run: Run, trouble: list[str]) -> None:
     from rke2_acceptance.applylog.errors import LedgerError  # noqa: PLC0415
     from rke2_acceptance.report.pages import (
-        render,  # noqa: PLC0415
-        sealing,  # noqa: PLC0415
+        render,
+        sealing,
     )
 
     path = getattr(config.option, "htmlpath", None)

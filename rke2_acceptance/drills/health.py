@@ -1,0 +1,52 @@
+"""The cluster's health around a drill. What health is, the session tells the engine."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.asking.findings import Findings, require_none, said
+from rke2_acceptance.inventory.verdicts import Undecided
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from rke2_acceptance.asking.requests import Asker
+    from rke2_acceptance.drills.context import Scene
+    from rke2_acceptance.inventory.cluster import Cluster
+
+
+def _not_given(_cluster: Cluster, _asker: Asker) -> Findings:
+    raise Undecided("this drill was given no way to look at the cluster's health")
+
+
+@dataclass(frozen=True, slots=True)
+class HealthChecks:
+    """What the engine has to know of the subjects.
+
+    Attributes:
+        unhealthy: what speaks against healthy control planes.
+        occupied: what there is beside the control planes.
+    """
+
+    unhealthy: Callable[[Cluster, Asker], Findings] = _not_given
+    occupied: Callable[[Cluster, Asker], Findings] = _not_given
+
+
+def require_healthy(scene: Scene, look: Callable[[], Findings], when: str, what: str) -> None:
+    """Look anew, and record what was seen; nothing may speak against it.
+
+    Args:
+        scene: where to look.
+        look: what speaks against a healthy cluster.
+        when: `before` or `after`.
+        what: the drill, or the restore.
+
+    Raises:
+        DoesNotHold: something does.
+        Undecided: nothing does, but something could not be asked.
+    """
+    scene.forget()
+    findings = scene.see(look)
+    scene.log(f"health {when}", state="failed" if findings else "done", why=said(findings))
+    require_none(findings, f"{when} {what}")

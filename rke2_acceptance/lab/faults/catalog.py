@@ -1,0 +1,14 @@
+"""Every fault by its name: those of this folder, and of each subject's `*faults.py`."""
+
+from __future__ import annotations
+
+from importlib import import_module
+from pathlib import Path
+
+from rke2_acceptance.lab.faults import access, answers, api, drills
+from rke2_acceptance.lab.faults.registry import FAULTS
+
+__all__ = ["FAULTS", "access", "answers", "api", "drills"]
+
+for _file in sorted(Path(__file__).parents[1].glob("subjects/*/*faults.py")):
+    import_module(f"rke2_acceptance.lab.subjects.{_file.parent.name}.{_file.stem}")

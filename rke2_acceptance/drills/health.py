@@ -5,14 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.asking.findings import Findings, require_none, said
+from rke2_acceptance.asking.findings import Findings, message, require_none
 from rke2_acceptance.inventory.verdicts import Undecided
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rke2_acceptance.asking.requests import Asker
-    from rke2_acceptance.drills.context import Scene
+    from rke2_acceptance.drills.context import DrillContext
     from rke2_acceptance.inventory.cluster import Cluster
 
 
@@ -33,11 +33,13 @@ class HealthChecks:
     occupied: Callable[[Cluster, Asker], Findings] = _not_given
 
 
-def require_healthy(scene: Scene, look: Callable[[], Findings], when: str, what: str) -> None:
+def require_healthy(
+    context: DrillContext, look: Callable[[], Findings], when: str, what: str
+) -> None:
     """Look anew, and record what was seen; nothing may speak against it.
 
     Args:
-        scene: where to look.
+        context: where to look.
         look: what speaks against a healthy cluster.
         when: `before` or `after`.
         what: the drill, or the restore.
@@ -46,7 +48,7 @@ def require_healthy(scene: Scene, look: Callable[[], Findings], when: str, what:
         DoesNotHold: something does.
         Undecided: nothing does, but something could not be asked.
     """
-    scene.forget()
-    findings = scene.see(look)
-    scene.log(f"health {when}", state="failed" if findings else "done", why=said(findings))
+    context.forget()
+    findings = context.see(look)
+    context.log(f"health {when}", state="failed" if findings else "done", why=message(findings))
     require_none(findings, f"{when} {what}")

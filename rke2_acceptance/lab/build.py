@@ -21,7 +21,7 @@ from rke2_acceptance.lab.subjects.ceph.network import CephLan
 from rke2_acceptance.lab.subjects.cilium import cilium, networks
 from rke2_acceptance.lab.subjects.etcd import databases
 from rke2_acceptance.lab.subjects.etcd.etcd import new_cluster
-from rke2_acceptance.lab.subjects.nodes import node_heartbeat as freshness
+from rke2_acceptance.lab.subjects.nodes import node_heartbeat
 from rke2_acceptance.lab.subjects.nodes.servers import OF_AN_AGENT, OF_THE_SERVER, OF_THE_UNIT
 from rke2_acceptance.lab.subjects.pods import services
 from rke2_acceptance.lab.subjects.pods.objects import pod
@@ -62,7 +62,7 @@ def world(seed: Seed, layout: Layout, phase: Phase, servers: int | None = None) 
         ceph_lan=CephLan.at(phase),
         proxmox=proxmox.prepared(seed, layout),
     )
-    freshness.attach(result, result.objects)
+    node_heartbeat.attach(result, result.objects)
     for order, host in enumerate(joined):
         _join_server(result, host, order)
     for host in agents:

@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.applylog.redaction import environment_secrets as surroundings
+from rke2_acceptance.applylog.redaction import environment_secrets
 from rke2_acceptance.session import hooks, target
 from rke2_acceptance.session.commands import maintenance, ping
 from rke2_acceptance.session.guard import run_of
 from rke2_acceptance.session.interrupts import Interruptions
 from rke2_acceptance.session.marks import gate_of, key_of, node_of
 from rke2_acceptance.session.order import attesting, dependencies, recalling, selection, widen
-from rke2_acceptance.session.outcomes import Course, NotRun, ended_with
+from rke2_acceptance.session.outcomes import Attempt, NotRun, ended_with
 from rke2_acceptance.session.output import terminal
 from rke2_acceptance.session.refusals import may_select_gates, refuse_senseless, refuse_switches
 from rke2_acceptance.session.state import CLUSTER, INTERRUPTIONS, PING_FAILED, RUN, SELECTED, SOURCE
@@ -51,7 +51,7 @@ def pytest_configure(config: pytest.Config) -> None:
         )
     if hasattr(config, "workerinput") or not may_select_gates(config):
         return
-    surroundings.learn(os.environ)
+    environment_secrets.learn(os.environ)
     refuse_senseless(config)
     if not (config.option.collectonly or config.option.help):
         refuse_switches(config)
@@ -194,7 +194,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 def _admit(item: pytest.Item, run: Run) -> None:
     gate, node = gate_of(item), node_of(item)
     assert gate is not None
-    run.current = Course(gate, node, key_of(item), started=datetime.now(UTC))
+    run.current = Attempt(gate, node, key_of(item), started=datetime.now(UTC))
     if run.phase is not gate.phase:
         phase = gate.phase.value.lower()
         item.config.hook.rke2_phase_starting(config=item.config, phase=phase)
@@ -216,15 +216,15 @@ def pytest_runtest_makereport(
     run = run_of(item)
     if run is None or run.current is None:
         return report
-    from rke2_acceptance.session.output import annotations as reporting  # noqa: PLC0415
+    from rke2_acceptance.session.output import reporting  # noqa: PLC0415
 
     with item.config.stash[INTERRUPTIONS].held("recording the verdict, stopping after it"):
-        course = run.current
-        course.seconds += call.duration
-        course.reports.append(report)
+        attempt = run.current
+        attempt.seconds += call.duration
+        attempt.reports.append(report)
         if call.excinfo is not None:
-            course.raised[call.when] = call.excinfo.value
-        reporting.annotate(item, report, course, run)
+            attempt.raised[call.when] = call.excinfo.value
+        reporting.annotate(item, report, attempt, run)
     if run.broken_log:
         item.session.shouldstop = f"the apply log cannot be written: {run.broken_log}"
     return report
@@ -236,7 +236,7 @@ def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, bool | None, b
     done = yield
     run = run_of(item)
     if run is not None and run.failed_undo is not None:
-        from rke2_acceptance.session.output import annotations as reporting  # noqa: PLC0415
+        from rke2_acceptance.session.output import reporting  # noqa: PLC0415
 
         reporting.report_undo(item, run)
     return done

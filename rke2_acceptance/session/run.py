@@ -20,14 +20,10 @@ from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.verdicts import Undecided, Verdict
 from rke2_acceptance.session.anchoring import anchor
 from rke2_acceptance.session.batch import asked_ahead
-from rke2_acceptance.session.leftovers import namespaces as sweeping
-from rke2_acceptance.session.leftovers import secrets as left_secrets
-from rke2_acceptance.session.leftovers import unfinished_drills as aftermath
-from rke2_acceptance.session.order import attesting
-from rke2_acceptance.session.order import blocked as barring
-from rke2_acceptance.session.order import deviations as deviating
+from rke2_acceptance.session.leftovers import namespaces, secrets, unfinished_drills
+from rke2_acceptance.session.order import attesting, blocked, deviations
 from rke2_acceptance.session.order.prerequisites import names_needed, unsatisfied
-from rke2_acceptance.session.outcomes import Course, NotRun, decide
+from rke2_acceptance.session.outcomes import Attempt, NotRun, decide
 from rke2_acceptance.session.output.live import LiveLine
 from rke2_acceptance.subjects.nodes.identity import Identity
 
@@ -65,7 +61,7 @@ class Run:
     notes: list[str] = field(default_factory=list)
     told: int = 0
     type_first: str | None = None
-    current: Course | None = None
+    current: Attempt | None = None
     phase: Phase | None = None
     broken_log: str | None = None
     failed_undo: GateRecord | None = None
@@ -127,25 +123,25 @@ class Run:
         self.patience.renew()
         self.asker.forget()
         if first:
-            aftermath.tell(self)
-            left_secrets.sweep(self)
+            unfinished_drills.tell(self)
+            secrets.sweep(self)
         gates = [(gate, node) for gate, node, _ in self.selected if gate.phase is phase]
         requests: dict[Request, None] = dict.fromkeys(
             Identity.of_cluster.requests(self.cluster, self.cluster.first_control_plane)
         )
         for gate, node in gates:
             requests.update(dict.fromkeys(asked_ahead(gate, node, self.cluster)))
-        sweeps = () if self._swept else sweeping.requests(phase, self.cluster)
+        sweeps = () if self._swept else namespaces.requests(phase, self.cluster)
         self.asker.ask([*requests, *sweeps])
         if sweeps:
             self._swept = True
-            if sweeping.sweep(self):
+            if namespaces.sweep(self):
                 self.asker.forget()
                 self.asker.ask(list(requests))
         if first:
             self.anchor()
         self._identify()
-        deviating.tell(self, phase)
+        deviations.tell(self, phase)
         self.asker.used()
         self.live.clear()
 
@@ -237,37 +233,37 @@ class Run:
             # What was needed to do it was needed then.
             needed = [name for name in needed if name not in gate.after]
         if lacking := unsatisfied(needed, self.standing):
-            raise NotRun(Verdict.BLOCKED, barring.why(self, gate, node, lacking))
+            raise NotRun(Verdict.BLOCKED, blocked.why(self, gate, node, lacking))
         if gate.authorized and not recalled:
             self.drilling.admit(gate)
 
-    def finish(self, course: Course) -> GateRecord:
+    def finish(self, attempt: Attempt) -> GateRecord:
         """Decide the gate, once, and write its line."""
-        verdict, summary = decide(course)
+        verdict, summary = decide(attempt)
         record = GateRecord(
-            gate=course.gate.id,
-            node=course.node.name if course.node else None,
+            gate=attempt.gate.id,
+            node=attempt.node.name if attempt.node else None,
             verdict=verdict,
             summary=summary,
             identity=self.identity,
             evidence=evidence.of(
-                first_and_last(course.answers),
+                first_and_last(attempt.answers),
                 self.cluster.limits.evidence_cap_bytes,
                 folder=self.ledger.folder,
             ),
-            facts=course.facts,
-            started=course.started,
-            seconds=round(course.seconds, 3),
-            stop=course.gate.stop,
-            section=course.gate.section,
-            title=course.gate.title,
-            deviation=course.gate.deviation,
+            facts=attempt.facts,
+            started=attempt.started,
+            seconds=round(attempt.seconds, 3),
+            stop=attempt.gate.stop,
+            section=attempt.gate.section,
+            title=attempt.gate.title,
+            deviation=attempt.gate.deviation,
         )
-        self.verdicts[course.key] = verdict
+        self.verdicts[attempt.key] = verdict
         if verdict.supersedes:
-            self._counting[course.key] = verdict
+            self._counting[attempt.key] = verdict
         self.records.append(record)
-        self._facts[course.key] = record.facts
+        self._facts[attempt.key] = record.facts
         self.write(Kind.GATE, identity=self.identity, **record.fields())
         self.current = None
         return record

@@ -212,7 +212,7 @@ def test_the_largest_run_stays_below_five_megabytes(make_record: MakeRecord, tex
         lines.append(line)
         head = line.head
 
-    page = pages.run_page(history.Run("one", lines), done.of(lines), Rendering(AT, head))
+    page = pages.run_page(history.LoggedRun("one", lines), done.of(lines), Rendering(AT, head))
 
     assert 1_000_000 < len(page.encode()) < 5_000_000
     assert "characters more in the apply log" in page

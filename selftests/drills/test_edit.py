@@ -20,8 +20,8 @@ from rke2_acceptance.asking.requests import (
     Silence,
 )
 from rke2_acceptance.drills.authorization import Authorization
-from rke2_acceptance.drills.context import Scene
-from rke2_acceptance.drills.locks import Flags
+from rke2_acceptance.drills.context import DrillContext
+from rke2_acceptance.drills.locks import Locks
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.argocd.drift_edit import Edit
 from rke2_acceptance.subjects.argocd.managed_configmap import ConfigMap
@@ -81,19 +81,19 @@ class Cluster:
         return not self.log_breaks
 
     @property
-    def scene(self) -> Scene:
+    def context(self) -> DrillContext:
         given_ = Authorization("Ana", frozenset({"G.9"}), datetime.now(UTC), 60.0, "id", "op")
 
         def silently(_text: str) -> None:
             pass
 
-        return Scene(
+        return DrillContext(
             cluster=wetopi(),
             run="me",
             gate="G.9",
             asker=self,
             forget=lambda: None,
-            flags=Flags(wetopi(), self, {}),
+            flags=Locks(wetopi(), self, {}),
             authorization=given_,
             log=self.step,
             pending=lambda: None,
@@ -105,7 +105,7 @@ class Cluster:
 
 def test_it_is_made_of_exactly_the_state_that_was_seen_and_the_log_has_no_value() -> None:
     cluster = Cluster()
-    EDIT.make(cluster.scene, ITEM)
+    EDIT.make(cluster.context, ITEM)
     assert cluster.sent == [{"metadata": {"resourceVersion": "7"}, "data": {"region": "gra\n"}}]
     assert cluster.log == ["edit what Git manages: sending", "edit what Git manages: done"]
     assert "gra" not in json.dumps(cluster.fields)
@@ -117,7 +117,7 @@ def test_it_is_made_of_exactly_the_state_that_was_seen_and_the_log_has_no_value(
 def test_what_is_not_made_is_told_and_not_sent_again(answers: int | None, state: str) -> None:
     cluster = Cluster(answers=answers)
     with pytest.raises(Undecided):
-        EDIT.make(cluster.scene, ITEM)
+        EDIT.make(cluster.context, ITEM)
     assert len(cluster.sent) == 1
     assert cluster.log[-1] == f"edit what Git manages: {state}"
 
@@ -125,10 +125,10 @@ def test_what_is_not_made_is_told_and_not_sent_again(answers: int | None, state:
 def test_what_cannot_be_recorded_is_not_made_but_is_taken_back() -> None:
     cluster = Cluster(log_breaks=True)
     with pytest.raises(Undecided, match="the apply log is broken"):
-        EDIT.make(cluster.scene, ITEM)
+        EDIT.make(cluster.context, ITEM)
     assert cluster.sent == []
     cluster.data["region"] = "gra\n"
-    EDIT.take_back(cluster.scene)
+    EDIT.take_back(cluster.context)
     assert len(cluster.sent) == 1
 
 
@@ -148,14 +148,14 @@ def test_only_the_edit_itself_is_taken_back(
     changes: dict[str, Any], found: str, sent: bool
 ) -> None:
     cluster = Cluster(**changes)
-    assert EDIT.take_back(cluster.scene).endswith(found)
+    assert EDIT.take_back(cluster.context).endswith(found)
     wanted = [{"metadata": {"resourceVersion": "9"}, "data": {"region": "gra"}}]
     assert cluster.sent == (wanted if sent else [])
 
 
 def test_what_is_not_taken_back_is_undecided() -> None:
     with pytest.raises(Undecided, match="409"):
-        EDIT.take_back(Cluster(data={"region": "gra\n"}, answers=409).scene)
+        EDIT.take_back(Cluster(data={"region": "gra\n"}, answers=409).context)
 
 
 @given(st.text(max_size=30), st.text(min_size=1, max_size=10))
@@ -165,7 +165,7 @@ def test_the_next_run_knows_it_by_what_the_log_keeps(value: str, entry: str) -> 
     for name in edit.fields():
         assert Edit.told({"edit": {**edit.fields(), name: None}}) is None
     cluster = Cluster(data={entry: value + "\n"}, uid="u")
-    edit.take_back(cluster.scene)
+    edit.take_back(cluster.context)
     assert cluster.sent[0]["data"] == {entry: value}
 
 

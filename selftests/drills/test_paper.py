@@ -1,4 +1,4 @@
-"""How a plan is made: the asker that only writes down, the scene that goes on, what stands in."""
+"""How a plan is made: the asker that only writes down, the context that goes on, what stands in."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rke2_acceptance.asking.host.machine import Machines
-from rke2_acceptance.asking.not_asked import Blank
+from rke2_acceptance.asking.not_asked import NotAsked
 from rke2_acceptance.asking.requests import ApiGet, HostCommand
 from rke2_acceptance.drills.dry_run import Paper, PaperWatch
 from rke2_acceptance.drills.placeholders import shown, stand_in, word
 from rke2_acceptance.drills.plan import Asked, PaperAsker, Remark
-from rke2_acceptance.drills.run_drill import conduct
+from rke2_acceptance.drills.run_drill import run_drill
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.session.changes.health import HEALTH
 from rke2_acceptance.subjects.control_plane.outage import ControlPlaneOutage, starting, stopping
@@ -50,7 +50,7 @@ def paper() -> tuple[Paper, PaperAsker]:
 def changes(drill: type[WorkerDrill], gate: str) -> list[tuple[str | None, str | None]]:
     """Title and host of each change that a drill on a worker certainly makes, in order."""
     asker = PaperAsker(CLUSTER)
-    conduct(
+    run_drill(
         drill(Paper(CLUSTER, asker, gate, HEALTH), lambda _name, _value: None),
         PaperWatch(CLUSTER, asker),
     )
@@ -86,16 +86,16 @@ def test_the_administrator_s_certificate_is_read_once() -> None:
 
 
 def test_observations_are_blank_and_looks_go_on() -> None:
-    scene, asker = paper()
+    context, asker = paper()
     machines = Machines(CLUSTER, asker)
 
     def look() -> Findings:
         first, second = machines.named(CP02), machines.remains(CP02)
-        assert isinstance(first, Blank)
+        assert isinstance(first, NotAsked)
         return (str(len(second.processes) / 0),)
 
-    assert scene.see(look) == ()
-    scene.require(look)
+    assert context.see(look) == ()
+    context.require(look)
     assert sent(asker)[-1] == "pgrep -a etcd"
 
 
@@ -108,23 +108,23 @@ def test_what_may_be_asked_next_is_conditional() -> None:
 
 
 def test_a_value_stands_for_what_would_be_learnt() -> None:
-    scene, _ = paper()
+    context, _ = paper()
 
     def ask() -> str:
         raise Undecided("nothing answers")
 
-    assert scene.learn(ask, "stand-in") == "stand-in"
+    assert context.learn(ask, "stand-in") == "stand-in"
 
 
 def test_an_undo_is_planned_beside_what_it_undoes() -> None:
-    scene, asker = paper()
+    context, asker = paper()
 
     def undo(_failure: BaseException | None) -> None:
-        scene.change(starting(CP02, CLUSTER), recovering=True)
+        context.change(starting(CP02, CLUSTER), recovering=True)
 
-    with scene.undone_by(undo, "it fails"):
-        scene.change_all(stopping(CP02, CLUSTER))
-    scene.change(starting(CP02, CLUSTER))
+    with context.undone_by(undo, "it fails"):
+        context.change_all(stopping(CP02, CLUSTER))
+    context.change(starting(CP02, CLUSTER))
     changes = [each for each in asker.taken() if isinstance(each, Asked) and each.change]
     told = [(each.change, each.only_if) for each in changes]
     assert told == [
@@ -138,13 +138,13 @@ def test_an_undo_is_planned_beside_what_it_undoes() -> None:
 
 
 def test_a_wait_is_one_look_that_is_repeated() -> None:
-    scene, asker = paper()
+    context, asker = paper()
 
     def look() -> Findings:
         asker.ask([ONE])
         return ("never",)
 
-    scene.until_clear(look, "it holds", within=10.0)
+    context.until_clear(look, "it holds", within=10.0)
     (entry,) = asker.taken()
     assert isinstance(entry, Asked)
     assert entry.repeat is not None
@@ -152,9 +152,9 @@ def test_a_wait_is_one_look_that_is_repeated() -> None:
 
 
 def test_a_named_target_is_itself_and_another_a_placeholder() -> None:
-    scene, _ = paper()
-    assert ControlPlaneOutage(scene, "rke-cp02").ready() == CP02
-    assert ControlPlaneOutage(scene).ready().name == word("target")
+    context, _ = paper()
+    assert ControlPlaneOutage(context, "rke-cp02").ready() == CP02
+    assert ControlPlaneOutage(context).ready().name == word("target")
 
 
 def test_placeholders_are_shown_for_names_and_addresses() -> None:
@@ -175,6 +175,6 @@ def test_a_node_nobody_knows_has_no_stand_in() -> None:
 
 
 def test_what_the_api_may_feel_is_remarked() -> None:
-    scene, asker = paper()
-    scene.log("begin", state="ready", expected=["one gap"])
+    context, asker = paper()
+    context.log("begin", state="ready", expected=["one gap"])
     assert asker.taken() == [Remark("one gap", outage=True)]

@@ -8,7 +8,7 @@ import pytest
 
 from rke2_acceptance.asking.waiting import clears, readiness
 from rke2_acceptance.asking.waits import eventually
-from rke2_acceptance.subjects.nodes.node_heartbeat import Vitals
+from rke2_acceptance.subjects.nodes.node_heartbeat import NodeHeartbeat
 from rke2_acceptance.subjects.nodes.readiness_judge import Staying
 from selftests.gates.deciding import Time, decide
 from selftests.gates.joined import (
@@ -84,12 +84,12 @@ def used_up(world: Joined, sign: Callable[[Node], Sign]) -> Findings:
 def test_a_limit_that_others_used_up_takes_no_watch_from_a_young_ready() -> None:
     world = joined()
     world.ready(WORKER, "True", at(-3))
-    assert used_up(world, Vitals(world.cluster, world).of_one.polling()) == ()
+    assert used_up(world, NodeHeartbeat(world.cluster, world).of_one.polling()) == ()
 
 
 def test_a_limit_that_others_used_up_makes_no_old_answer_count() -> None:
     world = joined()
-    vitals = Vitals(world.cluster, world)
+    vitals = NodeHeartbeat(world.cluster, world)
     world.ready(WORKER, "False")
     vitals.of_one(world.cluster.node(WORKER))
     world.ready(WORKER)

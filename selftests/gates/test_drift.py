@@ -15,7 +15,7 @@ from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.argocd.application import Application, Operation, Tracked
 from rke2_acceptance.subjects.argocd.drift_judge import (
     NEVER,
-    Course,
+    SinceEdit,
     candidates,
     nothing_to_drift,
     why_not_edited,
@@ -34,8 +34,8 @@ OUT = replace(BEFORE, sync="OutOfSync", resources=(replace(TRACKED, sync="OutOfS
 BACK = replace(RECORDED, version="9")
 
 
-def course(before: Application = BEFORE) -> Course:
-    return Course(before, RECORDED, TRACKED)
+def course(before: Application = BEFORE) -> SinceEdit:
+    return SinceEdit(before, RECORDED, TRACKED)
 
 
 def test_drift_that_is_seen_healed_and_told_passes() -> None:

@@ -10,9 +10,9 @@ import pytest
 
 from rke2_acceptance.asking.requests import ApiGet, HostCommand
 from rke2_acceptance.drills.authorization import Authorization
-from rke2_acceptance.drills.context import Scene
+from rke2_acceptance.drills.context import DrillContext
 from rke2_acceptance.drills.dry_run import Paper
-from rke2_acceptance.drills.locks import Flags
+from rke2_acceptance.drills.locks import Locks
 from rke2_acceptance.drills.plan import Asked, PaperAsker
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.etcd.etcd import Etcd
@@ -29,20 +29,20 @@ TITLE = "prove quorum and API (P1) again"
 
 
 class Stage:
-    """A scene in a world of answers, and its log."""
+    """A context in a world of answers, and its log."""
 
     def __init__(self, world: World) -> None:
         self.world = world
         self.memory = Memory()
         self.steps: list[tuple[str, str, str]] = []
         assert world.cluster.limits.p1_max_age == LIMIT
-        self.scene = Scene(
+        self.context = DrillContext(
             cluster=world.cluster,
             run="r",
             gate="F6-2",
             asker=world,
             forget=world.forget,
-            flags=Flags(world.cluster, world, {}),
+            flags=Locks(world.cluster, world, {}),
             authorization=Authorization(
                 "ada", frozenset({"F6-2"}), datetime.now(UTC), 60.0, "", "ada@desk"
             ),
@@ -62,7 +62,7 @@ class Stage:
         self.memory.quorum = None if seconds is None else time.monotonic() - seconds
 
     def look(self) -> None:
-        quorum.still_proved(self.scene, self.memory)
+        quorum.still_proved(self.context, self.memory)
 
     @property
     def asked(self) -> list[str]:
@@ -150,8 +150,8 @@ def test_what_nobody_answers_is_asked_once_more_and_then_not_known(stage: Stage)
 
 def test_a_plan_has_it_as_what_may_be_and_counts_on_nothing_of_it() -> None:
     asker = PaperAsker(wetopi())
-    scene = Paper(wetopi(), asker, "F6-2")
-    quorum.still_proved(scene, Memory(quorum=time.monotonic()))
+    context = Paper(wetopi(), asker, "F6-2")
+    quorum.still_proved(context, Memory(quorum=time.monotonic()))
     entries = [entry for entry in asker.taken() if isinstance(entry, Asked)]
     why = "the proof of quorum and API (P1) is older than 300 s"
     assert {each.only_if for each in entries} == {why}

@@ -10,7 +10,7 @@ import pytest
 
 from machines import controller, dirs, encryption_faults, lab, plan, precondition_faults
 from machines import inventory as lab_inventory
-from rke2_acceptance.asking.findings import together
+from rke2_acceptance.asking.findings import all_of
 from rke2_acceptance.asking.requests import CONTROLLER, HostCommand
 from rke2_acceptance.inventory import file as inventory_file
 from rke2_acceptance.reach import controller as commands
@@ -76,7 +76,7 @@ def gates(cluster: Cluster) -> dict[str, Callable[[], Findings]]:
         "0.2": lambda: infrastructure_reviewed(checkouts.infrastructure()),
         "0.4": lambda: token_private(TokenFiles(cluster, asker).seen()),
         "0.5": lambda: reaches_all(AnsibleHosts(cluster, asker).rendered(), cluster),
-        "0.7": lambda: together(
+        "0.7": lambda: all_of(
             lambda: facts_agree(cluster),
             lambda: variables_agree(GroupVariablesOf(cluster, asker).named(), cluster),
         ),

@@ -6,8 +6,8 @@ import pytest
 
 from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.drills.units import (
-    Course,
     DrillUnits,
+    Progress,
     Transient,
     parse_leftovers,
     parse_services,
@@ -70,19 +70,19 @@ def test_other_units_are_refused(text: str) -> None:
 @pytest.mark.parametrize(
     ("states", "result", "status", "course"),
     [
-        ("loaded active exited", "success", "0", Course.DONE),
-        ("loaded activating start", "success", "0", Course.RUNNING),
-        ("loaded deactivating stop", "success", "0", Course.RUNNING),
-        ("loaded inactive dead", "success", "0", Course.WAITING),
-        ("loaded failed failed", "exit-code", "1", Course.FAILED),
-        ("loaded failed failed", "signal", "15", Course.FAILED),
-        ("loaded failed failed", "oom-kill", "9", Course.FAILED),
-        ("loaded activating start", "timeout", "0", Course.FAILED),
-        ("loaded active exited", "success", "7", Course.FAILED),
-        ("not-found inactive dead", "success", "0", Course.ABSENT),
+        ("loaded active exited", "success", "0", Progress.DONE),
+        ("loaded activating start", "success", "0", Progress.RUNNING),
+        ("loaded deactivating stop", "success", "0", Progress.RUNNING),
+        ("loaded inactive dead", "success", "0", Progress.WAITING),
+        ("loaded failed failed", "exit-code", "1", Progress.FAILED),
+        ("loaded failed failed", "signal", "15", Progress.FAILED),
+        ("loaded failed failed", "oom-kill", "9", Progress.FAILED),
+        ("loaded activating start", "timeout", "0", Progress.FAILED),
+        ("loaded active exited", "success", "7", Progress.FAILED),
+        ("not-found inactive dead", "success", "0", Progress.ABSENT),
     ],
 )
-def test_the_course_of_a_step(states: str, result: str, status: str, course: Course) -> None:
+def test_the_course_of_a_step(states: str, result: str, status: str, course: Progress) -> None:
     world = drilled()
     text = shown(f"{NAME}.service", *states.split(), Result=result, ExecMainStatus=status)
     world.say(HOST, SHOW_STEP, Reply(text))
@@ -167,4 +167,4 @@ def test_a_silent_node_is_undecided() -> None:
 
 
 def test_a_unit_without_a_known_status_is_judged_by_its_state() -> None:
-    assert Transient("a.service", "loaded", "active", "exited").course is Course.DONE
+    assert Transient("a.service", "loaded", "active", "exited").course is Progress.DONE

@@ -37,7 +37,7 @@ DENIED = (
     'true}}},"source":{"ID":4070,"identity":60176,"namespace":"n","labels":["k8s:run=probe"],'
     '"pod_name":"probe"},"destination":{"ID":2376,"identity":10337,"namespace":"n","labels":'
     '["k8s:run=web"],"pod_name":"web"},"Type":"L3_L4","node_name":"default/rke-platform01",'
-    '"traffic_direction":"INGRESS","drop_reason_desc":"POLICY_DENIED","Summary":"TCP Flags: SYN"},'
+    '"traffic_direction":"INGRESS","drop_reason_desc":"POLICY_DENIED","Summary":"TCP Locks: SYN"},'
     '"node_name":"default/rke-platform01","time":"2026-09-20T14:56:45.779111730Z"}'
 )
 LOST = '{"lost_events":{"source":"HUBBLE_RING_BUFFER","num_events_lost":"12"},"node_name":"a"}'

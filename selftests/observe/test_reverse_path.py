@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from rke2_acceptance.asking.answers import Unknown
-from rke2_acceptance.subjects.ceph.network.ping import Echoes, ask_plain
+from rke2_acceptance.subjects.ceph.network.ping import Pings, ask_plain
 from rke2_acceptance.subjects.ceph.network.rp_filter import Kernels
 from selftests.gates.world import Reply, World, wetopi
 
@@ -24,7 +24,7 @@ def test_the_counter_encloses_the_pings_that_are_judged() -> None:
     for request in ask_plain(world.cluster):
         lost, good = Reply(PING.format(0, 100), rc=1), Reply(PING.format(3, 0))
         world.say(request.host, request.command, lost, good)
-    kernels, echoes = Kernels(world.cluster, world), Echoes(world.cluster, world)
+    kernels, echoes = Kernels(world.cluster, world), Pings(world.cluster, world)
     # The phase's batch, at the end of which nobody knows what came first.
     world.ask([*Kernels.drops.requests(world.cluster), *ask_plain(world.cluster)])
     asked = len(world.sent)

@@ -12,7 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rke2_acceptance.asking.answers import Misread
-from rke2_acceptance.asking.findings import said
+from rke2_acceptance.asking.findings import message
 from rke2_acceptance.asking.kube.pod_logs import PodLog, parse_log
 from rke2_acceptance.asking.requests import HostCommand
 from rke2_acceptance.inventory.cluster import ProxmoxNode
@@ -85,14 +85,14 @@ MOUNTS = "overlay / overlay rw 0 0\n/dev/rbd0 /mnt/data ext4 rw 0 0\n"
 def judged_class(text: str) -> object:
     seen = parse_class(text)
     json.dumps(facts(seen))
-    return said(is_as_designed(seen, wetopi()))
+    return message(is_as_designed(seen, wetopi()))
 
 
 def judged_log(text: str) -> object:
     logs = [PodLog("p", parse_log("c", text))]
     json.dumps(counts(logs, ("pvc", "")))
     with suppress(Undecided):
-        return said(unresolved(logs, ("pvc",)))
+        return message(unresolved(logs, ("pvc",)))
     return None
 
 
@@ -169,7 +169,7 @@ def test_the_class(change: dict[str, Any], found: str | None) -> None:
         with pytest.raises(Misread):
             parse_class(text)
     else:
-        seen = said(is_as_designed(parse_class(text), wetopi()))
+        seen = message(is_as_designed(parse_class(text), wetopi()))
         assert (found in seen) if found else not seen
 
 

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 
 from rke2_acceptance.asking.requests import Executed, KubeExec, KubeGet, Refusal, Response, Silence
 from rke2_acceptance.reach.errors import LinkError
-from rke2_acceptance.reach.kube.program import Run
+from rke2_acceptance.reach.kube.program import Execution
 from selftests.remote.kube_stand import (
     ETCD,
     SUCCESS,
@@ -173,7 +173,7 @@ def test_a_status_in_other_words_is_no_exit_code(kube: KubeStand, status: Any) -
 
 @given(st.binary(max_size=200))
 def test_no_status_is_ever_more_than_it_says(status: bytes) -> None:
-    found = Run(1000)
+    found = Execution(1000)
     found.take(b"\x03" + status)
     try:
         rc = found.rc

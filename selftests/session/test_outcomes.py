@@ -15,7 +15,7 @@ from rke2_acceptance.gates import lookup
 from rke2_acceptance.inventory.verdicts import Undecided, Verdict
 from rke2_acceptance.session.interrupts import Interruptions
 from rke2_acceptance.session.outcomes import (
-    Course,
+    Attempt,
     Interrupted,
     NotRun,
     decide,
@@ -26,8 +26,8 @@ from rke2_acceptance.session.outcomes import (
 from rke2_acceptance.session.output.explain import explain
 
 
-def course(**raised: BaseException) -> Course:
-    made = Course(lookup("C.1"), None, "C.1", started=datetime.now(UTC))
+def attempt(**raised: BaseException) -> Attempt:
+    made = Attempt(lookup("C.1"), None, "C.1", started=datetime.now(UTC))
     made.raised.update(raised)
     made.called = not raised
     return made
@@ -50,12 +50,12 @@ def judged(text: str) -> BaseException:
 
 
 def test_a_gate_that_ran_through_passes_with_its_claim() -> None:
-    assert decide(course()) == (Verdict.PASS, lookup("C.1").title)
+    assert decide(attempt()) == (Verdict.PASS, lookup("C.1").title)
 
 
 @pytest.mark.parametrize("verdict", [Verdict.ATTESTED, Verdict.DEFERRED])
 def test_what_a_gate_can_not_be_is_a_defect_and_never_green(verdict: Verdict) -> None:
-    made = course()
+    made = attempt()
     made.not_run = NotRun(verdict, "somebody says so")
     decided, summary = decide(made)
     assert decided is Verdict.UNKNOWN
@@ -63,19 +63,19 @@ def test_what_a_gate_can_not_be_is_a_defect_and_never_green(verdict: Verdict) ->
 
 
 def test_a_judgement_of_the_gate_fails() -> None:
-    verdict, summary = decide(course(call=judged("2 members, not 3\nassert 2 == 3")))
+    verdict, summary = decide(attempt(call=judged("2 members, not 3\nassert 2 == 3")))
     assert (verdict, summary) == (Verdict.FAIL, "2 members, not 3")
 
 
 @pytest.mark.parametrize("module", ["test_mine", "helpers", "kubernetes_helpers", "unittest.case"])
 def test_an_assert_fails_in_whatever_folder_the_test_lies(module):
-    assert decide(course(call=raised_in(module, AssertionError("no"))))[0] is Verdict.FAIL
+    assert decide(attempt(call=raised_in(module, AssertionError("no"))))[0] is Verdict.FAIL
 
 
 def test_a_wait_whose_last_sample_answered_no_fails() -> None:
     with pytest.raises(AssertionError) as caught:
         eventually(lambda: 0, bool, within=0, every=1, what="a holder")
-    assert decide(course(call=caught.value))[0] is Verdict.FAIL
+    assert decide(attempt(call=caught.value))[0] is Verdict.FAIL
 
 
 def test_a_wait_whose_last_sample_could_not_be_asked_is_unknown() -> None:
@@ -84,7 +84,7 @@ def test_a_wait_whose_last_sample_could_not_be_asked_is_unknown() -> None:
 
     with pytest.raises(Undecided) as caught:
         eventually(silent, bool, within=0, every=1, what="a holder")
-    assert decide(course(call=caught.value))[0] is Verdict.UNKNOWN
+    assert decide(attempt(call=caught.value))[0] is Verdict.UNKNOWN
 
 
 @pytest.mark.parametrize(
@@ -105,25 +105,25 @@ def test_a_wait_whose_last_sample_could_not_be_asked_is_unknown() -> None:
 )
 @pytest.mark.parametrize("when", ["setup", "call"])
 def test_anything_else_is_unknown(when: str, error: BaseException) -> None:
-    assert decide(course(**{when: error}))[0] is Verdict.UNKNOWN
+    assert decide(attempt(**{when: error}))[0] is Verdict.UNKNOWN
 
 
 def test_an_assertion_in_set_up_is_not_the_gates_judgement() -> None:
-    assert decide(course(setup=judged("not a judgement")))[0] is Verdict.UNKNOWN
+    assert decide(attempt(setup=judged("not a judgement")))[0] is Verdict.UNKNOWN
 
 
 def test_a_bare_skip_is_never_a_verdict() -> None:
-    verdict, summary = decide(course(call=pytest.skip.Exception("later")))
+    verdict, summary = decide(attempt(call=pytest.skip.Exception("later")))
     assert verdict is Verdict.UNKNOWN
     assert "skipped without a verdict" in summary
 
 
 def test_a_teardown_error_makes_green_unknown_and_keeps_red() -> None:
-    green = course(teardown=RuntimeError("undo failed"))
+    green = attempt(teardown=RuntimeError("undo failed"))
     green.called = True
     assert decide(green)[0] is Verdict.UNKNOWN
     assert "undo failed" in decide(green)[1]
-    red = course(call=judged("two holders"), teardown=RuntimeError("undo failed"))
+    red = attempt(call=judged("two holders"), teardown=RuntimeError("undo failed"))
     verdict, summary = decide(red)
     assert verdict is Verdict.FAIL
     assert "two holders" in summary
@@ -132,7 +132,7 @@ def test_a_teardown_error_makes_green_unknown_and_keeps_red() -> None:
 
 @pytest.mark.parametrize("verdict", [Verdict.BLOCKED, Verdict.UNAUTHORIZED])
 def test_a_gate_that_was_not_admitted_keeps_its_reason(verdict: Verdict) -> None:
-    made = course(setup=pytest.skip.Exception("x"))
+    made = attempt(setup=pytest.skip.Exception("x"))
     made.not_run = NotRun(verdict, "needs B.1 (FAIL)")
     assert decide(made) == (verdict, "needs B.1 (FAIL)")
     made.raised["teardown"] = RuntimeError("broken")
@@ -140,7 +140,7 @@ def test_a_gate_that_was_not_admitted_keeps_its_reason(verdict: Verdict) -> None
 
 
 def test_a_gate_never_called_is_unknown() -> None:
-    made = course()
+    made = attempt()
     made.called = False
     assert decide(made)[0] is Verdict.UNKNOWN
 
@@ -181,7 +181,7 @@ def test_exit_status(verdicts: list[Verdict | None], status: int) -> None:
 def test_a_key_in_what_a_host_printed_is_not_taken_apart_before_it_is_recognised() -> None:
     rows = ["MIIEvQIBADANBgkqhkiG9w0BAQEFAASCBKcwggSj", "AgEAAoIBAQC7bV3xqkAgEAAoIBAQC7bV3xqk"]
     printed = "\n".join(["-----BEGIN PRIVATE KEY-----", *rows * 40, "-----END PRIVATE KEY-----"])
-    asked = course(call=Undecided(f"rke-cp01: cannot be read, seen `{printed}`"))
+    asked = attempt(call=Undecided(f"rke-cp01: cannot be read, seen `{printed}`"))
     asked.answers = [
         Output(HostCommand("rke-cp01", "id", 1.0), 1, b"", printed.encode(), asked.started, 0.1)
     ]

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from rke2_acceptance.applylog import anchors
-from rke2_acceptance.applylog.counting.drill_history import Course
+from rke2_acceptance.applylog.counting.drill_history import DrillHistory
 from rke2_acceptance.gates import Phase
 from rke2_acceptance.report.pages.drills import drill
 from selftests.passed import pass_all_before
@@ -257,7 +257,7 @@ def test_a_timeline_runs_nothing_even_without_a_policy(tmp_path: Path) -> None:
     attack = "top.document.title='owned'; document.title='owned'"
     script = f'onload="{attack}"><script>{attack}</script>'
     svg = f'<svg xmlns="http://www.w3.org/2000/svg" {script}</svg>'
-    (picture,) = drill(Course(None, ()), {"timeline": svg}, 100)
+    (picture,) = drill(DrillHistory(None, ()), {"timeline": svg}, 100)
     page = tmp_path / "timeline.html"
     page.write_text(f"<title>mine</title><body>{picture}</body>")
     assert "<title>mine</title>" in browse(page, tmp_path / "profile")

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.applylog.redaction import environment_secrets as surroundings
+from rke2_acceptance.applylog.redaction import environment_secrets
 from rke2_acceptance.applylog.redaction.redact import MARK, Redactor
 from rke2_acceptance.session.output.live import LiveLine
 
@@ -21,7 +21,7 @@ SECRET = "Pl4nt0123456789abcdef"
     ["ARGOCD_REPO_TOKEN", "GITHUB_PAT", "CEPH_USER_KEY", "DB_PASSWORD", "x_secret", "TOKEN2"],
 )
 def test_variables_named_like_a_secret_are_learnt(name: str) -> None:
-    assert list(surroundings.secrets_in({name: SECRET})) == [SECRET]
+    assert list(environment_secrets.secrets_in({name: SECRET})) == [SECRET]
 
 
 def test_what_evidence_may_need_is_not_learnt(tmp_path: Path) -> None:
@@ -33,7 +33,7 @@ def test_what_evidence_may_need_is_not_learnt(tmp_path: Path) -> None:
         "SSH_KEY": str(tmp_path),
         "GOOGLE_APPLICATION_CREDENTIALS": "/nowhere/at/all/there.json",
     }
-    assert list(surroundings.secrets_in(environment)) == []
+    assert list(environment_secrets.secrets_in(environment)) == []
 
 
 def test_the_live_line_tells_no_secret(

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.asking.requests import HostCommand, KubeChange, Output, Response, Silence
 from rke2_acceptance.drills.authorization import Authorization
-from rke2_acceptance.drills.context import Scene
-from rke2_acceptance.drills.locks import Flags
+from rke2_acceptance.drills.context import DrillContext
+from rke2_acceptance.drills.locks import Locks
 from rke2_acceptance.inventory.statements import Statement
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.secrets.cleanup_judge import repository
@@ -140,23 +140,23 @@ class Exposed:
         return Response(request, self.answers, b'{"message":"no"}', AT, 0.01)
 
     @contextmanager
-    def authorized(self) -> Iterator[Scene | None]:
+    def authorized(self) -> Iterator[DrillContext | None]:
         if self.names is None:
             yield None
             return
         if self.latched:
             raise Undecided("the latch is set")
-        yield self.scene(self.names)
+        yield self.context(self.names)
 
-    def scene(self, name: str) -> Scene:
+    def context(self, name: str) -> DrillContext:
         given = Authorization(name, frozenset({"G.4"}), datetime.now(UTC), 2700.0, "id", "op")
-        return Scene(
+        return DrillContext(
             cluster=wetopi(),
             run="me",
             gate="G.4",
             asker=self,
             forget=lambda: None,
-            flags=Flags(wetopi(), self, {"run": "me"}),
+            flags=Locks(wetopi(), self, {"run": "me"}),
             authorization=given,
             log=self.step,
             pending=lambda: self.signal,

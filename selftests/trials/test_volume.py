@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from rke2_acceptance.asking.findings import said
+from rke2_acceptance.asking.findings import message
 from rke2_acceptance.asking.requests import KubeGet, Response
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.ceph.csi.claimed import CLAIMED
@@ -38,7 +38,7 @@ def lived(api: CephApi, change: dict[str, Callable[[], Any]] | None = None) -> t
         (change or {}).get(at, lambda: None)()
         try:
             if findings := steps[at]():
-                verdict, text = "FAIL", said(findings)
+                verdict, text = "FAIL", message(findings)
                 break
         except Undecided as undecided:
             verdict, text = "UNKNOWN", str(undecided)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.asking.findings import said, together
+from rke2_acceptance.asking.findings import all_of, message
 from rke2_acceptance.asking.waiting import clears, joining, readiness
 from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.nodes.readiness_judge import Staying
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.asking.host.units import Units
     from rke2_acceptance.asking.kube.nodes import Nodes
     from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.subjects.nodes.node_heartbeat import Vitals
+    from rke2_acceptance.subjects.nodes.node_heartbeat import NodeHeartbeat
     from rke2_acceptance.subjects.workers.agents import Agents
 
 
@@ -37,10 +37,10 @@ def test_a_worker_is_registered_under_its_own_name(
     seen, unit = nodes.one.polling(), units.rke2.polling()
 
     def look() -> Findings:
-        return together(lambda: joined(seen(node), node), lambda: running(unit(node), node.name))
+        return all_of(lambda: joined(seen(node), node), lambda: running(unit(node), node.name))
 
     findings = clears(look, wait, joining(cluster.limits), f"{node.name} joins")
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("D.2")
@@ -50,7 +50,7 @@ def test_exactly_the_workers_carry_the_platform_label(nodes: Nodes, cluster: Clu
     STOP: a failed gate aborts before the next worker joins.
     """
     findings = labelled_exactly(nodes.listed(), cluster)
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("D.3")
@@ -60,7 +60,7 @@ def test_the_control_planes_have_their_taint(nodes: Nodes, cluster: Cluster) -> 
     STOP: a control plane without it takes workload.
     """
     findings = control_planes_tainted(nodes.listed(), cluster)
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("D.4")
@@ -70,22 +70,22 @@ def test_the_kubelets_kubeconfig_is_private(agents: Agents, node: Node) -> None:
     STOP: a failed gate aborts before the next worker joins.
     """
     findings = private_kubeconfig(agents.kubeconfig(node), node)
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("D.5")
 def test_a_worker_becomes_ready_and_stays_so(
-    vitals: Vitals, cluster: Cluster, node: Node, wait: Wait
+    node_heartbeat: NodeHeartbeat, cluster: Cluster, node: Node, wait: Wait
 ) -> None:
     """Runbook D: NotReady is a transient join state; Ready once its Cilium agent starts.
 
     STOP: a worker that stays NotReady is a failure to investigate, never expected.
     """
-    sign, staying = vitals.of_one.polling(), Staying(cluster.limits)
+    sign, staying = node_heartbeat.of_one.polling(), Staying(cluster.limits)
     findings = clears(
         lambda: staying([sign(node)]), wait, readiness(cluster.limits), f"{node.name} is Ready"
     )
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("D.6")
@@ -103,4 +103,4 @@ def test_no_taint_is_left_on_a_worker(
         readiness(cluster.limits),
         f"{node.name} has no taint",
     )
-    assert not findings, said(findings)
+    assert not findings, message(findings)

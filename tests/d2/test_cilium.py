@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.asking.findings import said, together
+from rke2_acceptance.asking.findings import all_of, message
 from rke2_acceptance.asking.waiting import clears, starting
 from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.cilium.status_judge import counted, good, on_every_node
@@ -39,12 +39,12 @@ def test_cilium_status_is_good_on_every_node(
     def look() -> Findings:
         status, registered = told(), listed()
         record("cilium status", counted(status))
-        return together(
+        return all_of(
             lambda: good(status, registered, cluster), lambda: on_every_node(status, cluster)
         )
 
     findings = clears(look, wait, starting(cluster.limits), "`cilium status` is good")
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("D2.connectivity")
@@ -58,7 +58,7 @@ def test_pods_reach_pods_services_and_the_world(
     report = connectivity(trial, follow)
     record("connectivity test", tried.told(report))
     findings = tried.everything_passed(report)
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("D2.hubble")
@@ -74,16 +74,16 @@ def test_hubble_relay_hears_every_node(
     def look() -> Findings:
         status = sample()
         record("hubble status", seen.told(status))
-        return together(
+        return all_of(
             lambda: seen.connected_to_every_node(status, cluster),
             lambda: seen.as_the_api_has_it(status, listed(), cluster),
         )
 
     findings = clears(look, wait, starting(cluster.limits), "hubble-relay hears every node")
-    assert not findings, said(findings)
+    assert not findings, message(findings)
     again = hubble.status.again
     findings = seen.sees_more(again(), again, wait, cluster.limits)
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("D2.flows")
@@ -102,4 +102,4 @@ def test_hubble_shows_real_flows(
         return seen.real_flows(flows, listed())
 
     findings = clears(look, wait, starting(cluster.limits), "Hubble shows flows")
-    assert not findings, said(findings)
+    assert not findings, message(findings)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.asking.findings import said, together
+from rke2_acceptance.asking.findings import all_of, message
 from rke2_acceptance.asking.waiting import clears, readiness, settling
 from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.cilium.ciliumnodes_judge import allocated, one_for_each_node
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.asking.kube.pods import Everywhere
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.subjects.cilium.ciliumnodes import CiliumNodes
-    from rke2_acceptance.subjects.nodes.node_heartbeat import Vitals
+    from rke2_acceptance.subjects.nodes.node_heartbeat import NodeHeartbeat
     from rke2_acceptance.subjects.pods.components import Component, Components
 
     Record = Callable[[str, object], None]
@@ -42,25 +42,25 @@ if TYPE_CHECKING:
 
 @gate("D2.nodes")
 def test_all_nodes_are_ready_and_stay_so(
-    vitals: Vitals, units: Units, cluster: Cluster, wait: Wait
+    node_heartbeat: NodeHeartbeat, units: Units, cluster: Cluster, wait: Wait
 ) -> None:
     """Runbook D2: `get nodes` → 6 nodes, ALL Ready (60 x 10 s).
 
     STOP: any node not Ready after the retry window.
     """
-    sample, running = vitals.of_all.polling(), units.rke2_everywhere.polling()
+    sample, running = node_heartbeat.of_all.polling(), units.rke2_everywhere.polling()
     staying = Staying(cluster.limits)
 
     def look() -> Findings:
         seen, states = sample(), running()
-        return together(
+        return all_of(
             lambda: registered_exactly(seen.registered, cluster),
             lambda: staying(seen.signs),
             lambda: all_running(states),
         )
 
     findings = clears(look, wait, readiness(cluster.limits), "all nodes are Ready")
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("D2.labels")
@@ -70,7 +70,7 @@ def test_exactly_three_workers_carry_the_exact_label(nodes: Nodes, cluster: Clus
     STOP: a platform worker without the exact label.
     """
     findings = labelled_exactly(nodes.listed(), cluster)
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 def component_runs(
@@ -88,7 +88,7 @@ def component_runs(
         return runs(seen, component)
 
     findings = clears(look, wait, settling(cluster.limits), f"{component.name} runs")
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 def component_runs_everywhere(
@@ -109,7 +109,7 @@ def component_runs_everywhere(
         )
 
     findings = clears(look, wait, settling(cluster.limits), f"{component.name} runs on each node")
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("D2.coredns")
@@ -203,4 +203,4 @@ def test_each_node_has_one_ciliumnode_with_addresses_of_its_own(
         return one_for_each_node(seen, cluster)
 
     findings = clears(look, wait, settling(cluster.limits), "each node has its CiliumNode")
-    assert not findings, said(findings)
+    assert not findings, message(findings)

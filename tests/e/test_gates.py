@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.asking.findings import said, together
+from rke2_acceptance.asking.findings import all_of, message
 from rke2_acceptance.asking.waiting import clears, starting
 from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.cilium.agents_judge import members, served
@@ -63,7 +63,7 @@ def test_the_bastion_is_provisioned(
     seen = provisioning.seen()
     record("provisioning", found_there(seen))
     findings = provisioned(seen, cluster)
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("E.1")
@@ -87,13 +87,13 @@ def test_nothing_but_kube_proxy_came_before_cilium(
         found, seen = sets(), everywhere()
         cilium = installed(found, seen)
         record("before Cilium", decided_by(cilium, standing))
-        return together(
+        return all_of(
             lambda: no_other_network(found),
             lambda: before_cilium(cilium, seen, cluster, standing, statement),
         )
 
     findings = clears(look, wait, starting(cluster.limits), "kube-proxy runs")
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("E.2")
@@ -120,13 +120,13 @@ def test_cilium_status_is_good(
 
     def look() -> Findings:
         seen = listed()
-        return together(
+        return all_of(
             lambda: status_is_good(seen),
             lambda: one_on_each(everywhere(), AGENT, members(seen, cluster)),
         )
 
     findings = clears(look, wait, starting(cluster.limits), "`cilium status` is good")
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("E.3")
@@ -148,7 +148,7 @@ def test_an_agent_serves_each_control_plane(
         )
 
     findings = clears(look, wait, starting(cluster.limits), "an agent serves each control plane")
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("E.4")
@@ -165,7 +165,7 @@ def test_the_operator_runs(pods: Pods, cluster: Cluster, wait: Wait, record: Rec
         return runs(seen, OPERATOR, least=1)
 
     findings = clears(look, wait, starting(cluster.limits), "the Cilium operator runs")
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("E.5")
@@ -179,7 +179,7 @@ def test_the_node_lan_lets_cilium_through(
     lan = once_tried(cilium_lan.between.polling(), wait, starting(cluster.limits))
     record("node LAN", ways(lan))
     findings = lets_cilium_through(lan, cluster)
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("E.6")
@@ -198,7 +198,7 @@ def test_each_pod_has_its_endpoint(
         return each_pod_has_its_endpoint(seen, cluster)
 
     findings = clears(look, wait, starting(cluster.limits), "each pod has its CiliumEndpoint")
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("E.7")
@@ -212,4 +212,4 @@ def test_cilium_is_installed_as_designed(
     seen = cilium_release.installed()
     record("installed", released(seen))
     findings = as_designed(seen, cluster)
-    assert not findings, said(findings)
+    assert not findings, message(findings)

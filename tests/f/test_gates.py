@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from rke2_acceptance.asking.findings import said, together
+from rke2_acceptance.asking.findings import all_of, message
 from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.ceph.network.address_claims_judge import can_hear, unclaimed
 from rke2_acceptance.subjects.ceph.network.forwarding_judge import accepts_both_ways
@@ -35,13 +35,13 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.inventory.statements import Statement
     from rke2_acceptance.subjects.ceph.network.address_claims import Claimants
-    from rke2_acceptance.subjects.ceph.network.ceph_routing import Flips
+    from rke2_acceptance.subjects.ceph.network.ceph_routing import CephRouting
     from rke2_acceptance.subjects.ceph.network.hops import Hops
     from rke2_acceptance.subjects.ceph.network.nftables import Rulesets
-    from rke2_acceptance.subjects.ceph.network.ping import Echoes
+    from rke2_acceptance.subjects.ceph.network.ping import Pings
     from rke2_acceptance.subjects.ceph.network.routes import Interface, Routes
     from rke2_acceptance.subjects.ceph.network.rp_filter import Kernels
-    from rke2_acceptance.subjects.ceph.network.tcp_probe import Knocks
+    from rke2_acceptance.subjects.ceph.network.tcp_probe import TcpProbes
     from rke2_acceptance.subjects.ceph.tofu.plan import Plans
 
     Record = Callable[[str, object], None]
@@ -58,7 +58,7 @@ def test_the_plan_adds_one_nic(tofu: Plans, cluster: Cluster, fact: Fact, record
     plan = tofu.saved()
     record("plan", told(plan, cluster))
     findings = adds_one_nic(plan, cluster, fact("F1.a", "allocation"))
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("F0.apply")
@@ -75,7 +75,7 @@ def test_the_address_is_allocated(
     *,
     statement: Callable[[], Statement],
     claimants: Claimants,
-    flips: Flips,
+    ceph_routing: CephRouting,
     cluster: Cluster,
     record: Record,
 ) -> None:
@@ -86,11 +86,11 @@ def test_the_address_is_allocated(
     address, leg = allocation(statement(), cluster), claimants.leg()
     record("allocation", str(address))
     record("leg", str(leg) if leg else "none yet")
-    findings = together(
-        lambda: allocated_as_said(address, flips.seen()),
+    findings = all_of(
+        lambda: allocated_as_said(address, ceph_routing.seen()),
         lambda: _claimed(address, leg, claimants) if leg and leg.up else (),
     )
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 def _claimed(address: IPv4Address, leg: Interface, claimants: Claimants) -> Findings:
@@ -116,7 +116,7 @@ def test_addresses_are_changed_towards_the_wan_only(
     STOP: not verified and recorded before the vars are flipped.
     """
     findings = nat_only_to_the_wan(rulesets.of_gateway(), routes.of_gateway(), cluster)
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("F1.f")
@@ -127,13 +127,13 @@ def test_no_network_overlaps_cephs(routes: Routes, cluster: Cluster) -> None:
     """
     seen = (routes.of_nodes(), routes.of_gateway(), routes.interfaces())
     findings = networks_disjoint(*seen, cluster)
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("F1.c")
 def test_the_gateway_forwards_both_ways(
     *,
-    flips: Flips,
+    ceph_routing: CephRouting,
     rulesets: Rulesets,
     routes: Routes,
     cluster: Cluster,
@@ -144,70 +144,70 @@ def test_the_gateway_forwards_both_ways(
 
     STOP: firewall path not open in both directions.
     """
-    once_flipped(flips.seen(), blocked, record)
+    once_flipped(ceph_routing.seen(), blocked, record)
     findings = accepts_both_ways(rulesets.of_gateway(), routes.interfaces(), cluster)
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("F1.d")
 def test_the_reverse_path_filter_drops_nothing(
-    flips: Flips, kernels: Kernels, cluster: Cluster, blocked: Blocked, record: Record
+    ceph_routing: CephRouting, kernels: Kernels, cluster: Cluster, blocked: Blocked, record: Record
 ) -> None:
     """Runbook F1 (d): rp_filter; asymmetric drops = missing gate b.
 
     STOP: asymmetric drops.
     """
-    once_flipped(flips.seen(), blocked, record)
+    once_flipped(ceph_routing.seen(), blocked, record)
     filters, drops = kernels.filters(), kernels.drops()
     record("rp_filter", filter_settings(filters, drops, cluster))
     findings = nothing_filtered(drops, filters, cluster)
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("F1.e")
 def test_the_mtu_is_1500(
-    flips: Flips, echoes: Echoes, cluster: Cluster, blocked: Blocked, record: Record
+    ceph_routing: CephRouting, ping: Pings, cluster: Cluster, blocked: Blocked, record: Record
 ) -> None:
     """Runbook F1 (e): `ping -c 3 -M do -s 1472` passes, `-s 1473` fails.
 
     STOP: MTU probe failing.
     """
-    once_flipped(flips.seen(), blocked, record)
-    findings = largest_fit(echoes.sized(), cluster)
-    assert not findings, said(findings)
+    once_flipped(ceph_routing.seen(), blocked, record)
+    findings = largest_fit(ping.sized(), cluster)
+    assert not findings, message(findings)
 
 
 @gate("F1.gw")
 def test_the_gateway_is_connected(
-    flips: Flips, routes: Routes, cluster: Cluster, blocked: Blocked, record: Record
+    ceph_routing: CephRouting, routes: Routes, cluster: Cluster, blocked: Blocked, record: Record
 ) -> None:
     """Runbook F1: 192.168.96.0/20 dev eth2 src <natgw_ceph_address>; the ways there and back.
 
     STOP: missing connected route, wrong next-hop.
     """
-    flip = flips.seen()
+    flip = ceph_routing.seen()
     once_flipped(flip, blocked, record)
     findings = way_is_right(routes.of_gateway(), routes.interfaces(), flip, cluster)
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("F1.ping")
 def test_every_node_pings_every_monitor(
-    flips: Flips, echoes: Echoes, cluster: Cluster, blocked: Blocked, record: Record
+    ceph_routing: CephRouting, ping: Pings, cluster: Cluster, blocked: Blocked, record: Record
 ) -> None:
     """Runbook F1: `ping -c 3 192.168.96.10` → 0% loss.
 
     STOP: ping loss.
     """
-    once_flipped(flips.seen(), blocked, record)
-    findings = all_answer(echoes.plain(), cluster)
-    assert not findings, said(findings)
+    once_flipped(ceph_routing.seen(), blocked, record)
+    findings = all_answer(ping.plain(), cluster)
+    assert not findings, message(findings)
 
 
 @gate("F1.trace")
 def test_only_the_gateway_is_between(
     *,
-    flips: Flips,
+    ceph_routing: CephRouting,
     hops: Hops,
     routes: Routes,
     cluster: Cluster,
@@ -218,33 +218,41 @@ def test_only_the_gateway_is_between(
 
     STOP: wrong next-hop.
     """
-    once_flipped(flips.seen(), blocked, record)
+    once_flipped(ceph_routing.seen(), blocked, record)
     ways, interfaces = routes.of_nodes(), routes.interfaces()
     findings = through_the_gateway(hops.traced(), ways, interfaces, cluster)
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("F1.3300")
 def test_msgr2_is_open(
-    flips: Flips, knocks: Knocks, cluster: Cluster, blocked: Blocked, record: Record
+    ceph_routing: CephRouting,
+    tcp_probe: TcpProbes,
+    cluster: Cluster,
+    blocked: Blocked,
+    record: Record,
 ) -> None:
     """Runbook F1: `nc -vz -w 3 192.168.96.10 3300` → msgr2 open.
 
     STOP: TCP 3300 closed.
     """
-    once_flipped(flips.seen(), blocked, record)
-    findings = ports_open(knocks.msgr2(), cluster)
-    assert not findings, said(findings)
+    once_flipped(ceph_routing.seen(), blocked, record)
+    findings = ports_open(tcp_probe.msgr2(), cluster)
+    assert not findings, message(findings)
 
 
 @gate("F1.6789")
 def test_msgr1_is_open(
-    flips: Flips, knocks: Knocks, cluster: Cluster, blocked: Blocked, record: Record
+    ceph_routing: CephRouting,
+    tcp_probe: TcpProbes,
+    cluster: Cluster,
+    blocked: Blocked,
+    record: Record,
 ) -> None:
     """Runbook F1: `nc -vz -w 3 192.168.96.10 6789` → msgr1 open.
 
     STOP: TCP 6789 closed.
     """
-    once_flipped(flips.seen(), blocked, record)
-    findings = ports_open(knocks.msgr1(), cluster)
-    assert not findings, said(findings)
+    once_flipped(ceph_routing.seen(), blocked, record)
+    findings = ports_open(tcp_probe.msgr1(), cluster)
+    assert not findings, message(findings)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.asking.findings import said, together
+from rke2_acceptance.asking.findings import all_of, message
 from rke2_acceptance.asking.waiting import clears, csi_starts
 from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.ceph.csi.settings_judge import (
@@ -53,7 +53,7 @@ def test_secrets_are_encrypted_before_the_ceph_secret_is_made(
     """
     cluster = encryption.cluster
     findings = protected(settled(encryption.everywhere.polling(), wait, cluster.limits), cluster)
-    assert not findings, said(findings)
+    assert not findings, message(findings)
     clock, secret = encryption.clock.again(), ceph_secret(cluster)
     came_before([*held(), {CLOCK: clock}], secret, at_rest.version.again(secret))
     record(CLOCK, clock)
@@ -66,7 +66,7 @@ def test_etcd_keeps_the_ceph_secret_encrypted(cleanup: Cleanup) -> None:
     STOP: plaintext: do not run the csi playbook.
     """
     findings = cleanup.kept(ceph(cleanup.cluster))
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("F2.pre")
@@ -79,8 +79,8 @@ def test_the_driver_may_be_installed_with_what_there_is(
     """
     seen, cluster = ceph_settings.at_head(), ceph_settings.cluster
     record("files", names_used(seen))
-    findings = together(lambda: filled_in(seen), lambda: dedicated(ceph_settings.user.again()))
-    assert not findings, said(findings)
+    findings = all_of(lambda: filled_in(seen), lambda: dedicated(ceph_settings.user.again()))
+    assert not findings, message(findings)
     names_what_is_used(statement(), seen, cluster)
 
 
@@ -96,7 +96,7 @@ def test_the_csi_driver_runs(
     lag = csi_starts(cluster.limits)
     findings = clears(lambda: csi_runs(pods(), cluster), wait, lag, "the CSI driver runs")
     record("pods", places(components.csi(), CSI))
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("F2.class")
@@ -110,4 +110,4 @@ def test_the_storage_class_is_as_designed(
     seen = storage_classes.seen()
     record("class", class_facts(seen))
     findings = is_as_designed(seen, cluster)
-    assert not findings, said(findings)
+    assert not findings, message(findings)

@@ -11,17 +11,17 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import NoReturn
 
-    from rke2_acceptance.drills.context import Scene
+    from rke2_acceptance.drills.context import DrillContext
 
     Record = Callable[[str, Any], None]
 
 
 @gate("G.9")
 def test_drift_is_seen_and_healed(
-    scene: Scene, defer: Callable[[str], NoReturn], record: Record
+    drill_context: DrillContext, defer: Callable[[str], NoReturn], record: Record
 ) -> None:
     """Runbook G: a manual change shows OutOfSync, then self-heals; DEFERRED while nothing is there.
 
     STOP: drift is not seen, or not healed within the reconcile interval.
     """
-    Drift(scene, record).conduct(defer)
+    Drift(drill_context, record).conduct(defer)

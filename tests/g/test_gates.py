@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.asking.answers import known
-from rke2_acceptance.asking.findings import said, together
+from rke2_acceptance.asking.findings import all_of, message
 from rke2_acceptance.asking.waiting import clears
 from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.argocd.application_judge import (
@@ -55,7 +55,7 @@ def test_the_seven_pods_of_argo_cd_run(argocd: ArgoCd, cluster: Cluster, record:
     seen = argocd.pods()
     record("pods", pods_told(seen))
     findings = seven_pods(seen, cluster)
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("G.2")
@@ -66,7 +66,7 @@ def test_client_and_server_are_of_the_pinned_version(
     seen = argocd_cli.version()
     record("versions", versions_told(seen))
     findings = pinned_versions(seen, cluster)
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("G.3")
@@ -79,7 +79,7 @@ def test_secrets_were_encrypted_before_the_credential_was_made(
     """
     cluster = encryption.cluster
     findings = protected(settled(encryption.everywhere.polling(), wait, cluster.limits), cluster)
-    assert not findings, said(findings)
+    assert not findings, message(findings)
     clock, secret = encryption.clock.again(), repository(cluster).secret
     checks = [*held("G.3", "F2.enc-i"), {CLOCK: clock}]
     came_before(checks, secret, at_rest.version.again(secret))
@@ -93,11 +93,11 @@ def test_etcd_keeps_the_repository_credential_encrypted(cleanup: Cleanup) -> Non
     STOP: plaintext → CLEANUP STOP.
     """
     cluster = cleanup.cluster
-    findings = together(
+    findings = all_of(
         lambda: cleanup.kept(repository(cluster)),
         lambda: cleanup.password_kept(initial_admin(cluster)),
     )
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("G.5")
@@ -110,7 +110,7 @@ def test_argo_cd_reaches_the_repository_with_the_labelled_secret(
     """
     seen, clock = argocd_cli.repositories.again(), known(lambda: argocd.clock(SERVER))
     findings = connected(seen, argocd_repository.registrations.again(), clock, cluster)
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("G.6")
@@ -126,7 +126,7 @@ def test_the_root_application_is_synced_healthy_and_as_reviewed(
     findings = clears(lambda: in_order(sample(), cluster, clock), wait, lag, what)
     if seen := argocd.application():
         record("application", told(seen))
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("G.7")
@@ -137,7 +137,7 @@ def test_the_sync_of_the_root_application_succeeded(
     sample = argocd.application.polling()
     what = "the root Application's sync ends"
     findings = clears(lambda: synced_once(sample(), cluster), wait, syncing(cluster.limits), what)
-    assert not findings, said(findings)
+    assert not findings, message(findings)
     if seen := argocd.application():
         record("sync", sync_told(seen))
 
@@ -146,7 +146,7 @@ def test_the_sync_of_the_root_application_succeeded(
 def test_the_namespace_that_the_sync_makes_is_active(argocd: ArgoCd, cluster: Cluster) -> None:
     """Runbook G: `kubectl get ns platform` → Active, created by the sync."""
     findings = active(argocd.namespace(), cluster)
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("G.10")
@@ -158,4 +158,4 @@ def test_the_pinned_manifest_is_the_recorded_one(
     if seen:
         record("sha256", seen.sha256)
     findings = reviewed_manifest(seen, cluster)
-    assert not findings, said(findings)
+    assert not findings, message(findings)

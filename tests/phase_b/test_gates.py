@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.asking.findings import said, settles
+from rke2_acceptance.asking.findings import message, wait_for
 from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.etcd.etcd_judge import voters_where_applied
 from rke2_acceptance.subjects.nodes.api_judge import ready
@@ -39,7 +39,7 @@ def test_the_api_is_ready_through_the_vip(api: Api) -> None:
     STOP: /readyz via VIP fails.
     """
     findings = ready(api.readyz_through_vip())
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("B.2")
@@ -51,7 +51,7 @@ def test_keepalived_runs_on_the_first_control_plane(
     STOP: keepalived not active on cp01.
     """
     first, sample = cluster.first_control_plane, units.keepalived.polling()
-    settles(
+    wait_for(
         lambda: running(sample(first), first.name),
         wait,
         cluster.limits,
@@ -74,7 +74,7 @@ def test_the_best_ready_control_plane_alone_holds_the_vip(
         record("vip", places(holding))
         return held_by_the_best(holding, cluster)
 
-    settles(look, wait, cluster.limits, "the best ready control plane alone holds the VIP")
+    wait_for(look, wait, cluster.limits, "the best ready control plane alone holds the VIP")
 
 
 @gate("B.4")
@@ -86,7 +86,7 @@ def test_ping_to_the_vip_loses_nothing(network: Network, record: Record) -> None
     ping = network.ping_vip()
     record("ping", {"duplicates": ping.duplicates, "errors": ping.errors})
     findings = lost_nothing(ping)
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("B.5")
@@ -100,7 +100,7 @@ def test_etcd_has_one_voter_per_applied_control_plane(
     membership, applied = etcd.membership(), rke2.applied()
     record("applied", sorted(applied.names))
     findings = voters_where_applied(membership, applied, applied_before, cluster)
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("B.6")
@@ -114,7 +114,7 @@ def test_the_first_control_plane_is_registered(
     seen = nodes.registered()
     record("nodes", ready_states(seen, cluster))
     findings = registered(seen, [cluster.first_control_plane])
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("B.7")
@@ -127,7 +127,7 @@ def test_keepalived_is_configured_as_designed(
     """
     record("applied", sorted(rke2.applied().names))
     findings = as_designed(keepalived.configuration(), cluster)
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("B.8")
@@ -138,4 +138,4 @@ def test_rke2_is_configured_as_the_facts_say(rke2: Rke2, cluster: Cluster, recor
     """
     record("applied", sorted(rke2.applied().names))
     findings = matches_facts(rke2.configuration(), cluster)
-    assert not findings, said(findings)
+    assert not findings, message(findings)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.asking.findings import said, settles, together
+from rke2_acceptance.asking.findings import all_of, message, wait_for
 from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.etcd.etcd_judge import voters_on_every_control_plane
 from rke2_acceptance.subjects.nodes.api_judge import ready
@@ -39,7 +39,7 @@ def test_etcd_has_one_living_voter_on_each_control_plane(etcd: Etcd, cluster: Cl
     STOP: member count != 3.
     """
     findings = voters_on_every_control_plane(etcd.membership(), cluster)
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("C.2")
@@ -49,7 +49,7 @@ def test_the_api_is_ready_through_the_vip(api: Api) -> None:
     STOP: /readyz fails.
     """
     findings = ready(api.readyz_through_vip())
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("C.3")
@@ -65,11 +65,11 @@ def test_keepalived_runs_and_one_control_plane_holds_the_vip(
     def look() -> Findings:
         holding = sample()
         record("vip", places(holding))
-        return together(
+        return all_of(
             lambda: running(unit(node), node.name), lambda: held_by_the_best(holding, cluster)
         )
 
-    settles(look, wait, cluster.limits, f"keepalived runs on {node.name}, one holder of the VIP")
+    wait_for(look, wait, cluster.limits, f"keepalived runs on {node.name}, one holder of the VIP")
 
 
 @gate("C.4")
@@ -81,7 +81,7 @@ def test_the_control_planes_are_registered(nodes: Nodes, cluster: Cluster, recor
     seen = nodes.registered()
     record("nodes", ready_states(seen, cluster))
     findings = registered(seen, cluster.control_planes)
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("C.7")
@@ -95,7 +95,7 @@ def test_the_taints_of_each_control_plane_are_recorded(
     seen = nodes.registered()
     record("taints", taints(seen, cluster))
     findings = registered(seen, cluster.control_planes)
-    assert not findings, said(findings)
+    assert not findings, message(findings)
 
 
 @gate("C.8")
@@ -108,8 +108,8 @@ def test_no_platform_workload_runs_on_a_control_plane(
     """
     seen = pods.everywhere()
     record("finished", finished(seen, cluster))
-    findings = together(
+    findings = all_of(
         lambda: no_platform_workload(seen, cluster),
         lambda: not_registered(nodes.registered(), cluster),
     )
-    assert not findings, said(findings)
+    assert not findings, message(findings)

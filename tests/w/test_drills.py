@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.drills.run_drill import conduct
+from rke2_acceptance.drills.run_drill import run_drill
 from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.workers.drain_drill import WorkerDrain
 from rke2_acceptance.subjects.workers.reboot_drill import WorkerReboot
@@ -13,28 +13,28 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rke2_acceptance.drills.availability.watch import Watch
-    from rke2_acceptance.drills.context import Scene
+    from rke2_acceptance.drills.context import DrillContext
 
     Record = Callable[[str, Any], None]
 
 
 @gate("W-1")
 def test_a_drained_worker_is_emptied_and_takes_pods_again(
-    scene: Scene, watch: Watch, record: Record
+    drill_context: DrillContext, watch: Watch, record: Record
 ) -> None:
     """Runbook W-1: drain rke-platform01; eligible pods are rescheduled; uncordon it: Ready.
 
     STOP: drain hangs on un-evictable pods, node not Schedulable after uncordon.
     """
-    conduct(WorkerDrain(scene, record), watch)
+    run_drill(WorkerDrain(drill_context, record), watch)
 
 
 @gate("W-2")
 def test_a_rebooted_worker_comes_back_ready_and_stays_so(
-    scene: Scene, watch: Watch, record: Record
+    drill_context: DrillContext, watch: Watch, record: Record
 ) -> None:
     """Runbook W-2: reboot rke-platform02; Ready, label, Cilium agent; no residue after ~5 min.
 
     STOP: node not Ready after 10 min, label lost, Cilium agent not Running+Ready.
     """
-    conduct(WorkerReboot(scene, record), watch)
+    run_drill(WorkerReboot(drill_context, record), watch)

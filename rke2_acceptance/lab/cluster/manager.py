@@ -13,9 +13,9 @@ from rke2_acceptance.lab.cluster import (
     disruption,
     endpoints,
     joining,
+    namespaces,
     scheduler,
 )
-from rke2_acceptance.lab.cluster import namespaces as spaces
 from rke2_acceptance.lab.cluster.census import Census, is_over, owner_of
 from rke2_acceptance.lab.cluster.kubelet import logs
 from rke2_acceptance.lab.cluster.kubelet.kubelets import Kubelets
@@ -95,7 +95,7 @@ class Manager:
         elif kind == "Namespace" and after is not None:
             if "deletionTimestamp" in after["metadata"]:
                 name = after["metadata"]["name"]
-                act = partial(spaces.empty, world, store, self.work, name)
+                act = partial(namespaces.empty, world, store, self.work, name)
                 self.work.soon(world, 0.0, ("namespace", name), act)
         elif kind == "Service" and after is not None:
             self._service(world, store, after)

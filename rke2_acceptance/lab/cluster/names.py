@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.cluster import connections as ways
+from rke2_acceptance.lab.cluster import connections
 from rke2_acceptance.lab.model import layout
 
 if TYPE_CHECKING:
@@ -15,8 +15,8 @@ _ZONE = f".svc.{layout.CLUSTER_DOMAIN}"
 
 def answered(store: Store) -> bool:
     """Whether a CoreDNS is behind the resolver's address."""
-    service = ways.service_at(store, layout.DNS)
-    return service is not None and bool(ways.backends(store, service))
+    service = connections.service_at(store, layout.DNS)
+    return service is not None and bool(connections.backends(store, service))
 
 
 def addresses(store: Store, name: str) -> tuple[str, ...] | None:
@@ -29,7 +29,7 @@ def addresses(store: Store, name: str) -> tuple[str, ...] | None:
     address = service["spec"].get("clusterIP", "")
     if address != "None":
         return (address,)
-    return tuple(pod["status"]["podIP"] for pod in ways.backends(store, service))
+    return tuple(pod["status"]["podIP"] for pod in connections.backends(store, service))
 
 
 def search_list(pod: Object) -> tuple[str, ...]:

@@ -24,7 +24,7 @@ from rke2_acceptance.lab.subjects.ceph.storage import Storage
 from rke2_acceptance.lab.subjects.cilium.cilium import HUBBLE_PORT, Cilium, serves_hubble
 from rke2_acceptance.lab.subjects.cilium.connectivity import Connectivity
 from rke2_acceptance.lab.subjects.cilium.flows import Flows
-from rke2_acceptance.lab.subjects.nodes import node_heartbeat as freshness
+from rke2_acceptance.lab.subjects.nodes import node_heartbeat
 from rke2_acceptance.lab.subjects.nodes.controllers import Controllers
 from rke2_acceptance.lab.subjects.preconditions.bastion import Operations
 from rke2_acceptance.lab.subjects.preconditions.proxmox import Proxmox
@@ -194,7 +194,7 @@ class World:
         """The objects in that cluster: its own, else the world's."""
         store = self.objects if cluster.objects is None else cluster.objects
         if not store.views:
-            freshness.attach(self, store)
+            node_heartbeat.attach(self, store)
         return store
 
     def objects_of(self, host: Host) -> Store:

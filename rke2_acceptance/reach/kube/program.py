@@ -39,7 +39,7 @@ logging.getLogger("websocket").setLevel(logging.CRITICAL + 1)
 
 
 @dataclass(slots=True)
-class Run:
+class Execution:
     """What is known of a program; `cap` bytes of both streams together are kept.
 
     Attributes:
@@ -106,7 +106,7 @@ def path_of(request: KubeExec) -> str:
     return f"/api/v1/namespaces/{namespace}/pods/{pod}/exec?{urlencode(query)}"
 
 
-def run(wire: Wire, server: str, request: KubeExec, cap: int) -> Run | tuple[int, bytes]:
+def run(wire: Wire, server: str, request: KubeExec, cap: int) -> Execution | tuple[int, bytes]:
     """Run it to its end; status and body if the API does not even begin.
 
     Raises:
@@ -130,7 +130,7 @@ def run(wire: Wire, server: str, request: KubeExec, cap: int) -> Run | tuple[int
         if answered is not None and answered.status != 101:
             return int(answered.status), b""
         raise RefusedError(f"no exec over a WebSocket ({printable(str(error), 80)})") from None
-    found = Run(cap)
+    found = Execution(cap)
     try:
         while _more(socket, wire, found):
             pass
@@ -147,7 +147,7 @@ def run(wire: Wire, server: str, request: KubeExec, cap: int) -> Run | tuple[int
     return found
 
 
-def _more(socket: WebSocket, wire: Wire, found: Run) -> bool:
+def _more(socket: WebSocket, wire: Wire, found: Execution) -> bool:
     # A frame is held in memory as a whole.
     wire.allowance = found.cap
     opcode, frame = socket.recv_data_frame(control_frame=True)

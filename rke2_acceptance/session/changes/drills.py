@@ -13,8 +13,8 @@ from rke2_acceptance.asking.waits import eventually
 from rke2_acceptance.drills.authorization import Authorization
 from rke2_acceptance.drills.availability.sampler import Sampler
 from rke2_acceptance.drills.availability.watch import Watch
-from rke2_acceptance.drills.context import Scene
-from rke2_acceptance.drills.locks import Flags, Refused, Stopped
+from rke2_acceptance.drills.context import DrillContext
+from rke2_acceptance.drills.locks import Locks, Refused, Stopped
 from rke2_acceptance.inventory.verdicts import Undecided, Verdict
 from rke2_acceptance.reach.copying import Copy
 from rke2_acceptance.reach.stream import Streamer
@@ -55,11 +55,11 @@ class Drilling:
     memory: Memory = field(default_factory=Memory)
     _given: Authorization | None = None
     _announced: bool = False
-    _flags: Flags | None = field(default=None, repr=False)
-    _scene: Scene | None = field(default=None, repr=False)
+    _flags: Locks | None = field(default=None, repr=False)
+    _context: DrillContext | None = field(default=None, repr=False)
 
     @property
-    def flags(self) -> Flags:
+    def flags(self) -> Locks:
         """Lock, STOP file and latch on the bastion."""
         if self._flags is None:
             run = self.run
@@ -71,7 +71,7 @@ class Drilling:
                 "at": f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}",
                 "gates": sorted(self.scope),
             }
-            self._flags = Flags(run.cluster, run.asker, owner)
+            self._flags = Locks(run.cluster, run.asker, owner)
         return self._flags
 
     def means(self, gate: Gate) -> bool:
@@ -138,7 +138,7 @@ class Drilling:
         run.anchor()
         return given
 
-    def scene(self, gate: str) -> Scene:
+    def context(self, gate: str) -> DrillContext:
         """What the drill of this gate works with."""
         assert self._given is not None
         run = self.run
@@ -153,7 +153,7 @@ class Drilling:
             if run.current is not None:
                 run.current.facts["deviation"] = why
 
-        self._scene = Scene(
+        self._context = DrillContext(
             cluster=run.cluster,
             run=run.ledger.run,
             gate=gate,
@@ -168,11 +168,11 @@ class Drilling:
             note=run.notes.append,
             checks=HEALTH,
         )
-        return self._scene
+        return self._context
 
     def answer(self) -> str:
         """What a signal is answered while a drill is conducted."""
-        left = self._scene.left if self._scene else None
+        left = self._context.left if self._context else None
         if left is None:
             return "stopping at the next safe point; what was changed is undone, or frozen"
         return f"undo in progress, at most {left:.0f} s left; it is not cut"

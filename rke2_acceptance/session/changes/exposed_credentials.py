@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping
 
     from rke2_acceptance.applylog.record import Line
-    from rke2_acceptance.drills.context import Scene
+    from rke2_acceptance.drills.context import DrillContext
     from rke2_acceptance.gates import Gate
     from rke2_acceptance.inventory.statements import Statement
     from rke2_acceptance.session.run import Run
@@ -72,7 +72,7 @@ def events(lines: Iterable[Line], gate: str, identity: str | None) -> Iterator[M
 
 
 @contextmanager
-def authorized(run: Run, gate: Gate) -> Iterator[Scene | None]:
+def authorized(run: Run, gate: Gate) -> Iterator[DrillContext | None]:
     """What a change is made with that a gate makes only if a human has named it in `--scope`.
 
     Inside, a signal ends nothing before its time. None if nobody has named the gate.
@@ -91,4 +91,4 @@ def authorized(run: Run, gate: Gate) -> Iterator[Scene | None]:
     except (Interrupted, NotRun, Refused) as reason:
         raise Undecided(str(reason)) from None
     with drilling.interruptions.held(drilling.answer):
-        yield drilling.scene(gate.id)
+        yield drilling.context(gate.id)

@@ -26,8 +26,8 @@ def trial(run: Run, wait: Wait) -> Iterator[Trial]:
         Undecided: something of it is still there, or nobody knows.
     """
     assert run.current is not None
-    course = run.current
-    made = _trial(run, wait, course.gate.id)
+    attempt = run.current
+    made = _trial(run, wait, attempt.gate.id)
     try:
         yield made
     finally:
@@ -35,7 +35,7 @@ def trial(run: Run, wait: Wait) -> Iterator[Trial]:
             made.remove()
         finally:
             # What the removal was answered is evidence of this gate, not of the next.
-            course.answers += run.asker.used()
+            attempt.answers += run.asker.used()
             _tell_undone(run)
 
 
@@ -66,7 +66,7 @@ def own_secret(run: Run) -> Iterator[OwnSecret]:
         Undecided: it is still there, or nobody knows.
     """
     assert run.current is not None
-    course, gate = run.current, run.current.gate.id
+    attempt, gate = run.current, run.current.gate.id
 
     def log(what: str, /, **fields: Any) -> bool:
         return run.write(Kind.STEP, gate=gate, step=what, **fields)
@@ -78,7 +78,7 @@ def own_secret(run: Run) -> Iterator[OwnSecret]:
         try:
             made.remove()
         finally:
-            course.answers += run.asker.used()
+            attempt.answers += run.asker.used()
             _tell_undone(run)
 
 

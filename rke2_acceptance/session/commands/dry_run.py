@@ -9,10 +9,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, NoReturn, cast
 
 from rke2_acceptance.applylog import anchors
-from rke2_acceptance.asking.not_asked import Blank
+from rke2_acceptance.asking.not_asked import NotAsked
 from rke2_acceptance.asking.requests import HostCommand
 from rke2_acceptance.drills.dry_run import RUN, Paper, PaperWatch
-from rke2_acceptance.drills.locks import Flags
+from rke2_acceptance.drills.locks import Locks
 from rke2_acceptance.drills.placeholders import EPOCH, word
 from rke2_acceptance.drills.plan import Asked, PaperAsker
 from rke2_acceptance.gates import barrier
@@ -20,10 +20,12 @@ from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.reach.copying import Copy
 from rke2_acceptance.session.batch import NOUNS, follow_ups_of, requests_of
 from rke2_acceptance.session.changes.health import HEALTH
-from rke2_acceptance.session.leftovers import changed_objects as mending
-from rke2_acceptance.session.leftovers import namespaces as sweeping
-from rke2_acceptance.session.leftovers import unfinished_drills as aftermath
-from rke2_acceptance.session.leftovers import volumes as volumes_left
+from rke2_acceptance.session.leftovers import (
+    changed_objects,
+    namespaces,
+    unfinished_drills,
+    volumes,
+)
 from rke2_acceptance.session.marks import gate_of, key_of, node_of
 from rke2_acceptance.short_lived.dry_run import PaperTrial, draft_removal
 from rke2_acceptance.subjects.ceph.csi.volume_life import VolumeLife
@@ -80,7 +82,7 @@ class _Drafting:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._asker = PaperAsker(cluster)
-        self._flags = Flags(cluster, self._asker, {})
+        self._flags = Locks(cluster, self._asker, {})
         self._memory = Memory()
         self._volume = VolumeLife(PaperTrial(cluster, self._asker, "F2.volume"))
         self._swept = False
@@ -120,9 +122,9 @@ class _Drafting:
         """What a run asks first of all when an earlier one was killed in a drill."""
         asker = PaperAsker(self._cluster)
         with asker.only_if("a drill of an earlier run was not finished"):
-            mending.draft(self._cluster, asker)
+            changed_objects.draft(self._cluster, asker)
             asker.forget()
-            aftermath.look(self._cluster, asker, self._cluster.workers[:2])
+            unfinished_drills.look(self._cluster, asker, self._cluster.workers[:2])
         with asker.only_if("a dead run of this log left its Secret (0.8)"):
             asker.forget()
             log = partial(_announced, asker)
@@ -136,7 +138,7 @@ class _Drafting:
         """
         self._asker.forget()
         first = self._cluster.first_control_plane
-        sweeps = [] if self._swept else sweeping.requests(phase, self._cluster)
+        sweeps = [] if self._swept else namespaces.requests(phase, self._cluster)
         self._asker.ask([*Identity.of_cluster.requests(self._cluster, first), *sweeps])
         begun = Section(None, f"phase {phase.value} begins: which cluster it is", self._requests())
         if needed := barrier(phase):
@@ -146,7 +148,7 @@ class _Drafting:
             with self._asker.only_if("a dead run of this log left its namespace"):
                 draft_removal(self._cluster, self._asker, word("leftover"))
             with self._asker.only_if("a dead run of this log claimed a volume"):
-                self._asker.ask(volumes_left.requests(self._cluster))
+                self._asker.ask(volumes.requests(self._cluster))
         begun.entries = self._asker.taken()
         return begun
 
@@ -206,7 +208,7 @@ class _Drafting:
             "wait": self._wait,
             "applied_before": frozenset(),
             "standing": {},
-            "statement": Blank,
+            "statement": NotAsked,
             "defer": _deferred,
             "held": _nothing_recorded,
             "trial": PaperTrial(cluster, asker, gate.id),
@@ -214,7 +216,7 @@ class _Drafting:
             "own_secret": own_secret,
             "cleanup": PaperCleanup(cluster, asker, gate.id),
             "follow": lambda request, _line, **_: asker.refresh([request])[request],
-            "scene": Paper(cluster, asker, gate.id, HEALTH),
+            "drill_context": Paper(cluster, asker, gate.id, HEALTH),
             "watch": PaperWatch(cluster, asker),
             "memory": self._memory,
             "snapshot": self._memory.snapshot or _snapshot(self._cluster),
@@ -274,6 +276,6 @@ def _nothing_recorded(*_gates: str) -> list[Any]:
 def _snapshot(cluster: Cluster) -> Snapshot:
     """What P2 would have left."""
     name = word("snapshot")
-    blank = cast("Any", Blank())
+    blank = cast("Any", NotAsked())
     copy = f"{folder_on_bastion(cluster)}/{name}"
     return Snapshot(name, f"{SNAPSHOTS}/{name}", copy, blank, blank, "", blank)

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rke2_acceptance.asking.requests import Asker
-    from rke2_acceptance.drills.locks import Flags
+    from rke2_acceptance.drills.locks import Locks
     from rke2_acceptance.inventory.cluster import Cluster
 
 
@@ -65,14 +65,14 @@ def instead(session: pytest.Session) -> bool:
 def _do(
     config: pytest.Config,
     cluster: Cluster,
-    act: Callable[[Cluster, Asker, Flags], str],
+    act: Callable[[Cluster, Asker, Locks], str],
     who: str,
     states: tuple[str, str],
 ) -> str:
     from rke2_acceptance.applylog.errors import LedgerError  # noqa: PLC0415
     from rke2_acceptance.applylog.ledger import Ledger  # noqa: PLC0415
     from rke2_acceptance.applylog.record import Kind  # noqa: PLC0415
-    from rke2_acceptance.drills.locks import Flags  # noqa: PLC0415
+    from rke2_acceptance.drills.locks import Locks  # noqa: PLC0415
     from rke2_acceptance.inventory.verdicts import Undecided  # noqa: PLC0415
     from rke2_acceptance.session.connect import connect  # noqa: PLC0415
     from rke2_acceptance.session.output.live import LiveLine  # noqa: PLC0415
@@ -83,7 +83,7 @@ def _do(
         ledger = Ledger.open(Path(config.option.reports), cluster.name)
         operator = operator_name(config.option.operator)
         ledger.append(Kind.LATCH, state=states[0], by=who, operator=operator)
-        done = act(cluster, asker, Flags(cluster, asker, {}))
+        done = act(cluster, asker, Locks(cluster, asker, {}))
         ledger.append(Kind.LATCH, state=states[1], by=who, operator=operator, what=done)
     except (Undecided, LedgerError) as error:
         raise pytest.UsageError(str(error)) from None
@@ -92,7 +92,7 @@ def _do(
     return f"{done}; recorded as the decision of {who}"
 
 
-def _clear(cluster: Cluster, asker: Asker, flags: Flags) -> str:
+def _clear(cluster: Cluster, asker: Asker, flags: Locks) -> str:
     from rke2_acceptance.subjects.restore.freeze import unlatch  # noqa: PLC0415
 
     held = flags.content("latch") if "latch" in flags.names() else "it was not set"
@@ -101,7 +101,7 @@ def _clear(cluster: Cluster, asker: Asker, flags: Flags) -> str:
     return f"the latch is cleared ({held}){_standing(cluster, asker, flags)}"
 
 
-def _standing(cluster: Cluster, asker: Asker, flags: Flags) -> str:
+def _standing(cluster: Cluster, asker: Asker, flags: Locks) -> str:
     """What of the CLEANUP STOPs is to be said beside it: no option ends one."""
     from rke2_acceptance.inventory.verdicts import Undecided  # noqa: PLC0415
     from rke2_acceptance.subjects.secrets.cleanup_judge import Event, credentials  # noqa: PLC0415
@@ -119,7 +119,7 @@ def _standing(cluster: Cluster, asker: Asker, flags: Flags) -> str:
     return "".join(f"; {each}" for each in stand)
 
 
-def _release(_cluster: Cluster, _asker: Asker, flags: Flags) -> str:
+def _release(_cluster: Cluster, _asker: Asker, flags: Locks) -> str:
     held = flags.holder()
     if "lock" not in flags.names():
         return "there was no lock"

@@ -34,8 +34,8 @@ def instead(session: pytest.Session) -> bool:
 def _ping(config: pytest.Config) -> Iterator[tuple[bool, str]]:
     from rke2_acceptance.reach.ping import ping  # noqa: PLC0415
     from rke2_acceptance.session.connect import connect  # noqa: PLC0415
-    from rke2_acceptance.session.output.annotations import clean  # noqa: PLC0415
     from rke2_acceptance.session.output.live import LiveLine  # noqa: PLC0415
+    from rke2_acceptance.session.output.reporting import clean  # noqa: PLC0415
 
     live = LiveLine()
     cluster = config.stash[CLUSTER]

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.applylog.record import Kind
 from rke2_acceptance.drills.authorization import Authorization
-from rke2_acceptance.drills.context import Scene
+from rke2_acceptance.drills.context import DrillContext
 from rke2_acceptance.drills.dry_run import Paper
-from rke2_acceptance.drills.locks import Flags
+from rke2_acceptance.drills.locks import Locks
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.session.leftovers.namespaces import may_live
 from rke2_acceptance.subjects.argocd.drift_edit import MAKE, Edit
@@ -41,21 +41,21 @@ def undo_dead(run: Run, drill: Unfinished, node: Node) -> str | None:
     """
     if drill.recovered or may_live(run, drill.run):
         return None
-    scene = _scene(run, drill)
+    context = _context(run, drill)
     undo = undo_of(node, run.cluster, drill.run, drill.gate)
     what = f"{drill.gate} of run {drill.run}"
     try:
         there = [
-            *scene.seen(lambda: scene.units.leftovers.again(undo.node)),
-            *scene.seen(lambda: scene.units.leftovers.again(node)),
+            *context.seen(lambda: context.units.leftovers.again(undo.node)),
+            *context.seen(lambda: context.units.leftovers.again(node)),
         ]
         left = [unit for unit in there if f"-{drill.run}-" in unit.name]
-        armed = scene.seen(lambda: scene.units.undo.again(undo.node, undo.unit)).armed
+        armed = context.seen(lambda: context.units.undo.again(undo.node, undo.unit)).armed
     except Undecided as undecided:
         return f"what {what} left could not be asked: {undecided}"
     if not left:
         return None
-    troubles = mend(scene, node, armed=armed, drained=drill.drained)
+    troubles = mend(context, node, armed=armed, drained=drill.drained)
     if troubles:
         return f"{what} is not undone: {'; '.join(map(str, troubles))}"
     names = ", ".join(unit.name for unit in left)
@@ -74,7 +74,7 @@ def undo_edit(run: Run, drill: Unfinished) -> tuple[str, bool] | None:
         return None
     what = f"{drill.gate} of run {drill.run}"
     try:
-        return f"{what}: {edits[-1].take_back(_scene(run, drill))}", True
+        return f"{what}: {edits[-1].take_back(_context(run, drill))}", True
     except Undecided as undecided:
         return f"{what}: its edit may be there still: {undecided}; {edits[-1].by_hand}", False
 
@@ -82,27 +82,27 @@ def undo_edit(run: Run, drill: Unfinished) -> tuple[str, bool] | None:
 def draft(cluster: Cluster, asker: PaperAsker) -> None:
     """Plan it for the drills that drain and edit: what a dead run of them may have left."""
     for node in cluster.workers[:1]:
-        scene = Paper(cluster, asker, _DRAIN)
-        undo = undo_of(node, cluster, scene.run, scene.gate)
-        scene.units.leftovers(undo.node)
-        scene.units.leftovers(node)
-        scene.units.undo(undo.node, undo.unit)
-        mend(scene, node, armed=True, drained=True)
+        context = Paper(cluster, asker, _DRAIN)
+        undo = undo_of(node, cluster, context.run, context.gate)
+        context.units.leftovers(undo.node)
+        context.units.leftovers(node)
+        context.units.undo(undo.node, undo.unit)
+        mend(context, node, armed=True, drained=True)
     asker.forget()
     Edit.on_paper().take_back(Paper(cluster, asker, _DRIFT))
 
 
-def _scene(run: Run, drill: Unfinished) -> Scene:
+def _context(run: Run, drill: Unfinished) -> DrillContext:
     def log(what: str, /, **fields: Any) -> bool:
         return run.write(Kind.STEP, gate=None, step=what, of=drill.run, **fields)
 
-    return Scene(
+    return DrillContext(
         cluster=run.cluster,
         run=drill.run,
         gate=drill.gate,
         asker=run.asker,
         forget=run.asker.forget,
-        flags=Flags(run.cluster, run.asker, {}),
+        flags=Locks(run.cluster, run.asker, {}),
         authorization=_given(drill),
         log=log,
         pending=lambda: None,

@@ -19,7 +19,7 @@ from rke2_acceptance.asking.kube.namespaces import Namespaces
 from rke2_acceptance.asking.waits import eventually
 from rke2_acceptance.gates.gate import Phase
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.session.leftovers import volumes as volumes_left
+from rke2_acceptance.session.leftovers import volumes
 from rke2_acceptance.short_lived.removal import Doomed, Removal
 from rke2_acceptance.short_lived.tool_namespaces import ADOPT, Adoption
 
@@ -136,7 +136,7 @@ def sweep(run: Run) -> bool:
     It never fails: what could not be asked or removed is told as that.
     """
     own, living = run.ledger.run, partial(may_live, run)
-    claimed = volumes_left.unfinished(run.ledger.lines(), own, living)
+    claimed = volumes.unfinished(run.ledger.lines(), own, living)
     try:
         there = Namespaces(run.cluster, run.asker).listed()
     except Undecided as undecided:
@@ -146,7 +146,7 @@ def sweep(run: Run) -> bool:
     found = leftovers(run.ledger.lines(), there, own, living, run.cluster.limits.clock_skew)
     run.notes.extend(_left_alone(found))
     removed = _remove(run, found)
-    volumes_left.see_gone(run, claimed, fresh=removed)
+    volumes.see_gone(run, claimed, fresh=removed)
     return removed
 
 

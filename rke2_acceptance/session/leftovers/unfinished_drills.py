@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.applylog.counting.unfinished import unfinished
 from rke2_acceptance.applylog.record import Kind
 from rke2_acceptance.asking.commands import KUBECTL
-from rke2_acceptance.asking.findings import together
+from rke2_acceptance.asking.findings import all_of
 from rke2_acceptance.asking.milestones import LOOKED_AFTER
-from rke2_acceptance.drills.locks import Flags
+from rke2_acceptance.drills.locks import Locks
 from rke2_acceptance.drills.units import DrillUnits
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.session.leftovers.changed_objects import undo_dead, undo_edit
 from rke2_acceptance.subjects.control_plane.health import unhealthy
-from rke2_acceptance.subjects.nodes.node_heartbeat import Vitals
+from rke2_acceptance.subjects.nodes.node_heartbeat import NodeHeartbeat
 from rke2_acceptance.subjects.nodes.readiness_judge import ready
 from rke2_acceptance.subjects.vip.vip import Vip
 from rke2_acceptance.subjects.workers.cordon_judge import schedulable
@@ -125,10 +125,10 @@ def look(cluster: Cluster, asker: Asker, workers: Sequence[Node]) -> tuple[list[
             (lambda node=node: _units(DrillUnits(cluster, asker), node))
             for node in (*nodes, *workers)
         ),
-        *((lambda node=node: _takes_pods(Vitals(cluster, asker), node)) for node in workers),
+        *((lambda node=node: _takes_pods(NodeHeartbeat(cluster, asker), node)) for node in workers),
         lambda: _holders(Vip(cluster, asker)),
         lambda: unhealthy(cluster, asker),
-        lambda: _flags(Flags(cluster, asker, {})),
+        lambda: _flags(Locks(cluster, asker, {})),
     ]
     for each in looks:
         try:
@@ -145,9 +145,9 @@ def _services(units: DrillUnits, node: Node) -> Iterator[str]:
             yield f"{node.name}: {unit.name} is {unit.active}, {unit.file_state or unit.load}"
 
 
-def _takes_pods(vitals: Vitals, node: Node) -> Findings:
+def _takes_pods(vitals: NodeHeartbeat, node: Node) -> Findings:
     sign = vitals.of_one(node)
-    return together(
+    return all_of(
         lambda: schedulable(sign.node, node), lambda: ready([sign], vitals.cluster.limits)
     )
 
@@ -163,7 +163,7 @@ def _holders(vip: Vip) -> Iterator[str]:
         yield f"the VIP is held by {', '.join(holders) or 'nobody'}"
 
 
-def _flags(flags: Flags) -> Iterator[str]:
+def _flags(flags: Locks) -> Iterator[str]:
     names = flags.names()
     if "lock" in names:
         held = flags.holder()

@@ -26,25 +26,25 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from rke2_acceptance.asking.requests import Answer, Request
-    from rke2_acceptance.session.outcomes import Course
+    from rke2_acceptance.session.outcomes import Attempt
 
 _LINES = 6
 _WIDTH = 160
 _READ = 16 * _LINES * _WIDTH
 
 
-def explain(course: Course, verdict: Verdict, said: str) -> str:
+def explain(attempt: Attempt, verdict: Verdict, said: str) -> str:
     """Verdict, what was seen, what was asked, and the runbook's STOP; plain text, no traceback."""
-    lines = [f"{course.key} {verdict}: {course.gate.title}", "", said.strip()]
-    if course.answers:
+    lines = [f"{attempt.key} {verdict}: {attempt.gate.title}", "", said.strip()]
+    if attempt.answers:
         lines += ["", "asked:"]
-        for answer in first_and_last(course.answers):
+        for answer in first_and_last(attempt.answers):
             lines += _asked(answer)
     if verdict is Verdict.FAIL:
-        lines += ["", f"STOP (runbook, {course.gate.section}): {course.gate.stop}"]
+        lines += ["", f"STOP (runbook, {attempt.gate.section}): {attempt.gate.stop}"]
     elif verdict is Verdict.UNKNOWN:
         next_step = "UNKNOWN is not green: do not go on before this gate could be asked"
-        lines += ["", f"{next_step} (runbook, {course.gate.section})."]
+        lines += ["", f"{next_step} (runbook, {attempt.gate.section})."]
     return "\n".join(lines)
 
 

@@ -151,8 +151,8 @@ class GateReport:
             history,
         )
         from rke2_acceptance.applylog.errors import LedgerError  # noqa: PLC0415
-        from rke2_acceptance.report.pages import definition_of_done as definition  # noqa: PLC0415
         from rke2_acceptance.report.pages import (
+            definition_of_done,  # noqa: PLC0415
             fragments,
             run_parts,
         )
@@ -171,7 +171,7 @@ class GateReport:
                 fragments.run_header(run_parts.header_of(mine)),
                 fragments.strip(mine.records, undecided=undecided),
                 fragments.notes(run.notes),
-                definition.folded(done.of(lines)),
+                definition_of_done.folded(done.of(lines)),
                 class_="page",
             )
         )

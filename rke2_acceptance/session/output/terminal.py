@@ -54,7 +54,7 @@ def pytest_report_teststatus(
     verdict = getattr(report, "rke2_verdict", None)
     if verdict is None:
         return None
-    from rke2_acceptance.session.output.annotations import SHOWN  # noqa: PLC0415
+    from rke2_acceptance.session.output.reporting import SHOWN  # noqa: PLC0415
 
     letter, markup = SHOWN[verdict]
     decided = report.when == "call" or report.outcome != "passed"
@@ -79,7 +79,7 @@ class GateLines:
         record: GateRecord | None = getattr(report, "rke2", None)
         if record is None or report.when != "teardown":
             return
-        from rke2_acceptance.session.output.annotations import SHOWN, clean  # noqa: PLC0415
+        from rke2_acceptance.session.output.reporting import SHOWN, clean  # noqa: PLC0415
 
         _, markup = SHOWN[record.verdict]
         self._reporter.ensure_newline()
@@ -90,7 +90,7 @@ class GateLines:
 
 def tell_notes(config: pytest.Config, run: Run) -> None:
     """Say now what was noted since it was last said."""
-    from rke2_acceptance.session.output.annotations import clean  # noqa: PLC0415
+    from rke2_acceptance.session.output.reporting import clean  # noqa: PLC0415
 
     reporter = _reporter(config)
     if reporter is None or run.told == len(run.notes):
@@ -130,7 +130,7 @@ def pytest_terminal_summary(
 
 def summary(run: Run, config: pytest.Config) -> list[str]:
     """The closing lines of a run."""
-    from rke2_acceptance.session.output.annotations import clean  # noqa: PLC0415
+    from rke2_acceptance.session.output.reporting import clean  # noqa: PLC0415
 
     counts = Counter(run.verdicts.values())
     undecided = len(run.selected) - len(run.verdicts)
@@ -164,13 +164,13 @@ def summary(run: Run, config: pytest.Config) -> list[str]:
 def _done(run: Run) -> list[str]:
     """The Definition of Done, after a run of the entire runbook."""
     from rke2_acceptance.applylog.counting import done  # noqa: PLC0415
-    from rke2_acceptance.report.pages import definition_of_done as definition  # noqa: PLC0415
+    from rke2_acceptance.report.pages import definition_of_done  # noqa: PLC0415
 
     asked = {gate.phase for gate, _, _ in run.selected}
     if asked != {gate.phase for gate in GATES}:
         return []
     try:
-        return definition.told_shortly(done.of(list(run.ledger.lines())))
+        return definition_of_done.told_shortly(done.of(list(run.ledger.lines())))
     except LedgerError as error:
         return [f"dod: the apply log cannot be read: {error}"]
 

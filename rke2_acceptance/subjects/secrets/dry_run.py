@@ -29,14 +29,14 @@ class PaperCleanup(Cleanup):
 
     def __init__(self, cluster: Cluster, asker: PaperAsker, gate: str) -> None:
         self.paper = asker
-        scene = Paper(cluster, asker, gate)
+        context = Paper(cluster, asker, gate)
         super().__init__(
             cluster=cluster,
             asker=asker,
-            run=scene.run,
+            run=context.run,
             events=tuple,
             log=_recorded,
-            authorized=lambda: nullcontext(scene),
+            authorized=lambda: nullcontext(context),
             stated=_nobody,
             record=_silently,
             blocked=_silently,
@@ -49,10 +49,13 @@ class PaperCleanup(Cleanup):
         given = f"--authorize=NAME --scope={credential.gate} is given"
         with self.paper.only_if("its value is plaintext"):
             self._share(credential, Event.SET, "", "")
-        with self.paper.only_if(f"its value is plaintext, and {given}"), self.authorized() as scene:
-            assert scene is not None
+        with (
+            self.paper.only_if(f"its value is plaintext, and {given}"),
+            self.authorized() as context,
+        ):
+            assert context is not None
             seen = Version(word("uid"), word("version"), datetime.now(UTC))
-            Deletion(scene, credential).of(seen)
+            Deletion(context, credential).of(seen)
         with self.paper.only_if("a CLEANUP STOP stands"):
             AtRest(self.cluster, self.asker).stored.again(credential.secret)
             Encryption(self.cluster, self.asker).everywhere.again()

@@ -7,8 +7,7 @@ import ipaddress
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
-from rke2_acceptance.lab.cluster import connections as ways
-from rke2_acceptance.lab.cluster import names
+from rke2_acceptance.lab.cluster import connections, names
 from rke2_acceptance.lab.cluster.connections import End
 from rke2_acceptance.lab.tools.call import UsageError, split
 
@@ -39,7 +38,7 @@ async def busybox(call: Call, pod: Object) -> int:
     if address is None:
         call.complain(f"wget: bad address '{url.netloc}'")
         return 1
-    way = ways.connect(call.world, store, pod, address, port)
+    way = connections.connect(call.world, store, pod, address, port)
     if way.end is End.SERVED:
         call.write(way.content)
         return 0

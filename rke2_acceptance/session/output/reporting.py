@@ -10,7 +10,7 @@ from rke2_acceptance.applylog.describe import Stated
 from rke2_acceptance.applylog.redaction.redact import redact
 from rke2_acceptance.drills.recovery import UndoFailed
 from rke2_acceptance.inventory.verdicts import Verdict
-from rke2_acceptance.session.outcomes import Course, decide, message
+from rke2_acceptance.session.outcomes import Attempt, decide, message
 from rke2_acceptance.session.output.explain import explain
 
 if TYPE_CHECKING:
@@ -20,25 +20,25 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.run import Run
 
 
-def annotate(item: pytest.Item, report: pytest.TestReport, course: Course, run: Run) -> None:
+def annotate(item: pytest.Item, report: pytest.TestReport, attempt: Attempt, run: Run) -> None:
     """Explain a part of a gate's test; after its teardown, decide and record the gate."""
-    verdict, _ = decide(course)
+    verdict, _ = decide(attempt)
     if report.failed:
-        said = message(course.raised[report.when])
-        report.longrepr = clean(explain(course, verdict, said))
+        said = message(attempt.raised[report.when])
+        report.longrepr = clean(explain(attempt, verdict, said))
     elif report.skipped and isinstance(report.longrepr, tuple):
         path, line, _ = item.location
         report.longrepr = (path, (line or 0) + 1, clean(report.longrepr[2]))
     report.sections = [(name, clean(text)) for name, text in report.sections]
     vars(report)["rke2_verdict"] = verdict
     if report.when == "teardown":
-        record = run.finish(course)
-        for each in course.reports:
+        record = run.finish(attempt)
+        for each in attempt.reports:
             vars(each)["rke2"] = record
             vars(each)["rke2_verdict"] = record.verdict
         item.user_properties.extend(_properties(record))
         report.user_properties = list(item.user_properties)
-        failed = course.raised.get("call")
+        failed = attempt.raised.get("call")
         if isinstance(failed, UndoFailed):
             run.failed_undo = run.finish_undo(record, failed)
 

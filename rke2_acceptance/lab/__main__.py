@@ -1,4 +1,4 @@
-"""`python -m lab`: the embedded lab alone, in the foreground; its faults; the runner's child."""
+"""The embedded lab alone, in the foreground; its faults; the runner's child."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.lab import serving
 from rke2_acceptance.lab.faults.catalog import FAULTS
 from rke2_acceptance.lab.model.phase import Phase
@@ -54,7 +55,7 @@ def _mistaken(why: str) -> int:
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = _Parser(prog="python -m lab", description=__doc__)
+    parser = _Parser(prog=COMMAND.lab, description=__doc__)
     parser.add_argument(
         "command",
         nargs="?",

@@ -15,6 +15,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any
 
+from rke2_acceptance.inventory.installation import PACKAGE
+
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -40,7 +42,7 @@ class Child:
     inventory: Path
 
     @classmethod
-    def start(cls, checkout: Path, arguments: Sequence[str]) -> Child:
+    def start(cls, arguments: Sequence[str]) -> Child:
         """Start `python -m lab serve --control` with these arguments.
 
         Raises:
@@ -48,7 +50,7 @@ class Child:
         """
         # A file, because nobody reads a pipe once the lab runs.
         with tempfile.TemporaryFile() as complaints:
-            process = _spawn(checkout, ["serve", "--control", *arguments], complaints)
+            process = _spawn(["serve", "--control", *arguments], complaints)
             try:
                 return cls(process, Path(_hear(process, _START_LIMIT)["inventory"]))
             except LabFailed as error:
@@ -56,14 +58,14 @@ class Child:
                 raise LabFailed(_last_line(complaints) or str(error)) from None
 
     @staticmethod
-    def describe(checkout: Path, arguments: Sequence[str]) -> Path:
+    def describe(arguments: Sequence[str]) -> Path:
         """Write the inventory of such a lab without starting one; its path.
 
         Raises:
             LabFailed: the arguments have a mistake.
         """
         with tempfile.TemporaryFile() as complaints:
-            process = _spawn(checkout, ["describe", *arguments], complaints)
+            process = _spawn(["describe", *arguments], complaints)
             output, _ = process.communicate()
             if process.returncode != 0:
                 raise LabFailed(_last_line(complaints) or "it ended")
@@ -90,9 +92,7 @@ class Child:
         _end(self.process)
 
 
-def _spawn(
-    checkout: Path, arguments: Sequence[str], complaints: IO[bytes]
-) -> subprocess.Popen[bytes]:
+def _spawn(arguments: Sequence[str], complaints: IO[bytes]) -> subprocess.Popen[bytes]:
     return subprocess.Popen(
         [
             sys.executable,
@@ -100,7 +100,7 @@ def _spawn(
             "rke2_acceptance.lab",
             *(_absolute(argument) for argument in arguments),
         ],
-        cwd=checkout,
+        cwd=PACKAGE.parent,
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=complaints,
@@ -110,7 +110,7 @@ def _spawn(
 
 
 def _absolute(argument: str) -> str:
-    # The child runs in the checkout, paths were given in the runner's folder.
+    # The child runs beside the package, paths were given in the runner's folder.
     name, mark, value = argument.partition("=")
     return f"{name}={Path(value).absolute()}" if mark and name in _PATHS else argument
 

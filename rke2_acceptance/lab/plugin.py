@@ -19,7 +19,8 @@ def pytest_configure(config: pytest.Config) -> None:
     option = config.option
     if not getattr(option, "lab", False) or hasattr(config, "workerinput"):
         return
-    if option.collectonly or option.help or getattr(option, "version", 0):
+    lists = ("collectonly", "help", "version", "markers", "showfixtures", "show_fixtures_per_test")
+    if any(getattr(option, each, None) for each in lists):
         return
     from rke2_acceptance.lab.child import Child, LabFailed  # noqa: PLC0415
 
@@ -32,9 +33,9 @@ def pytest_configure(config: pytest.Config) -> None:
     try:
         if option.plan:
             # A plan contacts nothing: the inventory alone says which hosts there would be.
-            option.inventory = str(Child.describe(config.rootpath, arguments))
+            option.inventory = str(Child.describe(arguments))
             return
-        child = Child.start(config.rootpath, arguments)
+        child = Child.start(arguments)
     except LabFailed as error:
         pytest.exit(f"the lab did not start: {error}", returncode=_USAGE)
     config.stash[_CHILD] = child

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.lab.api.objects import RESOURCES
 from rke2_acceptance.lab.faults.catalog import FAULTS
 from rke2_acceptance.lab.faults.registry import FaultError
@@ -201,7 +202,7 @@ def _fault(marked: Marked) -> FaultUse:
         name, inner = next(iter(entries.items()))
         parameters = inner.plain()
     if name not in FAULTS:
-        raise marked.error(f"no fault `{name}`; see `python -m lab faults`")
+        raise marked.error(f"no fault `{name}`; see `{COMMAND.lab} faults`")
     return FaultUse(name, parameters, marked)
 
 

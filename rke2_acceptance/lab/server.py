@@ -117,7 +117,7 @@ class Lab:
         with suppress(OSError):
             (self.folder / "pid").unlink()
 
-    def apply(self, phase: Phase) -> None:
+    def apply(self, phase: Phase, *, lasting: bool = True) -> None:
         """Play the operator: bring the cluster to that phase, if it is not further already.
 
         A scenario or an option that names a phase beats the selection.
@@ -126,7 +126,8 @@ class Lab:
             return
         applied = self._applied()
         if phase.position > applied.position:
-            self._remember(phase)
+            if lasting:
+                self._remember(phase)
             applied = phase
         if {applied, self.world.phase} == {Phase.C, Phase.F6}:
             # F6 applies nothing: what C left, a lock or a stopped unit too, is what it finds.

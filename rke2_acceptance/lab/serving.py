@@ -39,7 +39,12 @@ async def _obey(lab: Lab) -> None:
     thread = ThreadPoolExecutor(1)
     while line := await loop.run_in_executor(thread, sys.stdin.buffer.readline):
         try:
-            lab.apply(Phase.named(str(json.loads(line)["apply"])))
+            phase = str(json.loads(line)["apply"])
+            if phase == "checks":
+                # They meet the whole cluster; a rehearsal in these reports goes on where it was.
+                lab.apply(Phase.G, lasting=False)
+            else:
+                lab.apply(Phase.named(phase))
         except Exception as error:  # whatever it is, the runner must hear of it
             say({"ok": False, "error": f"{type(error).__name__}: {error}"})
         else:

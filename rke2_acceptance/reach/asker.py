@@ -19,6 +19,7 @@ from rke2_acceptance.asking.requests import (
     TcpProbe,
     is_secret,
 )
+from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.reach import controller
 from rke2_acceptance.reach.errors import LinkError
 from rke2_acceptance.reach.following import Following
@@ -28,7 +29,7 @@ from rke2_acceptance.reach.probe import probe
 
 if TYPE_CHECKING:
     import ssl
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Iterator, Mapping, Sequence
 
     from rke2_acceptance.asking.requests import Answer, Request
     from rke2_acceptance.inventory.cluster import Cluster
@@ -66,6 +67,7 @@ class RemoteAsker:
         self._cap = cluster.limits.read_cap_bytes
         self._answers: dict[Request, Answer] = {}
         self._used: dict[tuple[Request, datetime], Answer] = {}
+        self.unanswered: dict[Request, str] = {}
         bastion.say = self._say
 
     def ask(self, requests: Sequence[Request]) -> Mapping[Request, Answer]:
@@ -75,7 +77,9 @@ class RemoteAsker:
         """
         missing = [request for request in dict.fromkeys(requests) if request not in self._answers]
         if missing:
-            self._ask_now(missing)
+            hosts = {_place(request) for request in missing}
+            self._say(f"asking {len(missing)} things on {len(hosts)} hosts")
+            self._answers.update(self._ask_now(missing))
         answers = {request: self._answers[request] for request in requests}
         for request, answer in answers.items():
             for first in self._stands_on(request):
@@ -94,6 +98,18 @@ class RemoteAsker:
             {request.host for request in requests if isinstance(request, HostCommand)}
         )
         return self.ask(requests)
+
+    def once(self, request: Request) -> Answer:
+        """Ask now, past the batch, for `host` and `kube`; safe for threads. It is not noted."""
+        self.unanswered.pop(request, None)
+        self._kube.retry()
+        self.bastion.renew({_place(request)})
+        return dict(self._ask_now([request]))[request]
+
+    def undecided(self, request: Request, why: str) -> Undecided:
+        """What to raise for it; a test that catches that still owes the answer (`unanswered`)."""
+        self.unanswered[request] = why
+        return Undecided(why)
 
     def follow(self, request: HostCommand, told: Callable[[str | None], None]) -> Answer:
         """Send one long command now, and tell each line of its stdout as it comes.
@@ -116,6 +132,7 @@ class RemoteAsker:
     def used(self) -> list[Answer]:
         """The answers used since the last call, in order of first use."""
         used, self._used = self._used, {}
+        self.unanswered.clear()
         for request, _ in used:
             if is_secret(request):
                 self._answers.pop(request, None)
@@ -140,9 +157,7 @@ class RemoteAsker:
         """End every connection."""
         self.bastion.close()
 
-    def _ask_now(self, requests: Sequence[Request]) -> None:
-        hosts = {_place(request) for request in requests}
-        self._say(f"asking {len(requests)} things on {len(hosts)} hosts")
+    def _ask_now(self, requests: Sequence[Request]) -> Iterator[tuple[Request, Answer]]:
         self.bastion.prepare()
         results: _Results = queue.SimpleQueue()
         interruptions = self.bastion.interruptions
@@ -163,7 +178,7 @@ class RemoteAsker:
         for request, answer in answers:
             if isinstance(answer, Exception):
                 raise answer
-            self._answers[request] = answer
+            yield request, answer
 
     def _work(self, request: Request, interruptions: int, results: _Results) -> None:
         try:

@@ -1,40 +1,47 @@
-"""testinfra's `host` API on the bastion connection."""
+"""testinfra's backend on the bastion connection."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+import re
+import threading
+from typing import TYPE_CHECKING
 
 from testinfra.backend.base import BaseBackend, CommandResult
-from testinfra.host import Host
 
-from rke2_acceptance.asking.requests import HostCommand
+from rke2_acceptance.asking.requests import HostCommand, Output, Silence
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.reach.text import quoted
+from rke2_acceptance.reach.text import printable, quoted
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rke2_acceptance.asking.requests import Output
-    from rke2_acceptance.reach.ssh.bastion import BastionLink
+    from rke2_acceptance.reach.asker import RemoteAsker
+
+
+_SUDO = re.compile(r"sudo(-rs)?: |Sorry, user |\S+ is not (in the sudoers|allowed to run sudo)")
 
 
 class BastionBackend(BaseBackend):  # type: ignore[misc]  # testinfra is not typed
-    """Runs testinfra's commands on one host of the inventory.
-
-    Commands may run from several threads, but `with host.sudo():` replaces a method of the backend
-    while it lasts: give each thread that uses it a host of its own.
-    """
+    """Runs testinfra's commands on one host of the inventory."""
 
     NAME = "bastion"
 
-    def __init__(
-        self, link: BastionLink, name: str, note: Callable[[Output], None] | None = None
-    ) -> None:
+    def __init__(self, asker: RemoteAsker, name: str) -> None:
         super().__init__(name)
-        self._link = link
-        self._note = note
+        self._asker = asker
+        self._thread = threading.local()
         # testinfra would run a `python3 -c` on the host to find out.
         self._encoding = "utf-8"
+
+    @property
+    def get_command(self) -> Callable[..., str]:
+        """`host.sudo()` replaces it while it lasts: root is for that thread alone."""
+        current: Callable[..., str] = vars(self._thread).get("get_command") or self.quote
+        return current
+
+    @get_command.setter
+    def get_command(self, value: Callable[..., str]) -> None:
+        self._thread.get_command = value
 
     def get_sudo_command(self, command: str, sudo_user: str | None) -> str:
         """The command under sudo, which never asks for a password."""
@@ -46,19 +53,27 @@ class BastionBackend(BaseBackend):  # type: ignore[misc]  # testinfra is not typ
         """Run one command; its exit code is the command's own, 255 included.
 
         Raises:
-            LinkError: no answer, which is no exit code.
-            Undecided: more output than the read cap, so the rest cannot be judged.
+            Undecided: no answer, which is no exit code; sudo refused it; or more output than the
+                read cap, so the rest cannot be judged.
         """
-        line = self.get_command(command, *args)
-        request = HostCommand(self.hostname, line, self._link.cluster.limits.command)
-        output = self._link.host(self.hostname).run(request)
-        if self._note is not None:
-            self._note(output)
+        line, asker = self.get_command(command, *args), self._asker
+        request = HostCommand(self.hostname, line, asker.cluster.limits.command)
+        output = asker.once(request)
+        asker.note(output)
+        if isinstance(output, Silence):
+            raise asker.undecided(request, output.reason)
+        assert isinstance(output, Output)
+        asked = f"{self.hostname}: {quoted(line)}"
         if output.cut:
-            raise Undecided(
-                f"{self.hostname}: {quoted(line)} printed {output.cut} bytes more than the read cap"
+            raise asker.undecided(
+                request, f"{asked} printed {output.cut} bytes more than the read cap"
             )
-        return self.result(output.rc, line.encode(), output.stdout, output.stderr)
+        # sudo refuses with 1, which to testinfra is "no such file" and "not installed".
+        if output.rc and (refusal := next(filter(_SUDO.match, output.complaints), None)):
+            then = "next: the login needs sudo without a password (--ping tries it)"
+            raise asker.undecided(request, f"{asked} was not run: {printable(refusal)}; {then}")
+        # Not `self.result`: it logs what was printed, secrets included.
+        return CommandResult(self, output.rc, line.encode(), output.stdout, output.stderr)
 
     def decode(self, data: bytes) -> str:
         """UTF-8 as text.
@@ -73,16 +88,3 @@ class BastionBackend(BaseBackend):  # type: ignore[misc]  # testinfra is not typ
                 f"{self.hostname}: a command printed bytes that are not UTF-8 ({error.reason} at "
                 f"byte {error.start})"
             ) from None
-
-
-def testinfra_host(
-    link: BastionLink,
-    name: str,
-    *,
-    note: Callable[[Output], None] | None = None,  # noqa: PT028 - no test, in spite of its name
-) -> Any:
-    """A testinfra `Host` for an inventory name; `note` is told each answer, as evidence."""
-    backend = BastionBackend(link, name, note)
-    host = Host(backend)
-    backend.set_host(host)
-    return host

@@ -9,7 +9,7 @@ import pytest
 
 from rke2_acceptance.drills.locks import Refused, Stopped
 from rke2_acceptance.inventory.verdicts import Verdict
-from rke2_acceptance.session.marks import gate_of
+from rke2_acceptance.session.marks import claim_of
 from rke2_acceptance.session.outcomes import Interrupted, NotRun
 from rke2_acceptance.session.state import INTERRUPTIONS, RUN
 
@@ -20,8 +20,8 @@ if TYPE_CHECKING:
 
 
 def run_of(item: pytest.Item) -> Run | None:
-    """The run a gate's test belongs to; None for any other test."""
-    return item.config.stash.get(RUN, None) if gate_of(item) else None
+    """The run a gate or a check belongs to; None for any other test."""
+    return item.config.stash.get(RUN, None) if claim_of(item) else None
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
@@ -44,7 +44,8 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
     run = run_of(item)
     if run is None or run.current is None:
         return (yield)
-    changing = run.current.gate.authorized
+    # A check has no safe points at which it would look for a signal.
+    changing = run.current.gate.authorized and not run.current.gate.own
     later = item.config.stash[INTERRUPTIONS].held(run.drilling.answer)
     try:
         with later if changing else nullcontext():

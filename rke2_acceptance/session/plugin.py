@@ -2,24 +2,35 @@
 
 from __future__ import annotations
 
-import os
 from datetime import UTC, datetime
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.applylog.redaction import environment_secrets
-from rke2_acceptance.session import hooks, target
+from rke2_acceptance.session import choice, guard, hooks, target
+from rke2_acceptance.session.checks import collection, running
 from rke2_acceptance.session.commands import maintenance, ping
 from rke2_acceptance.session.guard import run_of
 from rke2_acceptance.session.interrupts import Interruptions
-from rke2_acceptance.session.marks import gate_of, key_of, node_of
-from rke2_acceptance.session.order import attesting, dependencies, recalling, selection, widen
+from rke2_acceptance.session.marks import claim_of, gate_of, key_of, node_of
+from rke2_acceptance.session.order import (
+    attesting,
+    collecting,
+    dependencies,
+    recalling,
+    selection,
+    widen,
+)
 from rke2_acceptance.session.outcomes import Attempt, NotRun, ended_with
-from rke2_acceptance.session.output import terminal
-from rke2_acceptance.session.refusals import may_select_gates, refuse_senseless, refuse_switches
-from rke2_acceptance.session.state import CLUSTER, INTERRUPTIONS, PING_FAILED, RUN, SELECTED, SOURCE
+from rke2_acceptance.session.output import html_report, terminal
+from rke2_acceptance.session.state import (
+    CLUSTER,
+    INTERRUPTIONS,
+    PING_FAILED,
+    RUN,
+    SELECTED,
+    TAKEN,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -28,18 +39,12 @@ if TYPE_CHECKING:
 
 LOG_BROKEN = 3
 
-pytest_plugins = [
-    "rke2_acceptance.session.guard",
-    "fixtures.provide",
-    "rke2_acceptance.session.order.recalling",
-    "rke2_acceptance.session.output.html_report",
-    "rke2_acceptance.session.output.terminal",
-]
-
 
 def pytest_addhooks(pluginmanager: pytest.PytestPluginManager) -> None:
-    """Declare the one hook a lab implements."""
+    """Declare the one hook a lab implements, and register the session's other parts."""
     pluginmanager.add_hookspecs(hooks)
+    for part in (guard, collection, running, collecting, recalling, html_report, terminal):
+        pluginmanager.register(part)
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -49,29 +54,11 @@ def pytest_configure(config: pytest.Config) -> None:
             "the suite's options are not registered: install the checkout with "
             "`pip install --no-deps -e .` and keep plugin autoloading on"
         )
-    if hasattr(config, "workerinput") or not may_select_gates(config):
+    if hasattr(config, "workerinput") or not choice.meant(config):
         return
-    environment_secrets.learn(os.environ)
-    refuse_senseless(config)
-    if not (config.option.collectonly or config.option.help):
-        refuse_switches(config)
-    chosen = target.choose(config)
-    if chosen is None:
-        return
-    path, source = chosen
-    config.stash[CLUSTER] = target.read(path)
-    config.stash[SOURCE] = f"{path} (from {source})"
-    without = config.option.collectonly or config.option.plan or config.option.ping
-    if not (without or maintenance.wanted(config)):
-        os.umask(0o077)
-        target.place_report(config, config.stash[CLUSTER].name)
-    if config.option.with_prerequisites:
+    target.take(config)
+    if config.option.with_prerequisites and CLUSTER in config.stash:
         widen.widen(config)
-
-
-def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
-    """One test per node of the inventory for a per-node gate."""
-    selection.parametrize(metafunc, metafunc.config.stash.get(CLUSTER, None))
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -105,7 +92,12 @@ def _arrange(session: pytest.Session) -> None:
     widen.add_missing(session)
     session.items[:] = selection.in_order(session.items)
     gates = [item for item in session.items if gate_of(item)]
-    session.config.stash[SELECTED] = gates
+    checks = collection.adopt(session)
+    session.config.stash[SELECTED] = [*gates, *checks]
+    if (gates or checks) and TAKEN not in session.config.stash:
+        target.take(session.config)
+        html_report.begin_late(session)
+        terminal.tell_target(session.config)
     attesting.refuse_unselected(session.config.option.attest, gates)
     if (cluster := session.config.stash.get(CLUSTER, None)) is not None:
         attesting.refuse_measured(session.config.option.attest, cluster)
@@ -123,58 +115,24 @@ def pytest_runtestloop(session: pytest.Session) -> bool | None:
         return None
     if CLUSTER not in config.stash:
         target.drop_report(config)
-        raise pytest.UsageError(target.HOW)
+        raise pytest.UsageError(choice.HOW)
     if config.option.plan:
-        from rke2_acceptance.session.commands.plan import show  # noqa: PLC0415
+        from rke2_acceptance.session.commands.plan import show
 
         show(config, gates)
         return True
-    from rke2_acceptance.session.output.live import LiveLine  # noqa: PLC0415
+    from rke2_acceptance.session import starting
+    from rke2_acceptance.session.output.live import LiveLine
 
     interruptions = config.stash[INTERRUPTIONS] = Interruptions(LiveLine().tell)
     interruptions.install()
     # From its first line on, a run has an end.
     with interruptions.held("the run is being opened, stopping after it"):
-        config.stash[RUN] = run = _start(config, gates, interruptions)
+        config.stash[RUN] = run = starting.of_session(config, gates, interruptions)
     if interruptions.seen:
         raise session.Interrupted(f"interrupted by {interruptions.seen}")
     terminal.begin(config, run)
     return None
-
-
-def _start(config: pytest.Config, gates: list[pytest.Item], interruptions: Interruptions) -> Run:
-    from rke2_acceptance.applylog.errors import LedgerError  # noqa: PLC0415
-    from rke2_acceptance.session import starting  # noqa: PLC0415
-    from rke2_acceptance.session.changes.drills import Drilling, seconds_of  # noqa: PLC0415
-    from rke2_acceptance.session.commands.dry_run import sections  # noqa: PLC0415
-
-    chosen = [(gate, node_of(item), key_of(item)) for item in gates if (gate := gate_of(item))]
-    named = selection.gate_ids(config.option.scope, "--scope")
-    scope = frozenset(named or (gate.id for gate, _, _ in chosen if gate.authorized))
-    try:
-        run = starting.start(
-            cluster=config.stash[CLUSTER],
-            reports=Path(config.option.reports),
-            selected=chosen,
-            operator=starting.operator_name(config.option.operator),
-            report=Path(config.option.htmlpath).name if config.option.htmlpath else None,
-            texts=attesting.parsed(config.option.attest),
-            authorized=scope if config.option.authorize else (),
-        )
-    except (LedgerError, pytest.UsageError) as error:
-        target.drop_report(config)
-        raise pytest.UsageError(str(error)) from None
-    run.drilling = Drilling(
-        run,
-        interruptions,
-        name=config.option.authorize,
-        scope=scope,
-        window=seconds_of(config.option.window)
-        if config.option.window
-        else run.cluster.limits.authorization_window,
-        plan=lambda: sections(run.cluster, gates),
-    )
-    return run
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -192,9 +150,12 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 
 def _admit(item: pytest.Item, run: Run) -> None:
-    gate, node = gate_of(item), node_of(item)
+    gate, node = claim_of(item), node_of(item)
     assert gate is not None
     run.current = Attempt(gate, node, key_of(item), started=datetime.now(UTC))
+    if gate.own:
+        running.admit(item, run)
+        return
     if run.phase is not gate.phase:
         phase = gate.phase.value.lower()
         item.config.hook.rke2_phase_starting(config=item.config, phase=phase)
@@ -216,14 +177,14 @@ def pytest_runtest_makereport(
     run = run_of(item)
     if run is None or run.current is None:
         return report
-    from rke2_acceptance.session.output import reporting  # noqa: PLC0415
+    from rke2_acceptance.session.output import reporting
 
     with item.config.stash[INTERRUPTIONS].held("recording the verdict, stopping after it"):
         attempt = run.current
         attempt.seconds += call.duration
         attempt.reports.append(report)
         if call.excinfo is not None:
-            attempt.raised[call.when] = call.excinfo.value
+            attempt.note(call.when, call.excinfo.value)
         reporting.annotate(item, report, attempt, run)
     if run.broken_log:
         item.session.shouldstop = f"the apply log cannot be written: {run.broken_log}"
@@ -236,7 +197,7 @@ def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, bool | None, b
     done = yield
     run = run_of(item)
     if run is not None and run.failed_undo is not None:
-        from rke2_acceptance.session.output import reporting  # noqa: PLC0415
+        from rke2_acceptance.session.output import reporting
 
         reporting.report_undo(item, run)
     return done
@@ -258,6 +219,8 @@ def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
             run.finish(run.current)
         verdicts = [run.verdicts.get(key) for _, _, key in run.selected]
         status = ended_with(exitstatus, verdicts, interrupted=interruptions.seen is not None)
+        # A test that is neither gate nor check may have failed beside them.
+        status = status or int(bool(session.testsfailed))
         run.unlock()
         run.close_log(status)
         session.exitstatus = LOG_BROKEN if run.broken_log else status

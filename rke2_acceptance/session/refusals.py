@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import sys
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
@@ -30,27 +29,13 @@ _TESTINFRA = {
     "nagios": "--nagios",
 }
 _WINDOW = re.compile(r"[1-9][0-9]*[smh]")
-_PARTS = (
-    "rke2_acceptance.session.plugin",
-    "rke2_acceptance.session.guard",
-    "fixtures.provide",
-    "rke2_acceptance.session.order.recalling",
-    "rke2_acceptance.session.output.html_report",
-    "rke2_acceptance.session.output.terminal",
-)
+_PARTS = ("no:rke2_acceptance.", "no:fixtures.session.", "no:lab.plugin")
 _NAMED = {
     "inventory": "--inventory",
     "reports": "--reports",
     "clear_latch": "--clear-latch",
     "release_lock": "--release-lock",
 }
-
-
-def may_select_gates(config: pytest.Config) -> bool:
-    """Whether the arguments can lead to gates: anything but paths inside `selftests/`."""
-    selftests = config.rootpath / "selftests"
-    paths = [Path(config.invocation_params.dir, arg.split("::")[0]) for arg in config.args]
-    return not (paths and all(path.resolve().is_relative_to(selftests) for path in paths))
 
 
 def refuse_switches(config: pytest.Config) -> None:
@@ -92,11 +77,12 @@ def _taken_away(config: pytest.Config) -> Iterator[str]:
     """Plugins that `-p no:NAME` left out and a verdict depends on."""
     if not config.pluginmanager.hasplugin("dependency"):
         yield "-p no:dependency: the order of the gates depends on it"
-    for part in _PARTS:
-        if config.pluginmanager.is_blocked(part):
-            yield f"-p no:{part}: verdicts would be missing from the log or from the reports"
-    if config.option.lab and config.pluginmanager.is_blocked("rke2_acceptance.lab.plugin"):
-        yield "-p no:rke2_acceptance.lab.plugin: --lab would ask whatever cluster the inventory names"
+    for part in config.option.plugins:
+        if part.endswith("lab.plugin") and part.startswith(_PARTS):
+            if config.option.lab:
+                yield f"-p {part}: --lab would ask whatever cluster the inventory names"
+        elif part.startswith(_PARTS):
+            yield f"-p {part}: verdicts would be missing from the log or from the reports"
     for part in ("html", "metadata"):
         if not config.pluginmanager.hasplugin(part):
             yield f"-p no:{part}: every run leaves a report (--html=PATH puts it elsewhere)"

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 from collections import Counter
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.applylog import evidence
 from rke2_acceptance.applylog.alive import Life
 from rke2_acceptance.applylog.counting import history
-from rke2_acceptance.applylog.counting.undos import UNDO, UNDO_TITLE
 from rke2_acceptance.applylog.describe import STATEMENT
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.record import GateRecord, Kind
@@ -23,15 +21,16 @@ from rke2_acceptance.session.batch import asked_ahead
 from rke2_acceptance.session.leftovers import namespaces, secrets, unfinished_drills
 from rke2_acceptance.session.order import attesting, blocked, deviations
 from rke2_acceptance.session.order.prerequisites import names_needed, unsatisfied
-from rke2_acceptance.session.outcomes import Attempt, NotRun, decide
+from rke2_acceptance.session.outcomes import Attempt, NotRun
 from rke2_acceptance.session.output.live import LiveLine
+from rke2_acceptance.session.records import record_of, record_of_undo
 from rke2_acceptance.subjects.nodes.identity import Identity
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import Iterable, Mapping
 
     from rke2_acceptance.applylog.ledger import Ledger
-    from rke2_acceptance.asking.requests import Answer, Request
+    from rke2_acceptance.asking.requests import Request
     from rke2_acceptance.drills.recovery import UndoFailed
     from rke2_acceptance.gates import Gate
     from rke2_acceptance.inventory.cluster import Cluster, Node
@@ -85,7 +84,7 @@ class Run:
     @cached_property
     def asker(self) -> RemoteAsker:
         """The one bastion connection; importing it is left until something is asked."""
-        from rke2_acceptance.session.connect import connect  # noqa: PLC0415
+        from rke2_acceptance.session.connect import connect
 
         return connect(self.cluster, self.live)
 
@@ -140,12 +139,12 @@ class Run:
                 self.asker.ask(list(requests))
         if first:
             self.anchor()
-        self._identify()
+        self.identify()
         deviations.tell(self, phase)
         self.asker.used()
         self.live.clear()
 
-    def _identify(self) -> None:
+    def identify(self) -> None:
         """Bind the run to the cluster it sees; what was recorded of another one does not count.
 
         Any control plane can tell: the first one is asked with the batch, the others only when it
@@ -236,49 +235,30 @@ class Run:
             raise NotRun(Verdict.BLOCKED, blocked.why(self, gate, node, lacking))
         if gate.authorized and not recalled:
             self.drilling.admit(gate)
+            assert self.current is not None
+            self.current.admitted = True
+
+    def in_drill(self) -> bool:
+        """Whether what runs now is a drill, authorized and admitted."""
+        return self.current is not None and self.current.admitted
 
     def finish(self, attempt: Attempt) -> GateRecord:
         """Decide the gate, once, and write its line."""
-        verdict, summary = decide(attempt)
-        record = GateRecord(
-            gate=attempt.gate.id,
-            node=attempt.node.name if attempt.node else None,
-            verdict=verdict,
-            summary=summary,
-            identity=self.identity,
-            evidence=evidence.of(
-                first_and_last(attempt.answers),
-                self.cluster.limits.evidence_cap_bytes,
-                folder=self.ledger.folder,
-            ),
-            facts=attempt.facts,
-            started=attempt.started,
-            seconds=round(attempt.seconds, 3),
-            stop=attempt.gate.stop,
-            section=attempt.gate.section,
-            title=attempt.gate.title,
-            deviation=attempt.gate.deviation,
-        )
+        record = record_of(attempt, self.cluster, self.identity, self.ledger.folder)
+        verdict = record.verdict
         self.verdicts[attempt.key] = verdict
-        if verdict.supersedes:
-            self._counting[attempt.key] = verdict
         self.records.append(record)
-        self._facts[attempt.key] = record.facts
-        self.write(Kind.GATE, identity=self.identity, **record.fields())
+        if not attempt.gate.own:
+            if verdict.supersedes:
+                self._counting[attempt.key] = verdict
+            self._facts[attempt.key] = record.facts
+            self.write(Kind.GATE, identity=self.identity, **record.fields())
         self.current = None
         return record
 
     def finish_undo(self, decided: GateRecord, failed: UndoFailed) -> GateRecord:
         """A failed undo is a line of its own, beside its drill's."""
-        record = replace(
-            decided,
-            gate=f"{decided.gate}{UNDO}",
-            verdict=Verdict.FAIL if failed.known else Verdict.UNKNOWN,
-            summary=" ".join(str(failed).split()),
-            facts={},
-            title=UNDO_TITLE,
-            deviation=None,
-        )
+        record = record_of_undo(decided, failed)
         self.records.append(record)
         self.write(Kind.GATE, identity=self.identity, **record.fields())
         return record
@@ -291,12 +271,3 @@ class Run:
         self.write(Kind.RUN_END, status=status, verdicts=found)
         if self.phase is not None:
             self.anchor()
-
-
-def first_and_last(answers: Sequence[Answer]) -> list[Answer]:
-    """Of what a wait asked again and again, the first answer and the last."""
-    by_request: dict[Request, list[Answer]] = {}
-    for answer in answers:
-        by_request.setdefault(answer.request, []).append(answer)
-    ends = {id(each) for found in by_request.values() for each in (found[0], found[-1])}
-    return [answer for answer in answers if id(answer) in ends]

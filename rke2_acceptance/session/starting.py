@@ -8,22 +8,75 @@ import platform
 import shlex
 import subprocess
 import sys
+from importlib.metadata import version
 from pathlib import Path
 from typing import TYPE_CHECKING
+
+import pytest
 
 from rke2_acceptance.applylog.counting import history
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import Kind
 from rke2_acceptance.inventory.cluster import Role
-from rke2_acceptance.session.order import attesting, recalling
+from rke2_acceptance.inventory.installation import COMMAND, INSTALLED, PROGRAM
+from rke2_acceptance.session import target
+from rke2_acceptance.session.changes.drills import Drilling, seconds_of
+from rke2_acceptance.session.marks import claim_of, key_of, node_of
+from rke2_acceptance.session.order import attesting, recalling, selection
 from rke2_acceptance.session.run import Run
+from rke2_acceptance.session.state import CLUSTER
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping
 
     from rke2_acceptance.gates import Gate
     from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.session.commands.dry_run import Section
+    from rke2_acceptance.session.interrupts import Interruptions
+
+
+def of_session(
+    config: pytest.Config, gates: list[pytest.Item], interruptions: Interruptions
+) -> Run:
+    """Start the run that the command line describes.
+
+    Raises:
+        pytest.UsageError: the log cannot be gone on with; nothing was contacted.
+    """
+    chosen = [(gate, node_of(item), key_of(item)) for item in gates if (gate := claim_of(item))]
+    named = selection.gate_ids(config.option.scope, "--scope")
+    scope = frozenset(named or (gate.id for gate, _, _ in chosen if gate.authorized))
+    try:
+        run = start(
+            cluster=config.stash[CLUSTER],
+            reports=Path(config.option.reports),
+            selected=chosen,
+            operator=operator_name(config.option.operator),
+            report=Path(config.option.htmlpath).name if config.option.htmlpath else None,
+            texts=attesting.parsed(config.option.attest),
+            authorized=scope if config.option.authorize else (),
+        )
+    except (LedgerError, pytest.UsageError) as error:
+        target.drop_report(config)
+        raise pytest.UsageError(str(error)) from None
+
+    def plan() -> Iterator[Section]:
+        from rke2_acceptance.session.commands.dry_run import sections
+
+        return sections(run.cluster, gates)
+
+    run.drilling = Drilling(
+        run,
+        interruptions,
+        name=config.option.authorize,
+        scope=scope,
+        window=seconds_of(config.option.window)
+        if config.option.window
+        else run.cluster.limits.authorization_window,
+        plan=plan,
+    )
+    return run
 
 
 def start(
@@ -58,7 +111,7 @@ def start(
         ledger=ledger,
         selected=selected,
         operator=operator,
-        command=shlex.join(["pytest", *sys.argv[1:]]),
+        command=shlex.join([COMMAND.gates, *sys.argv[1:]]),
         report=report,
         stated=attesting.made(texts, operator),
         notes=[*ledger.notes, *_unfinished(ledger)],
@@ -72,7 +125,7 @@ def start(
         commit=suite_commit(),
         operator=operator,
         command=run.command,
-        gates=[key for _, _, key in selected],
+        gates=[key for gate, _, key in selected if not gate.own],
         nodes={
             each.value: [node.name for node in cluster.nodes if node.role is each] for each in Role
         },
@@ -107,6 +160,9 @@ def operator_name(given: str | None) -> str:
 
 def suite_commit() -> str:
     """The suite's own commit, `-dirty` when the checkout has changes; `unknown` outside git."""
+    if INSTALLED:
+        # Whatever repository the environment lies in is somebody else's.
+        return f"{PROGRAM} {version(PROGRAM)}"
     try:
         found = subprocess.run(
             ["git", "describe", "--always", "--dirty", "--abbrev=12"],

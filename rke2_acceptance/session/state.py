@@ -1,10 +1,12 @@
-"""Where the session keeps its state on pytest's config: typed keys, nothing else."""
+"""Where the session keeps its state on pytest's config."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
 import pytest
+
+from rke2_acceptance.inventory.verdicts import Undecided
 
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster
@@ -17,3 +19,16 @@ SELECTED: pytest.StashKey[list[pytest.Item]] = pytest.StashKey()
 INTERRUPTIONS: pytest.StashKey[Interruptions] = pytest.StashKey()
 RUN: pytest.StashKey[Run] = pytest.StashKey()
 PING_FAILED: pytest.StashKey[bool] = pytest.StashKey()
+REPORT_TROUBLE: pytest.StashKey[list[str]] = pytest.StashKey()
+TAKEN: pytest.StashKey[bool] = pytest.StashKey()
+
+
+def current_run(config: pytest.Config) -> Run:
+    """The run that asks the cluster.
+
+    Raises:
+        Undecided: there is none, for no test was seen to need one.
+    """
+    if RUN not in config.stash:
+        raise Undecided("no cluster is being asked: take the fixture as an argument of the test")
+    return config.stash[RUN]

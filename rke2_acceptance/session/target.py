@@ -1,4 +1,4 @@
-"""Which cluster this run asks: the inventory, and where the choice came from."""
+"""Which cluster this run asks: its inventory is read, its report is placed."""
 
 from __future__ import annotations
 
@@ -9,45 +9,52 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.inventory.file import InventoryError, load
+from rke2_acceptance.applylog.redaction import environment_secrets
+from rke2_acceptance.session import choice
 from rke2_acceptance.session.order.selection import selection_name
+from rke2_acceptance.session.refusals import refuse_senseless, refuse_switches
+from rke2_acceptance.session.state import CLUSTER, SOURCE, TAKEN
 
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster
 
-DEFAULT = Path("inventories/default.yaml")
-HOW = (
-    "no target: name the cluster with --inventory=PATH (or $RKE2_INVENTORY, or "
-    f"{DEFAULT}), or rehearse on the embedded lab with --lab"
-)
 
-
-def choose(config: pytest.Config) -> tuple[Path, str] | None:
-    """The inventory file and where the choice came from, or None when nothing was chosen.
-
-    `--lab` beats `--inventory`: the lab's plugin has put its own inventory in that option.
-    """
-    option: str | None = config.getoption("inventory")
-    if config.getoption("lab"):
-        return (Path(option), "--lab") if option else None
-    if option:
-        return Path(option), "--inventory"
-    if named := os.environ.get("RKE2_INVENTORY"):
-        return Path(named), "$RKE2_INVENTORY"
-    default = config.rootpath / DEFAULT
-    return (default, str(DEFAULT)) if default.exists() else None
-
-
-def read(path: Path) -> Cluster:
-    """The cluster of that inventory.
+def cluster(config: pytest.Config) -> Cluster | None:
+    """The cluster of the chosen inventory, read once; None if there is no target.
 
     Raises:
         pytest.UsageError: the file has a mistake; names file, line and key.
     """
-    try:
-        return load(path)
-    except InventoryError as error:
-        raise pytest.UsageError(str(error)) from None
+    if CLUSTER not in config.stash and (chosen := choice.inventory(config)):
+        from rke2_acceptance.inventory.file import InventoryError, load
+
+        path, source = chosen
+        try:
+            config.stash[CLUSTER] = load(path)
+        except InventoryError as error:
+            raise pytest.UsageError(str(error)) from None
+        config.stash[SOURCE] = f"{path} (from {source})"
+    return config.stash.get(CLUSTER, None)
+
+
+def take(config: pytest.Config) -> None:
+    """Make the run ours: refuse what would weaken it, read the inventory, place the report.
+
+    Raises:
+        pytest.UsageError: a switch, the inventory or the reports folder has a mistake.
+    """
+    config.stash[TAKEN] = True
+    environment_secrets.learn(os.environ)
+    refuse_senseless(config)
+    lists = choice.only_lists(config)
+    if not lists:
+        refuse_switches(config)
+    found, option = cluster(config), config.option
+    if found and not (
+        lists or option.plan or option.ping or option.clear_latch or option.release_lock
+    ):
+        os.umask(0o077)
+        place_report(config, found.name)
 
 
 def place_report(config: pytest.Config, cluster: str) -> None:

@@ -45,7 +45,7 @@ def test_each_limit_limits_something() -> None:
     """A number that nobody reads is a promise that nobody keeps."""
     texts = [
         path.read_text()
-        for folder in ("fixtures", "tests")
+        for folder in ("rke2_acceptance", "fixtures", "tests")
         for path in (ROOT / folder).rglob("*.py")
         if path.name != "limits.py"
     ]

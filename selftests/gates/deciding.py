@@ -12,7 +12,7 @@ from rke2_acceptance.asking.observation import BoundObservation
 from rke2_acceptance.asking.waits import eventually
 from rke2_acceptance.gates import lookup
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.session.batch import NOUNS
+from rke2_acceptance.session.observers import OBSERVERS, observer
 from selftests.gates.world import ROOT, World
 
 if TYPE_CHECKING:
@@ -93,7 +93,7 @@ def decide(
         "applied_before": before,
         "standing": standing or {},
         "statement": nobody_states_it,
-        **{noun: observer(world.cluster, world) for noun, observer in NOUNS.items()},
+        **{noun: observer(noun)(world.cluster, world) for noun in OBSERVERS},
     }
     if node:
         given["node"] = world.cluster.node(node)
@@ -115,7 +115,7 @@ def observations_used(
     world: World, gate: str, node: str, monkeypatch: pytest.MonkeyPatch
 ) -> set[str]:
     """The `noun.observation` names a gate's body really asks."""
-    nouns = {observer: noun for noun, observer in NOUNS.items()}
+    nouns = {observer(noun): noun for noun in OBSERVERS}
     used: set[str] = set()
     call = BoundObservation.__call__
 

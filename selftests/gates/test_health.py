@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rke2_acceptance.gates import GATES, Each, Phase, lookup
-from rke2_acceptance.session.batch import NOUNS, requests_of
+from rke2_acceptance.session.batch import requests_of
+from rke2_acceptance.session.observers import observer
 from selftests.gates.deciding import bodies, decide, observations_used
 from selftests.gates.texts import CPS
 from selftests.gates.world import World, healthy
@@ -66,7 +67,7 @@ def follow_ups(entry: Gate, world: World) -> Iterator[Request]:
     for name in entry.asks:
         noun, _, verb = name.partition(".")
         args = () if verb != "keepalived" else (world.cluster.first_control_plane,)
-        yield from getattr(NOUNS[noun], verb).then(world.cluster, *args)
+        yield from getattr(observer(noun), verb).then(world.cluster, *args)
 
 
 @pytest.mark.parametrize("gate", READ_ONLY)

@@ -68,7 +68,7 @@ def test_fixtures():
 
 def test_what_a_gate_reaches_through_its_fixtures(tmp_path):
     (tmp_path / "test_own.py").write_text(
-        "from rke2_acceptance.session.marks import gate\n"
+        "from fixtures.session.marks import gate\n"
         "@gate('C.5')\n"
         "def test_members(request):\n"
         f"    for name in {list(offered('member'))}:\n"
@@ -142,3 +142,11 @@ def test_keys_and_values(kind, tmp_path):
 def test_defaults_of_the_limits():
     limits = {key: detail for key, detail in offered("inventory").items() if detail}
     assert limits == {key: f"default={getattr(Limits(), key.split('.')[1])}" for key in limits}
+
+
+@pytest.mark.parametrize(
+    "part", ["fixtures.session.guard", "fixtures.session.provide", "lab.plugin"]
+)
+def test_no_part_is_switched_off_by_its_old_name(part, tmp_path):
+    ended = suite("--lab", f"--reports={tmp_path}", "--gate=0.7", "-p", f"no:{part}")
+    assert ended.status == 4, ended.text

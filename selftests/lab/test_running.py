@@ -24,9 +24,8 @@ if TYPE_CHECKING:
 ROOT = Path(__file__).resolve().parents[2]
 _RUNNER = """
 import sys, time
-from pathlib import Path
 from rke2_acceptance.lab.child import Child
-child = Child.start(Path(sys.argv[1]), sys.argv[2:])
+child = Child.start(sys.argv[1:])
 print(child.process.pid, flush=True)
 time.sleep(60)
 """
@@ -94,7 +93,6 @@ def test_a_killed_runner_leaves_no_lab(tmp_path: Path) -> None:
             sys.executable,
             "-c",
             _RUNNER,
-            str(ROOT),
             f"--reports={tmp_path}",
         ],
         cwd=ROOT,
@@ -111,7 +109,7 @@ def test_a_killed_runner_leaves_no_lab(tmp_path: Path) -> None:
 
 
 def test_several_side_by_side(tmp_path: Path) -> None:
-    labs = [Child.start(ROOT, [f"--reports={tmp_path}"]) for _ in range(3)]
+    labs = [Child.start([f"--reports={tmp_path}"]) for _ in range(3)]
     try:
         inventories = {lab.inventory for lab in labs}
         assert len(inventories) == 3
@@ -159,10 +157,10 @@ def test_mistakes_end_with_one_line(arguments: list[str], said: str, tmp_path: P
 
 def test_a_child_that_cannot_start_says_why(tmp_path: Path) -> None:
     with pytest.raises(LabFailed, match="the scenario cannot be read"):
-        Child.start(ROOT, [f"--reports={tmp_path}", "--scenario=/nowhere.yaml"])
+        Child.start([f"--reports={tmp_path}", "--scenario=/nowhere.yaml"])
     (tmp_path / "file").write_text("")
     with pytest.raises(LabFailed, match=r"Not a directory|File exists"):
-        Child.start(ROOT, [f"--reports={tmp_path / 'file'}"])
+        Child.start([f"--reports={tmp_path / 'file'}"])
 
 
 def test_the_foreground_says_how_to_get_in(tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ from selftests.project.tree import ROOT, parsed
 def gates_with(fixture: str) -> set[str]:
     """Ids of the gates whose test takes that fixture, or one that takes it."""
     through = {fixture} | {
-        each.name for each in _functions("fixtures/session", "*.py") if fixture in _taken(each)
+        each.name for each in _functions("fixtures", "*.py") if fixture in _taken(each)
     }
     return {_gate(test) for test in _functions("tests", "test_*.py") if _taken(test) & through}
 

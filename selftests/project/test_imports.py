@@ -4,54 +4,40 @@ from __future__ import annotations
 
 import subprocess
 import sys
+from collections import Counter
 from graphlib import CycleError, TopologicalSorter
+from itertools import pairwise
 
 import pytest
 
 from selftests.project.tree import ROOT, imports, modules
 
-# What each part may import of the project besides itself (docs/architecture.md has the picture).
-MAY_IMPORT = {
-    "fixtures": (),
-    "fixtures.core": (),
-    "rke2_acceptance.gates": ("fixtures.core",),
-    "rke2_acceptance.session.options": (),
-    "fixtures.applylog": ("fixtures.core", "rke2_acceptance.gates"),
-    "fixtures.remote": ("fixtures.core",),
-    "fixtures.observe": ("fixtures.core", "fixtures.remote"),
-    "fixtures.judge": ("fixtures.core", "rke2_acceptance.gates", "fixtures.observe"),
-    "fixtures.drills": (
-        "fixtures.core",
-        "rke2_acceptance.gates",
-        "fixtures.judge",
-        "fixtures.observe",
-        "fixtures.remote",
-    ),
-    "fixtures.trials": (
-        "fixtures.core",
-        "fixtures.drills",
-        "fixtures.judge",
-        "fixtures.observe",
-    ),
-    "fixtures.session": ("fixtures",),
-    "tests": (
-        "fixtures.core",
-        "fixtures.drills",
-        "rke2_acceptance.gates",
-        "fixtures.judge",
-        "fixtures.observe",
-        "rke2_acceptance.session.marks",
-        "fixtures.trials",
-    ),
-    "lab": ("rke2_acceptance.inventory.cluster",),
-    "machines": ("rke2_acceptance.inventory.cluster",),
+# Each room and those right below it; it may import what they may (docs/architecture.md).
+SUBJECTS = [
+    f"subjects.{name}"
+    for name in (
+        *("nodes", "pods", "etcd", "vip", "control_plane", "workers", "preconditions"),
+        *("cilium", "argocd", "secrets", "ceph", "restore"),
+    )
+]
+BELOW = {
+    "inventory": [],
+    "gates": ["inventory"],
+    "asking": ["inventory"],
+    "applylog": ["asking", "gates"],
+    "report": ["applylog"],
+    "reach": ["asking"],
+    "drills": ["reach"],
+    "short_lived": ["drills"],
+    **{upper: [lower] for lower, upper in pairwise(["short_lived", *SUBJECTS])},
+    "session": [SUBJECTS[-1], "report"],
+    "cli": ["session"],
+    "lab": ["inventory"],
+    "machines": ["inventory"],
+    "fixtures": ["session"],
+    "tests": [SUBJECTS[-1], "gates"],
 }
-TOUCHES_PYTEST = (
-    "fixtures.session",
-    "rke2_acceptance.session.options",
-    "rke2_acceptance.lab.plugin",
-    "tests",
-)
+TOUCHES_PYTEST = ("session", "fixtures", "lab.plugin", "tests")
 # testinfra itself is a pytest plugin and so always there; its backends are not.
 HEAVY = {
     "paramiko",
@@ -66,12 +52,16 @@ HEAVY = {
 
 def part_of(module: str) -> str:
     """The longest part of the table a module belongs to."""
-    parts = [part for part in MAY_IMPORT if within(module, part)]
+    parts = [part for part in BELOW if within(module, part)]
     return max(parts, key=len, default="")
 
 
 def within(module: str, part: str) -> bool:
-    return module == part or module.startswith(f"{part}.")
+    return f"{module}.".removeprefix("rke2_acceptance.").startswith(f"{part}.")
+
+
+def may_import(part: str) -> set[str]:
+    return {part}.union(*map(may_import, BELOW.get(part, ())))
 
 
 def own(module: str) -> frozenset[str]:
@@ -79,19 +69,24 @@ def own(module: str) -> frozenset[str]:
 
 
 def test_every_module_belongs_to_a_part() -> None:
-    homeless = [name for name in modules() if part_of(name) in ("", "fixtures")]
-    assert homeless == ["fixtures"], "say here and in docs/architecture.md what it may import"
+    homeless = [name for name in modules() if not part_of(name)]
+    assert homeless == ["rke2_acceptance", "rke2_acceptance.subjects"], "give it a room"
 
 
 def test_imports_point_one_way() -> None:
     wrong = {}
     for module in modules():
         part = part_of(module)
-        allowed = (part, *MAY_IMPORT[part])
+        allowed = may_import(part) | ({"session.marks"} if part == "tests" else set())
         against = [name for name in own(module) if not any(within(name, each) for each in allowed)]
         if against:
             wrong[module] = sorted(against)
     assert not wrong
+
+
+def test_no_folder_of_the_package_has_more_than_twenty_files():
+    counts = Counter(path.parent for path in (ROOT / "rke2_acceptance").rglob("*.py"))
+    assert {folder: count for folder, count in counts.items() if count > 20} == {}
 
 
 def test_pytest_is_known_to_the_session_only() -> None:
@@ -105,9 +100,8 @@ def test_pytest_is_known_to_the_session_only() -> None:
 
 
 def test_no_import_cycles() -> None:
-    packages = {name for name in modules() if modules()[name].name == "__init__.py"}
     graph = {
-        name: imports(path, run_time=True) & modules().keys() - packages - {name}
+        name: imports(path, run_time=True) & modules().keys() - {name}
         for name, path in modules().items()
     }
     try:

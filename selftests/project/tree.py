@@ -7,7 +7,7 @@ from functools import cache
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-PACKAGES = ("fixtures", "lab", "machines", "tests")
+PACKAGES = ("rke2_acceptance", "fixtures", "lab", "machines", "tests")
 CHECKED = (*PACKAGES, "bench", "docs", "selftests")
 
 
@@ -52,12 +52,17 @@ def parsed(path: Path) -> ast.Module:
 def imports(path: Path, *, run_time: bool = False) -> frozenset[str]:
     """Dotted names a file imports; `from package import module` is the module.
 
-    With `run_time`, those of `if TYPE_CHECKING:` and of function bodies are left out.
+    With `run_time`, those of `if TYPE_CHECKING:` are left out.
     """
     known = modules()
     found: set[str] = set()
     tree = parsed(path)
-    for node in tree.body if run_time else ast.walk(tree):
+    typing = [
+        each
+        for each in tree.body
+        if run_time and isinstance(each, ast.If) and ast.unparse(each.test) == "TYPE_CHECKING"
+    ]
+    for node in (node for each in tree.body if each not in typing for node in ast.walk(each)):
         if isinstance(node, ast.Import):
             found |= {alias.name for alias in node.names}
         elif isinstance(node, ast.ImportFrom):

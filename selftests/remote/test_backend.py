@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any
 
 import pytest
 
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.reach.backend import testinfra_host as on_host
-from rke2_acceptance.reach.errors import LinkError
+from rke2_acceptance.reach.host import ClusterHost
 
 if TYPE_CHECKING:
     from selftests.remote.conftest import Site
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 @pytest.fixture
 def cp01(site: Site) -> Any:
-    return on_host(site.link(), "rke-cp01")
+    return ClusterHost(site.asker(), "rke-cp01")
 
 
 def test_run_keeps_streams_apart_and_255_is_an_exit_code(cp01: Any) -> None:
@@ -30,16 +30,14 @@ def test_modules_work(site: Site, cp01: Any) -> None:
         "test -e /etc/hosts": (0, b"", b""),
         "test -e /etc/none": (1, b"", b""),
         "stat -Lc %a /etc/hosts": (0, b"644\n", b""),
-        "uname -s": (0, b"Linux\n", b""),
-        "uname -m": (0, b"x86_64\n", b""),
-        "test -d /run/systemd/system/": (0, b"", b""),
+        "LC_ALL=C stat -Lc %F -- /etc/none": (1, b"", b"stat: No such file or directory\n"),
         "systemctl is-active keepalived": (0, b"active\n", b""),
     }
     assert cp01.file("/etc/hosts").exists
     assert not cp01.file("/etc/none").exists
     assert cp01.file("/etc/hosts").mode == 0o644
     asked = len(site.cp01.commands)
-    cp01.run("exit 0")
+    assert cp01.service("keepalived").is_running
     assert len(site.cp01.commands) == asked + 1
 
 
@@ -57,7 +55,7 @@ def test_sudo_never_asks_for_a_password(site: Site, cp01: Any) -> None:
 
 
 def test_a_lost_link_is_no_exit_code(cp01: Any) -> None:
-    with pytest.raises(LinkError, match="the connection was lost after"):
+    with pytest.raises(Undecided, match="the connection was lost after"):
         cp01.run("cut")
 
 
@@ -69,15 +67,21 @@ def test_bytes_that_are_not_utf_8_are_said_when_read_as_text(cp01: Any) -> None:
 
 
 def test_output_beyond_the_cap_is_not_judged(site: Site) -> None:
-    host = on_host(site.link(read_cap_bytes=10), "rke-cp01")
+    host = ClusterHost(site.asker(read_cap_bytes=10), "rke-cp01")
     with pytest.raises(Undecided, match="printed 90 bytes more than the read cap"):
         host.run("out 100")
 
 
 def test_answers_are_evidence(site: Site) -> None:
     asker = site.asker()
-    host = on_host(asker.bastion, "rke-cp01", note=asker.note)
+    host = ClusterHost(asker, "rke-cp01")
     host.run("exit 3")
     (answer,) = asker.used()
     assert getattr(answer, "rc", None) == 3
     assert asker.bastion.connections == 1
+
+
+def test_root_is_for_the_thread_that_asked_for_it(site, cp01):
+    with cp01.sudo(), ThreadPoolExecutor() as beside:
+        beside.submit(cp01.run, "id").result()
+    assert site.cp01.commands == ["id"]

@@ -71,6 +71,10 @@ def answer(store: Store, target: Target) -> Answer:
             )
         except ValueError as error:
             return bad_request(str(error))
+        if target.asked("watch").lower() in {"true", "1"}:
+            # A server may end a watch at any time: this one does after what is there.
+            events = (json.dumps({"type": "ADDED", "object": item}) + "\n" for item in items)
+            return Answer(200, "".join(events))
         for item in items:
             # Items of a typed list carry neither kind nor version on the wire.
             item.pop("kind", None)

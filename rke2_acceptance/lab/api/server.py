@@ -71,6 +71,17 @@ _CHECKS = (
     "shutdown",
 )
 _ONLY_READYZ = frozenset({"etcd-readiness", "informer-sync", "shutdown"})
+_VERSION = {
+    "major": "1",
+    "minor": "36",
+    "gitVersion": layout.RKE2,
+    "gitCommit": "0" * 40,
+    "gitTreeState": "clean",
+    "buildDate": "1970-01-01T00:00:00Z",
+    "goVersion": "go1.26",
+    "compiler": "gc",
+    "platform": "linux/amd64",
+}
 _NEED_ETCD = frozenset({"etcd", "etcd-readiness"})
 
 
@@ -94,7 +105,7 @@ def answer(
     if name in ("readyz", "livez", "healthz"):
         return _health(world, host, name, verbose="verbose" in url.query)
     if name == "version":
-        return document(200, {"gitVersion": layout.RKE2, "major": "1", "minor": "36"})
+        return document(200, _VERSION)
     if not world.etcd_serves(host):
         return failure(
             504,

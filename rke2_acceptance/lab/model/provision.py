@@ -76,6 +76,7 @@ def system(host: Host) -> None:
     files.file("/proc/sys/kernel/random/boot_id", boot_id, 0o444)
     files.file("/etc/os-release", _OS_RELEASE.encode())
     files.file("/etc/hosts", f"127.0.0.1 localhost\n127.0.1.1 {host.name}\n".encode())
+    files.folder("/run/systemd/system", 0o755)
     files.folder("/root", 0o700)
     files.folder("/tmp", 0o1777)  # noqa: S108 a path on a host of the lab
     files.folder("/home/ubuntu", 0o750, "ubuntu")

@@ -103,12 +103,15 @@ async def wc(call: Call) -> int:
 
 
 async def sha256sum(call: Call) -> int:
-    """`sha256sum FILES…`."""
-    options = split(call.arguments, flags=("-b",), name="sha256sum", refuse=INVALID)
+    """`sha256sum FILES…`, and `md5sum`."""
+    options = split(call.arguments, flags=("-b",), name=call.name, refuse=INVALID)
     contents, rc = await inputs(call, options.rest)
     for path, content in contents:
-        call.say(f"{hashlib.sha256(content).hexdigest()}  {path}")
+        call.say(f"{hashlib.new(call.name.removesuffix('sum'), content).hexdigest()}  {path}")
     return rc
+
+
+md5sum = sha256sum
 
 
 async def readlink(call: Call) -> int:

@@ -75,7 +75,7 @@ async def ls(call: Call) -> int:
     """`ls [-l] [-a] [-d] [-1] PATHS…`."""
     options = split(
         call.arguments,
-        flags=("-l", "-a", "-A", "-d", "-1", "-h", "-n"),
+        flags=("-l", "-a", "-A", "-d", "-1", "-h", "-n", "-q"),
         name="ls",
         refuse=INVALID,
         rc=2,

@@ -25,12 +25,13 @@ _COMMANDS = {
 }
 # etcd listens on loopback and the node's own address, the others on every address.
 _BOUND = frozenset({"etcd"})
+_LONG = {"--listening": "-l", "--numeric": "-n", "--tcp": "-t"}
 
 
 async def ss(call: Call) -> int:
     """`ss -Hltn ['( sport = :A or sport = :B )']`."""
     options = split(
-        call.arguments,
+        [_LONG.get(word, word) for word in call.arguments],
         flags=("-H", "-l", "-t", "-n", "-p", "-4"),
         name="ss",
         refuse="ss: invalid option -- '{letter}'",

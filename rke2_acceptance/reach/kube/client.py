@@ -62,7 +62,14 @@ class Client:
         self._dial_wire = dial
 
     def send(
-        self, method: str, path: str, deadline: Deadline, cap: int, body: str | None = None
+        self,
+        method: str,
+        path: str,
+        deadline: Deadline,
+        cap: int,
+        body: str | None = None,
+        *,
+        content_type: str | None = None,
     ) -> tuple[int, bytes]:
         """Status and body of the answer, whatever they are; `cap` bytes it may have.
 
@@ -75,7 +82,8 @@ class Client:
         self._at_work.allowance = cap + _HEADERS
         headers = {"Accept": "application/json"}
         if body is not None:
-            headers["Content-Type"] = _PATCH if method == "PATCH" else "application/json"
+            usual = _PATCH if method == "PATCH" else "application/json"
+            headers["Content-Type"] = content_type or usual
         document = None if body is None else json.loads(body)
         serialized = self._api.param_serialize(
             method, path, header_params=headers, body=document, auth_settings=[]

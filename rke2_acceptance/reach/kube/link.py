@@ -238,7 +238,14 @@ def _sent(
             lambda path, room: client.send("GET", path, deadline, room), request.path, cap
         )
     try:
-        return client.send(request.method, request.path, deadline, cap, request.body)
+        return client.send(
+            request.method,
+            request.path,
+            deadline,
+            cap,
+            request.body,
+            content_type=request.content_type,
+        )
     except (RefusedError, LinkError) as error:
         if not client.sent:
             raise

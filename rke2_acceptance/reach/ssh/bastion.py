@@ -91,6 +91,11 @@ class BastionLink:
             peer = Peer(node.name, node.address, node.port, node.user)
             self._hosts[node.name] = HostLink(self, self._node_link(peer), via=self._bastion)
 
+    @property
+    def names(self) -> list[str]:
+        """The hosts that can be asked."""
+        return list(self._hosts)
+
     def host(self, name: str) -> HostLink:
         """The host of that inventory name.
 

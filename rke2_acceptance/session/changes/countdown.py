@@ -10,6 +10,7 @@ from rke2_acceptance.asking.commands import KUBECTL, UNIT_KUBECTL
 from rke2_acceptance.asking.requests import KUBERNETES, HostCommand, KubeChange, line_of
 from rke2_acceptance.drills.placeholders import shown
 from rke2_acceptance.drills.plan import Asked, Remark
+from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.session.outcomes import Interrupted
 
 if TYPE_CHECKING:
@@ -55,7 +56,7 @@ def announcement(cluster: Cluster, given: Authorization, plan: Iterable[Section]
         if section.gate and section.gate.id in given.scope:
             yield f"{section.key}  {section.gate.title}"
             yield from (f"  {shown(line)}" for line in _in_short(section))
-    yield "pytest --plan with the same selection shows every command."
+    yield f"{COMMAND.gates} --plan with the same selection shows every command."
 
 
 def _in_short(section: Section) -> Iterator[str]:

@@ -18,7 +18,7 @@ from rke2_acceptance.drills.plan import Asked, PaperAsker
 from rke2_acceptance.gates import barrier
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.reach.copying import Copy
-from rke2_acceptance.session.batch import NOUNS, follow_ups_of, requests_of
+from rke2_acceptance.session.batch import follow_ups_of, requests_of
 from rke2_acceptance.session.changes.health import HEALTH
 from rke2_acceptance.session.leftovers import (
     changed_objects,
@@ -27,6 +27,7 @@ from rke2_acceptance.session.leftovers import (
     volumes,
 )
 from rke2_acceptance.session.marks import gate_of, key_of, node_of
+from rke2_acceptance.session.observers import OBSERVERS, RENAMED, observer
 from rke2_acceptance.short_lived.dry_run import PaperTrial, draft_removal
 from rke2_acceptance.subjects.ceph.csi.volume_life import VolumeLife
 from rke2_acceptance.subjects.nodes.identity import Identity
@@ -105,7 +106,8 @@ class _Drafting:
             )
         if any(gate.authorized for gate, _ in gates):
             yield self._released()
-        yield self._aftermath()
+        if gates:
+            yield self._aftermath()
 
     def _anchored(self) -> Iterator[Section]:
         """What the bastion of a real cluster is told of the log."""
@@ -187,7 +189,7 @@ class _Drafting:
         if "node" in wanted:
             stage["node"] = node_of(item)
         try:
-            test(**{name: stage[name] for name in wanted})
+            test(**{name: stage[RENAMED.get(name, name)] for name in wanted})
         except Exception:
             # What a test makes of blanks says nothing, neither of the cluster nor of the test.
             return False
@@ -197,12 +199,12 @@ class _Drafting:
         return True
 
     def _stage(self, gate: Gate) -> dict[str, Any]:
-        """What stands for the fixtures of `provide`."""
+        """What stands for the fixtures."""
         cluster, asker = self._cluster, self._asker
         began = Began(EPOCH, 0)
         own_secret = OwnSecret(cluster, asker, RUN, partial(_announced, asker))
         return {
-            **{name: noun(cluster, asker) for name, noun in NOUNS.items()},
+            **{name: observer(name)(cluster, asker) for name in OBSERVERS},
             "cluster": cluster,
             "record": _unrecorded,
             "wait": self._wait,

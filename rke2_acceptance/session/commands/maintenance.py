@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from rke2_acceptance.inventory.installation import COMMAND
+from rke2_acceptance.session.choice import HOW
 from rke2_acceptance.session.state import CLUSTER
-from rke2_acceptance.session.target import HOW
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -69,14 +70,14 @@ def _do(
     who: str,
     states: tuple[str, str],
 ) -> str:
-    from rke2_acceptance.applylog.errors import LedgerError  # noqa: PLC0415
-    from rke2_acceptance.applylog.ledger import Ledger  # noqa: PLC0415
-    from rke2_acceptance.applylog.record import Kind  # noqa: PLC0415
-    from rke2_acceptance.drills.locks import Locks  # noqa: PLC0415
-    from rke2_acceptance.inventory.verdicts import Undecided  # noqa: PLC0415
-    from rke2_acceptance.session.connect import connect  # noqa: PLC0415
-    from rke2_acceptance.session.output.live import LiveLine  # noqa: PLC0415
-    from rke2_acceptance.session.starting import operator_name  # noqa: PLC0415
+    from rke2_acceptance.applylog.errors import LedgerError
+    from rke2_acceptance.applylog.ledger import Ledger
+    from rke2_acceptance.applylog.record import Kind
+    from rke2_acceptance.drills.locks import Locks
+    from rke2_acceptance.inventory.verdicts import Undecided
+    from rke2_acceptance.session.connect import connect
+    from rke2_acceptance.session.output.live import LiveLine
+    from rke2_acceptance.session.starting import operator_name
 
     asker = connect(cluster, LiveLine())
     try:
@@ -93,7 +94,7 @@ def _do(
 
 
 def _clear(cluster: Cluster, asker: Asker, flags: Locks) -> str:
-    from rke2_acceptance.subjects.restore.freeze import unlatch  # noqa: PLC0415
+    from rke2_acceptance.subjects.restore.freeze import unlatch
 
     held = flags.content("latch") if "latch" in flags.names() else "it was not set"
     unlatch(cluster, asker)
@@ -103,9 +104,9 @@ def _clear(cluster: Cluster, asker: Asker, flags: Locks) -> str:
 
 def _standing(cluster: Cluster, asker: Asker, flags: Locks) -> str:
     """What of the CLEANUP STOPs is to be said beside it: no option ends one."""
-    from rke2_acceptance.inventory.verdicts import Undecided  # noqa: PLC0415
-    from rke2_acceptance.subjects.secrets.cleanup_judge import Event, credentials  # noqa: PLC0415
-    from rke2_acceptance.subjects.secrets.cleanup_stop import PREFIX, SharedStop  # noqa: PLC0415
+    from rke2_acceptance.inventory.verdicts import Undecided
+    from rke2_acceptance.subjects.secrets.cleanup_judge import Event, credentials
+    from rke2_acceptance.subjects.secrets.cleanup_stop import PREFIX, SharedStop
 
     stand, names = [], flags.names()
     for gate in (each.gate for each in credentials(cluster) if f"{PREFIX}{each.gate}" in names):
@@ -115,7 +116,9 @@ def _standing(cluster: Cluster, asker: Asker, flags: Locks) -> str:
             stand.append(str(undecided))
             continue
         if told and told["state"] == Event.SET:
-            stand.append(f"the CLEANUP STOP of {gate} stands: only `pytest --gate={gate}` ends it")
+            stand.append(
+                f"the CLEANUP STOP of {gate} stands: only `{COMMAND.gates} --gate={gate}` ends it"
+            )
     return "".join(f"; {each}" for each in stand)
 
 

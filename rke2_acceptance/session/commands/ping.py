@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from rke2_acceptance.session.choice import HOW
 from rke2_acceptance.session.state import CLUSTER, PING_FAILED
-from rke2_acceptance.session.target import HOW
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -32,10 +32,10 @@ def instead(session: pytest.Session) -> bool:
 
 
 def _ping(config: pytest.Config) -> Iterator[tuple[bool, str]]:
-    from rke2_acceptance.reach.ping import ping  # noqa: PLC0415
-    from rke2_acceptance.session.connect import connect  # noqa: PLC0415
-    from rke2_acceptance.session.output.live import LiveLine  # noqa: PLC0415
-    from rke2_acceptance.session.output.reporting import clean  # noqa: PLC0415
+    from rke2_acceptance.reach.ping import ping
+    from rke2_acceptance.session.connect import connect
+    from rke2_acceptance.session.output.live import LiveLine
+    from rke2_acceptance.session.output.reporting import clean
 
     live = LiveLine()
     cluster = config.stash[CLUSTER]

@@ -9,6 +9,7 @@ from rke2_acceptance.asking.requests import KUBERNETES, ApiGet, HostCommand, Tcp
 from rke2_acceptance.drills.placeholders import shown
 from rke2_acceptance.drills.plan import Asked, Remark
 from rke2_acceptance.session.commands.dry_run import sections
+from rke2_acceptance.session.marks import CHECK, key_of
 from rke2_acceptance.session.state import CLUSTER
 
 if TYPE_CHECKING:
@@ -46,6 +47,10 @@ def lines(config: pytest.Config, items: Sequence[pytest.Item]) -> Iterator[str]:
         yield from _section(section)
         asked = (entry for entry in section.entries if isinstance(entry, Asked))
         sent += len(section.batch) + sum(len(entry.requests) for entry in asked)
+    if checks := [key_of(item) for item in items if CHECK in item.stash]:
+        yield ""
+        yield "checks of your own: a plan does not run them, and cannot know what they will ask"
+        yield from (f"  {key}" for key in checks)
     yield ""
     yield f"{sent} requests; nothing was contacted, nothing was logged."
 

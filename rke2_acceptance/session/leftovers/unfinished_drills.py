@@ -11,6 +11,7 @@ from rke2_acceptance.asking.findings import all_of
 from rke2_acceptance.asking.milestones import LOOKED_AFTER
 from rke2_acceptance.drills.locks import Locks
 from rke2_acceptance.drills.units import DrillUnits
+from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.session.leftovers.changed_objects import undo_dead, undo_edit
 from rke2_acceptance.subjects.control_plane.health import unhealthy
@@ -99,7 +100,7 @@ def _next_steps(drill: Unfinished, worker: Node | None, cluster: Cluster) -> Ite
     elif drill.objects:
         yield (
             "it changed an object of the API and nothing on any host: "
-            f"`pytest --gate={drill.gate}` says what there is now"
+            f"`{COMMAND.gates} --gate={drill.gate}` says what there is now"
         )
     elif worker is None and drill.changed:
         yield (
@@ -170,7 +171,7 @@ def _flags(flags: Locks) -> Iterator[str]:
         yield (
             f"the lock is held by {held.get('name', 'nobody known')} (run {held.get('run')}, since "
             f"{held.get('at')}, from {held.get('host')}): ask them; if that run is dead, "
-            'release it by name: pytest --release-lock="NAME: reason"'
+            f'release it by name: {COMMAND.gates} --release-lock="NAME: reason"'
         )
     if "latch" in names:
         yield f"the latch is set: {flags.content('latch')}"

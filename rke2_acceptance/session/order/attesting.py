@@ -9,6 +9,7 @@ import pytest
 
 from rke2_acceptance.applylog.describe import STATEMENT
 from rke2_acceptance.gates import lookup
+from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.statements import Statement
 from rke2_acceptance.inventory.verdicts import Undecided, Verdict
 from rke2_acceptance.session.marks import gate_of
@@ -113,7 +114,8 @@ def missing(gate: Gate) -> Undecided:
     """Why an attested gate without a statement is undecided, and how to make one."""
     return Undecided(
         f"nobody has stated it: {gate.title}; look, then state it by name: "
-        f'pytest --gate={gate.id} --attest="{gate.id}=what was seen, and where" --operator=NAME'
+        f'{COMMAND.gates} --gate={gate.id} --attest="{gate.id}=what was seen, and where" '
+        "--operator=NAME"
     )
 
 

@@ -6,6 +6,7 @@ import shlex
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.gates import Phase, about_cluster, lookup, of_phase
+from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.report import advice
 from rke2_acceptance.session.order.prerequisites import in_short, missing, names_needed, unsatisfied
 
@@ -33,7 +34,7 @@ def why(run: Run, gate: Gate, node: Node | None, lacking: list[str]) -> str:
     options = first_of_all(gate, node, run.cluster, run.standing)
     if not options:
         return said
-    command = shlex.join(["pytest", *options, *advice.target_of(run.command)])
+    command = shlex.join([COMMAND.gates, *options, *advice.target_of(run.command)])
     run.type_first = run.type_first or command
     return f"{said}; type first: {command}"
 

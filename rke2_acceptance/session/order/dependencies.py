@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 def mark(item: pytest.Item) -> None:
     """Name the gate, and those it needs."""
-    from rke2_acceptance.session.order.prerequisites import names_needed  # noqa: PLC0415
+    from rke2_acceptance.session.order.prerequisites import names_needed
 
     cluster = item.config.stash.get(CLUSTER, None)
     gate = gate_of(item)
@@ -32,9 +32,9 @@ def mark(item: pytest.Item) -> None:
 
 def tell(item: pytest.Item, run: Run) -> None:
     """Give the plugin the computed results, so that its skip and ours never disagree."""
-    from pytest_dependency import DependencyItemStatus, DependencyManager  # noqa: PLC0415
+    from pytest_dependency import DependencyItemStatus, DependencyManager
 
-    from rke2_acceptance.session.order.prerequisites import satisfies  # noqa: PLC0415
+    from rke2_acceptance.session.order.prerequisites import satisfies
 
     manager = DependencyManager.getManager(item, "session")
     for key, verdict in run.standing.items():

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rke2_acceptance.gates import GATES, Each, lookup
+from rke2_acceptance.session.choice import takes
 from rke2_acceptance.session.marks import gate_of, key_of
 
 if TYPE_CHECKING:
@@ -56,9 +57,15 @@ def parametrize(metafunc: pytest.Metafunc, cluster: Cluster | None) -> None:
     gate = lookup(marker.args[0])
     if cluster is None:
         metafunc.parametrize("node", [None], ids=[f"each-{gate.each.value}"])
+        return
+    nodes = nodes_of(gate, cluster)
+    names = [node.name for node in nodes]
+    if takes(metafunc.definition, "host"):
+        metafunc.parametrize(
+            ("node", "host"), list(zip(nodes, names, strict=True)), ids=names, indirect=["host"]
+        )
     else:
-        nodes = nodes_of(gate, cluster)
-        metafunc.parametrize("node", nodes, ids=[node.name for node in nodes])
+        metafunc.parametrize("node", nodes, ids=names)
 
 
 def keep_named(config: pytest.Config, items: list[pytest.Item], ids: list[str]) -> None:

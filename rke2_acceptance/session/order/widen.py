@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
 
 from rke2_acceptance.gates import carries
+from rke2_acceptance.inventory.installation import COMMAND, SUITE
 from rke2_acceptance.session.marks import gate_of, key_of, node_of
 from rke2_acceptance.session.order.prerequisites import names_needed, unsatisfied
 from rke2_acceptance.session.state import CLUSTER
@@ -21,8 +23,12 @@ COLLECTED: pytest.StashKey[list[pytest.Item]] = pytest.StashKey()
 
 def widen(config: pytest.Config) -> None:
     """Collect every gate, and remember which paths were asked for."""
-    config.stash[ASKED] = [str(Path(config.invocation_params.dir, arg)) for arg in config.args]
-    config.args[:] = [str(config.rootpath / "tests")]
+    config.stash[ASKED] = [
+        os.path.normpath(config.invocation_params.dir / arg) for arg in config.args
+    ]
+    gates = SUITE / "tests"
+    own = [arg for arg in config.stash[ASKED] if not Path(arg).resolve().is_relative_to(gates)]
+    config.args[:] = [str(gates), *(arg for arg in own if Path(arg).resolve() != SUITE)]
 
 
 def remember(config: pytest.Config, items: list[pytest.Item]) -> None:
@@ -59,7 +65,7 @@ def add_missing(session: pytest.Session) -> None:
             if wanted is not None and wanted.drill:
                 raise pytest.UsageError(
                     f"{key_of(item)} needs {key}, which is a drill: run it yourself, with a named "
-                    f"authorization: pytest --gate={wanted.id} --authorize=NAME"
+                    f"authorization: {COMMAND.gates} --gate={wanted.id} --authorize=NAME"
                 )
             chosen[key] = prerequisite
             queue.append(prerequisite)
@@ -69,8 +75,8 @@ def add_missing(session: pytest.Session) -> None:
 
 def _standing(config: pytest.Config, cluster: str) -> dict[str, Verdict]:
     """What the log says of the cluster as it was last identified."""
-    from rke2_acceptance.applylog.counting import history  # noqa: PLC0415
-    from rke2_acceptance.applylog.reading import read  # noqa: PLC0415
+    from rke2_acceptance.applylog.counting import history
+    from rke2_acceptance.applylog.reading import read
 
     lines = list(read(Path(config.option.reports) / cluster))
     latest = history.latest(lines, history.last_identity(lines))
@@ -78,5 +84,5 @@ def _standing(config: pytest.Config, cluster: str) -> dict[str, Verdict]:
 
 
 def _asked_for(item: pytest.Item, asked: list[str]) -> bool:
-    full = str(item.config.rootpath / item.nodeid)
+    full = f"{item.path}::{item.nodeid.partition('::')[2]}"
     return any(full == arg or full.startswith((f"{arg}/", f"{arg}::", f"{arg}[")) for arg in asked)

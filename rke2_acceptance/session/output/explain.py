@@ -20,7 +20,7 @@ from rke2_acceptance.asking.requests import (
     line_of,
 )
 from rke2_acceptance.inventory.verdicts import Verdict
-from rke2_acceptance.session.run import first_and_last
+from rke2_acceptance.session.records import first_and_last
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -40,6 +40,8 @@ def explain(attempt: Attempt, verdict: Verdict, said: str) -> str:
         lines += ["", "asked:"]
         for answer in first_and_last(attempt.answers):
             lines += _asked(answer)
+    if attempt.gate.own:
+        return "\n".join(lines)
     if verdict is Verdict.FAIL:
         lines += ["", f"STOP (runbook, {attempt.gate.section}): {attempt.gate.stop}"]
     elif verdict is Verdict.UNKNOWN:

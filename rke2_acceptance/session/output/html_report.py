@@ -1,52 +1,46 @@
-"""The per-run report: pytest-html's page, with gates for rows and evidence for details.
-
-pytest-html writes what it is given as it is, so everything given to it here is made by
-`applylog.markup`, which escapes. It builds its rows after a test's teardown, one per part that it
-finds interesting; a gate has exactly one, carried by the part that went wrong first.
-"""
+"""When the reports are begun and finished: this run's, the cumulative one, a killed run's."""
 
 from __future__ import annotations
 
-from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from rke2_acceptance.session.state import CLUSTER, RUN, SELECTED
+from rke2_acceptance.session.state import CLUSTER, REPORT_TROUBLE, RUN
+from rke2_acceptance.session.target import drop_report
 
 if TYPE_CHECKING:
     from collections.abc import Generator
 
-    from rke2_acceptance.applylog.record import GateRecord, Line
     from rke2_acceptance.session.run import Run
-
-BUDGET: Final = 750_000
-"""Characters of evidence in one report; pytest-html makes up to six of one of them."""
-
-_LEAST: Final = 500
-_TROUBLE: pytest.StashKey[list[str]] = pytest.StashKey()
-_ROW: Final = "rke2_row"
-_NO_LOG: Final = ["No log output captured."]
-_HEADINGS: Final = (
-    '<th class="sortable" data-column-type="testId">Gate</th>',
-    '<th class="sortable" data-column-type="verdict">Verdict</th>',
-    '<th class="sortable" data-column-type="node">Node</th>',
-    "<th>Summary</th>",
-    "<th>Duration</th>",
-    '<th class="sortable hidden" data-column-type="result">Result</th><th>Started (UTC)</th>',
-)
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_sessionstart(session: pytest.Session) -> None:
     """Join in when gates are decided and pytest-html writes a report of it."""
     config = session.config
-    config.stash[_TROUBLE] = []
+    config.stash[REPORT_TROUBLE] = []
     if CLUSTER in config.stash and getattr(config.option, "htmlpath", None):
+        from rke2_acceptance.session.output.html_rows import GateReport
+
         _clean_environment(config)
         config.pluginmanager.register(GateReport(config), "rke2-gate-report")
+
+
+def begin_late(session: pytest.Session) -> None:
+    """Start the report of a run that became ours only by what it selected."""
+    from pytest_html.basereport import BaseReport
+    from pytest_html.plugin import pytest_configure
+
+    config = session.config
+    drop_report(config)
+    pytest_sessionstart(session)
+    pytest_configure(config)
+    for plugin in config.pluginmanager.get_plugins():
+        if isinstance(plugin, BaseReport):
+            plugin.pytest_sessionstart(session)
 
 
 @pytest.hookimpl
@@ -55,13 +49,13 @@ def pytest_runtestloop(session: pytest.Session) -> None:
     run = session.config.stash.get(RUN, None)
     if run is None:
         return
-    from rke2_acceptance.applylog.errors import LedgerError  # noqa: PLC0415
-    from rke2_acceptance.report.pages import render  # noqa: PLC0415
+    from rke2_acceptance.applylog.errors import LedgerError
+    from rke2_acceptance.report.pages import render
 
     try:
         render.unreported(run.ledger.folder, datetime.now(UTC), running=run.ledger.run)
     except LedgerError as error:
-        session.config.stash[_TROUBLE].append(str(error))
+        session.config.stash[REPORT_TROUBLE].append(str(error))
 
 
 # Innermost, so that pytest's own summary is still printed when a report cannot be written.
@@ -71,7 +65,7 @@ def pytest_sessionfinish(session: pytest.Session) -> Generator[None]:
     run = session.config.stash.get(RUN, None)
     if run is None:
         return (yield)
-    trouble = session.config.stash[_TROUBLE]
+    trouble = session.config.stash[REPORT_TROUBLE]
     try:
         yield
     except OSError as error:
@@ -83,170 +77,12 @@ def pytest_terminal_summary(
     terminalreporter: pytest.TerminalReporter, config: pytest.Config
 ) -> None:
     """Say which report is missing or incomplete; the log has everything nevertheless."""
-    for each in config.stash.get(_TROUBLE, []):
+    for each in config.stash.get(REPORT_TROUBLE, []):
         terminalreporter.write_line(f"report: {each}", yellow=True)
 
 
-class GateReport:
-    """pytest-html's hooks, for a run that decides gates."""
-
-    def __init__(self, config: pytest.Config) -> None:
-        self._config = config
-        self._parts: dict[str, list[pytest.TestReport]] = {}
-        self._bearers: set[int] = set()
-
-    @pytest.hookimpl(tryfirst=True)
-    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        """After teardown, choose the part that carries the row and give it the evidence."""
-        parts = self._parts.setdefault(report.nodeid, [])
-        parts.append(report)
-        if report.when != "teardown":
-            return
-        bearer = _bearer(parts)
-        self._bearers.add(id(bearer))
-        record: GateRecord | None = getattr(report, "rke2", None)
-        if record is not None:
-            vars(bearer)[_ROW] = _redacted(record)
-            vars(bearer)["extras"] = [self._evidence(vars(bearer)[_ROW])]
-
-    @pytest.hookimpl(optionalhook=True)
-    def pytest_html_report_title(self, report: Any) -> None:
-        """Name the cluster and the selection."""
-        name = Path(self._config.option.htmlpath).stem
-        report.title = f"{self._config.stash[CLUSTER].name}: {name}"
-
-    @pytest.hookimpl(optionalhook=True)
-    def pytest_html_results_table_header(self, cells: list[str]) -> None:
-        """Our columns.
-
-        pytest-html's filters need its own result, hidden in the last cell: a cell of its own would
-        count as a column.
-        """
-        cells[:] = _HEADINGS
-
-    @pytest.hookimpl(optionalhook=True)
-    def pytest_html_results_table_row(self, report: Any, cells: list[str]) -> None:
-        """One row a gate, whatever parts of its test there are."""
-        if report.when != "collect" and id(report) not in self._bearers:
-            cells.clear()
-            return
-        outcome = next((cell for cell in cells if "col-result" in cell), "")
-        *own, last = _cells(report)
-        cells[:] = [*own, outcome.replace("col-result", "col-result hidden") + last]
-
-    @pytest.hookimpl(optionalhook=True)
-    def pytest_html_results_table_html(self, report: Any, data: list[str]) -> None:
-        """No word about a log that does not exist, nor about a skip that the row explains."""
-        if hasattr(report, _ROW) and (report.skipped or data == _NO_LOG):
-            data.clear()
-
-    @pytest.hookimpl(optionalhook=True)
-    def pytest_html_results_summary(self, prefix: list[str]) -> None:
-        """Run header, counts, and the first bad observation."""
-        run = self._config.stash.get(RUN, None)
-        if run is None:
-            return
-        from rke2_acceptance.applylog.counting import (
-            done,
-            history,
-        )
-        from rke2_acceptance.applylog.errors import LedgerError  # noqa: PLC0415
-        from rke2_acceptance.report.pages import (
-            definition_of_done,  # noqa: PLC0415
-            fragments,
-            run_parts,
-        )
-        from rke2_acceptance.report.pages.markup import element  # noqa: PLC0415
-
-        try:
-            lines = list(run.ledger.lines())
-        except LedgerError as error:
-            self._config.stash[_TROUBLE].append(str(error))
-            return
-        (mine,) = (each for each in history.runs(lines) if each.id == run.ledger.run)
-        undecided = len(run.selected) - len(run.verdicts)
-        prefix.append(
-            element(
-                "div",
-                fragments.run_header(run_parts.header_of(mine)),
-                fragments.strip(mine.records, undecided=undecided),
-                fragments.notes(run.notes),
-                definition_of_done.folded(done.of(lines)),
-                class_="page",
-            )
-        )
-
-    def _lines(self, record: GateRecord) -> list[Line]:
-        """This run's lines, for a gate that may have changed something."""
-        from rke2_acceptance.applylog.errors import LedgerError  # noqa: PLC0415
-        from rke2_acceptance.gates import GATES  # noqa: PLC0415
-
-        run = self._config.stash.get(RUN, None)
-        if run is None or record.gate not in {gate.id for gate in GATES if gate.authorized}:
-            return []
-        try:
-            return [line for line in run.ledger.lines() if line.run == run.ledger.run]
-        except LedgerError as error:
-            self._config.stash[_TROUBLE].append(str(error))
-            return []
-
-    def _evidence(self, record: GateRecord) -> dict[str, Any]:
-        from rke2_acceptance.report.pages.evidence import cap_for  # noqa: PLC0415
-        from rke2_acceptance.report.pages.fragments import gate_detail  # noqa: PLC0415
-
-        share = BUDGET // max(1, len(self._config.stash.get(SELECTED, [])))
-        cap = max(_LEAST, cap_for([record], share))
-        content = gate_detail(record, cap, self._lines(record), anchored=True)
-        return {"format_type": "html", "name": "", "content": content, "extension": "html"}
-
-
-def _redacted(record: GateRecord) -> GateRecord:
-    """The record as the log has it."""
-    from rke2_acceptance.applylog.redaction.redact import REDACTOR, redact  # noqa: PLC0415
-
-    return replace(
-        record,
-        summary=redact(record.summary),
-        facts=REDACTOR.fields(record.facts),
-        evidence=[REDACTOR.fields(entry) for entry in record.evidence],
-    )
-
-
-def _bearer(parts: list[pytest.TestReport]) -> pytest.TestReport:
-    for outcome in ("failed", "skipped"):
-        for part in parts:
-            if part.outcome == outcome:
-                return part
-    return next((part for part in parts if part.when == "call"), parts[-1])
-
-
-def _cells(report: Any) -> list[str]:
-    from rke2_acceptance.applylog.visible import one_line  # noqa: PLC0415
-    from rke2_acceptance.report.pages import evidence as exhibits  # noqa: PLC0415
-    from rke2_acceptance.report.pages import fragments  # noqa: PLC0415
-    from rke2_acceptance.report.pages.markup import element  # noqa: PLC0415
-
-    record: GateRecord | None = getattr(report, _ROW, None)
-    if record is None:
-        texts = (report.nodeid, str(report.outcome), "", "", "", "")
-        shown = [one_line(each) for each in texts]
-    else:
-        shown = [
-            record.gate,
-            fragments.badge(record.verdict),
-            record.node or "",
-            one_line(record.summary),
-            exhibits.duration(record.seconds),
-            fragments.utc(record.started),
-        ]
-    columns = ("testId", "verdict", "node", "summary", "seconds", "started")
-    return [
-        element("td", each, class_=f"col-{name}") for name, each in zip(columns, shown, strict=True)
-    ]
-
-
 def _finish(config: pytest.Config, run: Run, trouble: list[str]) -> None:
-    from rke2_acceptance.applylog.errors import LedgerError  # noqa: PLC0415
+    from rke2_acceptance.applylog.errors import LedgerError
     from rke2_acceptance.report.pages import (
         render,
         sealing,
@@ -266,13 +102,13 @@ def _finish(config: pytest.Config, run: Run, trouble: list[str]) -> None:
 def _clean_environment(config: pytest.Config) -> None:
     """Redact and escape pytest-metadata's table, which pytest-html does not."""
     try:
-        from pytest_metadata.plugin import (  # type: ignore[import-untyped]  # noqa: PLC0415
+        from pytest_metadata.plugin import (  # type: ignore[import-untyped]
             metadata_key,
         )
     except ImportError:
         return
-    from rke2_acceptance.applylog.redaction.redact import REDACTOR  # noqa: PLC0415
-    from rke2_acceptance.report.pages.markup import text  # noqa: PLC0415
+    from rke2_acceptance.applylog.redaction.redact import REDACTOR
+    from rke2_acceptance.report.pages.markup import text
 
     table: dict[str, Any] = config.stash.get(metadata_key, {})
     for name, value in REDACTOR.fields(table).items():

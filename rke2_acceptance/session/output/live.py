@@ -78,6 +78,6 @@ class LiveLine:
 
 
 def _plain(text: str) -> str:
-    from rke2_acceptance.applylog.redaction.redact import redact  # noqa: PLC0415
+    from rke2_acceptance.applylog.redaction.redact import redact
 
     return "".join(char for char in redact(text) if char.isprintable())

@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 def annotate(item: pytest.Item, report: pytest.TestReport, attempt: Attempt, run: Run) -> None:
     """Explain a part of a gate's test; after its teardown, decide and record the gate."""
     verdict, _ = decide(attempt)
-    if report.failed:
-        said = message(attempt.raised[report.when])
+    if report.failed and report.when in attempt.raised:
+        said = message(attempt.raised[report.when], own=attempt.gate.own)
         report.longrepr = clean(explain(attempt, verdict, said))
     elif report.skipped and isinstance(report.longrepr, tuple):
         path, line, _ = item.location

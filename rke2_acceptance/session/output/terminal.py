@@ -11,6 +11,7 @@ import pytest
 
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.gates import GATES
+from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.session.state import CLUSTER, RUN, SOURCE
 
@@ -41,6 +42,13 @@ def pytest_report_header(config: pytest.Config) -> list[str]:
     ]
 
 
+def tell_target(config: pytest.Config) -> None:
+    """The same for a run that became ours after its header was printed."""
+    if reporter := _reporter(config):
+        for line in pytest_report_header(config):
+            reporter.write_line(line)
+
+
 def _reporter(config: pytest.Config) -> pytest.TerminalReporter:
     reporter: pytest.TerminalReporter = config.pluginmanager.getplugin("terminalreporter")
     return reporter
@@ -54,7 +62,7 @@ def pytest_report_teststatus(
     verdict = getattr(report, "rke2_verdict", None)
     if verdict is None:
         return None
-    from rke2_acceptance.session.output.reporting import SHOWN  # noqa: PLC0415
+    from rke2_acceptance.session.output.reporting import SHOWN
 
     letter, markup = SHOWN[verdict]
     decided = report.when == "call" or report.outcome != "passed"
@@ -79,7 +87,7 @@ class GateLines:
         record: GateRecord | None = getattr(report, "rke2", None)
         if record is None or report.when != "teardown":
             return
-        from rke2_acceptance.session.output.reporting import SHOWN, clean  # noqa: PLC0415
+        from rke2_acceptance.session.output.reporting import SHOWN, clean
 
         _, markup = SHOWN[record.verdict]
         self._reporter.ensure_newline()
@@ -90,7 +98,7 @@ class GateLines:
 
 def tell_notes(config: pytest.Config, run: Run) -> None:
     """Say now what was noted since it was last said."""
-    from rke2_acceptance.session.output.reporting import clean  # noqa: PLC0415
+    from rke2_acceptance.session.output.reporting import clean
 
     reporter = _reporter(config)
     if reporter is None or run.told == len(run.notes):
@@ -130,7 +138,7 @@ def pytest_terminal_summary(
 
 def summary(run: Run, config: pytest.Config) -> list[str]:
     """The closing lines of a run."""
-    from rke2_acceptance.session.output.reporting import clean  # noqa: PLC0415
+    from rke2_acceptance.session.output.reporting import clean
 
     counts = Counter(run.verdicts.values())
     undecided = len(run.selected) - len(run.verdicts)
@@ -140,7 +148,7 @@ def summary(run: Run, config: pytest.Config) -> list[str]:
     lines = [f"{len(run.selected)} selected: {', '.join(said)}"]
     if first := _first_bad(run.records):
         lines.append(f"first bad observation: {first.key} {first.verdict}: {clean(first.summary)}")
-        if first.verdict is Verdict.FAIL:
+        if first.verdict is Verdict.FAIL and first.stop:
             lines.append(f"STOP (runbook, {first.section}): {first.stop}")
     elif run.type_first:
         lines.append(f"BLOCKED by what was not decided before; type first: {run.type_first}")
@@ -150,7 +158,7 @@ def summary(run: Run, config: pytest.Config) -> list[str]:
         )
         lines.append(
             f"UNAUTHORIZED: {drills} did not run; authorize them by name (--authorize=NAME) or "
-            f"re-check without drills: pytest -m {shlex.quote(_without_drills(config))}"
+            f"re-check without drills: {COMMAND.gates} -m {shlex.quote(_without_drills(config))}"
         )
     if run.broken_log:
         lines.append(f"STOPPED: the apply log cannot be written: {clean(run.broken_log)}")
@@ -163,10 +171,10 @@ def summary(run: Run, config: pytest.Config) -> list[str]:
 
 def _done(run: Run) -> list[str]:
     """The Definition of Done, after a run of the entire runbook."""
-    from rke2_acceptance.applylog.counting import done  # noqa: PLC0415
-    from rke2_acceptance.report.pages import definition_of_done  # noqa: PLC0415
+    from rke2_acceptance.applylog.counting import done
+    from rke2_acceptance.report.pages import definition_of_done
 
-    asked = {gate.phase for gate, _, _ in run.selected}
+    asked = {gate.phase for gate, _, _ in run.selected if not gate.own}
     if asked != {gate.phase for gate in GATES}:
         return []
     try:

@@ -153,6 +153,7 @@ def _pod_status(shape: PodShape, since: str) -> Object:
         "containerStatuses": [
             {
                 "image": shape.image,
+                "imageID": "",
                 "name": name,
                 "ready": running,
                 "restartCount": 0,

@@ -1,0 +1,31 @@
+"""Where the suite's own files are, and what somebody types to run it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+PROGRAM: Final = "rke2-acceptance"
+PACKAGE: Final = Path(__file__).resolve().parents[1]
+INSTALLED: Final = (PACKAGE / "suite").is_dir()
+SUITE: Final = PACKAGE / "suite" if INSTALLED else PACKAGE.parent
+"""The folder that holds `tests/`, `fixtures/`, `conftest.py` and `pyproject.toml`."""
+
+
+@dataclass(slots=True)
+class Commands:
+    """How a text that says what to type begins: with the command that was used."""
+
+    gates: str = "pytest"
+    log: str = "python -m fixtures.applylog"
+    lab: str = "python -m lab"
+
+    def use_program(self) -> None:
+        """From now on they name the installed command."""
+        self.gates, self.log, self.lab = PROGRAM, f"{PROGRAM} log", f"{PROGRAM} lab"
+
+
+COMMAND: Final = Commands()
+if INSTALLED:
+    COMMAND.use_program()

@@ -1,0 +1,1 @@
+"""An operator's own checks: tests without `@gate`, decided by the same rules."""

@@ -1,0 +1,91 @@
+"""Around an operator's own check: what pytest alone would let pass is not green here."""
+
+from __future__ import annotations
+
+import inspect
+import threading
+from typing import TYPE_CHECKING
+
+import pytest
+
+from rke2_acceptance.drills.locks import Refused
+from rke2_acceptance.inventory.verdicts import Undecided, Verdict
+from rke2_acceptance.session.guard import run_of
+from rke2_acceptance.session.marks import CHECK, host_of
+from rke2_acceptance.session.outcomes import NotRun
+from rke2_acceptance.session.state import RUN
+
+if TYPE_CHECKING:
+    from collections.abc import Generator
+
+    from rke2_acceptance.session.run import Run
+
+_BEGUN: pytest.StashKey[bool] = pytest.StashKey()
+_OWED: pytest.StashKey[dict[str, list[str]]] = pytest.StashKey()
+
+
+def admit(item: pytest.Item, run: Run) -> None:
+    """Let a check run; one that is a drill needs what a gate's drill needs.
+
+    Raises:
+        NotRun: BLOCKED by latch, STOP file or lock, or UNAUTHORIZED.
+        Undecided: it would not be run.
+    """
+    assert run.current is not None
+    config, check = item.config, run.current.gate
+    run.current.host = host_of(item)
+    if _BEGUN not in config.stash:
+        config.stash[_BEGUN] = True
+        config.hook.rke2_phase_starting(config=config, phase="checks")
+        run.asker.forget()
+    function = getattr(item, "function", None)
+    if inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function):
+        raise Undecided("an `async def` is never run: write it as a plain function")
+    if check.authorized:
+        run.drilling.forbid_latched()
+        if run.drilling.means(check) and run.identity is None:
+            run.identify()
+        run.drilling.admit(check)
+        try:
+            run.drilling.flags.lock()
+        except Refused as refusal:
+            raise NotRun(Verdict.BLOCKED, str(refusal)) from None
+        run.current.admitted = True
+    run.asker.used()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_fixture_setup(
+    fixturedef: pytest.FixtureDef[object], request: pytest.FixtureRequest
+) -> Generator[None, object, object]:
+    """A fixture's value outlives its first test, and so does what it was made without."""
+    run = request.config.stash.get(RUN, None)
+    if run is None:
+        return (yield)
+    before = set(run.asker.unanswered)
+    value = yield
+    owed = [why for asked, why in run.asker.unanswered.items() if asked not in before]
+    request.config.stash.setdefault(_OWED, {})[fixturedef.argname] = owed
+    return value
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
+    """What a check's threads raise is its own; a question without an answer is never green."""
+    run = run_of(item)
+    if run is None:
+        return (yield)
+    in_threads: list[threading.ExceptHookArgs] = []
+    with pytest.MonkeyPatch.context() as patch:
+        if CHECK in item.stash:
+            patch.setattr(threading, "excepthook", in_threads.append)
+            # Else pytest shortens a secret to its two ends, and redaction no longer knows it.
+            patch.setattr(item.config.option, "verbose", 2)
+        yield
+    for each in in_threads:
+        if isinstance(each.exc_value, Exception | pytest.fail.Exception):
+            raise each.exc_value
+    owed = item.config.stash.get(_OWED, {})
+    of_fixtures = (why for name in getattr(item, "fixturenames", ()) for why in owed.get(name, ()))
+    for why in (*run.asker.unanswered.values(), *of_fixtures):
+        raise Undecided(f"the test went on without an answer: {why}")

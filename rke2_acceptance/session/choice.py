@@ -1,0 +1,90 @@
+"""Whether a run means a cluster of ours, and which inventory names it. It reads no file."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+from rke2_acceptance.inventory.installation import SUITE
+
+DEFAULT: Final = Path("inventories/default.yaml")
+HOW: Final = (
+    "no target: name the cluster with --inventory=PATH (or $RKE2_INVENTORY, or "
+    f"{DEFAULT}), or rehearse on the embedded lab with --lab"
+)
+FIXTURES: Final = "rke2_acceptance._fixtures"
+"""The private name under which the files of `fixtures/` are loaded."""
+
+
+def inventory(config: pytest.Config) -> tuple[Path, str] | None:
+    """The inventory file and where the choice came from, or None when nothing was chosen.
+
+    `--lab` beats `--inventory`: the lab's plugin has put its own inventory in that option.
+    """
+    option: str | None = config.option.inventory
+    if config.option.lab:
+        return (Path(option), "--lab") if option else None
+    if option:
+        return Path(option), "--inventory"
+    if exported := os.environ.get("RKE2_INVENTORY"):
+        return Path(exported), "$RKE2_INVENTORY"
+    for folder in (config.rootpath, config.invocation_params.dir):
+        if (folder / DEFAULT).exists():
+            return folder / DEFAULT, str(DEFAULT)
+    return None
+
+
+def named(config: pytest.Config) -> bool:
+    """Whether the command line itself speaks of a cluster."""
+    option = config.option
+    texts = (option.inventory, option.clear_latch, option.release_lock, option.authorize)
+    switches = (option.lab, option.scenario, option.ping, option.plan, option.gate)
+    return any(switches) or any(text is not None for text in texts)
+
+
+def meant(config: pytest.Config) -> bool:
+    """Whether the run is ours before anything is collected: it names a cluster, or the gates.
+
+    Any other run becomes ours by selecting a test that asks the cluster: an exported
+    RKE2_INVENTORY takes over nobody's unit tests.
+    """
+    paths = [
+        Path(config.invocation_params.dir, arg.split("::")[0]).resolve() for arg in config.args
+    ]
+    if paths and all(path.is_relative_to(SUITE / "selftests") for path in paths):
+        return False
+    return named(config) or any(
+        path == SUITE or path.is_relative_to(SUITE / "tests") for path in paths
+    )
+
+
+def of_testinfra(config: pytest.Config) -> bool:
+    """Whether the command line names a target of testinfra's own."""
+    return any(
+        config.getoption(each, None) for each in ("hosts", "connection", "ansible_inventory")
+    )
+
+
+def only_lists(config: pytest.Config) -> bool:
+    """Whether no test will run."""
+    lists = ("collectonly", "help", "markers", "showfixtures", "show_fixtures_per_test")
+    return any(config.getoption(each, None) for each in lists)
+
+
+def takes(item: pytest.Item, name: str) -> bool:
+    """Whether the test takes our fixture of that name, or an operator's own that wraps it."""
+    if isinstance(item, pytest.Function):
+        for each in reversed(item._fixtureinfo.name2fixturedefs.get(name, ())):
+            if each.func.__module__.startswith(FIXTURES):
+                return True
+            if name not in each.argnames:
+                break
+    return False
+
+
+def asks_the_cluster(item: pytest.Item) -> bool:
+    """Whether it takes any fixture of ours."""
+    return any(takes(item, name) for name in getattr(item, "fixturenames", ()))

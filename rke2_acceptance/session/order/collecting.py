@@ -1,0 +1,46 @@
+"""Collects the gates: quickly, and no file of which nothing can be selected."""
+
+from __future__ import annotations
+
+import gc
+import re
+from typing import TYPE_CHECKING, Final
+
+import pytest
+
+from rke2_acceptance.gates import GATES
+from rke2_acceptance.inventory.installation import SUITE
+from rke2_acceptance.session.order import selection
+
+if TYPE_CHECKING:
+    from collections.abc import Generator
+    from pathlib import Path
+
+_PHASES: Final = re.compile(r"gate_\w+( or gate_\w+)*( and not \w+)*")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
+    """Importing makes many objects and no garbage: looking for some is a third of the time."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Leave out a file that has nothing but gates, and none of the chosen ones."""
+    option = config.option
+    ours = collection_path.suffix == ".py" and collection_path.is_relative_to(SUITE / "tests")
+    if not ours or option.with_prerequisites:
+        return None
+    phases = re.findall(r"gate_\w+", option.markexpr) if _PHASES.fullmatch(option.markexpr) else []
+    wanted = selection.gate_ids(option.gate, "--gate") or [
+        gate.id for gate in GATES if gate.phase.marker in phases
+    ]
+    text = collection_path.read_text("utf-8", "replace")
+    decided = re.findall(r'@gate\("([^"]+)"\)', text)
+    plain = decided and len(decided) == text.count("def test_") and "mark." not in text
+    return True if wanted and plain and set(wanted).isdisjoint(decided) else None

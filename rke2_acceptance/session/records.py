@@ -1,0 +1,66 @@
+"""What is recorded of a decided gate."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.applylog import evidence
+from rke2_acceptance.applylog.counting.undos import UNDO, UNDO_TITLE
+from rke2_acceptance.applylog.record import GateRecord
+from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.session.outcomes import Attempt, decide
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+    from pathlib import Path
+
+    from rke2_acceptance.asking.requests import Answer, Request
+    from rke2_acceptance.drills.recovery import UndoFailed
+    from rke2_acceptance.inventory.cluster import Cluster
+
+
+def record_of(attempt: Attempt, cluster: Cluster, identity: str | None, folder: Path) -> GateRecord:
+    """Its verdict with the evidence; long streams become files in the log's folder."""
+    verdict, summary = decide(attempt)
+    return GateRecord(
+        gate=attempt.gate.id,
+        node=attempt.node.name if attempt.node else attempt.host,
+        verdict=verdict,
+        summary=summary,
+        identity=identity,
+        evidence=evidence.of(
+            first_and_last(attempt.answers),
+            cluster.limits.evidence_cap_bytes,
+            folder=folder,
+        ),
+        facts=attempt.facts,
+        started=attempt.started,
+        seconds=round(attempt.seconds, 3),
+        stop=attempt.gate.stop,
+        section=attempt.gate.section,
+        title=attempt.gate.title,
+        deviation=attempt.gate.deviation,
+    )
+
+
+def record_of_undo(decided: GateRecord, failed: UndoFailed) -> GateRecord:
+    """The failed undo of that drill."""
+    return replace(
+        decided,
+        gate=f"{decided.gate}{UNDO}",
+        verdict=Verdict.FAIL if failed.known else Verdict.UNKNOWN,
+        summary=" ".join(str(failed).split()),
+        facts={},
+        title=UNDO_TITLE,
+        deviation=None,
+    )
+
+
+def first_and_last(answers: Sequence[Answer]) -> list[Answer]:
+    """Of what a wait asked again and again, the first answer and the last."""
+    by_request: dict[Request, list[Answer]] = {}
+    for answer in answers:
+        by_request.setdefault(answer.request, []).append(answer)
+    ends = {id(each) for found in by_request.values() for each in (found[0], found[-1])}
+    return [answer for answer in answers if id(answer) in ends]

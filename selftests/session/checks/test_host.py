@@ -1,0 +1,159 @@
+"""`host` and `get_host` in an operator's own tests, and the verdicts of those."""
+
+from __future__ import annotations
+
+import re
+
+from selftests.session.suite import log_lines
+
+KEEPALIVED = """
+@pytest.mark.nodes("control-plane")
+def test_a(host): assert host.service("keepalived").is_running
+"""
+TOKEN = "'/var/lib/rancher/rke2/server/token'"
+
+
+def test_each_control_plane_has_its_verdict(folder):
+    folder.write(KEEPALIVED)
+    ended = folder.run("--lab", fresh=True)
+    assert ended.status == 0, ended.text
+    assert folder.verdicts == {f"test_a[rke-cp0{n}]": "PASS" for n in (1, 2, 3)}
+    faults = [{"keepalived-stopped": {"node": "rke-cp02"}}, {"ssh-refused": {"host": "rke-cp03"}}]
+    ended = folder.run("--lab", faults=faults)
+    assert ended.status == 1
+    assert list(folder.verdicts.values()) == ["PASS", "FAIL", "UNKNOWN"]
+    assert "rke-cp02 $ systemctl is-active keepalived" in ended.text
+    assert "refused" in folder.decided["test_a[rke-cp03]"][1]
+    assert "gate" not in {line["kind"] for line in log_lines(folder.path / "reports")}
+    assert not (folder.path / "reports/.lab/applied").exists(), "a rehearsal goes on where it was"
+
+
+def test_nodes_narrows_by_role_and_name(folder):
+    folder.write("""
+        @pytest.fixture(scope="module")
+        def name(host): return host.check_output("hostname")
+        def test_all(name, request): assert name in request.node.name
+        @pytest.mark.nodes("worker", "ops01", "rke-platform01")
+        def test_some(name, request): assert name in request.node.name
+    """)
+    ended = folder.run("--lab")
+    assert "10 selected: 10 PASS" in ended.text, ended.text
+    assert "test_some[wetopi-ops01]" in folder.verdicts
+
+
+def test_modules_answer_or_say_that_they_cannot(folder):
+    folder.decides(
+        [
+            ("assert host.file('/etc/hosts').contains('localhost')", "PASS"),
+            ("assert host.file('/etc/hosts').mode == 0o644", "PASS"),
+            ("assert len(host.file('/etc/hosts').md5sum) == 32", "PASS"),
+            ("assert 'hosts' in host.file('/etc').listdir()", "PASS"),
+            ("assert host.file('/bin').linked_to == '/usr/bin'", "PASS"),
+            ("assert host.file('/etc/none').exists", "FAIL"),
+            (f"with host.sudo(): assert host.file({TOKEN}).user == 'root'", "PASS"),
+            (f"assert not host.file({TOKEN}).exists", "UNKNOWN", "host.sudo()"),
+            (f"assert not host.file({TOKEN}).contains('x')", "UNKNOWN", "denied"),
+            (f"assert host.file({TOKEN}).sha256sum != 'x'", "UNKNOWN", "denied"),
+            (f"assert host.file({TOKEN}).content", "UNKNOWN", "denied"),
+            ("assert host.service('keepalived').is_enabled", "PASS"),
+            ("assert host.service('keepalived').exists", "PASS"),
+            ("assert host.service('keepalived').systemd_properties['NRestarts'] == '0'", "PASS"),
+            ("assert host.service('keepalived').is_masked", "FAIL"),
+            ("assert host.service('keep').exists", "FAIL"),
+            ("assert host.service('none').is_enabled", "FAIL"),
+            ("assert host.socket('tcp://0.0.0.0:6443').is_listening", "PASS"),
+            ("assert host.socket('tcp://23').is_listening", "FAIL"),
+            ("assert host.package('keepalived').is_installed", "PASS"),
+            ("assert host.package('telnetd').is_installed", "FAIL"),
+            ("assert host.user('ubuntu').home == '/home/ubuntu'", "PASS"),
+            ("assert host.mount_point('/').filesystem == 'ext4'", "PASS"),
+            ("assert host.mount_point('/none').filesystem", "UNKNOWN", "/none"),
+            ("assert host.system_info.distribution == 'ubuntu'", "PASS"),
+            ("assert host.run('false').rc == 0", "FAIL"),
+            ("host.check_output('false')", "UNKNOWN", "ended with 1"),
+            ("assert get_host('ops01').check_output('hostname') == 'wetopi-ops01'", "PASS"),
+            ("get_host('local://')", "UNKNOWN", "no host", "ops01"),
+        ]
+    )
+
+
+def test_what_could_not_be_asked_is_never_a_no(folder):
+    folder.decides(
+        [
+            ("with host.sudo(): assert not host.file('/x').exists", "UNKNOWN", "not run: sudo"),
+            ("assert not host.socket('tcp://23').is_listening", "UNKNOWN", "ss"),
+            ("assert not host.service('x').is_running", "UNKNOWN", "bus"),
+            ("assert not host.service('x').is_enabled", "UNKNOWN", "bus"),
+            ("assert not host.service('x').exists", "UNKNOWN", "bus"),
+            ("assert not host.file('/cut').exists", "UNKNOWN", "lost"),
+            ("assert host.file('/etc').exists", "PASS"),
+            ("with pytest.raises(Exception): get_host('rke-cp02').run('id')", "UNKNOWN", "refused"),
+        ],
+        faults=[
+            {"sudo-denied": {"host": "rke-cp01"}},
+            {"tool-missing": {"host": "rke-cp01", "tool": "ss"}},
+            {"link-cut": {"command": "/cut"}},
+            {"ssh-refused": {"host": "rke-cp02"}},
+        ],
+        replies=[{"host": "rke-cp01", "command": "systemctl", "stderr": "no bus", "rc": 1}],
+    )
+
+
+def test_what_a_test_raises_and_returns(folder):
+    folder.write("def no(): assert 1 + 1 == 3", "helpers.py")
+    subtests = (
+        "sub = request.getfixturevalue('subtests')\n with sub.test(): no()\n with sub.test(): "
+    )
+    folder.decides(
+        [
+            ("no()", "FAIL", "helpers.py:2", "1 + 1 == 3"),
+            ("unittest.TestCase().assertEqual(1, 2)", "FAIL", "1 != 2"),
+            ("pytest.fail('too old')", "FAIL", "too old"),
+            ("with pytest.raises(KeyError): pass", "FAIL"),
+            ("t = threading.Thread(target=no); t.start(); t.join()", "FAIL"),
+            (subtests + "{}[1]", "FAIL"),
+            (subtests + "pass", "FAIL"),
+            ("return False", "UNKNOWN", "assert"),
+            ("{}['x']", "UNKNOWN", "KeyError", "test_mine.py:"),
+            ("pytest.skip('later')", "UNKNOWN", "later"),
+            ("pytest.xfail('later')", "UNKNOWN", "later"),
+            ("request.addfinalizer(no)", "UNKNOWN", "teardown"),
+            ("request.getfixturevalue('typo')", "UNKNOWN", "no fixture", "typo"),
+        ],
+        "import threading, unittest\nfrom helpers import no",
+    )
+
+
+def test_what_is_not_run_is_unknown(folder):
+    folder.write("""
+        async def test_a(): pass
+        @pytest.mark.skip
+        def test_b(): pass
+        def test_c(request): request.getfixturevalue("host")
+    """)
+    assert folder.run("--lab").status == 1
+    assert list(folder.verdicts.values()) == ["UNKNOWN"] * 3
+
+
+def test_a_fixture_that_swallows_a_lost_link_makes_nothing_green(folder):
+    folder.write("""
+        @pytest.fixture(scope="module")
+        def errors(get_host):
+            try: return get_host("rke-cp02").check_output("journalctl -p err")
+            except Exception: return ""
+        def test_a(errors): assert not errors
+        def test_b(errors): assert not errors
+    """)
+    folder.run("--lab", faults=[{"ssh-refused": {"host": "rke-cp02"}}])
+    assert list(folder.verdicts.values()) == ["UNKNOWN"] * 2
+
+
+def test_no_end_of_a_secret_is_shown(folder):
+    read = f"with host.sudo(): token = host.file({TOKEN}).content_string.strip()\n "
+    keep = "open('token', 'w').write(token); print(token); "
+    cases = ["assert token == 'x'", "assert 'x y' in token", "assert [token] == []"]
+    ended = folder.decides([(read + keep + each, "FAIL") for each in cases])
+    token = (folder.path / "token").read_text()
+    files = [folder.path / "junit.xml", *folder.path.glob("reports/lab/*.*")]
+    for text in [ended.text, *(path.read_text(errors="replace") for path in files)]:
+        assert not re.search(f"{token[3:11]}|{token[-8:]}", text)

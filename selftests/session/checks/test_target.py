@@ -1,0 +1,108 @@
+"""Whose run it is: never the workstation by default, and nobody's unit tests are taken over."""
+
+from __future__ import annotations
+
+import pytest
+
+from rke2_acceptance.gates import Phase
+from rke2_acceptance.lab.child import Child
+from selftests.passed import pass_all_before
+from selftests.session.suite import WETOPI
+
+RAN = "open('ran', 'w').close()"
+
+
+@pytest.mark.parametrize("taken", ["host", "get_host", "kube"])
+@pytest.mark.parametrize("session", [(), ("-p", "rke2_acceptance.session.plugin")])
+def test_without_a_target_nothing_is_asked(folder, taken, session):
+    folder.write(f"def test_a({taken}): {RAN}\ndef test_unit(): pass")
+    ended = folder.run(*session)
+    assert ended.status == 4, ended.text
+    assert "--inventory=PATH" in ended.text
+    assert folder.run(*session, "-k", "unit").status == 0
+    assert folder.run(*session, "--collect-only").status == 0
+    assert not (folder.path / "ran").exists()
+
+
+@pytest.mark.parametrize("exported", [{}, {"RKE2_INVENTORY": WETOPI}], ids=["none", "exported"])
+def test_workers_of_xdist_refuse_too(folder, exported):
+    folder.write(f"def test_a(host): {RAN}")
+    ended = folder.run("-n1", **exported)
+    assert ended.status == 4, ended.text
+    assert not (folder.path / "ran").exists()
+
+
+@pytest.mark.parametrize("exported", [{}, {"RKE2_INVENTORY": "no-such.yaml"}])
+def test_other_peoples_tests_are_left_alone(folder, exported):
+    local = "def test_a(host): assert host.backend.NAME == 'local'"
+    folder.write("@pytest.fixture\ndef snapshot(): return 1", "theirs.py")
+    for source, *arguments in [
+        ("def test_a(snapshot): assert snapshot == 1", "-p", "theirs"),
+        (local, "--hosts=local://"),
+        (f"testinfra_hosts = ['local://']\n{local}",),
+        ("@pytest.mark.parametrize('host, kube', [(1, 2)])\ndef test_a(host, kube): pass",),
+    ]:
+        folder.write(source)
+        ended = folder.run(*arguments, PYTHONPATH=str(folder.path), **exported)
+        assert ended.status == 0, ended.text
+    assert not (folder.path / "reports").exists()
+
+
+def test_an_exported_inventory_counts_once_a_test_asks_the_cluster(folder):
+    folder.write("def test_a(host, cluster): assert cluster.node(host.check_output('hostname'))")
+    folder.write("def test_unit(): assert 1 == 2", "test_unit.py")
+    lab = Child.start([f"--reports={folder.path / 'lab'}"])
+    try:
+        ended = folder.run(RKE2_INVENTORY=str(lab.inventory))
+    finally:
+        lab.stop()
+    assert "6 selected: 6 PASS" in ended.text, ended.text
+    assert "(from $RKE2_INVENTORY)" in ended.text
+    assert ended.status == 1
+    (page,) = folder.path.glob("reports/lab/2*.html")
+    assert "test_mine.py::test_a" in page.read_text()
+
+
+def test_an_operators_own_host_stays_his(folder):
+    folder.write("@pytest.fixture\ndef host(): return 'mine'", "conftest.py")
+    folder.write("def test_a(host): assert host == 'mine'")
+    ended = folder.run("--lab")
+    assert folder.verdicts == {"test_a": "PASS"}, ended.text
+
+
+@pytest.mark.parametrize(
+    ("head", "switch", "said"),
+    [
+        ("@pytest.mark.nodes('typo')", "-q", "control-plane, worker, rke-cp01"),
+        ("@pytest.mark.nodes()", "-q", "names no host"),
+        ("@pytest.mark.nodes(['worker'])", "-q", "names no host"),
+        ("@pytest.mark.xfail", "-q", "xfail"),
+        ("testinfra_hosts = ['local://']", "-q", "testinfra_hosts"),
+        ("", "--hosts=local://", "--hosts"),
+        ("", "-n2", "xdist"),
+    ],
+)
+def test_what_cannot_be_decided_is_refused(folder, head, switch, said):
+    folder.write(f"{head}\ndef test_a(host): {RAN}")
+    ended = folder.run(f"--inventory={WETOPI}", switch)
+    assert (ended.status, said in ended.text) == (4, True), ended.text
+    assert not (folder.path / "ran").exists()
+
+
+def test_a_plan_does_not_run_a_check(folder):
+    folder.write(f"def test_a(host): {RAN}")
+    ended = folder.run(f"--inventory={WETOPI}", "--plan")
+    assert ended.status == 0, ended.text
+    assert "test_mine.py::test_a[rke-cp01]" in ended.text
+    assert not (folder.path / "ran").exists()
+
+
+def test_a_gate_of_each_node_may_take_its_host(folder):
+    pass_all_before(folder.path / "reports", Phase.C)
+    folder.write("""
+        from rke2_acceptance.session.marks import gate
+        @gate("C.3")
+        def test_a(node, host): assert host.check_output("hostname") == node.name
+    """)
+    ended = folder.run("--lab")
+    assert "3 selected: 3 PASS" in ended.text, ended.text

@@ -252,3 +252,10 @@ def test_what_is_not_json_becomes_its_text_without_secrets() -> None:
         "nan": "nan",
         "1": "b'x'",
     }
+
+
+def test_a_text_that_was_clean_is_looked_at_again_once_a_secret_is_learnt():
+    redactor = Redactor()
+    assert redactor.text("said marmalade-42") == "said marmalade-42"
+    redactor.learn("marmalade-42")
+    assert redactor.text("said marmalade-42") == "said [redacted]"

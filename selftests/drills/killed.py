@@ -37,8 +37,8 @@ def lab_and_runners(
     """A lab that outlives its runners, and what makes those."""
     (folder / "lab").mkdir()
     lab = Outliving(folder / "lab", phase=phase, nodes=nodes, **limits)
-    with lab, Runners(lab, folder) as runners:
-        yield lab, runners
+    with lab:
+        yield lab, Runners(lab, folder)
 
 
 def drill(runners: Runners, kill: Kill) -> Ended:

@@ -4,12 +4,9 @@ from __future__ import annotations
 
 import contextlib
 import io
-import json
-import subprocess
-import sys
 from dataclasses import dataclass
 from itertools import count
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.applylog.counting.log import Log
 from rke2_acceptance.applylog.ledger import Ledger
@@ -18,8 +15,7 @@ from rke2_acceptance.asking.milestones import LOOKED_AFTER
 from rke2_acceptance.gates import GATES
 from rke2_acceptance.report.command import main as applylog
 from selftests.passed import CONTROL_PLANES, RUN, write
-from selftests.project.tree import ROOT
-from selftests.session.suite import Ended, environment, log_lines
+from selftests.session.suite import Ended, begin, log_lines
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -38,7 +34,7 @@ class Kill:
 
 
 class Runners:
-    """Makes runners against one lab, with one reports folder. Use it as a context."""
+    """Makes runners against one lab, with one reports folder."""
 
     def __init__(self, lab: Outliving, folder: Path) -> None:
         self.lab = lab
@@ -46,22 +42,6 @@ class Runners:
         self._numbers = count(1)
         self.reports = folder
         self.begin_log()
-
-    def __enter__(self) -> Self:
-        self._nursery = subprocess.Popen(
-            [sys.executable, "-m", "selftests.drills.nursery"],
-            cwd=ROOT,
-            env=environment(),
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            text=True,
-        )
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        assert self._nursery.stdin
-        self._nursery.stdin.close()
-        self._nursery.wait(20)
 
     def begin_log(self) -> None:
         """A new log, in which everything but what each run must prove itself has passed."""
@@ -78,7 +58,6 @@ class Runners:
     def begin(self, *arguments: str, kill: Kill | None = None) -> None:
         """Start one; `end` waits for it."""
         number = next(self._numbers)
-        self._output = self.folder / f"output-{number}"
         self._note = self.folder / f"note-{number}"
         environment = {"KILL_NOTE": str(self._note), "KILL_CONTROL": str(self.lab.control)}
         if kill:
@@ -87,29 +66,19 @@ class Runners:
                 "KILL_AT": str(kill.at),
                 "KILL_WITH": kill.means,
             }
-        order = {
-            "arguments": [
-                "-p",
-                "no:cacheprovider",
-                "-p",
-                "selftests.drills.killing",
-                f"--inventory={self.lab.inventory}",
-                f"--reports={self.reports}",
-                "--operator=ada@desk",
-                *arguments,
-            ],
-            "environment": environment,
-            "output": str(self._output),
-        }
-        assert self._nursery.stdin
-        self._nursery.stdin.write(json.dumps(order) + "\n")
-        self._nursery.stdin.flush()
+        where = (f"--inventory={self.lab.inventory}", f"--reports={self.reports}")
+        self._end = begin(
+            "-p",
+            "selftests.drills.killing",
+            *where,
+            "--operator=ada@desk",
+            *arguments,
+            **environment,
+        )
 
     def end(self) -> Ended:
         """Wait for the one that was begun."""
-        assert self._nursery.stdout
-        status = json.loads(self._nursery.stdout.readline())["status"]
-        return Ended(status, self._output.read_text())
+        return self._end()
 
     @property
     def struck(self) -> str | None:

@@ -83,8 +83,8 @@ def test_of_two_runs_at_once_the_second_is_refused(tmp_path: Path) -> None:
     (tmp_path / "elsewhere").mkdir()
     with (
         lab_and_runners(tmp_path) as (lab, runners),
-        Runners(lab, tmp_path / "elsewhere") as others,
     ):
+        others = Runners(lab, tmp_path / "elsewhere")
         runners.begin(*C5, kill=Kill("C.5", STOPPED, "hold"))
         assert lab.holding.wait(20)
         second = others.run("--gate=C.6", "--authorize=bob", "--operator=bob@couch")

@@ -15,12 +15,18 @@ def hold(name, lines):
     assert lines == lines_of(name), f"if that is meant, GOLDEN=write writes {name} anew"
 
 
-def hold_scenario(name, verdicts):
+def hold_scenario(name, verdicts, console):
     """These verdicts are what that scenario came to, with one of the selections that replay it."""
     line = scenario_line(name, verdicts)
     known = [each for each in lines_of("scenarios.txt") if each.startswith(f"{name} | ")]
     assert line in known, "\n".join(
-        ["selftests/golden/scenarios.txt has", *known, "and, if this is meant, is to have", line]
+        [
+            "selftests/golden/scenarios.txt has",
+            *known,
+            "and, if this is meant, is to have",
+            line,
+            console,
+        ]
     )
 
 

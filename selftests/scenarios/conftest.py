@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import fcntl
+import os
 import shutil
 from typing import TYPE_CHECKING
 
@@ -48,7 +49,9 @@ def reports_after_b(passed_phase_b: Path, tmp_path: Path) -> Callable[[], Path]:
 @pytest.fixture(scope="session")
 def passed_drills(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Reports of runs that passed B, C and F6-2, made once for all workers."""
-    shared = tmp_path_factory.getbasetemp().parent
+    shared = tmp_path_factory.getbasetemp()
+    # Without workers the folder above outlives the session.
+    shared = shared.parent if "PYTEST_XDIST_WORKER" in os.environ else shared
     reports = shared / "passed-drills"
     with (shared / "passed-drills.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -58,6 +61,7 @@ def passed_drills(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def _pass_drills(reports: Path) -> None:
+    shutil.rmtree(reports, ignore_errors=True)
     reports.mkdir()
     pass_all_before(reports, Phase.B)
     short = reports / "short.yaml"

@@ -3,24 +3,18 @@
 from __future__ import annotations
 
 import json
-import multiprocessing
-import os
-import sys
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
+
+from selftests.golden.files import hold_scenario
+from selftests.session.suite import suite
 
 if TYPE_CHECKING:
     from rke2_acceptance.lab.scenario import Scenario
 
 ROOT = Path(__file__).resolve().parents[2]
 SCENARIOS = ROOT / "lab" / "scenarios"
-LIMIT = 90
-
-# A process of its own for each run, as for an operator, but forked from one that has imported the
-# libraries already: fifty runs spend most of their time on that otherwise.
-_CONTEXT = multiprocessing.get_context("forkserver")
-_CONTEXT.set_forkserver_preload(["selftests.scenarios.warm"])
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,22 +42,13 @@ def replay(reports: Path, scenario: Path | None, selection: str, *options: str) 
     """Run the suite on the embedded lab with that scenario; no selection is for `--gate`."""
     before = len(_log(reports))
     arguments = [f"--scenario={scenario}"] if scenario else []
-    # Hypothesis' own plugin takes longer to import than a whole scenario takes to run.
-    arguments += ["-p", "no:hypothesispytest", "-p", "no:cacheprovider", *options]
+    arguments += options
     arguments += ["-m", selection] if selection else []
-    console = reports / "console.txt"
-    process = _CONTEXT.Process(
-        target=_pytest, args=(console, ["--lab", f"--reports={reports}", *arguments])
-    )
-    process.start()
-    process.join(LIMIT)
-    if process.exitcode is None:
-        process.kill()
-        process.join()
+    ended = suite("--lab", f"--reports={reports}", *arguments)
     lines = _log(reports)[before:]
-    return Replay(
-        rc=process.exitcode or 0,
-        console=console.read_text(),
+    replayed = Replay(
+        rc=ended.status,
+        console=ended.text,
         verdicts={
             _key(line): (line["verdict"], line["summary"])
             for line in lines
@@ -71,21 +56,11 @@ def replay(reports: Path, scenario: Path | None, selection: str, *options: str) 
         },
         unknown=_unknown(reports),
     )
-
-
-def _pytest(console: Path, arguments: list[str]) -> None:
-    """`python -m pytest ARGUMENTS` with everything it prints in a file."""
-    handle = os.open(console, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-    null = os.open(os.devnull, os.O_RDONLY)
-    for stream, target in ((0, null), (1, handle), (2, handle)):
-        os.dup2(target, stream)
-    sys.stdout, sys.stderr = os.fdopen(1, "w", closefd=False), os.fdopen(2, "w", closefd=False)
-    for name in [name for name in os.environ if name.startswith(("PYTEST_", "RKE2_"))]:
-        del os.environ[name]
-    os.chdir(ROOT)
-    import pytest  # noqa: PLC0415 in the process that runs it alone
-
-    sys.exit(pytest.main(arguments))
+    for each in arguments:
+        if (name := each.removeprefix(f"--scenario={SCENARIOS}/")) != each:
+            found = {key: verdict for key, (verdict, _) in replayed.verdicts.items()}
+            hold_scenario(name, found, ended.text)
+    return replayed
 
 
 def _log(reports: Path) -> list[dict[str, str]]:

@@ -5,8 +5,6 @@ from __future__ import annotations
 import base64
 import json
 import secrets
-import subprocess
-import sys
 import threading
 import urllib.parse
 from contextlib import contextmanager, suppress
@@ -15,8 +13,7 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.model.pki import Pki
 from rke2_acceptance.lab.model.seed import Seed
-from selftests.project.tree import ROOT
-from selftests.session.suite import Ended, environment
+from selftests.session.suite import Ended, begin
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -142,17 +139,7 @@ class Planted:
         more["BUILD_TAG"] = f"password={self.plant('the environment, for the report')}"
         where = ["--lab", f"--reports={self.reports}", f"--junitxml={self.reports / 'junit.xml'}"]
         with watching(temporary, self.passing):
-            done = subprocess.run(
-                [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", *where, *arguments],
-                cwd=ROOT,
-                env=environment(TMPDIR=str(temporary), **more),
-                capture_output=True,
-                text=True,
-                timeout=LIMIT,
-                stdin=subprocess.DEVNULL,
-                check=False,
-            )
-        return Ended(done.returncode, done.stdout + done.stderr)
+            return begin(*where, *arguments, limit=LIMIT, TMPDIR=str(temporary), **more)()
 
     def found(self, ended: Ended) -> list[str]:
         """Where which secret is, in whatever form: files that the suite wrote, console, argv."""

@@ -10,10 +10,13 @@ import sys
 import tempfile
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from selftests.passed import RUN
 from selftests.project.tree import ROOT
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
 
 
 def _nowhere() -> str:
@@ -49,8 +52,41 @@ def environment(**more: str) -> dict[str, str]:
     return {**kept, "TERM": "dumb", **more}
 
 
-def suite(*args: str, cwd: Path = ROOT, python: tuple[str, ...] = (), **env: str) -> Ended:
-    """`pytest …` in a process of its own, at most a minute."""
+_IDLE: list[subprocess.Popen[str]] = []
+
+
+def begin(*args: str, cwd: Path = ROOT, limit: float = 120, **env: str) -> Callable[[], Ended]:
+    """Start `pytest …` in a process forked from a warm one; returns what waits for its end."""
+    warm = (
+        _IDLE.pop()
+        if _IDLE
+        else subprocess.Popen(
+            [sys.executable, "-m", "selftests.warm"],
+            cwd=ROOT,
+            env=environment(),
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            text=True,
+        )
+    )
+    order = {"arguments": ["-p", "no:cacheprovider", *args], "environment": environment(**env)}
+    print(json.dumps({**order, "cwd": str(cwd), "limit": limit}), file=warm.stdin, flush=True)
+
+    def end() -> Ended:
+        answer = json.loads(warm.stdout.readline())
+        _IDLE.append(warm)
+        assert not answer.pop("late"), f"no end within {limit} s:\n{answer['text']}"
+        return Ended(**answer)
+
+    return end
+
+
+def suite(
+    *args: str, cwd: Path = ROOT, python: tuple[str, ...] = (), fresh: bool = False, **env: str
+) -> Ended:
+    """`pytest …` in a process of its own; a fresh one imports everything by itself."""
+    if not (fresh or python):
+        return begin(*args, cwd=cwd, **env)()
     done = subprocess.run(
         [sys.executable, *python, "-m", "pytest", "-p", "no:cacheprovider", *args],
         cwd=cwd,

@@ -11,7 +11,6 @@ import yaml
 from rke2_acceptance.gates import Phase
 from rke2_acceptance.lab.child import Child
 from selftests.passed import pass_all_before, pass_also
-from selftests.project.tree import ROOT
 from selftests.scenarios.replay import SCENARIOS
 from selftests.session.suite import log_lines, suite, verdicts
 from selftests.session.terminal import Attended
@@ -29,7 +28,7 @@ def taken_for_real(
     reports: Path, countdown: float, phase: str = "c", *more: str
 ) -> Iterator[list[str]]:
     """A lab that its inventory does not call one; the options to meet it."""
-    child = Child.start(ROOT, [f"--reports={reports}", *more])
+    child = Child.start([f"--reports={reports}", *more])
     try:
         child.apply(phase)
         document = yaml.safe_load(child.inventory.read_text("utf-8"))

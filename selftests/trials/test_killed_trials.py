@@ -138,7 +138,8 @@ def test_what_a_long_cut_left_is_told_and_removed_by_the_next_run(tmp_path: Path
 
 def test_a_run_that_is_alive_keeps_its_objects(tmp_path: Path) -> None:
     (tmp_path / "other").mkdir()
-    with pods(tmp_path) as (lab, runners), Runners(lab, tmp_path / "other") as others:
+    with pods(tmp_path) as (lab, runners):
+        others = Runners(lab, tmp_path / "other")
         at = kinds_of(runners)["make Pod web: done"]
         runners.begin(SELECTED, kill=Kill(GATE, at, "hold"))
         assert lab.holding.wait(20)

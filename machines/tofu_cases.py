@@ -184,4 +184,4 @@ CASES: Final = (
     *tofu_builtin.CASES,
 )
 """Each is made by OpenTofu and judged by the suite in `make machines`; what OpenTofu told of each
-is kept in `selftests/gates/plans/`."""
+is kept in `selftests/subjects/ceph/plans/`."""

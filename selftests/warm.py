@@ -50,7 +50,7 @@ def main():
 def _carried_out(arguments, environment, cwd, limit):
     def run():
         # Found anew, on the output of this run.
-        import_module("rke2_acceptance.session.options").Terminal.fd = None
+        import_module("rke2_acceptance.session.arguments.options").Terminal.fd = None
         tempfile.tempdir = None
         os.environ.clear()
         os.environ.update(environment)

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 import pytest
 
 from rke2_acceptance.inventory.installation import PACKAGE, SUITE
-from rke2_acceptance.session import choice, options
+from rke2_acceptance.session.arguments import choice, options
 
 if TYPE_CHECKING:
     from collections.abc import Generator

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.session import choice, guard, hooks, target
+from rke2_acceptance.session import guard, hooks, target
+from rke2_acceptance.session.arguments import choice
 from rke2_acceptance.session.checks import collection, running
 from rke2_acceptance.session.commands import maintenance, ping
 from rke2_acceptance.session.guard import run_of

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rke2_acceptance.applylog.redaction import environment_secrets
-from rke2_acceptance.session import choice
+from rke2_acceptance.session.arguments import choice
+from rke2_acceptance.session.arguments.refusals import refuse_senseless, refuse_switches
 from rke2_acceptance.session.order.selection import selection_name
-from rke2_acceptance.session.refusals import refuse_senseless, refuse_switches
 from rke2_acceptance.session.state import CLUSTER, SOURCE, TAKEN
 
 if TYPE_CHECKING:

@@ -13,7 +13,7 @@ from rke2_acceptance.drills.availability.probes import probes
 from rke2_acceptance.drills.availability.sampler import Pace, Sampler
 from selftests.drills.clock import PatientClock, Stepped
 from selftests.drills.readyz import PORT, VIP, Certificates, ReadyzServer
-from selftests.remote.conftest import Site, site, wetopi
+from selftests.reach.conftest import Site, site, wetopi
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

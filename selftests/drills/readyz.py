@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.model.pki import Pki
 from rke2_acceptance.lab.model.seed import Seed
-from selftests.remote.loop import BACKGROUND
+from selftests.reach.loop import BACKGROUND
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -14,7 +14,7 @@ from rke2_acceptance.asking.requests import (
 )
 from rke2_acceptance.drills.plan import Asked, PaperAsker
 from rke2_acceptance.reach.kube import config
-from selftests.gates.world import wetopi
+from selftests.subjects.world import wetopi
 
 CLUSTER = wetopi()
 READING = config.reading(CLUSTER)

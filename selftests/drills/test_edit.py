@@ -25,7 +25,7 @@ from rke2_acceptance.drills.locks import Locks
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.argocd.drift_edit import Edit
 from rke2_acceptance.subjects.argocd.managed_configmap import ConfigMap
-from selftests.gates.world import AT, wetopi
+from selftests.subjects.world import AT, wetopi
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

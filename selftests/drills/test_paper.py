@@ -21,7 +21,7 @@ from rke2_acceptance.subjects.control_plane.outage import ControlPlaneOutage, st
 from rke2_acceptance.subjects.nodes.rke2 import Rke2
 from rke2_acceptance.subjects.workers.drain_drill import WorkerDrain
 from rke2_acceptance.subjects.workers.reboot_drill import WorkerReboot
-from selftests.gates.world import wetopi
+from selftests.subjects.world import wetopi
 
 if TYPE_CHECKING:
     from rke2_acceptance.asking.findings import Findings

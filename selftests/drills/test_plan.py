@@ -10,9 +10,9 @@ import pytest
 
 from rke2_acceptance.gates import Phase
 from selftests.drills.plans import Block, blocks, differences
-from selftests.gates.world import wetopi
 from selftests.passed import pass_all_before
 from selftests.session.suite import log_lines, suite, verdicts
+from selftests.subjects.world import wetopi
 
 if TYPE_CHECKING:
     from pathlib import Path

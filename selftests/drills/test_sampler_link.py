@@ -9,7 +9,7 @@ import pytest
 from rke2_acceptance.drills.availability.samples import State, Target
 from rke2_acceptance.reach.errors import LinkError, SilentError
 from selftests.drills.conftest import PROHIBITED
-from selftests.remote.sockets import Relay
+from selftests.reach.sockets import Relay
 
 if TYPE_CHECKING:
     from rke2_acceptance.reach.ssh.bastion import BastionLink

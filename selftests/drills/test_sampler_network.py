@@ -14,7 +14,7 @@ from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.drills.clock import wait_until
 from selftests.drills.conftest import NO_ROUTE, REFUSED
 from selftests.drills.readyz import OK
-from selftests.remote.sockets import RawServer, saying, silent
+from selftests.reach.sockets import RawServer, saying, silent
 
 if TYPE_CHECKING:
     import asyncssh

@@ -8,7 +8,8 @@ import pytest
 
 from rke2_acceptance.asking.commands import KUBECTL
 from rke2_acceptance.gates import Phase
-from selftests.golden.files import hold
+from selftests.golden.files import hold, lines_of
+from selftests.scenarios.replay import SCENARIOS
 from selftests.session.planting import Planted
 from selftests.session.suite import Ended, log_lines, suite
 
@@ -62,3 +63,9 @@ def test_the_rehearsal_gives_its_verdicts_and_tells_no_planted_secret(tmp_path):
         assert "[redacted]" in report.read_text(), report
     assert list((planted.reports / "lab" / "evidence").iterdir()), "long streams are kept beside"
     assert planted.found(Ended(0, told)) == []
+
+
+def test_every_scenario_has_its_verdicts_written_down():
+    """Each replay is held against them (`selftests/scenarios/replay.py`)."""
+    written = {line.partition(" | ")[0] for line in lines_of("scenarios.txt")}
+    assert written == {str(path.relative_to(SCENARIOS)) for path in SCENARIOS.rglob("*.yaml")}

@@ -25,7 +25,7 @@ from rke2_acceptance.lab.server import Lab, Settings
 from rke2_acceptance.reach.asker import RemoteAsker
 from rke2_acceptance.reach.kube import pages
 from rke2_acceptance.reach.ssh.bastion import BastionLink
-from selftests.remote.loop import BACKGROUND
+from selftests.reach.loop import BACKGROUND
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

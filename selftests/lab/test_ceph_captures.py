@@ -7,7 +7,7 @@ import re
 import pytest
 
 from selftests.lab.world import ask, world_at
-from selftests.observe.captured import Captured, like
+from selftests.subjects.captured import Captured, like
 
 NODE, GATEWAY = "rke-cp01", "wetopi-natgw01"
 # What differs between two honest runs.

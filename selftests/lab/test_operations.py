@@ -15,9 +15,9 @@ from rke2_acceptance.subjects.cilium.lan import parse_knocks
 from rke2_acceptance.subjects.cilium.release import parse_releases
 from rke2_acceptance.subjects.cilium.status import parse_status
 from rke2_acceptance.subjects.preconditions.bastion.tools import parse_version
-from selftests.gates import installed
-from selftests.gates.installed import FIRST, OPS, knocking
 from selftests.lab.world import KUBECTL, ask, world_at
+from selftests.subjects import installed
+from selftests.subjects.installed import FIRST, OPS, knocking
 
 if TYPE_CHECKING:
     from rke2_acceptance.lab.model.world import World

@@ -13,7 +13,7 @@ from rke2_acceptance.lab.shell.streams import Streams
 from rke2_acceptance.lab.subjects.pods.in_container import run_in_pod
 from rke2_acceptance.lab.subjects.pods.objects import PodShape, pod
 from selftests.lab.world import SEED, Said, world_at
-from selftests.observe.captured import captured
+from selftests.subjects.captured import captured
 
 if TYPE_CHECKING:
     from rke2_acceptance.lab.api.objects import Object

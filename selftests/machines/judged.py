@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from machines import tofu
 from machines.tofu_cases import CASES
 from rke2_acceptance.reach import controller
-from selftests.gates import real_plans
+from selftests.subjects.ceph import real_plans
 
 if TYPE_CHECKING:
     from machines.tofu_case import Case

@@ -8,7 +8,7 @@ import pytest
 
 from machines import tofu, tofu_builtin
 from rke2_acceptance.inventory import file as inventory_file
-from selftests.gates.real_plans import FOLDER, decided, replayed
+from selftests.subjects.ceph.real_plans import FOLDER, decided, replayed
 
 if TYPE_CHECKING:
     from pathlib import Path

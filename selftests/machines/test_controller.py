@@ -29,7 +29,7 @@ from rke2_acceptance.subjects.preconditions.group_variables_judge import (
     variables_agree,
 )
 from rke2_acceptance.subjects.preconditions.token_file import TokenFiles
-from selftests.gates.real_plans import Commands
+from selftests.subjects.ceph.real_plans import Commands
 
 if TYPE_CHECKING:
     from collections.abc import Callable

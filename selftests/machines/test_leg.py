@@ -10,7 +10,7 @@ import pytest
 from machines import leg, leg_faults, tofu
 from machines.errors import LabError
 from machines.tofu import PLAN, PRODUCTION, VARIABLES, Workspace
-from selftests.gates.real_plans import FOLDER, decided, replayed
+from selftests.subjects.ceph.real_plans import FOLDER, decided, replayed
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -62,6 +62,11 @@ def test_no_selftest_is_switched_off() -> None:
     found = [
         str(path.relative_to(ROOT))
         for path in (ROOT / "selftests").rglob("*.py")
-        if path != Path(__file__) and off.search(path.read_text("utf-8"))
+        if path != Path(__file__)
+        and any(
+            off.search(ast.unparse(node))
+            for node in ast.walk(parsed(path))
+            if isinstance(node, ast.Attribute) and node.attr in {"skip", "xfail"}
+        )
     ]
     assert not found

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 FILES = sorted((SCENARIOS / "ceph-lan").glob("*.yaml"))
 GATES = [*phase_f.GATES, *f1.GATES]
 IDS = [gate.id for gate in GATES]
-# What becomes of other plans is tested without a lab (selftests/gates/test_tofu.py).
+# What becomes of other plans is tested without a lab (selftests/subjects/ceph/test_tofu.py).
 SOME = {"plan-cloud-init-too", "plan-destroys", "plan-no-plan"}
 ALWAYS = SOME | {path.stem for path in FILES if not path.stem.startswith("plan-")}
 NOBODY = "nobody-states-it"

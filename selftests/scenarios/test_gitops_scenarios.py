@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 FILES = sorted((SCENARIOS / "gitops").glob("*.yaml"))
 IDS = [gate.id for gate in GATES]
-# One of each kind; the others say the same in other words, or have their table in selftests/gates.
+# One of each kind; the others say the same, or have their table in selftests/subjects.
 ALWAYS = frozenset(
     {
         "a-config-map-drifts",

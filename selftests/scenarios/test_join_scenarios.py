@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 FILES = sorted((SCENARIOS / "join").glob("*.yaml"))
 GATES = {Phase.D: phase_d.GATES, Phase.D2: phase_d2.GATES}
-# The others say the same in other words, or have their table in selftests/gates.
+# The others say the same in other words, or have their table in selftests/subjects.
 ALWAYS = frozenset(
     {
         "agents-not-running",

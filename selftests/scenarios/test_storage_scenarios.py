@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 FILES = sorted((SCENARIOS / "storage").glob("*.yaml"))
 IDS = [gate.id for gate in GATES]
-# One of each kind; the others say the same in other words, or have their table in selftests/gates.
+# One of each kind; the others say the same, or have their table in selftests/subjects.
 ALWAYS = frozenset(
     {
         "error-without-success",

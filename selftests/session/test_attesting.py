@@ -13,9 +13,9 @@ import pytest
 from rke2_acceptance.applylog.record import GateRecord
 from rke2_acceptance.gates.gate import Gate, Phase
 from rke2_acceptance.inventory.verdicts import Undecided, Verdict
-from rke2_acceptance.session import wording
+from rke2_acceptance.session.arguments import wording
 from rke2_acceptance.session.order import attesting, selection
-from selftests.gates.world import wetopi
+from selftests.subjects.world import wetopi
 
 STATED = Gate("0.3", Phase.ZERO, "main is protected", "0", "stop", attested=True)
 MEASURED = Gate("B.1", Phase.B, "measured", "B", "stop")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from rke2_acceptance.asking.requests import HostCommand, is_secret
 from rke2_acceptance.gates import GATES
 from rke2_acceptance.session.batch import asked_ahead, requests_of
-from selftests.gates.world import wetopi
+from selftests.subjects.world import wetopi
 
 
 def test_what_is_secret_is_not_read_before_its_own_gate() -> None:

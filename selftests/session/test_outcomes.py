@@ -96,12 +96,12 @@ def test_a_wait_whose_last_sample_could_not_be_asked_is_unknown() -> None:
         ConnectionResetError("cut"),
         Interrupted("interrupted by SIGTERM"),
         raised_in("paramiko.transport", AssertionError("library")),
-        raised_in("testinfra.modules.service", AssertionError("library")),
+        raised_in("testinfra.modules.service", AssertionError("module")),
         raised_in(
             "rke2_acceptance.subjects.ceph.tofu.plan_judge", AssertionError("a bare assert of ours")
         ),
     ],
-    ids=lambda error: type(error).__name__,
+    ids=repr,
 )
 @pytest.mark.parametrize("when", ["setup", "call"])
 def test_anything_else_is_unknown(when: str, error: BaseException) -> None:

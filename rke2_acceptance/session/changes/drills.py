@@ -18,9 +18,9 @@ from rke2_acceptance.drills.locks import Locks, Refused, Stopped
 from rke2_acceptance.inventory.verdicts import Undecided, Verdict
 from rke2_acceptance.reach.copying import Copy
 from rke2_acceptance.reach.stream import Streamer
+from rke2_acceptance.session.arguments.options import Terminal
 from rke2_acceptance.session.changes.countdown import announcement, count_down
 from rke2_acceptance.session.changes.health import HEALTH
-from rke2_acceptance.session.options import Terminal
 from rke2_acceptance.session.outcomes import NotRun
 from rke2_acceptance.subjects.restore.snapshot.memory import Memory
 

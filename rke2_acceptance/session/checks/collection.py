@@ -13,7 +13,8 @@ from rke2_acceptance.gates import Gate, Phase
 from rke2_acceptance.inventory.cluster import Cluster, Role
 from rke2_acceptance.inventory.installation import SUITE
 from rke2_acceptance.inventory.names import full_name
-from rke2_acceptance.session import choice, target
+from rke2_acceptance.session import target
+from rke2_acceptance.session.arguments import choice
 from rke2_acceptance.session.marks import CHECK, gate_of, host_of
 from rke2_acceptance.session.order import selection
 

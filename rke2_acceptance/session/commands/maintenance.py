@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rke2_acceptance.inventory.installation import COMMAND
-from rke2_acceptance.session.choice import HOW
+from rke2_acceptance.session.arguments.choice import HOW
 from rke2_acceptance.session.state import CLUSTER
 
 if TYPE_CHECKING:

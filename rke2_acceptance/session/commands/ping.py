@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.session.choice import HOW
+from rke2_acceptance.session.arguments.choice import HOW
 from rke2_acceptance.session.state import CLUSTER, PING_FAILED
 
 if TYPE_CHECKING:

@@ -12,9 +12,9 @@ from rke2_acceptance.gates import lookup
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.statements import Statement
 from rke2_acceptance.inventory.verdicts import Undecided, Verdict
+from rke2_acceptance.session.arguments.wording import plain, worded
 from rke2_acceptance.session.marks import gate_of
 from rke2_acceptance.session.order.selection import gate_ids
-from rke2_acceptance.session.wording import plain, worded
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rke2_acceptance.gates import GATES, Each, lookup
-from rke2_acceptance.session.choice import takes
+from rke2_acceptance.session.arguments.choice import takes
 from rke2_acceptance.session.marks import gate_of, key_of
 
 if TYPE_CHECKING:

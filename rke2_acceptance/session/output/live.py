@@ -7,7 +7,7 @@ import shutil
 import time
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.session.options import Terminal
+from rke2_acceptance.session.arguments.options import Terminal
 
 if TYPE_CHECKING:
     from collections.abc import Callable

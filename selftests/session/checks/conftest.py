@@ -18,10 +18,10 @@ class Folder:
     def write(self, source, name="test_mine.py"):
         (self.path / name).write_text(f"import pytest\n{dedent(source)}")
 
-    def run(self, *arguments, faults=(), replies=(), **more):
+    def run(self, *arguments, faults=(), replies=(), objects=(), **more):
         """`pytest …` there; `decided` then has verdict and summary by test."""
         if faults or replies:
-            scenario = {"name": "own", "faults": faults, "replies": replies}
+            scenario = {"name": "own", "faults": faults, "replies": replies, "objects": objects}
             (self.path / "own.yaml").write_text(json.dumps(scenario))
             arguments += ("--scenario=own.yaml",)
         junit = self.path / "junit.xml"

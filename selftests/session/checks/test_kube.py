@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from selftests.project.tree import ROOT
+
 HEAD = "from kubernetes import client, stream, watch\nv1 = client.CoreV1Api"
 DRILL = """
 @pytest.mark.drill
@@ -57,14 +59,22 @@ def test_it_reads_and_refuses_the_rest(folder):
             ("v1(kube).read_node('cut')", "UNKNOWN", "closed"),
             (
                 (
-                    "s = v1(kube).read_namespaced_secret('csi-rbd-secret', 'kube-system')\n"
-                    " assert max(s.data.values(), key=len) == ''"
+                    "s = v1(kube).read_namespaced_secret('mine', 'default')\n"
+                    " assert s.data['a'] == ''"
                 ),
                 "FAIL",
                 "assert '[redacted]' == ''",
             ),
         ],
         HEAD,
+        objects=[
+            {
+                "kind": "Secret",
+                "namespace": "default",
+                "name": "mine",
+                "merge": {"data": {"a": "bWFybWFsYWRlLTQy"}},
+            }
+        ],
         faults=[
             {"api-answers": {"request": "nodes/who", "status": 401}},
             {"api-cuts": {"request": "nodes/cut"}},
@@ -90,3 +100,11 @@ def test_a_drill_may_change_what_a_named_human_authorized(folder, authorized, fa
     ended = folder.run("--lab", *named, faults=[{fault: {}}] * bool(fault))
     assert folder.verdicts == {"test_a": verdict, "test_b": "UNKNOWN"}, ended.text
     assert sent(folder).count("DELETE ") == (verdict == "PASS")
+
+
+def test_the_examples_of_the_manual_pass(folder):
+    folder.write(
+        (ROOT / "docs" / "own-checks.md").read_text("utf-8").split("```")[1].removeprefix("python")
+    )
+    ended = folder.run("--lab")
+    assert "5 selected: 5 PASS" in ended.text, ended.text

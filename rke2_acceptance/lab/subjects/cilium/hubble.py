@@ -1,4 +1,4 @@
-"""hubble, the command line v0.13.6 on the bastion; what it prints is protojson (lab/flow_lines)."""
+"""hubble, the command line v0.13.6 on the bastion; what it prints is protojson (flow_lines)."""
 
 from __future__ import annotations
 

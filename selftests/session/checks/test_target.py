@@ -27,7 +27,7 @@ def test_without_a_target_nothing_is_asked(folder, taken, session):
 @pytest.mark.parametrize("exported", [{}, {"RKE2_INVENTORY": WETOPI}], ids=["none", "exported"])
 def test_workers_of_xdist_refuse_too(folder, exported):
     folder.write(f"def test_a(host): {RAN}")
-    ended = folder.run("-n1", **exported)
+    ended = folder.run("-n1", "--basetemp=tmp", **exported)
     assert ended.status == 4, ended.text
     assert not (folder.path / "ran").exists()
 

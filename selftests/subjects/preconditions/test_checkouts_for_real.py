@@ -14,16 +14,14 @@ from rke2_acceptance.subjects.preconditions.checkouts import Checkouts
 from selftests.subjects.preconditions.checkout_stand import Checkout, Here, clone, made, verdict
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
     from pathlib import Path
 
     from rke2_acceptance.inventory.cluster import Cluster
 
 
 def reviewed(cluster: Cluster) -> tuple[str, str]:
-    return verdict(
-        lambda: judge.infrastructure_reviewed(Checkouts(cluster, Here()).infrastructure())
-    )
+    seen = Checkouts(cluster, Here()).infrastructure
+    return verdict(lambda: judge.infrastructure_reviewed(seen()))
 
 
 @pytest.fixture
@@ -242,9 +240,7 @@ def not_there(checkout: Checkout) -> None:
         (not_there, "there is no checkout"),
     ],
 )
-def test_what_is_wrong_shows(
-    state: Callable[[Checkout], None], why: str, checkout: Checkout
-) -> None:
+def test_what_is_wrong_shows(state, why: str, checkout: Checkout) -> None:
     state(checkout)
     said = reviewed(checkout.cluster())
     assert said[0] == "FAIL", said

@@ -14,6 +14,7 @@ from rke2_acceptance.subjects.preconditions.checkouts import Checkouts
 from selftests.subjects.preconditions.checkout_stand import Checkout, Here, clone, made, verdict
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
     from pathlib import Path
 
     from rke2_acceptance.inventory.cluster import Cluster

@@ -9,7 +9,7 @@ import pytest
 
 from rke2_acceptance.inventory.ownership import RUN
 from selftests.drills.killed import lab_and_runners
-from selftests.drills.runners import Kill
+from selftests.drills.runners import Kill, Runners
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -82,9 +82,9 @@ def test_a_run_that_is_alive_keeps_its_secret(tmp_path: Path) -> None:
         assert lab.holding.wait(20)
         (alive,) = secrets(lab).values()
         (tmp_path / "other").mkdir()
-        with type(runners)(lab, tmp_path / "other") as others:
-            others.reports = runners.reports
-            beside = others.run(LOOK)
+        others = Runners(lab, tmp_path / "other")
+        others.reports = runners.reports
+        beside = others.run(LOOK)
         assert beside.status == 0, beside.text
         assert f"(run {alive}) is of a run that may be alive" in " ".join(beside.text.split())
         assert list(secrets(lab).values()) == [alive]

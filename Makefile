@@ -3,7 +3,8 @@
 PYTHON ?=
 python := .venv/bin/python
 selftests := $(python) -m pytest selftests
-workers := -n auto --maxprocesses=4 --dist=worksteal
+# More than two cores would take: the drills wait much.
+workers := -n 4 --dist=worksteal
 
 # Compiled files are kept: without them every process would compile, and rewrite, the whole suite anew.
 unexport PYTHONDONTWRITEBYTECODE

@@ -12,6 +12,9 @@ from typing import Final
 
 from bench import logbook
 from bench.browser import Browser, browser, installed
+from rke2_acceptance.applylog.counting.excerpt import Excerpt
+from rke2_acceptance.applylog.counting.log import Log
+from rke2_acceptance.applylog.reading import read
 from rke2_acceptance.report.pages import render
 
 ENTRIES: Final = 10_000
@@ -105,7 +108,10 @@ def missed(many: Opened) -> list[str]:
 def _open(tab: Browser, folder: Path, entries: int) -> Opened:
     log = logbook.write(folder, entries)
     started = time.perf_counter()
-    page = render.cumulative(folder, datetime.now(UTC))
+    log = Log(Excerpt(most=None))
+    for line in read(folder):
+        log.take(line)
+    page = render.cumulative(folder, log, datetime.now(UTC))
     rendering = time.perf_counter() - started
     loaded, reacted = [], []
     for _ in range(_TURNS):

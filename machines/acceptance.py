@@ -4,32 +4,44 @@ from __future__ import annotations
 
 import shutil
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from machines import ceph_secret, dirs, faults, lab, leg, plan, planted, suite, tofu_trial, witness
+from machines import (
+    ceph_secret,
+    dirs,
+    faults,
+    lab,
+    leg,
+    plan,
+    planted,
+    seal_trial,
+    suite,
+    tofu_trial,
+    witness,
+)
 from machines.build import build
 from machines.commands import tail
 from machines.console import say
 from machines.errors import LabError
 from machines.expectation import these
 from machines.expectations import (
-    AGAIN,
     ALL_READ_ONLY,
     AUTHORIZED,
     BEFORE_B,
     BEFORE_SECRET,
-    D2_PODS,
-    D2_READ_ONLY,
     EXPECTATIONS,
     HEALTHY,
     IN_ETCD,
+    IN_TURN,
+    JOINED,
     NOT_FLIPPED,
     ROUTED,
     UNASKED_D2,
     UNASKED_E,
-    D,
     planned,
 )
 from machines.suite import UnexpectedError
@@ -46,6 +58,9 @@ if TYPE_CHECKING:
 DRILLS: Final = "drills"
 """Chosen like a fault: the drills of the control planes alone."""
 
+SEAL: Final = "seal"
+"""Chosen like a fault: a restore that loses its runner, or the bastion, at each kind of step."""
+
 WORKERS: Final = "workers"
 """Chosen like a fault: the workers' phases and drills alone."""
 
@@ -54,8 +69,6 @@ PLANS: Final = "plans"
 
 CEPH: Final = "ceph"
 """Chosen like a fault: the workers, then the nodes' way to Ceph."""
-
-_HEALTHY_AGAIN: Final = 90.0
 
 
 @dataclass(slots=True)
@@ -99,20 +112,22 @@ class Acceptance:
             lab.up(plan.Phase.C)
         with self.score.step(f"healthy lab: {HEALTHY}"):
             self._expect(HEALTHY, reports=self.folder / "reports")
+        if not chosen or SEAL in chosen:
+            for case in seal_trial.CASES if chosen else seal_trial.CASES[:1]:
+                with self.score.step(f"{case}: all three servers come back by themselves"):
+                    seal_trial.run(case, self._copy(f"seal-{seal_trial.CASES.index(case)}"))
         if not chosen or DRILLS in chosen:
             self._drills()
-        for fault in wanted:
-            if not fault.phase.reaches(plan.Phase.D):
-                self._with_fault(fault)
+        first = [fault for fault in wanted if not fault.phase.reaches(plan.Phase.D)]
+        self._faults(first, HEALTHY.selection)
         of_workers = [fault for fault in wanted if fault.phase is plan.Phase.D]
         of_ceph = [fault for fault in wanted if fault.phase is plan.Phase.F]
         if of_workers or of_ceph or {WORKERS, CEPH} & set(chosen):
             self._workers()
-        # Ceph first: a drill that fails under a fault of the workers would bar it.
         if of_ceph or CEPH in chosen:
             self._ceph()
-        for fault in (*of_ceph, *of_workers):
-            self._with_fault(fault)
+        self._faults(of_ceph, (*ROUTED, *these("0.8", "F2.enc-ii")))
+        self._faults(of_workers, (*JOINED, *these("F0.plan")))
         with self.score.step("no secret value is in what was written or printed"):
             if found := planted.shown(self.folder, planted.values()):
                 raise UnexpectedError("\n".join(found))
@@ -134,8 +149,6 @@ class Acceptance:
 
     def _drills(self) -> None:
         """Phase C with its drills beside an independent measurement, then the restore."""
-        with self.score.step("phase B: every gate PASS, exit 0"):
-            self._all_pass("drills-b", ("-m", "gate_b"))
         record = self.folder / "witness.jsonl"
         with self.score.step("phase C with its drills: every gate PASS, exit 0"):
             with witness.watching(record):
@@ -157,7 +170,7 @@ class Acceptance:
         with self.score.step("joined: phases B and C say the same, every gate PASS, exit 0"):
             self._all_pass("joined-control-planes", ALL_READ_ONLY)
         with self.score.step("joined: phase D and D2's real part PASS, exit 0"):
-            self._all_pass("joined", these(*D, *D2_READ_ONLY, *D2_PODS))
+            self._all_pass("joined", JOINED)
             suite.record_unasked(reports, UNASKED_D2)
         with self.score.step("drain and reboot of workers: every gate PASS, exit 0"):
             self._all_pass("workers-w", ("-m", "gate_w", AUTHORIZED))
@@ -178,29 +191,41 @@ class Acceptance:
             ceph_secret.make()
             self._all_pass("ceph-secret", IN_ETCD)
 
+    def _faults(self, group: Sequence[Fault], afterwards: Sequence[str]) -> None:
+        """One after the other, then one run which shows that none has left anything."""
+        for fault in group:
+            self._with_fault(fault)
+        if group:
+            with self.score.step(f"{len(group)} faults mended: every gate holds, exit 0"):
+                self._suite(f"{group[-1].name}-mended", afterwards).require("PASS", "ATTESTED")
+
     def _with_fault(self, fault: Fault) -> None:
         say(f"{fault.name}: {fault.summary}")
         with self.score.step(f"{fault.name}: break"):
             fault.break_()
         if fault.active:
-            for expectation in EXPECTATIONS[fault.name]:
-                with self.score.step(f"{fault.name}: {expectation}"):
-                    self._under(fault, expectation)
+            with ThreadPoolExecutor(1 if fault.name in IN_TURN else None) as runs:
+                list(runs.map(partial(self._under, fault), EXPECTATIONS[fault.name]))
         with self.score.step(f"{fault.name}: mend"):
             fault.mend()
-            _wait_healthy()
-        with self.score.step(f"{fault.name} mended: every gate PASS, exit 0"):
-            self._suite(f"{fault.name}-mended", AGAIN.get(fault.name, ALL_READ_ONLY)).require(
-                "PASS", "ATTESTED"
-            )
+            lab.wait_healthy()
+
+    def _under(self, fault: Fault, expectation: Expectation) -> None:
+        """On a copy of the log, so that what is red under one fault bars nothing under the next."""
+        if fault.name.startswith("controller-disk"):
+            reports = faults.tiny_disk()
+        elif fault.name in IN_TURN:
+            reports = self.folder / "reports"
+        else:
+            reports = self._copy(f"{fault.name}-{expectation.name}")
+        with self.score.step(f"{fault.name}: {expectation}"):
+            self._expect(expectation, reports=reports, of=f"{fault.name}-")
+
+    def _copy(self, name: str) -> Path:
+        return shutil.copytree(self.folder / "reports", self.folder / name)
 
     def _all_pass(self, name: str, selection: Sequence[str]) -> None:
         self._suite(name, selection).require("PASS")
-
-    def _under(self, fault: Fault, expectation: Expectation) -> None:
-        on_tiny_disk = fault.name.startswith("controller-disk")
-        reports = faults.tiny_disk() if on_tiny_disk else self.folder / "reports"
-        self._expect(expectation, reports=reports, of=f"{fault.name}-")
 
     def _expect(self, expectation: Expectation, *, reports: Path, of: str = "") -> None:
         name = f"{of}{expectation.name}"
@@ -224,7 +249,7 @@ def run(*, chosen: list[str], keep: bool) -> int:
     """
     started = time.monotonic()
     for name in chosen:
-        if name not in {DRILLS, PLANS, WORKERS, CEPH}:
+        if name not in {DRILLS, PLANS, SEAL, WORKERS, CEPH}:
             faults.find(name)
     folder = dirs.make_private(dirs.cache()) / "acceptance"
     shutil.rmtree(folder, ignore_errors=True)
@@ -247,12 +272,3 @@ def _compared(lines: Iterable[Mapping[str, Any]], record: Path) -> str:
     if abs(suite_s - own) > witness.TOLERANCE or not own:
         raise UnexpectedError(f"{told}: they may differ by {witness.TOLERANCE} s")
     return told
-
-
-def _wait_healthy() -> None:
-    deadline = time.monotonic() + _HEALTHY_AGAIN
-    phase = lab.Facts.load().phase
-    while complaints := lab.complaints(phase):
-        if time.monotonic() > deadline:
-            raise LabError("the lab did not recover: " + "; ".join(complaints))
-        time.sleep(1)

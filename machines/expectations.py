@@ -33,7 +33,6 @@ STATED_0: Final = (
 
 MEASURED_0: Final = ("0.1", "0.2", "0.4", "0.5", "0.7", "0.9")
 ALL_READ_ONLY: Final = ("-m", "(gate_b or gate_c) and not drill")
-# Phase C first: a red gate of B in the log would bar it, and its own verdict would not be seen.
 _PHASE_C: Final = ("-m", "gate_c and not drill")
 _PHASE_B: Final = ("-m", "gate_b")
 
@@ -48,7 +47,7 @@ UNASKED_D2: Final = ("D2.netpol", "D2.status", "D2.connectivity", "D2.hubble", "
 """What only a real Cilium, its tools and its network could answer; the embedded lab covers it."""
 
 
-JOINED: Final = these(*D, *D2_READ_ONLY)
+JOINED: Final = these(*D, *D2_READ_ONLY, *D2_PODS)
 
 BEFORE_FLIP: Final = ("F1.a", "F1.b", "F1.nat", "F1.f")
 AFTER_FLIP: Final = (
@@ -187,7 +186,6 @@ EXPECTATIONS: Final[dict[str, tuple[Expectation, ...]]] = {
     "plan-cut-off": (
         Expectation("f0", these("F0.plan"), {"F0.plan": UNKNOWN}, says=("not a valid zip file",)),
     ),
-    # D2 first, as C before B: a red gate of D would bar it.
     "label-removed": (
         Expectation("d2", these("D2.labels"), {"D2.labels": FAIL}, says=("rke-platform02",)),
         Expectation("d", these("D.2"), {"D.2": FAIL}, says=("rke-platform02",)),
@@ -263,22 +261,5 @@ def planned(sha256: str) -> Expectation:
 STATED: Final = ("0.3", "0.6", "F0.apply", "F1.a", "F1.b")
 """What of the lab is stated to the suite, and by nothing measured."""
 
-AGAIN: Final[dict[str, tuple[str, ...]]] = {
-    "checkout-dirty": these("0.2", "B.2"),
-    "token-readable": these("0.4", "B.2"),
-    "jump-missing": these("0.5", "B.2"),
-    "encryption-off": these("0.8"),
-    "secrets-in-plaintext": these("0.8", "F2.enc-ii"),
-    **dict.fromkeys(("plan-replaces-another", "plan-cut-off"), these("F0.plan")),
-    "label-removed": JOINED,
-    "taint-removed": JOINED,
-    "coredns-stopped": these(*D2_READ_ONLY, "D2.dns", "D2.dns-utils"),
-    "reboot-ignored": JOINED,
-    "eviction-forbidden": JOINED,
-    "agent-stopped": JOINED,
-} | {
-    name: cases[0].selection
-    for name, cases in EXPECTATIONS.items()
-    if set(cases[0].gates) <= {*BEFORE_FLIP, *AFTER_FLIP}
-}
-"""What must be PASS after a fault was mended; of those not named, `ALL_READ_ONLY`."""
+IN_TURN: Final = frozenset({"secrets-in-plaintext"})
+"""Faults whose runs go on with one log; those of the others run side by side, each on a copy."""

@@ -199,7 +199,7 @@ def _go(module: GoModule, *arguments: str) -> str:
         **os.environ,
         "CGO_ENABLED": "0",
         "GOFLAGS": "-mod=readonly -buildvcs=false",
-        # The compiler spends a quarter of its time collecting garbage otherwise.
+        # The compiler spends much of its time collecting garbage otherwise.
         "GOGC": "400",
         "GOWORK": "off",
     }

@@ -9,6 +9,7 @@ import json
 import os
 import secrets
 import shutil
+import time
 from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING, Final
 
@@ -264,3 +265,17 @@ def _write_inventory(commits: Mapping[str, str]) -> None:
             },
         ),
     )
+
+
+def wait_healthy(within: float = 90.0) -> None:
+    """Wait until nothing is wrong with it.
+
+    Raises:
+        LabError: something still is.
+    """
+    deadline = time.monotonic() + within
+    phase = Facts.load().phase
+    while found := complaints(phase):
+        if time.monotonic() > deadline:
+            raise LabError("the lab did not recover: " + "; ".join(found))
+        time.sleep(1)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import subprocess
 import sys
 from dataclasses import dataclass
@@ -43,7 +44,7 @@ class SuiteRun:
             raise UnexpectedError(f"exit {self.status}, {seen}\n{tail(self.output, 40)}")
 
 
-def run(selection: Sequence[str], *, reports: Path, output: Path) -> SuiteRun:
+def run(selection: Sequence[str], *, reports: Path, output: Path, **env: str) -> SuiteRun:
     """Run pytest with the arguments `selection`; what it prints is kept in `output`.
 
     Raises:
@@ -60,6 +61,7 @@ def run(selection: Sequence[str], *, reports: Path, output: Path) -> SuiteRun:
         done = subprocess.run(
             command,
             cwd=dirs.CHECKOUT,
+            env={**os.environ, **env},
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,

@@ -55,7 +55,7 @@ def write(
     verdict: Verdict = Verdict.PASS,
 ) -> None:
     """Write that verdict on these gates, for the cluster that the log knows, if it knows one."""
-    known = history.last_identity(ledger.lines())
+    known = ledger.read().now.bound
     for gate in gates:
         for key in history.keys(gate, nodes):
             node = key.partition("[")[2].removesuffix("]") or None

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -29,3 +31,25 @@ class Commands:
 COMMAND: Final = Commands()
 if INSTALLED:
     COMMAND.use_program()
+
+
+def project_root() -> Path:
+    """The nearest folder, from the current one up, that is the checkout or holds our files."""
+    here = Path.cwd()
+    if here.is_relative_to(SUITE):
+        return SUITE
+    for folder in (here, *here.parents):
+        # Somebody else's files, in /tmp say, choose no cluster for us.
+        with suppress(OSError):
+            found = [
+                *folder.glob("reports/*/apply-log.jsonl"),
+                *folder.glob("inventories/default.yaml"),
+            ]
+            if any(each.stat().st_uid == os.geteuid() for each in found):
+                return folder
+    return here
+
+
+def reports_folder() -> str:
+    """Where reports go unless another place is named: a sub-folder begins no second log."""
+    return os.path.relpath(project_root() / "reports")

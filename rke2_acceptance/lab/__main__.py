@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.inventory.installation import COMMAND
+from rke2_acceptance.inventory.installation import COMMAND, reports_folder
 from rke2_acceptance.lab import serving
 from rke2_acceptance.lab.faults.catalog import FAULTS
 from rke2_acceptance.lab.model.phase import Phase
@@ -64,7 +64,9 @@ def _parser() -> argparse.ArgumentParser:
         help="run: in the foreground; serve: as a runner's child; describe: write the inventory "
         "of a lab that is not started; faults: list what can be broken",
     )
-    parser.add_argument("--reports", default="reports", help="reports folder (default: reports)")
+    parser.add_argument(
+        "--reports", default=reports_folder(), help="reports folder (default: reports)"
+    )
     parser.add_argument("--scenario", action="append", default=[], help="scenario file; repeatable")
     parser.add_argument("--rtt", default="0ms", help="round-trip time to add, as in 10ms")
     parser.add_argument("--nodes", type=int, default=6, help="nodes in all (default: 6)")

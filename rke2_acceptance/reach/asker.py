@@ -26,6 +26,7 @@ from rke2_acceptance.reach.following import Following
 from rke2_acceptance.reach.kube.api import ApiLink, without_secret
 from rke2_acceptance.reach.kube.link import KubeLink
 from rke2_acceptance.reach.probe import probe
+from rke2_acceptance.reach.ssh.login_noise import NOISY
 
 if TYPE_CHECKING:
     import ssl
@@ -48,7 +49,7 @@ class RemoteAsker:
     them is over, and what `used` hands out for evidence has their content replaced.
 
     `progress` is told in a few words what is going on, from several threads; `learn` is told key
-    material that must be redacted wherever it appears.
+    material that must be redacted wherever it appears. Drills have it `hushed`.
     """
 
     def __init__(
@@ -62,12 +63,14 @@ class RemoteAsker:
         self.cluster = cluster
         self.bastion = bastion
         self.progress = progress
+        self.hushed = False
         self._api = ApiLink(cluster, bastion, learn=learn)
         self._kube = KubeLink(cluster, bastion, learn=learn)
         self._cap = cluster.limits.read_cap_bytes
         self._answers: dict[Request, Answer] = {}
         self._used: dict[tuple[Request, datetime], Answer] = {}
         self.unanswered: dict[Request, str] = {}
+        self._noisy: set[str] = set()
         bastion.say = self._say
 
     def ask(self, requests: Sequence[Request]) -> Mapping[Request, Answer]:
@@ -77,8 +80,9 @@ class RemoteAsker:
         """
         missing = [request for request in dict.fromkeys(requests) if request not in self._answers]
         if missing:
-            hosts = {_place(request) for request in missing}
-            self._say(f"asking {len(missing)} things on {len(hosts)} hosts")
+            place, *others = dict.fromkeys(map(_place, missing))
+            if not self.hushed:
+                self._say(f"asking {place}" + (f" and {len(others)} more" if others else ""))
             self._answers.update(self._ask_now(missing))
         answers = {request: self._answers[request] for request in requests}
         for request, answer in answers.items():
@@ -137,6 +141,12 @@ class RemoteAsker:
             if is_secret(request):
                 self._answers.pop(request, None)
         return list(used.values())
+
+    def noise(self) -> list[str]:
+        """A sentence about hosts whose login shell speaks unasked, if there are any."""
+        names = sorted(self._noisy)
+        hosts = ", ".join(names[:3]) + (f" and {len(names) - 3} more" if names[3:] else "")
+        return [f"{hosts}: {NOISY}"] if names else []
 
     def api_context(self) -> ssl.SSLContext:
         """What speaks TLS with the API as its administrator, for streams that are kept open.
@@ -205,7 +215,10 @@ class RemoteAsker:
     def _run(self, request: HostCommand, interruptions: int) -> Output:
         if request.host == CONTROLLER:
             return controller.run(request, self._cap)
-        return self.bastion.host(request.host).run(request, interruptions)
+        output = self.bastion.host(request.host).run(request, interruptions)
+        if output.login_noise:
+            self._noisy.add(request.host)
+        return output
 
     def _stands_on(self, request: Request) -> list[Output]:
         """The readings of credentials without which it could not have been asked."""

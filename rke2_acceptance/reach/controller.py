@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import signal
 import subprocess
+import sys
 import time
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -19,7 +20,7 @@ _SHELL = "/bin/sh"
 def run(request: HostCommand, cap: int) -> Output:
     """Run the command with a shell and collect its answer, within its limit.
 
-    It gets the operator's environment without what would point Git elsewhere, and the C locale, so
+    It gets the operator's environment without what would point Git elsewhere, and in English, so
     that tools say what the parsers know. Git asks nobody for a password, and fetches nothing that
     a partial clone lacks. Of each stream `cap` bytes are kept.
 
@@ -60,7 +61,9 @@ def run(request: HostCommand, cap: int) -> Output:
 def _environment() -> dict[str, str]:
     kept = {name: value for name, value in os.environ.items() if not name.startswith("GIT_")}
     git = {"GIT_TERMINAL_PROMPT": "0", "GIT_NO_LAZY_FETCH": "1", "GIT_OPTIONAL_LOCKS": "0"}
-    return {**kept, **git, "LC_ALL": "C"}
+    # Ansible refuses a locale that is not UTF-8, and macOS has no C.UTF-8.
+    locale = "en_US.UTF-8" if sys.platform == "darwin" else "C.UTF-8"
+    return {**kept, **git, "LC_ALL": locale, "LANGUAGE": "C"}
 
 
 def _end(process: subprocess.Popen[bytes]) -> None:

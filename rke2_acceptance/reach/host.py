@@ -80,7 +80,7 @@ class _File(GNUFile):  # type: ignore[misc]
         )
         if result.rc and command.startswith("test "):
             follow = "" if command.startswith("test -L") else "L"
-            why = self.run(f"LC_ALL=C stat -{follow}c %%F -- %s", self.path)
+            why = self.run(f"stat -{follow}c %%F -- %s", self.path)
             if why.rc and not why.stderr_bytes.rstrip().endswith(
                 (b"No such file or directory", b"Not a directory")
             ):

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from rke2_acceptance.asking.clock import CLOCK, measured_skew
 from rke2_acceptance.asking.requests import HostCommand, Output, Silence
+from rke2_acceptance.reach.ssh.login_noise import NOISY
 from rke2_acceptance.reach.text import printable
 
 if TYPE_CHECKING:
@@ -42,6 +43,7 @@ class Reachability:
     machine_id: str | None
     skew: Skew | None
     trouble: tuple[str, ...]
+    noisy: bool = False
 
     @property
     def ok(self) -> bool:
@@ -55,6 +57,7 @@ class Reachability:
         if self.skew is None:
             return f"{who}: {'; '.join(self.trouble)}"
         clock = f"clock {self.skew.ahead:+.2f} s ±{self.skew.within:.2f} s"
+        clock += f"; {NOISY}" if self.noisy else ""
         return f"{who}: {'; '.join(self.trouble) or 'reachable, sudo works'}; {clock}"
 
 
@@ -82,6 +85,7 @@ def ping(cluster: Cluster, asker: _Asks) -> Iterator[Reachability]:
             texts[1],
             skew,
             tuple(_trouble(mine, texts[0], skew, cluster, name)),
+            isinstance(mine[0], Output) and bool(mine[0].login_noise),
         )
 
 

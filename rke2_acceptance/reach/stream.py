@@ -237,7 +237,8 @@ def _pumped(source: Channel, target: Channel, deadline: Deadline, done: _Done) -
     Yields now and then, for the progress.
     """
     told = 0.0
-    while data := source.receive(deadline):
+    while received := source.receive(deadline):
+        data = source.noise.without(received)
         if not target.feed(data, deadline):
             return
         done.sent += len(data)

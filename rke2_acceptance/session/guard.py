@@ -47,6 +47,7 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
     # A check has no safe points at which it would look for a signal.
     changing = run.current.gate.authorized and not run.current.gate.own
     later = item.config.stash[INTERRUPTIONS].held(run.drilling.answer)
+    run.asker.hushed = changing
     try:
         with later if changing else nullcontext():
             result = yield
@@ -60,6 +61,7 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
             item.session.shouldstop = str(stopped)
         raise
     finally:
+        run.asker.hushed = False
         run.current.answers = run.asker.used()
         if seen := item.config.stash[INTERRUPTIONS].seen:
             item.session.shouldstop = f"interrupted by {seen}"

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.session import guard, hooks, target
+from rke2_acceptance.session import guard, hooks, other_plugins, target
 from rke2_acceptance.session.arguments import choice
 from rke2_acceptance.session.checks import collection, running
 from rke2_acceptance.session.commands import maintenance, ping
@@ -18,6 +18,7 @@ from rke2_acceptance.session.order import (
     attesting,
     collecting,
     dependencies,
+    outgrown,
     recalling,
     selection,
     widen,
@@ -26,8 +27,8 @@ from rke2_acceptance.session.outcomes import Attempt, NotRun, ended_with
 from rke2_acceptance.session.output import html_report, terminal
 from rke2_acceptance.session.state import (
     CLUSTER,
+    COMMAND_FAILED,
     INTERRUPTIONS,
-    PING_FAILED,
     RUN,
     SELECTED,
     TAKEN,
@@ -44,7 +45,16 @@ LOG_BROKEN = 3
 def pytest_addhooks(pluginmanager: pytest.PytestPluginManager) -> None:
     """Declare the one hook a lab implements, and register the session's other parts."""
     pluginmanager.add_hookspecs(hooks)
-    for part in (guard, collection, running, collecting, recalling, html_report, terminal):
+    for part in (
+        guard,
+        other_plugins,
+        collection,
+        running,
+        collecting,
+        recalling,
+        html_report,
+        terminal,
+    ):
         pluginmanager.register(part)
 
 
@@ -142,6 +152,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
     run = run_of(item)
     if run is None:
         return
+    other_plugins.only_once(item, run)
     try:
         _admit(item, run)
     except NotRun as reason:
@@ -157,16 +168,16 @@ def _admit(item: pytest.Item, run: Run) -> None:
     if gate.own:
         running.admit(item, run)
         return
-    if run.phase is not gate.phase:
-        phase = gate.phase.value.lower()
-        item.config.hook.rke2_phase_starting(config=item.config, phase=phase)
-        run.begin_phase(gate.phase)
+    phase = item.stash.get(outgrown.DURING, gate.phase)
+    if run.phase is not phase:
+        item.config.hook.rke2_phase_starting(config=item.config, phase=phase.value.lower())
+        run.begin_phase(phase)
         terminal.tell_notes(item.config, run)
     run.admit(gate, node)
     if run.recalls(gate):
         run.statement()
         recalling.leave_out(item)
-    dependencies.tell(item, run)
+    dependencies.tell(item)
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
@@ -174,10 +185,13 @@ def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     """Keep what each part of the test did; decide and record the gate after its teardown."""
-    report = yield
     run = run_of(item)
     if run is None or run.current is None:
-        return report
+        return (yield)
+    # pytest's traceback is replaced below, and costs more than most gates.
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(item, "_repr_failure_py", lambda *_, **__: "")
+        report = yield
     from rke2_acceptance.session.output import reporting
 
     with item.config.stash[INTERRUPTIONS].held("recording the verdict, stopping after it"):
@@ -194,9 +208,12 @@ def pytest_runtest_makereport(
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, bool | None, bool | None]:
-    """After a drill whose undo failed, report that, too."""
+    """Before a drill, ask what has to be asked again; after one whose undo failed, report that."""
+    if run := run_of(item):
+        outgrown.ask_again(item, run)
+        if item.session.shouldstop:
+            raise item.session.Interrupted(item.session.shouldstop)
     done = yield
-    run = run_of(item)
     if run is not None and run.failed_undo is not None:
         from rke2_acceptance.session.output import reporting
 
@@ -207,10 +224,8 @@ def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, bool | None, b
 @pytest.hookimpl(tryfirst=True)
 def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
     """Write the run's end and give the contract's exit status, before reports are written."""
-    if PING_FAILED in session.config.stash:
-        session.exitstatus = int(session.config.stash[PING_FAILED])
-    elif maintenance.wanted(session.config) and exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
-        session.exitstatus = pytest.ExitCode.OK
+    if COMMAND_FAILED in session.config.stash and exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
+        session.exitstatus = int(session.config.stash[COMMAND_FAILED])
     run = session.config.stash.get(RUN, None)
     if run is None:
         return

@@ -9,22 +9,23 @@ from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.applylog.alive import Life
 from rke2_acceptance.applylog.counting import history
+from rke2_acceptance.applylog.counting.standing import Counting
 from rke2_acceptance.applylog.describe import STATEMENT
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.record import GateRecord, Kind
 from rke2_acceptance.asking.waits import Patience
-from rke2_acceptance.gates import Phase, about_cluster, carries
+from rke2_acceptance.gates import Phase, carries
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.verdicts import Undecided, Verdict
 from rke2_acceptance.session.anchoring import anchor
 from rke2_acceptance.session.batch import asked_ahead
 from rke2_acceptance.session.leftovers import namespaces, secrets, unfinished_drills
 from rke2_acceptance.session.order import attesting, blocked, deviations
-from rke2_acceptance.session.order.prerequisites import names_needed, unsatisfied
+from rke2_acceptance.session.order.prerequisites import by_role
 from rke2_acceptance.session.outcomes import Attempt, NotRun
 from rke2_acceptance.session.output.live import LiveLine
 from rke2_acceptance.session.records import record_of, record_of_undo
-from rke2_acceptance.subjects.nodes.identity import Identity
+from rke2_acceptance.subjects.nodes.identity import Identity, asked_first
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -37,6 +38,12 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.statements import Statement
     from rke2_acceptance.reach.asker import RemoteAsker
     from rke2_acceptance.session.changes.drills import Drilling
+
+
+_BY_HAND = (
+    "etcd was restored outside this log (new member names, or older revisions): STOP and reassess; "
+    "what was measured before does not count, ask it again from phase B on"
+)
 
 
 @dataclass
@@ -66,8 +73,8 @@ class Run:
     failed_undo: GateRecord | None = None
     identity: str | None = None
     no_identity: str | None = None
-    _loaded: dict[str, Verdict] = field(default_factory=dict)
-    _counting: dict[str, Verdict] = field(default_factory=dict)
+    _census: dict[str, Any] = field(default_factory=dict)
+    _unidentified: dict[str, Verdict] = field(default_factory=dict)
     _stated_before: dict[str, Statement] = field(default_factory=dict)
     _facts: dict[str, Mapping[str, Any]] = field(default_factory=dict)
     _applied: frozenset[str] = frozenset()
@@ -125,9 +132,7 @@ class Run:
             unfinished_drills.tell(self)
             secrets.sweep(self)
         gates = [(gate, node) for gate, node, _ in self.selected if gate.phase is phase]
-        requests: dict[Request, None] = dict.fromkeys(
-            Identity.of_cluster.requests(self.cluster, self.cluster.first_control_plane)
-        )
+        requests: dict[Request, None] = dict.fromkeys(asked_first(self.cluster))
         for gate, node in gates:
             requests.update(dict.fromkeys(asked_ahead(gate, node, self.cluster)))
         sweeps = () if self._swept else namespaces.requests(phase, self.cluster)
@@ -159,19 +164,20 @@ class Run:
                 break
             except Undecided as error:
                 self.no_identity = self.no_identity or str(error)
-        if self.identity != before or self.no_identity:
-            self._counting.clear()
-            self.write(Kind.IDENTITY, identity=self.identity, reason=self.no_identity)
-        lines = list(self.ledger.lines())
-        records = history.latest(lines, self.identity)
-        self._loaded = {
-            key: record.verdict for key, record in records.items() if carries(record.gate)
-        }
+        seen = observer.census() if self.identity else {}
+        census = {name: each for name, each in seen.items() if name != "revisions"}
+        if self.identity != before or self.no_identity or census != self._census:
+            self._unidentified.clear()
+            self.write(Kind.IDENTITY, identity=self.identity, reason=self.no_identity, **seen)
+        self._census, book = census, self.ledger.read().now
+        if book.by_hand and book.by_hand.run == self.ledger.run and _BY_HAND not in self.notes:
+            self.notes.append(_BY_HAND)
+        records = book.latest(self.identity)
         self._stated_before = attesting.earlier(records)
         self._facts = {key: record.facts for key, record in records.items()}
-        everyone = frozenset(node.name for node in self.cluster.control_planes)
-        quorum = history.passed(Phase.C, records, {Role.CONTROL_PLANE: sorted(everyone)})
-        self._applied = everyone if quorum else history.applied(lines, self.identity)
+        applied = book.applied if book.bound in {None, self.identity} else ()
+        quorum = history.passed(Phase.C, records, self.nodes)
+        self._applied = frozenset(self.nodes[Role.CONTROL_PLANE] if quorum else applied)
 
     def statement(self) -> Statement:
         """What a named human states of the running gate, now or in an earlier run.
@@ -205,13 +211,22 @@ class Run:
     @property
     def standing(self) -> dict[str, Verdict]:
         """What the log and this run say of each gate now."""
-        return {**self._loaded, **self._counting}
+        logged = {
+            key: record.verdict
+            for key, record in self.ledger.read().now.latest(self.identity).items()
+            if carries(record.gate) or record.run == self.ledger.run
+        }
+        return logged | self._unidentified
 
-    def stale(self) -> None:
-        """A restore's reset has begun: what was found of the cluster counts no more."""
-        for found in (self._loaded, self._counting):
-            for key in [key for key in found if about_cluster(key.partition("[")[0])]:
-                del found[key]
+    @cached_property
+    def nodes(self) -> dict[str, list[str]]:
+        """The inventory's node names by role."""
+        return by_role(self.cluster)
+
+    @property
+    def counting(self) -> Counting:
+        """Says which of those verdicts no longer count, and why."""
+        return Counting(self.ledger.read(), self.nodes)
 
     @property
     def applied_before(self) -> frozenset[str]:
@@ -227,12 +242,8 @@ class Run:
         if gate.authorized:
             self.drilling.forbid_latched()
         recalled = self.recalls(gate)
-        needed = names_needed(gate, node, self.cluster)
-        if recalled:
-            # What was needed to do it was needed then.
-            needed = [name for name in needed if name not in gate.after]
-        if lacking := unsatisfied(needed, self.standing):
-            raise NotRun(Verdict.BLOCKED, blocked.why(self, gate, node, lacking))
+        if why := blocked.why(self, gate, node, recalled=recalled):
+            raise NotRun(Verdict.BLOCKED, why)
         if gate.authorized and not recalled:
             self.drilling.admit(gate)
             assert self.current is not None
@@ -249,8 +260,9 @@ class Run:
         self.verdicts[attempt.key] = verdict
         self.records.append(record)
         if not attempt.gate.own:
-            if verdict.supersedes:
-                self._counting[attempt.key] = verdict
+            if verdict.supersedes and self.identity is None:
+                # No later run may build on it; the rest of this phase may.
+                self._unidentified[attempt.key] = verdict
             self._facts[attempt.key] = record.facts
             self.write(Kind.GATE, identity=self.identity, **record.fields())
         self.current = None
@@ -266,6 +278,8 @@ class Run:
     def close_log(self, status: int) -> None:
         """Record how the run ended."""
         self.notes += attesting.not_used(sorted(self.stated.keys() - self.kept), self.verdicts)
+        if "asker" in self.__dict__:
+            self.notes += self.asker.noise()
         counts = Counter(map(str, self.verdicts.values()))
         found = {each.value: counts[each] for each in Verdict if counts[each]}
         self.write(Kind.RUN_END, status=status, verdicts=found)

@@ -16,9 +16,7 @@ import pytest
 
 from rke2_acceptance.applylog.counting import history
 from rke2_acceptance.applylog.errors import LedgerError
-from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import Kind
-from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.installation import COMMAND, INSTALLED, PROGRAM
 from rke2_acceptance.session import target
 from rke2_acceptance.session.changes.drills import Drilling, seconds_of
@@ -30,6 +28,7 @@ from rke2_acceptance.session.state import CLUSTER
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping
 
+    from rke2_acceptance.applylog.ledger import Ledger
     from rke2_acceptance.gates import Gate
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.session.commands.dry_run import Section
@@ -50,7 +49,7 @@ def of_session(
     try:
         run = start(
             cluster=config.stash[CLUSTER],
-            reports=Path(config.option.reports),
+            ledger=target.ledger(config),
             selected=chosen,
             operator=operator_name(config.option.operator),
             report=Path(config.option.htmlpath).name if config.option.htmlpath else None,
@@ -82,18 +81,18 @@ def of_session(
 def start(
     *,
     cluster: Cluster,
-    reports: Path,
+    ledger: Ledger,
     selected: list[tuple[Gate, Node | None, str]],
     operator: str,
     report: str | None,
     texts: Mapping[str, str],
     authorized: Collection[str],
 ) -> Run:
-    """Open the apply log and record the start of a run.
+    """Record the start of a run.
 
     Args:
         cluster: which one is asked.
-        reports: where the log's folder is.
+        ledger: its apply log.
         selected: the gates in order, each with its node and key.
         operator: who runs the suite.
         report: name of the run's report.
@@ -104,8 +103,7 @@ def start(
         LedgerError: the log cannot be written or its chain is broken; nothing was contacted.
         pytest.UsageError: a statement that the log speaks against.
     """
-    ledger = Ledger.open(reports, cluster.name)
-    recalling.refuse(texts, authorized, list(ledger.lines()) if texts else ())
+    recalling.refuse(texts, authorized, ledger.read())
     run = Run(
         cluster=cluster,
         ledger=ledger,
@@ -126,9 +124,7 @@ def start(
         operator=operator,
         command=run.command,
         gates=[key for gate, _, key in selected if not gate.own],
-        nodes={
-            each.value: [node.name for node in cluster.nodes if node.role is each] for each in Role
-        },
+        nodes=run.nodes,
         report=report,
     )
     if run.broken_log:
@@ -138,7 +134,7 @@ def start(
 
 def _unfinished(ledger: Ledger) -> Iterator[str]:
     """What to say of earlier runs that began and did not end."""
-    for earlier in history.unfinished(ledger.lines()):
+    for earlier in history.unfinished(ledger.read().lines):
         assert earlier.start is not None
         who = earlier.start.fields.get("operator")
         yield (

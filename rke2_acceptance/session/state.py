@@ -18,7 +18,7 @@ SOURCE: pytest.StashKey[str] = pytest.StashKey()
 SELECTED: pytest.StashKey[list[pytest.Item]] = pytest.StashKey()
 INTERRUPTIONS: pytest.StashKey[Interruptions] = pytest.StashKey()
 RUN: pytest.StashKey[Run] = pytest.StashKey()
-PING_FAILED: pytest.StashKey[bool] = pytest.StashKey()
+COMMAND_FAILED: pytest.StashKey[bool] = pytest.StashKey()
 REPORT_TROUBLE: pytest.StashKey[list[str]] = pytest.StashKey()
 TAKEN: pytest.StashKey[bool] = pytest.StashKey()
 

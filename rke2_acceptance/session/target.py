@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.redaction import environment_secrets
 from rke2_acceptance.session.arguments import choice
 from rke2_acceptance.session.arguments.refusals import refuse_senseless, refuse_switches
@@ -16,7 +17,11 @@ from rke2_acceptance.session.order.selection import selection_name
 from rke2_acceptance.session.state import CLUSTER, SOURCE, TAKEN
 
 if TYPE_CHECKING:
+    from rke2_acceptance.applylog.ledger import Ledger
     from rke2_acceptance.inventory.cluster import Cluster
+
+
+_LEDGER: pytest.StashKey[Ledger] = pytest.StashKey()
 
 
 def cluster(config: pytest.Config) -> Cluster | None:
@@ -35,6 +40,24 @@ def cluster(config: pytest.Config) -> Cluster | None:
             raise pytest.UsageError(str(error)) from None
         config.stash[SOURCE] = f"{path} (from {source})"
     return config.stash.get(CLUSTER, None)
+
+
+def ledger(config: pytest.Config) -> Ledger:
+    """The cluster's apply log, opened and read once.
+
+    Raises:
+        pytest.UsageError: it cannot be written, or its chain does not hold.
+    """
+    from rke2_acceptance.applylog.ledger import Ledger
+
+    if _LEDGER not in config.stash:
+        try:
+            config.stash[_LEDGER] = Ledger.open(
+                Path(config.option.reports), config.stash[CLUSTER].name
+            )
+        except LedgerError as error:
+            raise pytest.UsageError(str(error)) from None
+    return config.stash[_LEDGER]
 
 
 def take(config: pytest.Config) -> None:

@@ -9,6 +9,7 @@ import pytest
 from rke2_acceptance import gates
 from rke2_acceptance.applylog.counting import done
 from rke2_acceptance.applylog.counting.done import State
+from rke2_acceptance.applylog.counting.log import Log
 from rke2_acceptance.applylog.record import Kind
 from rke2_acceptance.gates.done import ROWS
 from rke2_acceptance.inventory.verdicts import Verdict
@@ -34,7 +35,7 @@ def bind(ledger: Ledger, identity: str = IDENTITY) -> None:
 
 
 def states(ledger: Ledger) -> dict[str, State]:
-    return {item.row.claim: item.state for item in done.of(list(ledger.lines())).items}
+    return {item.row.claim: item.state for item in done.of(ledger.read()).items}
 
 
 def meet(decide: Decide, claim: str, identity: str = IDENTITY) -> None:
@@ -76,7 +77,7 @@ def test_the_rows_name_gates_that_there_are() -> None:
 def test_a_whole_apply_is_complete_and_says_what_it_does_not_show() -> None:
     story = Story()
     story.accept()
-    found = done.of(story.lines)
+    found = done.of(Log.of(story.lines))
     assert found.complete
     assert [item.state for item in found.items if item.state is not State.MET] == [
         State.GAP,
@@ -96,7 +97,7 @@ def test_a_gate_that_falls_takes_its_rows_and_no_other(gate: gates.Gate, verdict
     story.accept()
     fallen = keys(gate)[-1]
     story.decide(fallen, verdict)
-    found = done.of(story.lines)
+    found = done.of(Log.of(story.lines))
     assert not found.complete
     assert [proof.key for proof in found.open] == [fallen]
     assert {item.row.claim for item in found.items if item.state is State.UNMET} == {
@@ -107,19 +108,19 @@ def test_a_gate_that_falls_takes_its_rows_and_no_other(gate: gates.Gate, verdict
     assert f"{fallen} {verdict}" in text.partition("\nNOT complete: ")[2]
 
     story.decide(fallen, Verdict.BLOCKED)
-    assert not done.of(story.lines).complete, "who is not asked says nothing"
+    assert not done.of(Log.of(story.lines)).complete, "who is not asked says nothing"
     story.decide(fallen, usual(gate))
-    assert done.of(story.lines).complete
+    assert done.of(Log.of(story.lines)).complete
 
 
 @pytest.mark.parametrize("verdict", [Verdict.BLOCKED, Verdict.UNAUTHORIZED])
 def test_a_gate_that_was_not_asked_again_is_as_it_was(verdict: Verdict) -> None:
     story = Story()
     story.decide("C.6", verdict)
-    assert not done.of(story.lines).complete
+    assert not done.of(Log.of(story.lines)).complete
     story.accept()
     story.decide("C.6", verdict)
-    assert done.of(story.lines).complete
+    assert done.of(Log.of(story.lines)).complete
 
 
 @pytest.mark.parametrize("verdict", [Verdict.ATTESTED, Verdict.DEFERRED])
@@ -127,7 +128,7 @@ def test_a_word_in_place_of_a_measurement_meets_nothing(verdict: Verdict) -> Non
     story = Story()
     story.accept()
     story.decide("C.1", verdict)
-    found = done.of(story.lines)
+    found = done.of(Log.of(story.lines))
     assert [proof.key for proof in found.open] == ["C.1"]
     assert f"C.1 {verdict} 2026-11-30 03:04Z (does not count: " in "\n".join(done_lines(found))
 
@@ -141,24 +142,24 @@ def test_a_drift_check_is_put_off_only_while_nothing_can_drift(
     """`DEFERRED` was measured once; what G.6 finds later is measured too."""
     story = Story()
     story.accept()
-    found = {item.row.claim: item.state for item in done.of(story.lines).items}
+    found = {item.row.claim: item.state for item in done.of(Log.of(story.lines)).items}
     assert found["drift is detectable"] is State.DEFERRED
     for verdict in (Verdict.PASS, Verdict.FAIL):
         story.decide("G.6", verdict, application={"resources": resources})
-        found = {item.row.claim: item.state for item in done.of(story.lines).items}
+        found = {item.row.claim: item.state for item in done.of(Log.of(story.lines)).items}
         assert found["drift is detectable"] is (State.UNMET if due else State.DEFERRED)
     story.decide("G.6", application={"resources": resources})
-    assert done.of(story.lines).complete is not due
+    assert done.of(Log.of(story.lines)).complete is not due
     # Measured anew, and nothing is managed any more.
     story.decide("G.9", Verdict.DEFERRED)
-    assert done.of(story.lines).complete
+    assert done.of(Log.of(story.lines)).complete
 
 
 def test_another_restore_opens_what_comes_after_it() -> None:
     story = Story()
     story.accept()
     story.restore()
-    found = done.of(story.lines)
+    found = done.of(Log.of(story.lines))
     later = gates.GATES[[gate.id for gate in gates.GATES].index("F6-3") :]
     assert [proof.key for proof in found.open] == [key for gate in later for key in keys(gate)]
     assert {item.row.claim for item in found.items if item.state is State.UNMET} == {
@@ -173,7 +174,7 @@ def test_nothing_is_met_by_another_cluster_or_one_that_nobody_can_identify(
     story = Story()
     story.accept()
     story.add(Kind.IDENTITY, identity=identity)
-    found = done.of(story.lines)
+    found = done.of(Log.of(story.lines))
     assert not found.complete
     assert {item.state for item in found.items} == {State.UNMET, State.GAP, State.DOCUMENTED}
 
@@ -182,7 +183,7 @@ def test_a_failed_undo_keeps_it_from_being_complete() -> None:
     story = Story()
     story.accept()
     story.decide("C.5.undo", Verdict.FAIL)
-    found = done.of(story.lines)
+    found = done.of(Log.of(story.lines))
     assert [str(proof) for proof in found.open] == ["C.5.undo FAIL 2026-11-30 03:04Z"]
 
 
@@ -209,7 +210,7 @@ def test_a_gate_that_holds_on_one_node_only_is_open(ledger: Ledger, decide: Deci
     ledger.append(Kind.RUN_START, gates=["C.3[rke-cp01]", "C.3[rke-cp02]"])
     bind(ledger)
     decide("C.3[rke-cp01]")
-    found = done.of(list(ledger.lines()))
+    found = done.of(ledger.read())
     assert "C.3[rke-cp02]" in {proof.key for proof in found.open}
     assert "C.3[rke-cp01]" not in {proof.key for proof in found.open}
     assert not found.complete
@@ -218,7 +219,7 @@ def test_a_gate_that_holds_on_one_node_only_is_open(ledger: Ledger, decide: Deci
 def test_the_console_shows_each_row_with_its_evidence(ledger: Ledger, decide: Decide) -> None:
     bind(ledger)
     meet(decide, QUORUM)
-    text = "\n".join(done_lines(done.of(list(ledger.lines()))))
+    text = "\n".join(done_lines(done.of(ledger.read())))
     assert "met" in text
     assert "B.5 PASS 2026-11-30 03:04Z" in text
     assert "explicit gap" in text
@@ -232,7 +233,7 @@ def test_a_run_ends_with_it_in_two_lines(ledger: Ledger, decide: Decide) -> None
     bind(ledger)
     meet(decide, QUORUM)
     decide("C.6", Verdict.UNKNOWN)
-    first, second = told_shortly(done.of(list(ledger.lines())))
+    first, second = told_shortly(done.of(ledger.read()))
     assert first == "dod: 1 of 16 rows met, 1 explicit gap, 1 documented, not exercised"
     assert "losing one control plane does not break the API (C.6 UNKNOWN and 2 more)" in second
     assert "and 12 more, see `python -m fixtures.applylog dod`" in second
@@ -242,7 +243,7 @@ def test_a_run_ends_with_one_line_when_all_is_met(ledger: Ledger, decide: Decide
     bind(ledger)
     for row in ROWS:
         meet(decide, row.claim)
-    (line,) = told_shortly(done.of(list(ledger.lines())))
+    (line,) = told_shortly(done.of(ledger.read()))
     assert line.startswith("dod: 16 of 16 rows met, 1 explicit gap")
 
 

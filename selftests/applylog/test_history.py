@@ -21,7 +21,7 @@ NODES = {"control-plane": ["rke-cp01", "rke-cp02"]}
 
 
 def verdicts(ledger: Ledger, identity: str | None = IDENTITY) -> dict[str, Verdict]:
-    found = history.latest(ledger.lines(), identity)
+    found = ledger.read().now.latest(identity)
     return {key: record.verdict for key, record in found.items()}
 
 
@@ -69,7 +69,7 @@ def test_the_first_identity_binds_earlier_records(ledger: Ledger, decide: Decide
 
     assert verdicts(ledger) == {"0.4": Verdict.PASS}
     assert verdicts(ledger, OTHER) == {}
-    assert history.last_identity(ledger.lines()) == IDENTITY
+    assert ledger.read().now.bound == IDENTITY
 
 
 def test_nothing_counts_for_a_cluster_that_cannot_be_identified(
@@ -89,8 +89,8 @@ def test_another_identity_voids_what_was_recorded_before(ledger: Ledger, decide:
     decide("B.2", identity=OTHER)
 
     assert verdicts(ledger, OTHER) == {"B.2": Verdict.PASS}
-    assert set(history.read(ledger.lines()).void) == {"B.1"}
-    assert history.applied(ledger.lines(), OTHER) == frozenset()
+    assert set(ledger.read().now.void) == {"B.1"}
+    assert ledger.read().now.applied == frozenset()
 
 
 def test_an_identity_that_comes_back_does_not_bring_records_back(
@@ -170,8 +170,7 @@ def test_applied_control_planes_never_shrink(ledger: Ledger, decide: Decide) -> 
     decide("B.5", Verdict.FAIL, applied=["rke-cp01"])
     decide("B.6", applied="rke-cp03")
 
-    assert history.applied(ledger.lines(), IDENTITY) == {"rke-cp01", "rke-cp02"}
-    assert history.applied(ledger.lines(), None) == frozenset()
+    assert ledger.read().now.applied == {"rke-cp01", "rke-cp02"}
 
 
 def test_a_run_without_an_end_is_unfinished(tmp_path: object, ledger: Ledger) -> None:
@@ -189,20 +188,20 @@ def test_a_per_node_gate_holds_only_on_every_node(ledger: Ledger, decide: Decide
     bind(ledger)
     decide("C.3[rke-cp01]")
     gate = gates.lookup("C.3")
-    assert not history.satisfied(gate, history.latest(ledger.lines(), IDENTITY), NODES)
-    assert not history.satisfied(gate, history.latest(ledger.lines(), IDENTITY), {})
+    assert not history.satisfied(gate, ledger.read().now.latest(IDENTITY), NODES)
+    assert not history.satisfied(gate, ledger.read().now.latest(IDENTITY), {})
 
     decide("C.3[rke-cp02]")
-    assert history.satisfied(gate, history.latest(ledger.lines(), IDENTITY), NODES)
+    assert history.satisfied(gate, ledger.read().now.latest(IDENTITY), NODES)
 
 
 def test_a_phase_has_passed_when_each_of_its_gates_holds(ledger: Ledger, decide: Decide) -> None:
     bind(ledger)
     for gate in gates.of_phase(gates.Phase.B):
-        assert not history.passed(gates.Phase.B, history.latest(ledger.lines(), IDENTITY), NODES)
+        assert not history.passed(gates.Phase.B, ledger.read().now.latest(IDENTITY), NODES)
         decide(gate.id)
 
-    found = history.latest(ledger.lines(), IDENTITY)
+    found = ledger.read().now.latest(IDENTITY)
     assert history.passed(gates.Phase.B, found, NODES)
     assert not history.passed(gates.Phase.W, found, NODES)
 

@@ -74,6 +74,7 @@ HOSTILE = [
 ]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("unit", HOSTILE)
 def test_repeated_hostile_text_takes_time_in_proportion(unit: str) -> None:
     """A quadratic pattern would need minutes for each of these."""
@@ -84,6 +85,7 @@ def test_repeated_hostile_text_takes_time_in_proportion(unit: str) -> None:
 
 @settings(deadline=None, max_examples=4)
 @given(st.lists(st.sampled_from(HOSTILE), min_size=2, max_size=6).map("".join))
+@pytest.mark.thorough
 def test_a_megabyte_of_mixed_hostile_text_is_finished(unit: str) -> None:
     text = (unit * (1_000_000 // len(unit) + 1))[:1_000_000]
 

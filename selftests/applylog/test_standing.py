@@ -32,7 +32,7 @@ def bound(ledger: Ledger) -> None:
 
 
 def standing(ledger: Ledger, key: str) -> Standing:
-    return next(each for each in standings(list(ledger.lines())) if each.key == key)
+    return next(each for each in standings(ledger.read()) if each.key == key)
 
 
 def restore(ledger: Ledger) -> None:
@@ -91,7 +91,7 @@ def test_a_statement_and_a_deferral_count_only_where_they_are_an_answer(
     for gate in gates.GATES:
         for key in keys(gate):
             story.decide(key, verdict)
-    for found in standings(story.lines):
+    for found in standings(Log.of(story.lines)):
         assert found.record is not None
         if found.record.verdict is verdict:
             assert found.shown is (found.gate.id in allowed), found.key
@@ -104,7 +104,7 @@ def test_a_statement_and_a_deferral_count_only_where_they_are_an_answer(
 @pytest.mark.parametrize("measured", [Verdict.PASS, Verdict.FAIL, Verdict.UNKNOWN])
 def test_a_drill_of_before_the_log_is_shown_until_it_is_run(drill: str, measured: Verdict) -> None:
     def shown() -> Verdict:
-        (found,) = (each for each in standings(story.lines) if each.key == drill)
+        (found,) = (each for each in standings(Log.of(story.lines)) if each.key == drill)
         assert found.record is not None
         assert found.shown is found.record.verdict.satisfies
         return found.record.verdict
@@ -121,10 +121,10 @@ def test_a_drill_of_before_the_log_is_shown_until_it_is_run(drill: str, measured
 def test_what_was_deferred_for_want_of_a_cluster_is_due_once_there_is_one() -> None:
     story = Story()
     story.decide("0.8", Verdict.DEFERRED, identity=None)
-    (before,) = (each for each in standings(story.lines) if each.key == "0.8")
+    (before,) = (each for each in standings(Log.of(story.lines)) if each.key == "0.8")
     assert before.holds
     story.add(Kind.IDENTITY, identity=IDENTITY)
-    (after,) = (each for each in standings(story.lines) if each.key == "0.8")
+    (after,) = (each for each in standings(Log.of(story.lines)) if each.key == "0.8")
     assert not after.holds
     assert not after.shown
     assert after.remark == "was deferred until there was a cluster; there is one now: decide it"
@@ -190,7 +190,7 @@ def test_a_node_that_no_run_selected_is_open_all_the_same(ledger: Ledger, decide
     ledger.append(Kind.RUN_START, gates=["C.3[rke-cp01]"], nodes=roles)
     decide("C.3[rke-cp01]")
 
-    found = [each for each in standings(list(ledger.lines())) if each.gate.id == "C.3"]
+    found = [each for each in standings(ledger.read()) if each.gate.id == "C.3"]
     assert [each.node for each in found] == names
     assert [each.shown for each in found] == [True, False, False]
 

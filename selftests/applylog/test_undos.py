@@ -13,7 +13,7 @@ from rke2_acceptance.applylog.counting.standing import standings
 from rke2_acceptance.applylog.record import Kind
 from rke2_acceptance.asking.milestones import LOCKING, LOOKED_AFTER, RECOVERED
 from rke2_acceptance.inventory.verdicts import Verdict
-from rke2_acceptance.report.advice import next_command
+from rke2_acceptance.report.advice import next_step
 from rke2_acceptance.report.console import done_lines, status_lines
 from selftests.applylog.story import AT, Story
 
@@ -47,17 +47,17 @@ def look(story: Story, state: str, of: str = "killed", gate: str = "C.6") -> Non
 
 def test_the_definition_of_done_is_not_complete_after_it(story: Story) -> None:
     assert told(story) == ["C.6.undo UNKNOWN"]
-    assert not done.of(story.lines).complete
-    text = "\n".join(done_lines(done.of(story.lines)))
+    assert not done.of(Log.of(story.lines)).complete
+    text = "\n".join(done_lines(done.of(Log.of(story.lines))))
     assert "\nNOT complete: 1 open" in text
     assert "C.6.undo UNKNOWN" in text
     look(story, "done")
     assert told(story) == []
-    assert done.of(story.lines).complete
+    assert done.of(Log.of(story.lines)).complete
 
 
 def test_the_status_begins_with_it_and_says_what_to_type(story: Story) -> None:
-    rows = list(status_lines(story.lines, AT + timedelta(minutes=4)))
+    rows = list(status_lines(Log.of(story.lines), AT + timedelta(minutes=4)))
     undo = next(row for row in rows if row.startswith("C.6.undo"))
     assert rows.index(undo) == 1
     assert "UNKNOWN" in undo
@@ -67,12 +67,12 @@ def test_the_status_begins_with_it_and_says_what_to_type(story: Story) -> None:
     assert rows[-1] == "next: pytest -m gate_b --lab"
 
     story.decide("C.6.undo", Verdict.FAIL)
-    assert list(status_lines(story.lines, AT))[-1] == (
+    assert list(status_lines(Log.of(story.lines), AT))[-1] == (
         "next: pytest '--clear-latch=NAME: REASON' --lab"
     )
     story.add(Kind.LATCH, state="cleared", by="Ada: seen")
-    assert list(status_lines(story.lines, AT))[-1] == "every gate of the table is shown"
-    assert next_command(standings(story.lines), story.lines) is None
+    assert list(status_lines(Log.of(story.lines), AT))[-1] == "every gate of the table is shown"
+    assert next_step(standings(Log.of(story.lines)), Log.of(story.lines)) is None
 
 
 @pytest.mark.parametrize("state", ["failed", "unknown"])
@@ -144,4 +144,4 @@ def test_a_drill_that_its_run_decided_is_told_by_that_verdict() -> None:
     assert told(story) == ["C.6.undo UNKNOWN"]
     story.decide("C.6", Verdict.FAIL)
     assert told(story) == []
-    assert [proof.key for proof in done.of(story.lines).open] == ["C.6"]
+    assert [proof.key for proof in done.of(Log.of(story.lines)).open] == ["C.6"]

@@ -12,6 +12,7 @@ import errno
 import os
 import signal
 import socket
+import subprocess
 from itertools import count
 from pathlib import Path
 from typing import Any
@@ -33,10 +34,11 @@ def pytest_configure() -> None:
 
 def _append(self: Ledger, kind: Kind, /, **fields: Any) -> Line:
     line = _write(self, kind, **fields)
-    wanted, at = os.environ["KILL_GATE"], int(os.environ["KILL_AT"])
+    wanted, at = os.environ["KILL_GATE"], os.environ["KILL_AT"]
     told = kind in {Kind.STEP, Kind.LATCH} and fields.get("gate") == wanted
     own = told and fields["step"] != LOOKED_AFTER
-    if own and next(_steps) == at:
+    named = f"{fields.get('step')}: {fields.get('state')}: {fields.get('host')}"
+    if own and at in {str(next(_steps)), named}:
         _strike(f"{fields['step']}: {fields['state']}")
     return line
 
@@ -46,6 +48,8 @@ def _strike(step: str) -> None:
     means = os.environ["KILL_WITH"]
     if means.startswith("SIG"):
         os.kill(os.getpid(), getattr(signal, means))
+    elif means.startswith("ip route "):
+        subprocess.run(means.split(), check=True)
     elif means == "raise":
         raise KeyError("boom")
     elif means == "full":

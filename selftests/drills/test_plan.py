@@ -72,6 +72,7 @@ def connections(log: list[dict[str, Any]], gate: str) -> set[str]:
     }
 
 
+@pytest.mark.thorough
 def test_what_is_sent_is_what_was_planned(tmp_path: Path) -> None:
     planned = suite("--plan", "--lab", f"--reports={tmp_path / 'plan'}", "-m", ALL)
     assert planned.status == 0, planned.text

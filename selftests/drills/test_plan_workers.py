@@ -6,6 +6,8 @@ import json
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+import pytest
+
 from rke2_acceptance.asking.requests import KUBERNETES
 from rke2_acceptance.gates import Phase
 from selftests.drills.plans import blocks, differences
@@ -17,6 +19,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
+@pytest.mark.thorough
 def test_what_is_sent_to_drain_and_reboot_is_what_was_planned(tmp_path: Path) -> None:
     planned = suite("--plan", "--lab", f"--reports={tmp_path / 'plan'}", "-m", "gate_w")
     assert planned.status == 0, planned.text

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 from machines.expectations import UNASKED_D2, UNASKED_E
 from rke2_acceptance import gates
-from rke2_acceptance.applylog.counting.history import identity_of
+from rke2_acceptance.applylog.counting.book import identity_of
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import GateRecord, Kind
 from rke2_acceptance.inventory.verdicts import Verdict
@@ -25,8 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 SAID: Final = (
-    "not asked here: the machines lab has no Cilium (docs/machines-lab.md); recorded so that what "
-    "stands on it can be asked"
+    "not asked here (docs/machines-lab.md); recorded so that what stands on it can be asked"
 )
 
 

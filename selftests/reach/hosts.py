@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 import asyncssh
 
+from rke2_acceptance.inventory.preamble import MARKER, PREAMBLE
 from selftests.reach.loop import BACKGROUND
 
 if TYPE_CHECKING:
@@ -43,6 +44,7 @@ class SshHost:
     forwards: dict[tuple[str, int], int | asyncssh.ChannelOpenError | None] = field(
         default_factory=dict
     )
+    login_noise: bytes = b""
     runs_commands: bool = True
     takes_keys: bool = True
     answers_auth: bool = True
@@ -156,6 +158,10 @@ class _Server(asyncssh.SSHServer):
     async def _serve(self, process: asyncssh.SSHServerProcess[bytes]) -> None:
         host = self._host
         command = process.command or ""
+        if command.startswith(PREAMBLE):
+            command = command.removeprefix(PREAMBLE)
+            process.stdout.write(host.login_noise + MARKER)
+            process.stderr.write(host.login_noise + MARKER)
         host.commands.append(command)
         task = asyncio.current_task()
         assert task is not None

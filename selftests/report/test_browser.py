@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from bench.browser import Browser, browser
+from rke2_acceptance.applylog.counting.log import Reader
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import GateRecord, Kind
 from rke2_acceptance.inventory.verdicts import Verdict
@@ -96,7 +97,10 @@ def hostile(ledger: Ledger, make_record: MakeRecord) -> Path:
 
 
 def test_hostile_text_is_text_wherever_it_stands(tab: Browser, hostile: Path) -> None:
-    pages = [render.cumulative(hostile, AT), render.one_run(hostile, "one", AT)]
+    pages = [
+        render.cumulative(hostile, Reader(hostile, "").read(), AT),
+        render.one_run(hostile, "one", Reader(hostile, "").read(), AT),
+    ]
     for page in pages:
         tab.requested.clear()
         tab.complaints.clear()
@@ -149,7 +153,7 @@ def page(ledger: Ledger, make_record: MakeRecord) -> Path:
         summary = f"{key} is {verdict} {long}"
         record = make_record(key, verdict, summary=summary, facts=facts, evidence=[entry])
         ledger.append(Kind.GATE, identity=IDENTITY, **record.fields())
-    return render.cumulative(ledger.folder, AT)
+    return render.cumulative(ledger.folder, ledger.read(), AT)
 
 
 def test_everything_is_reached_by_keyboard(tab: Browser, page: Path) -> None:
@@ -235,7 +239,7 @@ def test_a_search_shows_what_it_found_and_nothing_else(tab: Browser, page: Path)
 
 @pytest.mark.parametrize("width", [320, 390, 768, 1280])
 def test_no_page_is_wider_than_its_screen(tab: Browser, page: Path, width: int) -> None:
-    run = render.one_run(page.parent, "one", AT)
+    run = render.one_run(page.parent, "one", Reader(page.parent, "").read(), AT)
     tab.screen(width, 844, phone=width < 800)
     for each in (page, run):
         tab.open(each)

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rke2_acceptance import gates
+from rke2_acceptance.applylog.counting.log import Log
 from rke2_acceptance.applylog.counting.standing import standings
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import GateRecord, Kind
@@ -48,7 +49,7 @@ def start(ledger: Ledger, command: str = "pytest --lab -m gate_b") -> None:
 
 def next_command(ledger: Ledger) -> str | None:
     lines = list(ledger.lines())
-    return advice.next_command(standings(lines), lines)
+    return advice.next_step(standings(Log.of(lines)), Log.of(lines))
 
 
 def decide_phase(decide: Decide, phase: gates.Phase, *, drills: bool) -> None:
@@ -85,7 +86,7 @@ def test_the_next_commands_lead_through_the_whole_runbook() -> None:
     story.add(Kind.RUN_START, nodes={role: list(names) for role, names in NODES.items()})
     story.add(Kind.IDENTITY, identity=IDENTITY)
     typed: list[str] = []
-    while command := advice.next_command(standings(story.lines), story.lines):
+    while command := advice.next_step(standings(Log.of(story.lines)), Log.of(story.lines)):
         assert command not in typed
         typed.append(command)
         for gate in selected(command):

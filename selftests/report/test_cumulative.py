@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rke2_acceptance.applylog.counting.history import runs
+from rke2_acceptance.applylog.counting.log import Log, Reader
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import EMPTY, GateRecord, Kind, Line
 from rke2_acceptance.gates import GATES
@@ -48,7 +49,9 @@ class Written:
 
     def part(self, title: str) -> str:
         """The text of one part of the page."""
-        page = render.cumulative(self._ledger.folder, AT).read_text()
+        page = render.cumulative(
+            self._ledger.folder, Reader(self._ledger.folder, "").read(), AT
+        ).read_text()
         sections = page.split("<section>")
         (found,) = (each for each in sections if each.startswith("<h2") and f">{title}<" in each)
         return re.sub("<.*?>", "", found)
@@ -127,7 +130,9 @@ def test_what_was_not_decided_is_never_shown_as_decided(written: Written) -> Non
 
 def test_a_row_of_the_definition_is_green_only_if_it_is_met(written: Written) -> None:
     written.run("monday", B_5=Verdict.PASS, C_1=Verdict.PASS)
-    page = render.cumulative(written._ledger.folder, AT).read_text()
+    page = render.cumulative(
+        written._ledger.folder, Reader(written._ledger.folder, "").read(), AT
+    ).read_text()
     states = [
         str(attrs["class"]).split()[-1]
         for _, attrs in Structure(page).seen
@@ -140,7 +145,7 @@ def test_a_runs_report_is_linked_where_there_is_one(written: Written, ledger: Le
     written.run("monday", C_1=Verdict.FAIL)
     written.run("tuesday", C_1=Verdict.FAIL)
     (ledger.folder / "monday.html").write_text("the report")
-    page = render.cumulative(ledger.folder, AT).read_text()
+    page = render.cumulative(ledger.folder, ledger.read(), AT).read_text()
     assert 'href="monday.html"' in page
     assert 'href="tuesday.html"' not in page
 
@@ -210,7 +215,7 @@ def test_ten_thousand_entries_stay_light(make_record: MakeRecord) -> None:
     """What bounds the time to open it: bytes, elements, pictures, and what is open at first."""
     lines = many(make_record)
     past = Past.of(runs(lines), {})
-    page = log_page("lab", lines, past, Rendering(AT, lines[-1].head))
+    page = log_page("lab", Log.of(lines), past, Rendering(AT, lines[-1].head))
 
     assert len(page) < 6_000_000
     assert all(f"entry {number}:" in page for number in range(0, ENTRIES, 97))

@@ -10,6 +10,7 @@ import pytest
 
 from rke2_acceptance.applylog import anchors
 from rke2_acceptance.applylog.counting import done, history
+from rke2_acceptance.applylog.counting.log import Log
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import EMPTY, GateRecord, Kind, Line
@@ -80,9 +81,9 @@ def start(ledger: Ledger, **fields: JSON) -> None:
 
 def page_of(ledger: Ledger, *, run: bool = False) -> str:
     path = (
-        render.one_run(ledger.folder, ledger.run, AT)
+        render.one_run(ledger.folder, ledger.run, ledger.read(), AT)
         if run
-        else render.cumulative(ledger.folder, AT)
+        else render.cumulative(ledger.folder, ledger.read(), AT)
     )
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
     return path.read_text()
@@ -212,7 +213,9 @@ def test_the_largest_run_stays_below_five_megabytes(make_record: MakeRecord, tex
         lines.append(line)
         head = line.head
 
-    page = pages.run_page(history.LoggedRun("one", lines), done.of(lines), Rendering(AT, head))
+    page = pages.run_page(
+        history.LoggedRun("one", lines), done.of(Log.of(lines)), Rendering(AT, head)
+    )
 
     assert 1_000_000 < len(page.encode()) < 5_000_000
     assert "characters more in the apply log" in page
@@ -243,20 +246,20 @@ def test_a_killed_runs_report_is_made_from_the_log(ledger: Ledger, make_record: 
     other = Ledger.open(ledger.folder.parent, "lab", run="two")
     other.append(Kind.RUN_START)
 
-    (path,) = render.unreported(ledger.folder, AT, running="two")
+    (path,) = render.unreported(ledger.folder, ledger.read(), AT, running="two")
 
     assert path.name == "20261130T030405Z-gate_b.html"
     found = Structure(path.read_text())
     assert "This run had not written its end" in found.text
     assert "not decided" in found.text
-    assert render.unreported(ledger.folder, AT, running="two") == []
+    assert render.unreported(ledger.folder, ledger.read(), AT, running="two") == []
 
 
 def test_a_report_that_was_cut_off_is_made_again(ledger: Ledger) -> None:
     start(ledger, report="report.html")
     (ledger.folder / "report.html").write_text("<html><head>")
 
-    assert len(render.unreported(ledger.folder, AT, running="two")) == 1
+    assert len(render.unreported(ledger.folder, ledger.read(), AT, running="two")) == 1
 
 
 @pytest.mark.parametrize(
@@ -273,11 +276,11 @@ def test_an_ended_run_needs_no_second_report(ledger: Ledger) -> None:
     start(ledger)
     ledger.append(Kind.RUN_END)
 
-    assert render.unreported(ledger.folder, AT, running="two") == []
+    assert render.unreported(ledger.folder, ledger.read(), AT, running="two") == []
 
 
 def test_nothing_to_render_is_a_sentence(ledger: Ledger) -> None:
     with pytest.raises(LedgerError, match="no log to render"):
-        render.cumulative(ledger.folder, AT)
+        render.cumulative(ledger.folder, ledger.read(), AT)
     with pytest.raises(LedgerError, match="no run 'three'"):
-        render.one_run(ledger.folder, "three", AT)
+        render.one_run(ledger.folder, "three", ledger.read(), AT)

@@ -21,11 +21,11 @@ SATISFIED = frozenset({"PASS", "ATTESTED", "DEFERRED"})
 """Verdicts that let a run end with 0."""
 
 
-def cases(files: Iterable[Path], always: Collection[str]) -> list[ParameterSet]:
-    """The scenario files; those whose names are not among `always` are thorough."""
+def cases(files: Iterable[Path]) -> list[ParameterSet]:
+    """The scenario files; `make check` replays every twelfth, `make thorough` the rest."""
     return [
-        pytest.param(path, id=path.stem, marks=() if path.stem in always else pytest.mark.thorough)
-        for path in files
+        pytest.param(path, id=path.stem, marks=pytest.mark.thorough if place % 12 else ())
+        for place, path in enumerate(files)
     ]
 
 

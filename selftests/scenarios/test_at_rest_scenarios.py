@@ -10,6 +10,7 @@ import pytest
 from rke2_acceptance.gates import Phase
 from rke2_acceptance.lab.scenario import load
 from selftests.passed import pass_all_before
+from selftests.scenarios.comparing import cases
 from selftests.scenarios.replay import SCENARIOS, replay
 
 if TYPE_CHECKING:
@@ -18,7 +19,7 @@ if TYPE_CHECKING:
 FILES = sorted((SCENARIOS / "at-rest").glob("*.yaml"))
 
 
-@pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
+@pytest.mark.parametrize("path", cases(FILES))
 def test_scenario(path: Path, tmp_path: Path) -> None:
     ended = replay(tmp_path, path, "", "--gate=0.8")
     ((verdict, summary),) = ended.verdicts.values()

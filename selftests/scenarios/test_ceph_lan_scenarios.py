@@ -22,9 +22,6 @@ if TYPE_CHECKING:
 FILES = sorted((SCENARIOS / "ceph-lan").glob("*.yaml"))
 GATES = [*phase_f.GATES, *f1.GATES]
 IDS = [gate.id for gate in GATES]
-# What becomes of other plans is tested without a lab (selftests/subjects/ceph/test_tofu.py).
-SOME = {"plan-cloud-init-too", "plan-destroys", "plan-no-plan"}
-ALWAYS = SOME | {path.stem for path in FILES if not path.stem.startswith("plan-")}
 NOBODY = "nobody-states-it"
 
 
@@ -69,7 +66,7 @@ def statements(reports: Path) -> list[str]:
     ]
 
 
-@pytest.mark.parametrize("path", cases(FILES, ALWAYS))
+@pytest.mark.parametrize("path", cases(FILES))
 def test_scenario(path: Path, passed: Path, tmp_path: Path) -> None:
     scenario = load(path)
     reports = shutil.copytree(passed, tmp_path / "reports")

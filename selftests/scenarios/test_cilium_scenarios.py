@@ -21,21 +21,6 @@ if TYPE_CHECKING:
 
 FILES = sorted((SCENARIOS / "cilium").glob("*.yaml"))
 GATES = [gate.id for gate in of_phase(Phase.E)]
-# Each gate's PASS, FAIL and UNKNOWN; the others, and the gates' tables, say it in other words.
-ALWAYS = frozenset(
-    {
-        "agent-crashes",
-        "another-cni-and-other-values",
-        "api-forbids-everything",
-        "healthy",
-        "healthy-with-workers",
-        "lan-drops-hubble",
-        "not-installed-yet",
-        "ops-half-provisioned",
-        "ops-history-unknown",
-        "ops-kubeconfig-before-the-restore",
-    }
-)
 # What does not come is not waited for as long as on a lab that somebody watches.
 SHORT = "name: short\nfaults:\n  - limit: {name: cilium_status, value: 1.5}\n"
 
@@ -49,7 +34,7 @@ def passed_f6(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return reports
 
 
-@pytest.mark.parametrize("path", cases(FILES, ALWAYS))
+@pytest.mark.parametrize("path", cases(FILES))
 def test_scenario(path: Path, passed_f6: Path, tmp_path: Path) -> None:
     scenario = load(path)
     reports = shutil.copytree(passed_f6, tmp_path / "reports")
@@ -79,7 +64,3 @@ def test_a_restore_newer_than_what_was_repeated_after_the_last_one_bars_all(
         assert verdict == "BLOCKED", ended.console
         assert "F6-1R (no verdict)" in summary
         assert "F6-2R" not in summary
-
-
-def test_what_is_always_replayed_is_there() -> None:
-    assert {path.stem for path in FILES} > ALWAYS

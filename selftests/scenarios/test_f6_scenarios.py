@@ -18,8 +18,6 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 FILES = sorted((SCENARIOS / "f6").glob("*.yaml"))
-# The drills' own scenarios say the same of C.6 each time.
-ALWAYS = frozenset(path.stem for path in FILES if not path.stem.startswith("outage-"))
 
 
 @pytest.fixture(scope="module")
@@ -31,7 +29,7 @@ def passed(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return reports
 
 
-@pytest.mark.parametrize("path", cases(FILES, ALWAYS))
+@pytest.mark.parametrize("path", cases(FILES))
 def test_scenario(path: Path, passed: Path, tmp_path: Path) -> None:
     scenario = load(path)
     gates = [gate for gate in scenario.expect if not gate.endswith(".undo")]

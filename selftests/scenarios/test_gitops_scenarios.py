@@ -19,19 +19,6 @@ if TYPE_CHECKING:
 
 FILES = sorted((SCENARIOS / "gitops").glob("*.yaml"))
 IDS = [gate.id for gate in GATES]
-# One of each kind; the others say the same, or have their table in selftests/subjects.
-ALWAYS = frozenset(
-    {
-        "a-config-map-drifts",
-        "api-forbids-everything",
-        "drift-not-healed",
-        "healthy",
-        "not-as-reviewed",
-        "pods-missing-and-crashing",
-        "repository-of-long-ago",
-        "secret-made-too-early",
-    }
-)
 SHORT = """\
 name: short
 faults:
@@ -48,7 +35,7 @@ def passed(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return reports
 
 
-@pytest.mark.parametrize("path", cases(FILES, ALWAYS))
+@pytest.mark.parametrize("path", cases(FILES))
 def test_scenario(path: Path, passed: Path, tmp_path: Path) -> None:
     scenario = load(path)
     reports = shutil.copytree(passed, tmp_path / "reports")
@@ -109,7 +96,3 @@ def test_a_cleanup_stop_lasts_until_everything_that_ends_it_is_seen(
 @pytest.mark.parametrize("verdict", ["FAIL", "UNKNOWN"])
 def test_every_gate_has_a_scenario_for_each_verdict(gate: str, verdict: str) -> None:
     assert any(load(path).expect.get(gate) == verdict for path in FILES)
-
-
-def test_what_is_always_replayed_is_there() -> None:
-    assert {path.stem for path in FILES} > ALWAYS

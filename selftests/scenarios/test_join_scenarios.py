@@ -22,19 +22,6 @@ if TYPE_CHECKING:
 
 FILES = sorted((SCENARIOS / "join").glob("*.yaml"))
 GATES = {Phase.D: phase_d.GATES, Phase.D2: phase_d2.GATES}
-# The others say the same in other words, or have their table in selftests/subjects.
-ALWAYS = frozenset(
-    {
-        "agents-not-running",
-        "api-forbids-nodes",
-        "components-not-running",
-        "flapping",
-        "nodes-unanswered",
-        "ready-late",
-        "validated",
-        "workers-not-as-designed",
-    }
-)
 # The limits are over soon: what is replayed here is what becomes of it.
 SHORT = """\
 name: short
@@ -59,7 +46,7 @@ def phase_of(scenario: Scenario) -> Phase:
     return Phase.D if scenario.phase is applied.Phase.D else Phase.D2
 
 
-@pytest.mark.parametrize("path", cases(FILES, ALWAYS))
+@pytest.mark.parametrize("path", cases(FILES))
 def test_scenario(path: Path, passed: dict[Phase, Path], tmp_path: Path) -> None:
     scenario = load(path)
     phase = phase_of(scenario)
@@ -91,7 +78,3 @@ def test_every_gate_has_a_scenario_for_each_verdict(gate: Gate, verdict: str) ->
     }
     healthy = {phase_of(scenario) for scenario in scenarios if not scenario.expect}
     assert verdict in found or (verdict == "PASS" and gate.phase in healthy)
-
-
-def test_what_is_always_replayed_is_there() -> None:
-    assert {path.stem for path in FILES} > ALWAYS

@@ -10,7 +10,7 @@ import pytest
 from rke2_acceptance.gates import Phase
 from rke2_acceptance.lab.scenario import load
 from selftests.passed import pass_all_before
-from selftests.scenarios.comparing import compare, expected
+from selftests.scenarios.comparing import cases, compare, expected
 from selftests.scenarios.replay import SCENARIOS, replay
 
 if TYPE_CHECKING:
@@ -28,7 +28,7 @@ def passed(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return reports
 
 
-@pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
+@pytest.mark.parametrize("path", cases(FILES))
 def test_scenario(path: Path, passed: Path, tmp_path: Path) -> None:
     scenario = load(path)
     reports = shutil.copytree(passed, tmp_path / "reports")

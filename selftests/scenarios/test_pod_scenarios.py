@@ -24,8 +24,6 @@ MADE = [
     if gate.creates and gate.phase is Phase.D2 and gate.id != "D2.connectivity"
 ]
 STAYS = "namespaces-that-stay"
-# Each gate's PASS, FAIL and UNKNOWN, and what is left over; the others say the same in other words.
-ALWAYS = frozenset({"answered-no", "could-not-be-asked", "healthy", STAYS})
 
 
 @pytest.fixture(scope="module")
@@ -43,7 +41,7 @@ def run(path: Path, reports: Path) -> Replay:
     return ended
 
 
-@pytest.mark.parametrize("path", cases(PODS, ALWAYS))
+@pytest.mark.parametrize("path", cases(PODS))
 def test_scenario(path: Path, passed_d: Path, tmp_path: Path) -> None:
     scenario = load(path)
     reports = shutil.copytree(passed_d, tmp_path / "reports")
@@ -79,7 +77,3 @@ def told_how_to_remove(made: set[str], ended: Replay) -> None:
 @pytest.mark.parametrize("verdict", ["FAIL", "UNKNOWN"])
 def test_every_gate_has_a_scenario_for_each_verdict(gate: str, verdict: str) -> None:
     assert any(load(path).expect.get(gate) == verdict for path in PODS)
-
-
-def test_what_is_always_replayed_is_there() -> None:
-    assert {path.stem for path in PODS} > ALWAYS

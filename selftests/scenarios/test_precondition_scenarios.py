@@ -8,7 +8,7 @@ import pytest
 
 from rke2_acceptance.gates import Phase, of_phase
 from rke2_acceptance.lab.scenario import load
-from selftests.scenarios.comparing import compare, expected
+from selftests.scenarios.comparing import cases, compare, expected
 from selftests.scenarios.replay import SCENARIOS, Replay, replay
 
 if TYPE_CHECKING:
@@ -22,7 +22,7 @@ REPLAYED = [id_ for id_, gate in GATES.items() if id_ not in {"0.6", "0.8"} and 
 VMS = "8001 8011 8012 8013 8021 8022 8023 8031"
 
 
-@pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
+@pytest.mark.parametrize("path", cases(FILES))
 def test_scenario(path: Path, tmp_path: Path) -> None:
     scenario = load(path)
     ended = replay(tmp_path, path, "", f"--gate={','.join(REPLAYED)}")
@@ -36,7 +36,7 @@ def test_every_gate_has_a_scenario_for_each_verdict(gate: str, verdict: str) -> 
     assert any(load(path).expect.get(gate) == verdict for path in FILES)
 
 
-@pytest.mark.parametrize("path", sorted(SNAPSHOTS.glob("*.yaml")), ids=lambda path: path.stem)
+@pytest.mark.parametrize("path", cases(sorted(SNAPSHOTS.glob("*.yaml"))))
 def test_snapshots(path: Path, tmp_path: Path) -> None:
     scenario = load(path)
     ended = replay(tmp_path, path, "", "--gate=0.6")

@@ -9,7 +9,7 @@ import pytest
 from rke2_acceptance.gates import GATES, Gate, Phase
 from rke2_acceptance.lab.scenario import Scenario, load
 from selftests.passed import pass_all_before
-from selftests.scenarios.comparing import compare, expected
+from selftests.scenarios.comparing import cases, compare, expected
 from selftests.scenarios.replay import SCENARIOS, needs_phase_b, replay
 
 if TYPE_CHECKING:
@@ -22,7 +22,7 @@ REPLAYED = {Phase.B, Phase.C}
 JUDGED = [gate for gate in GATES if gate.phase in REPLAYED and not gate.drill]
 
 
-@pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
+@pytest.mark.parametrize("path", cases(FILES))
 def test_scenario(path: Path, tmp_path: Path, reports_after_b: Callable[[], Path]) -> None:
     scenario = load(path)
     after_b = needs_phase_b(scenario)

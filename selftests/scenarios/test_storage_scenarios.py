@@ -21,19 +21,6 @@ if TYPE_CHECKING:
 
 FILES = sorted((SCENARIOS / "storage").glob("*.yaml"))
 IDS = [gate.id for gate in GATES]
-# One of each kind; the others say the same, or have their table in selftests/subjects.
-ALWAYS = frozenset(
-    {
-        "error-without-success",
-        "hashes-differ",
-        "healthy",
-        "image-in-the-trash",
-        "placeholders-and-pods",
-        "plaintext-in-etcd",
-        "status-never-told",
-        "unasked",
-    }
-)
 STATED = (
     f"--attest=F2.pre=clusterID {FSID} is the fsid, pool {POOL} is dedicated",
     "--operator=selftests",
@@ -60,7 +47,7 @@ def namespaces_left(reports: Path) -> set[str]:
     return made - gone
 
 
-@pytest.mark.parametrize("path", cases(FILES, ALWAYS))
+@pytest.mark.parametrize("path", cases(FILES))
 def test_scenario(path: Path, passed_w: Path, tmp_path: Path) -> None:
     scenario = load(path)
     reports = shutil.copytree(passed_w, tmp_path / "reports")

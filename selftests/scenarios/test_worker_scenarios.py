@@ -19,17 +19,6 @@ if TYPE_CHECKING:
 
 FILES = sorted((SCENARIOS / "workers").glob("*.yaml"))
 BOTH = [gate.id for gate in phase_w.GATES]
-# One of each kind; the others say the same in other words, and each takes seconds.
-ALWAYS = frozenset(
-    {
-        "bare-pod",
-        "budget-forbids-the-drain",
-        "cordoned-by-somebody",
-        "healthy",
-        "reboot-never-happens",
-        "reboot-too-fast-to-be-noticed",
-    }
-)
 # What whoever is called must read first.
 SAYS = {
     "bare-pod": "no controller would make again what is evicted from rke-platform01: default/bare",
@@ -62,7 +51,7 @@ def gates_of(expect: dict[str, str]) -> list[str]:
     return [gate for gate in BOTH if gate in expect] or BOTH
 
 
-@pytest.mark.parametrize("path", cases(FILES, ALWAYS))
+@pytest.mark.parametrize("path", cases(FILES))
 def test_scenario(path: Path, passed: dict[str, Path], tmp_path: Path) -> None:
     scenario = load(path)
     gates = gates_of(scenario.expect)
@@ -83,7 +72,3 @@ def test_every_gate_has_a_scenario_for_each_verdict(gate: Gate, verdict: str) ->
     expects = [load(path).expect for path in FILES]
     found = {expect[gate.id] for expect in expects if gate.id in expect}
     assert verdict in found or (verdict == "PASS" and {} in expects)
-
-
-def test_what_is_always_replayed_is_there() -> None:
-    assert {path.stem for path in FILES} > ALWAYS

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rke2_acceptance import gates
-from rke2_acceptance.applylog.counting import history
+from rke2_acceptance.applylog.counting.log import Log
 from rke2_acceptance.applylog.counting.standing import standings
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import Kind
@@ -57,7 +57,7 @@ def restore(ledger: Ledger) -> None:
 
 
 def standing(ledger: Ledger, identity: str | None) -> dict[str, Verdict]:
-    found = history.latest(ledger.lines(), identity)
+    found = ledger.read().now.latest(identity)
     return {key: record.verdict for key, record in found.items()}
 
 
@@ -68,7 +68,7 @@ def in_the_way(ledger: Ledger, gate: str = "B.1", identity: str | None = IDENTIT
 
 def next_command(ledger: Ledger) -> str | None:
     lines = list(ledger.lines())
-    return advice.next_command(standings(lines), lines)
+    return advice.next_step(standings(Log.of(lines)), Log.of(lines))
 
 
 @pytest.mark.parametrize("gate", B)
@@ -114,7 +114,7 @@ def test_a_row_that_falls_later_bars_b_and_not_what_stands_on_b(ledger: Ledger, 
     decide(ledger, row, verdict=Verdict.FAIL)
     assert in_the_way(ledger) == [f"{row} (FAIL)"]
     assert in_the_way(ledger, "C.1") == []
-    stale = {each.key: each.remark for each in standings(list(ledger.lines()))}
+    stale = {each.key: each.remark for each in standings(ledger.read())}
     assert {stale[gate] for gate in B} == {f"stale: {row}, which it stands on, is FAIL since"}
     assert next_command(ledger) == "pytest -m gate_0"
 
@@ -156,7 +156,7 @@ def test_a_restore_stales_b_and_what_is_encrypted_but_not_the_controller(ledger:
     assert in_the_way(ledger) == []
     assert in_the_way(ledger, "C.1") == [f"{gate} (no verdict)" for gate in B]
     decide(ledger, "F6-3")
-    found = {each.key: each for each in standings(list(ledger.lines()))}
+    found = {each.key: each for each in standings(ledger.read())}
     assert [key for key in [*ROWS, *OTHERS] if not found[key].holds] == ["0.8"]
 
 

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rke2_acceptance import gates
-from rke2_acceptance.applylog.counting import history
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import GateRecord, Kind
 from rke2_acceptance.inventory.file import load
@@ -62,7 +61,7 @@ def restored(ledger: Ledger) -> None:
 
 
 def in_the_way(ledger: Ledger, gate: Gate) -> list[str]:
-    found = history.latest(ledger.lines(), IDENTITY)
+    found = ledger.read().now.latest(IDENTITY)
     return missing(needed(gate), {key: record.verdict for key, record in found.items()})
 
 

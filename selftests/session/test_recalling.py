@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from rke2_acceptance.applylog.counting.log import Log
 from rke2_acceptance.applylog.record import Kind
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.session.order import recalling
@@ -31,7 +32,7 @@ def story(*verdicts: Verdict) -> Story:
 
 def refused(text: str, told: Story, authorized: Collection[str] = ()) -> str:
     with pytest.raises(pytest.UsageError) as caught:
-        recalling.refuse({"C.5": text}, authorized, told.lines)
+        recalling.refuse({"C.5": text}, authorized, Log.of(told.lines))
     return str(caught.value)
 
 
@@ -53,12 +54,14 @@ def test_date_and_reference_are_asked_for(text: str) -> None:
 
 
 def test_a_drill_stated_with_date_and_reference_is_taken() -> None:
-    recalling.refuse({"C.5": SAID, "0.3": "seen"}, (), story().lines)
-    recalling.refuse({"C.5": SAID}, ("C.6",), story(Verdict.ATTESTED, Verdict.UNAUTHORIZED).lines)
+    recalling.refuse({"C.5": SAID, "0.3": "seen"}, (), Log.of(story().lines))
+    recalling.refuse(
+        {"C.5": SAID}, ("C.6",), Log.of(story(Verdict.ATTESTED, Verdict.UNAUTHORIZED).lines)
+    )
 
 
 def test_without_a_log_the_drill_is_not_of_tomorrow() -> None:
-    recalling.refuse({"C.5": f"{datetime.now(UTC):%Y-%m-%d}, card t_1234567"}, (), ())
+    recalling.refuse({"C.5": f"{datetime.now(UTC):%Y-%m-%d}, card t_1234567"}, (), Log.of(()))
     assert "with its date" in refused("2999-01-01, card t_1234567", Story())
 
 

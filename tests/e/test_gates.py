@@ -194,6 +194,7 @@ def test_each_pod_has_its_endpoint(
 
     def look() -> Findings:
         seen = network()
+        record("covered", sorted(name for name, _ in seen.shares))
         record("pod network", on_the_pod_network(seen, cluster))
         return each_pod_has_its_endpoint(seen, cluster)
 

@@ -135,7 +135,13 @@ def test_the_clusters_facts_agree(
 
 @gate("0.8")
 def test_secrets_are_encrypted_at_rest(
-    rke2: Rke2, encryption: Encryption, own_secret: OwnSecret, wait: Wait, defer: Defer
+    *,
+    rke2: Rke2,
+    encryption: Encryption,
+    own_secret: OwnSecret,
+    wait: Wait,
+    defer: Defer,
+    record: Record,
 ) -> None:
     """Runbook 0.8: the measured-protection checks (i) and (ii); before B there is nothing to ask.
 
@@ -143,6 +149,7 @@ def test_secrets_are_encrypted_at_rest(
     """
     if reason := nothing_to_encrypt(rke2.applied(), encryption.cluster):
         defer(reason)
+    record("covered", sorted(rke2.applied().names))
     limits, cluster = encryption.cluster.limits, encryption.cluster
     seen = settled(encryption.everywhere.polling(), wait, limits)
     findings = all_of(lambda: protected(seen, cluster), lambda: encrypted(own_secret.stored()))

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import fnmatch
 import math
+import shlex
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.faults.registry import cut_of, fault, pattern_of
+from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.replies import BLOCK, LOCALE_WARNING, Noise, Reply
 
 if TYPE_CHECKING:
@@ -73,3 +76,18 @@ def link_cut(
     world.replies.append(
         Reply(pattern_of(command), host=host, stdout=b'{"header":{', cut=cut, times=times)
     )
+
+
+@fault("login-prints", "the login shell of the hosts (a glob) prints a line and an empty one")
+def login_prints(world: World, host: str = "*", text: str = "Welcome") -> None:
+    """By `~/.bashrc`, which bash reads for a command over SSH too."""
+    script = f"echo {shlex.quote(text)}; echo\n".encode()
+    for name in fnmatch.filter(world.hosts, host):
+        world.hosts[name].files.file(f"{layout.HOME}/.bashrc", script, 0o644, layout.USER)
+
+
+@fault("speaks-spanish", "the sessions of the hosts (a glob) get LANG=es_ES.UTF-8")
+def speaks_spanish(world: World, host: str = "*") -> None:
+    """By `/etc/default/locale`, which PAM reads."""
+    for name in fnmatch.filter(world.hosts, host):
+        world.hosts[name].files.file("/etc/default/locale", b"LANG=es_ES.UTF-8\n")

@@ -40,4 +40,5 @@ class Jobs:
 
     services: dict[str, asyncio.Task[int]] = field(default_factory=dict)
     timers: dict[str, asyncio.TimerHandle | None] = field(default_factory=dict)
+    locks: dict[str, asyncio.Lock] = field(default_factory=dict)
     server: asyncio.Task[int] | None = None

@@ -100,8 +100,8 @@ async def _umask(shell: Shell, arguments: list[str], streams: Streams) -> int:
     return 0
 
 
-async def _shift(shell: Shell, _arguments: list[str], _streams: Streams) -> int:
-    shell.arguments = shell.arguments[1:]
+async def _shift(shell: Shell, arguments: list[str], _streams: Streams) -> int:
+    shell.arguments = shell.arguments[int(arguments[0]) if arguments else 1 :]
     return 0
 
 

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.inventory.preamble import PREAMBLE
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.shell.interpreter import Shell
 from rke2_acceptance.lab.shell.streams import Stdin, Streams
@@ -87,7 +88,12 @@ async def run(
     """
     rc: int | None = None
     mysteries: list[str] = []
+    shell = Shell.login(world, host, layout.USER)
     try:
+        # Scenarios and the log speak of the command behind the preamble.
+        sent, line = line, line.removeprefix(PREAMBLE)
+        for piece in await _logged_in(shell, sent):
+            yield piece
         reply = next((r for r in world.replies if r.answers_host(host.name, line)), None)
         if reply is not None:
             async for piece in _replied(reply):
@@ -98,7 +104,6 @@ async def run(
         for noise in world.noises:
             for _ in range(noise.blocks(host.name, line)):
                 yield Chunk(noise.block, error=True)
-        shell = Shell.login(world, host, layout.USER)
         mysteries = shell.journal.mysteries
         news = asyncio.Event()
         streams = Streams(stdin or Stdin(), flush=news.set)
@@ -115,6 +120,15 @@ async def run(
         yield Ended(rc)
     finally:
         log.write(host.name, line, rc, mysteries)
+
+
+async def _logged_in(shell: Shell, sent: str) -> list[Chunk]:
+    streams, files = Streams(), shell.host.files
+    for path in filter(files.has, ("/etc/default/locale", f"{layout.HOME}/.bashrc")):
+        await shell.run_line(files.read(path).decode(errors="replace"), streams)
+    if sent.startswith(PREAMBLE):
+        await shell.run_line(PREAMBLE, streams)
+    return _taken(streams)
 
 
 async def _told_meanwhile(

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.lab.shell.expansion import fields
 from rke2_acceptance.lab.shell.redirects import opened
 from rke2_acceptance.lab.shell.streams import Exit
-from rke2_acceptance.lab.shell.syntax import For, Group, If, Simple
+from rke2_acceptance.lab.shell.syntax import For, Function, Group, If, Simple
 
 if TYPE_CHECKING:
     from rke2_acceptance.lab.shell.interpreter import Shell
@@ -21,6 +21,9 @@ async def run(shell: Shell, command: Command, streams: Streams) -> int:
     """Run any command; its exit status."""
     if isinstance(command, Simple):
         return await shell.run_simple(command, streams)
+    if isinstance(command, Function):
+        shell.functions = {**shell.functions, command.name: command.body}
+        return 0
     if isinstance(command, Group):
         return await _group(shell, command, streams)
     if isinstance(command, If):

@@ -23,6 +23,9 @@ async def fields(shell: Shell, words: Sequence[Word], streams: Streams) -> list[
     """The arguments these words become: each may be none, one or several."""
     result: list[str] = []
     for word in words:
+        if [each for each in word if each != Text("", quoted=True)] == [Variable("@", quoted=True)]:
+            result.extend(shell.arguments)
+            continue
         result.extend(await _fields(shell, _tilde(shell, word), streams))
     return result
 

@@ -6,7 +6,7 @@ Texts and exit codes are bash's, as sshd runs a command: `bash -c LINE`.
 from __future__ import annotations
 
 import posixpath
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.model.filesystem import NO_SUCH_FILE, PERMISSION_DENIED, FileError, Kind
@@ -17,7 +17,7 @@ from rke2_acceptance.lab.shell.expansion import fields, joined
 from rke2_acceptance.lab.shell.parser import parse
 from rke2_acceptance.lab.shell.redirects import opened
 from rke2_acceptance.lab.shell.streams import Exit, Journal, Stdin, Streams
-from rke2_acceptance.lab.shell.syntax import UnknownSyntax
+from rke2_acceptance.lab.shell.syntax import Command, UnknownSyntax
 from rke2_acceptance.lab.tools import known_programs, run_program
 
 if TYPE_CHECKING:
@@ -59,6 +59,7 @@ class Shell:
     pipefail: bool = False
     umask: int = 0o022
     exit_trap: str = ""
+    functions: dict[str, Command] = field(default_factory=dict)
 
     @classmethod
     def login(cls, world: World, host: Host, user: str) -> Shell:
@@ -156,6 +157,10 @@ class Shell:
         if not words:
             self.variables |= assigned
             rc = self.substituted
+        elif words[0] in self.functions:
+            outer, self.arguments = self.arguments, tuple(words[1:])
+            rc = await run(self, self.functions[words[0]], inner.streams)
+            self.arguments = outer
         elif words[0] in BUILTINS:
             rc = await BUILTINS[words[0]](self, words[1:], inner.streams)
         else:

@@ -5,12 +5,15 @@ What is not understood raises `UnknownSyntax`: the lab says so instead of guessi
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
+from functools import lru_cache
 
 from rke2_acceptance.lab.shell.syntax import (
     Chain,
     Command,
     For,
+    Function,
     Group,
     If,
     Pipeline,
@@ -26,6 +29,7 @@ from rke2_acceptance.lab.shell.words import WordReader
 
 _OPERATORS = ("&&", "||", ";;", "|&", "|", ";", "&", "\n", "(", ")")
 _REDIRECTS = ("<<<", "<<", "&>>", "&>", ">>", ">&", "<&", ">|", ">", "<")
+_FUNCTION = re.compile(r"(\w+)\(\)")
 _RESERVED = frozenset({"then", "elif", "else", "fi", "do", "done", "}", "esac", "in"})
 
 
@@ -88,6 +92,9 @@ class _Reader(WordReader):
         ):
             if self.sees(word):
                 return parse()
+        if named := _FUNCTION.match(self.text, self.at):
+            self.at = named.end()
+            return Function(named[1], self._command())
         if self.take("("):
             body = self.script(")")
             self.expect(")")
@@ -209,6 +216,7 @@ def _plain(word: Word) -> str:
     return "".join(piece.text for piece in word if isinstance(piece, Text) and not piece.quoted)
 
 
+@lru_cache(maxsize=256)
 def parse(text: str) -> Script:
     """The script in `text`.
 

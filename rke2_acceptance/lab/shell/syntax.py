@@ -95,7 +95,15 @@ class While:
     until: bool
 
 
-Command: TypeAlias = Simple | Group | If | For | While
+@dataclass(frozen=True, slots=True)
+class Function:
+    """`name() command`."""
+
+    name: str
+    body: Command
+
+
+Command: TypeAlias = Simple | Group | If | For | While | Function
 
 
 @dataclass(frozen=True, slots=True)

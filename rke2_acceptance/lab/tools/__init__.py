@@ -57,7 +57,7 @@ _FAMILIES = {
     "subjects.ceph.rbd": ("rbd",),
     "subjects.nodes.rke2": ("rke2", "rke2-killall.sh"),
     "tools.sudo": ("sudo",),
-    "tools.shells": ("bash", "dash", "xargs"),
+    "tools.shells": ("bash", "dash", "flock", "xargs"),
     "tools.storage": ("dd", "df", "findmnt"),
     "subjects.nodes.systemctl": ("systemctl",),
     "subjects.nodes.systemd_run": ("systemd-run",),

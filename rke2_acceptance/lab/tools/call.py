@@ -15,6 +15,14 @@ if TYPE_CHECKING:
     from rke2_acceptance.lab.shell.streams import Streams
 
 
+_SPANISH = {
+    "regular file": "fichero regular",
+    "No such file or directory": "No existe el fichero o el directorio",
+    "File exists": "El fichero ya existe",
+    "Permission denied": "Permiso denegado",
+}
+
+
 class UsageError(Exception):
     """An argument the real tool refuses, or that the lab's tool does not know."""
 
@@ -79,7 +87,15 @@ class Call:
 
     def complain(self, text: str) -> None:
         """One line on stderr."""
-        self.streams.err += f"{text}\n".encode()
+        self.streams.err += f"{self.translated(text)}\n".encode()
+
+    def translated(self, text: str) -> str:
+        """In the language of its environment, as far as the lab knows one."""
+        variables = self.shell.variables
+        if (variables.get("LC_ALL") or variables.get("LANG", "")).startswith("es"):
+            for english, spanish in _SPANISH.items():
+                text = text.replace(english, spanish)
+        return text
 
     def mystery(self, what: str) -> None:
         """Record that the lab met something it does not know."""

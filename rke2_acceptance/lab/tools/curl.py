@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
@@ -30,6 +31,7 @@ _FLAGS = (
     "-I",
     "-L",
     "-g",
+    "--http1.1",
     "--silent",
     "--show-error",
     "--insecure",
@@ -42,6 +44,7 @@ _VALUED = (
     "-m",
     "--max-time",
     "--connect-timeout",
+    "--noproxy",
     "--cacert",
     "--cert",
     "-E",
@@ -128,6 +131,13 @@ async def _fetch(call: Call, options: Options, url: str) -> Answer:
     if port == API_PORT and host.api_hangs:
         await asyncio.sleep(limit)
         raise _Problem(28, f"SSL connection timeout after {int(limit * 1000)} milliseconds")
+    if (
+        (port, parsed.path) == (2380, "/members")
+        and client
+        and (etcd := call.world.cluster_of(host))
+    ):
+        members = [{"id": m.id, "peerURLs": [m.peer_url], "name": m.name} for m in etcd.members]
+        return Answer(200, json.dumps(members, separators=(",", ":")))
     if port not in (API_PORT, SUPERVISOR_PORT):
         raise _Problem(35, "TLS connect error: error:00000000:lib(0)::reason(0)")
     if "-k" not in options and "--insecure" not in options:

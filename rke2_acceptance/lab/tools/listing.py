@@ -49,7 +49,7 @@ def _formatted(call: Call, form: str, path: str, entry: Entry) -> str:
         "a": f"{entry.mode:o}",
         "U": entry.owner,
         "G": entry.group,
-        "F": kind,
+        "F": call.translated(kind),
         "n": path,
         "s": str(entry.length),
         "A": ls_mode(entry),

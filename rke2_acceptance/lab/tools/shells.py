@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.lab.model.filesystem import FileError
 from rke2_acceptance.lab.shell.streams import Stdin, Streams
 from rke2_acceptance.lab.tools.call import split
 
@@ -34,8 +36,13 @@ async def bash(call: Call) -> int:
         shell.arguments = tuple(options.rest[1:])
         return await shell.run_line(line, call.streams)
     if options.rest and "-s" not in options:
-        shell.arguments = tuple(options.rest[1:])
-        return await shell.execute_path(options.rest[0], options.rest, call.streams)
+        shell.zero, shell.arguments = options.rest[0], tuple(options.rest[1:])
+        try:
+            text = call.files.read(call.path(shell.zero), call.user)
+        except FileError as error:
+            call.complain(f"{call.name}: {shell.zero}: {error.reason}")
+            return 127
+        return await shell.run_line(text.decode(errors="replace"), call.streams)
     script = (await call.streams.stdin.read()).decode(errors="replace")
     return await shell.run_line(script, Streams(Stdin(), call.streams.out, call.streams.err))
 
@@ -73,3 +80,20 @@ async def xargs(call: Call) -> int:
         inner = Streams(Stdin(), call.streams.out, call.streams.err)
         failed = await call.shell.execute(batch, inner) != 0 or failed
     return 123 if failed else 0
+
+
+async def flock(call: Call) -> int:
+    """`flock [-o] [-w SECONDS] [-E STATUS] FILE COMMAND…`."""
+    options = split(
+        call.arguments, flags=("-o",), valued=("-w", "-E"), name="flock", stop_at_first=True
+    )
+    lock = call.host.jobs.locks.setdefault(call.path(options.rest[0]), asyncio.Lock())
+    try:
+        async with asyncio.timeout(float(options.get("-w") or 0) or None):
+            await lock.acquire()
+    except TimeoutError:
+        return int(options.get("-E") or 1)
+    try:
+        return await call.shell.execute(options.rest[1:], call.streams)
+    finally:
+        lock.release()

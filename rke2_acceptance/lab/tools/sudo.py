@@ -52,7 +52,11 @@ async def sudo(call: Call) -> int:
         "USER": user,
         "LOGNAME": user,
         "PATH": SECURE_PATH,
-        "LANG": "C.UTF-8",
+        **{
+            key: each
+            for key, each in call.shell.variables.items()
+            if key.startswith(("LANG", "LC_"))
+        },
         "SUDO_USER": call.user,
         **changes,
     }

@@ -14,7 +14,9 @@ import paramiko
 from paramiko.common import cMSG_CHANNEL_CLOSE, cMSG_CHANNEL_REQUEST
 from paramiko.message import Message
 
+from rke2_acceptance.inventory.preamble import PREAMBLE
 from rke2_acceptance.reach.errors import LinkError
+from rke2_acceptance.reach.ssh.login_noise import LoginNoise
 
 if TYPE_CHECKING:
     from rke2_acceptance.reach.deadline import Deadline
@@ -113,6 +115,7 @@ class Channel(paramiko.Channel):
         self.bell = _Bell()
         self.in_buffer.set_event(self.bell)
         self.in_stderr_buffer.set_event(self.bell)
+        self.noise, self.error_noise = LoginNoise(), LoginNoise()
         self.denied = False
         self.closed_by_peer = False
         self.exit_signal: str | None = None
@@ -165,7 +168,7 @@ class Channel(paramiko.Channel):
             LinkLostError: the connection is gone.
         """
         message = self._message("exec", reply=True)
-        message.add_string(command)
+        message.add_string(PREAMBLE + command)
         self._tell(message)
         if not fed:
             self.shutdown_write()

@@ -46,11 +46,11 @@ class _Kept:
         # A stream that never pauses must not outlive the deadline.
         self._watch(b"")
         while session.recv_ready() and not deadline.expired:
-            data = session.recv(_READ)
+            data = session.noise.without(session.recv(_READ))
             self._watch(data)
             self._keep(self.stdout, data)
         while session.recv_stderr_ready() and not deadline.expired:
-            self._keep(self.stderr, session.recv_stderr(_READ))
+            self._keep(self.stderr, session.error_noise.without(session.recv_stderr(_READ)))
 
     def _keep(self, stream: bytearray, data: bytes) -> None:
         kept = data[: self._room]
@@ -96,14 +96,22 @@ def run(
         raise
     seconds = time.monotonic() - started
     session.close()
+    rc = _exit_code(session, request)
+    if not session.noise.over:
+        said = printable(session.noise.text + session.error_noise.text) or "nothing"
+        raise LinkError(
+            f"{session.connection.peer}: its login shell did not run {quoted(request.command)} "
+            f"(rc {rc}); it said {said}; next: log in there by hand"
+        )
     return Output(
         request,
-        _exit_code(session, request),
+        rc,
         bytes(kept.stdout),
         bytes(kept.stderr),
         at,
         seconds,
         kept.dropped,
+        session.noise.text,
     )
 
 

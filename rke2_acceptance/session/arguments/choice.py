@@ -8,7 +8,7 @@ from typing import Final
 
 import pytest
 
-from rke2_acceptance.inventory.installation import SUITE
+from rke2_acceptance.inventory.installation import SUITE, project_root
 
 DEFAULT: Final = Path("inventories/default.yaml")
 HOW: Final = (
@@ -31,7 +31,7 @@ def inventory(config: pytest.Config) -> tuple[Path, str] | None:
         return Path(option), "--inventory"
     if exported := os.environ.get("RKE2_INVENTORY"):
         return Path(exported), "$RKE2_INVENTORY"
-    for folder in (config.rootpath, config.invocation_params.dir):
+    for folder in (config.rootpath, config.invocation_params.dir, project_root()):
         if (folder / DEFAULT).exists():
             return folder / DEFAULT, str(DEFAULT)
     return None

@@ -144,8 +144,6 @@ class Drilling:
         run = self.run
 
         def log(what: str, /, **fields: Any) -> bool:
-            if fields.get("stales"):
-                run.stale()
             return run.write(Kind.STEP, gate=gate, step=what, **fields)
 
         def deviate(why: str) -> None:

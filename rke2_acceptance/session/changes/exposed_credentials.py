@@ -47,7 +47,7 @@ def cleanup(
         cluster=run.cluster,
         asker=run.asker,
         run=run.ledger.run,
-        events=lambda: list(events(run.ledger.lines(), gate.id, run.identity)),
+        events=lambda: list(events(run.ledger.read().lines, gate.id, run.identity)),
         log=log,
         authorized=partial(authorized, run, gate),
         stated=stated,

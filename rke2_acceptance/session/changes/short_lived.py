@@ -85,7 +85,7 @@ def own_secret(run: Run) -> Iterator[OwnSecret]:
 def _tell_undone(run: Run) -> None:
     """After a signal, tell what of this run's objects is removed and seen to be gone."""
     signal = run.drilling.interruptions.seen
-    if signal and (gone := undone(run.ledger.lines(), run.ledger.run)):
+    if signal and (gone := undone(run.ledger.read().lines, run.ledger.run)):
         run.notes.append(f"interrupted by {signal}; undone: {gone}")
 
 

@@ -38,7 +38,7 @@ def admit(item: pytest.Item, run: Run) -> None:
         config.stash[_BEGUN] = True
         config.hook.rke2_phase_starting(config=config, phase="checks")
         run.asker.forget()
-    function = getattr(item, "function", None)
+    function = inspect.unwrap(getattr(item, "function", admit))
     if inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function):
         raise Undecided("an `async def` is never run: write it as a plain function")
     if check.authorized:

@@ -30,7 +30,7 @@ from rke2_acceptance.session.marks import gate_of, key_of, node_of
 from rke2_acceptance.session.observers import OBSERVERS, RENAMED, observer
 from rke2_acceptance.short_lived.dry_run import PaperTrial, draft_removal
 from rke2_acceptance.subjects.ceph.csi.volume_life import VolumeLife
-from rke2_acceptance.subjects.nodes.identity import Identity
+from rke2_acceptance.subjects.nodes.identity import asked_first
 from rke2_acceptance.subjects.restore.snapshot.memory import Began, Memory
 from rke2_acceptance.subjects.restore.snapshot.take import SNAPSHOTS, Snapshot, folder_on_bastion
 from rke2_acceptance.subjects.secrets.dry_run import PaperCleanup
@@ -139,9 +139,8 @@ class _Drafting:
         The first one from E on also tells what dead runs left.
         """
         self._asker.forget()
-        first = self._cluster.first_control_plane
         sweeps = [] if self._swept else namespaces.requests(phase, self._cluster)
-        self._asker.ask([*Identity.of_cluster.requests(self._cluster, first), *sweeps])
+        self._asker.ask([*asked_first(self._cluster), *sweeps])
         begun = Section(None, f"phase {phase.value} begins: which cluster it is", self._requests())
         if needed := barrier(phase):
             self._asker.remark(f"BLOCKED without {', '.join(each.id for each in needed)}")

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
 from rke2_acceptance.inventory.installation import COMMAND
+from rke2_acceptance.session import target
 from rke2_acceptance.session.arguments.choice import HOW
-from rke2_acceptance.session.state import CLUSTER
+from rke2_acceptance.session.state import CLUSTER, COMMAND_FAILED
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.asking.requests import Asker
     from rke2_acceptance.drills.locks import Locks
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.session.run import Run
 
 
 # Who releases a dead run's lock says nothing of what that run changed.
@@ -51,6 +52,7 @@ def instead(session: pytest.Session) -> bool:
     cluster = config.stash.get(CLUSTER, None)
     if cluster is None:
         raise pytest.UsageError(HOW)
+    config.stash[COMMAND_FAILED] = False
     reporter = config.pluginmanager.getplugin("terminalreporter")
     for option, switch, act, states in (
         (config.option.clear_latch, "--clear-latch", _clear, _CLEARED),
@@ -66,40 +68,54 @@ def instead(session: pytest.Session) -> bool:
 def _do(
     config: pytest.Config,
     cluster: Cluster,
-    act: Callable[[Cluster, Asker, Locks], str],
+    act: Callable[[Run, Locks], dict[str, Any]],
     who: str,
     states: tuple[str, str],
 ) -> str:
     from rke2_acceptance.applylog.errors import LedgerError
-    from rke2_acceptance.applylog.ledger import Ledger
     from rke2_acceptance.applylog.record import Kind
     from rke2_acceptance.drills.locks import Locks
-    from rke2_acceptance.inventory.verdicts import Undecided
-    from rke2_acceptance.session.connect import connect
-    from rke2_acceptance.session.output.live import LiveLine
+    from rke2_acceptance.inventory.verdicts import DoesNotHold, Undecided
+    from rke2_acceptance.session.output.reporting import clean
+    from rke2_acceptance.session.run import Run
     from rke2_acceptance.session.starting import operator_name
 
-    asker = connect(cluster, LiveLine())
+    run = Run(cluster, target.ledger(config), [], operator_name(config.option.operator))
     try:
-        ledger = Ledger.open(Path(config.option.reports), cluster.name)
-        operator = operator_name(config.option.operator)
-        ledger.append(Kind.LATCH, state=states[0], by=who, operator=operator)
-        done = act(cluster, asker, Locks(cluster, asker, {}))
-        ledger.append(Kind.LATCH, state=states[1], by=who, operator=operator, what=done)
-    except (Undecided, LedgerError) as error:
-        raise pytest.UsageError(str(error)) from None
+        run.ledger.append(Kind.LATCH, state=states[0], by=who, operator=run.operator)
+        done = act(run, Locks(cluster, run.asker, {}))
+        run.ledger.append(Kind.LATCH, state=states[1], by=who, operator=run.operator, **done)
+        still = run.ledger.read().undos if "whole" in done else ()
+    except (DoesNotHold, Undecided, LedgerError) as error:
+        raise pytest.UsageError(clean(str(error))) from None
     finally:
-        asker.close()
-    return f"{done}; recorded as the decision of {who}"
+        run.asker.close()
+        run.live.clear()
+    config.stash[COMMAND_FAILED] |= bool(still)
+    told = [f"{done['what']}; recorded as the decision of {who}"]
+    told += [f"the cluster is NOT seen whole: {each}" for each in done.get("now", ())[:6]]
+    return clean("\n".join([*told, *(f"{each.key} stays open" for each in still)]))
 
 
-def _clear(cluster: Cluster, asker: Asker, flags: Locks) -> str:
-    from rke2_acceptance.subjects.restore.freeze import unlatch
+def _clear(run: Run, flags: Locks) -> dict[str, Any]:
+    """The latch is a human's to clear; that all is back is for a look to say."""
+    from rke2_acceptance.session.leftovers import seals, unfinished_drills
+    from rke2_acceptance.session.leftovers.changed_objects import context_of, undo_edit
+    from rke2_acceptance.session.leftovers.namespaces import may_live
 
+    cluster, drills = run.cluster, unfinished_drills.of_others(run)
     held = flags.content("latch") if "latch" in flags.names() else "it was not set"
-    unlatch(cluster, asker)
+    hurt = [node for node in cluster.workers if any(each.target == node.name for each in drills)]
+    found, unknown = unfinished_drills.look(cluster, run.asker, hurt, traces=False)
+    unknown += [f"run {each.run} is still running" for each in drills if may_live(run, each.run)]
+    for drill in drills:
+        if (edit := undo_edit(run, drill)) and not edit[1]:
+            unknown.append(edit[0])
+        if drill.sealing and not found + unknown:
+            seals.end(context_of(run, drill))
     flags.clear_latch()
-    return f"the latch is cleared ({held}){_standing(cluster, asker, flags)}"
+    what = f"the latch is cleared ({held}){_standing(cluster, run.asker, flags)}"
+    return {"what": what, "whole": not found + unknown, "now": found + unknown}
 
 
 def _standing(cluster: Cluster, asker: Asker, flags: Locks) -> str:
@@ -122,9 +138,9 @@ def _standing(cluster: Cluster, asker: Asker, flags: Locks) -> str:
     return "".join(f"; {each}" for each in stand)
 
 
-def _release(_cluster: Cluster, _asker: Asker, flags: Locks) -> str:
+def _release(_run: Run, flags: Locks) -> dict[str, Any]:
     held = flags.holder()
     if "lock" not in flags.names():
-        return "there was no lock"
+        return {"what": "there was no lock"}
     flags.release()
-    return f"the lock of {held.get('name')} (run {held.get('run')}) is released"
+    return {"what": f"the lock of {held.get('name')} (run {held.get('run')}) is released"}

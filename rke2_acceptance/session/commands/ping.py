@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rke2_acceptance.session.arguments.choice import HOW
-from rke2_acceptance.session.state import CLUSTER, PING_FAILED
+from rke2_acceptance.session.state import CLUSTER, COMMAND_FAILED
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -22,10 +22,10 @@ def instead(session: pytest.Session) -> bool:
     config = session.config
     if CLUSTER not in config.stash:
         raise pytest.UsageError(HOW)
-    config.stash[PING_FAILED] = False
+    config.stash[COMMAND_FAILED] = False
     reporter = config.pluginmanager.getplugin("terminalreporter")
     for reached, line in _ping(config):
-        config.stash[PING_FAILED] |= not reached
+        config.stash[COMMAND_FAILED] |= not reached
         reporter.write_line(line, green=reached, red=not reached)
     session.items = []
     return True

@@ -41,7 +41,7 @@ def undo_dead(run: Run, drill: Unfinished, node: Node) -> str | None:
     """
     if drill.recovered or may_live(run, drill.run):
         return None
-    context = _context(run, drill)
+    context = context_of(run, drill)
     undo = undo_of(node, run.cluster, drill.run, drill.gate)
     what = f"{drill.gate} of run {drill.run}"
     try:
@@ -74,7 +74,7 @@ def undo_edit(run: Run, drill: Unfinished) -> tuple[str, bool] | None:
         return None
     what = f"{drill.gate} of run {drill.run}"
     try:
-        return f"{what}: {edits[-1].take_back(_context(run, drill))}", True
+        return f"{what}: {edits[-1].take_back(context_of(run, drill))}", True
     except Undecided as undecided:
         return f"{what}: its edit may be there still: {undecided}; {edits[-1].by_hand}", False
 
@@ -92,7 +92,9 @@ def draft(cluster: Cluster, asker: PaperAsker) -> None:
     Edit.on_paper().take_back(Paper(cluster, asker, _DRIFT))
 
 
-def _context(run: Run, drill: Unfinished) -> DrillContext:
+def context_of(run: Run, drill: Unfinished) -> DrillContext:
+    """For this run to finish the undo of a dead one's drill."""
+
     def log(what: str, /, **fields: Any) -> bool:
         return run.write(Kind.STEP, gate=None, step=what, of=drill.run, **fields)
 

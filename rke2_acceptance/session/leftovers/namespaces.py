@@ -136,14 +136,14 @@ def sweep(run: Run) -> bool:
     It never fails: what could not be asked or removed is told as that.
     """
     own, living = run.ledger.run, partial(may_live, run)
-    claimed = volumes.unfinished(run.ledger.lines(), own, living)
+    claimed = volumes.unfinished(run.ledger.read().lines, own, living)
     try:
         there = Namespaces(run.cluster, run.asker).listed()
     except Undecided as undecided:
         if claimed or _may_have_left(run):
             run.notes.append(f"what earlier runs may have left could not be asked: {undecided}")
         return False
-    found = leftovers(run.ledger.lines(), there, own, living, run.cluster.limits.clock_skew)
+    found = leftovers(run.ledger.read().lines, there, own, living, run.cluster.limits.clock_skew)
     run.notes.extend(_left_alone(found))
     removed = _remove(run, found)
     volumes.see_gone(run, claimed, fresh=removed)
@@ -197,7 +197,7 @@ def _left_alone(found: Leftovers) -> Iterator[str]:
 def _may_have_left(run: Run) -> bool:
     """Whether an earlier run made something that the log does not say is gone."""
     made: set[tuple[str, str]] = set()
-    for line in run.ledger.lines():
+    for line in run.ledger.read().lines:
         step = str(line.fields.get("step", ""))
         if line.kind is not Kind.STEP or line.run == run.ledger.run:
             continue

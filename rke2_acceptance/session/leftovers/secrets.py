@@ -40,7 +40,7 @@ def sweep(run: Run) -> None:
     def log(what: str, /, **fields: Any) -> bool:
         return run.write(Kind.STEP, gate=None, step=what, **fields)
 
-    for name, of in left(run.ledger.lines(), run.ledger.run).items():
+    for name, of in left(run.ledger.read().lines, run.ledger.run).items():
         told = f"Secret {SPACE}/{name} (run {of})"
         if may_live(run, of):
             run.notes.append(f"{told} is of a run that may be alive, and is left alone")

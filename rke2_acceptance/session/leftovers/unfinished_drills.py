@@ -13,10 +13,13 @@ from rke2_acceptance.drills.locks import Locks
 from rke2_acceptance.drills.units import DrillUnits
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.session.leftovers.changed_objects import undo_dead, undo_edit
+from rke2_acceptance.session.leftovers import seals
+from rke2_acceptance.session.leftovers.changed_objects import context_of, undo_dead, undo_edit
+from rke2_acceptance.session.leftovers.namespaces import may_live
 from rke2_acceptance.subjects.control_plane.health import unhealthy
 from rke2_acceptance.subjects.nodes.node_heartbeat import NodeHeartbeat
 from rke2_acceptance.subjects.nodes.readiness_judge import ready
+from rke2_acceptance.subjects.restore.seal import by_hand
 from rke2_acceptance.subjects.vip.vip import Vip
 from rke2_acceptance.subjects.workers.cordon_judge import schedulable
 
@@ -40,8 +43,11 @@ def tell(run: Run) -> None:
 
     It never fails: what cannot be asked is told as that.
     """
-    own = run.ledger.run
-    if not (drills := [each for each in unfinished(run.ledger.lines()) if each.run != own]):
+    for drill in of_others(run):
+        if drill.sealing and not drill.recovered and not may_live(run, drill.run):
+            told = seals.free(context_of(run, drill), drill)
+            run.notes.append(f"{drill.gate} of run {drill.run}: {told}")
+    if not (drills := of_others(run)):
         return
     hurt = [(drill, _worker(drill, run.cluster)) for drill in drills]
     left: list[str] = []
@@ -73,6 +79,11 @@ def tell(run: Run) -> None:
     run.asker.forget()
 
 
+def of_others(run: Run) -> list[Unfinished]:
+    """The unfinished drills of other runs."""
+    return [each for each in unfinished(run.ledger.read().lines) if each.run != run.ledger.run]
+
+
 def _worker(drill: Unfinished, cluster: Cluster) -> Node | None:
     """The worker it was to hurt; None for a drill on a control plane."""
     return next((node for node in cluster.workers if node.name == drill.target), None)
@@ -94,28 +105,32 @@ def _next_steps(drill: Unfinished, worker: Node | None, cluster: Cluster) -> Ite
     elif worker and drill.drained:
         yield (
             f"a cordon of {worker.name} is that drill's own, unless somebody cordoned it since: on "
-            f"{cluster.first_control_plane.name}, `{KUBECTL} uncordon {worker.name}`; an armed "
-            "timer does it by itself"
+            f"{cluster.first_control_plane.name}, `{KUBECTL} uncordon {worker.name}`"
         )
     elif drill.objects:
         yield (
             "it changed an object of the API and nothing on any host: "
             f"`{COMMAND.gates} --gate={drill.gate}` says what there is now"
         )
+    elif drill.sealing:
+        yield f"its databases are untouched; if a server is stopped: {by_hand(cluster, drill.run)}"
     elif worker is None and drill.changed:
         yield (
             "its databases are untouched: what is stopped or masked may be unmasked and started by "
-            "hand (`systemctl unmask`, `systemctl start`); an armed timer does it by itself"
+            "hand (`systemctl unmask`, `systemctl start`)"
         )
 
 
-def look(cluster: Cluster, asker: Asker, workers: Sequence[Node]) -> tuple[list[str], list[str]]:
+def look(
+    cluster: Cluster, asker: Asker, workers: Sequence[Node], *, traces: bool = True
+) -> tuple[list[str], list[str]]:
     """What is not as it should be, and what could not be asked.
 
     Args:
         cluster: the inventory.
         asker: reaches the hosts.
         workers: those that a drill was to hurt.
+        traces: also the units and flags that drills leave.
     """
     found: list[str] = []
     unknown: list[str] = []
@@ -125,11 +140,12 @@ def look(cluster: Cluster, asker: Asker, workers: Sequence[Node]) -> tuple[list[
         *(
             (lambda node=node: _units(DrillUnits(cluster, asker), node))
             for node in (*nodes, *workers)
+            if traces
         ),
         *((lambda node=node: _takes_pods(NodeHeartbeat(cluster, asker), node)) for node in workers),
         lambda: _holders(Vip(cluster, asker)),
         lambda: unhealthy(cluster, asker),
-        lambda: _flags(Locks(cluster, asker, {})),
+        lambda: _flags(Locks(cluster, asker, {})) if traces else (),
     ]
     for each in looks:
         try:
@@ -174,6 +190,9 @@ def _flags(flags: Locks) -> Iterator[str]:
             f'release it by name: {COMMAND.gates} --release-lock="NAME: reason"'
         )
     if "latch" in names:
-        yield f"the latch is set: {flags.content('latch')}"
+        yield (
+            f"the latch is set: {flags.content('latch')}; once the cluster is whole, clear it by "
+            f'name: {COMMAND.gates} --clear-latch="NAME: reason"'
+        )
     if "STOP" in names:
         yield f"a colleague stopped the drills: {flags.content('STOP')}"

@@ -19,20 +19,43 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.run import Run
 
 
-def why(run: Run, gate: Gate, node: Node | None, lacking: list[str]) -> str:
-    """What the gate lacks, and the command that decides it; the run keeps the first of these.
+def why(run: Run, gate: Gate, node: Node | None, *, recalled: bool) -> str | None:
+    """What stands in the gate's way, and the command that decides it; None if nothing does.
 
     Args:
-        run: whose log does not have it.
-        gate: what is BLOCKED, for a node where it is decided per node.
-        node: that node.
-        lacking: the keys that it needs and that are not satisfied.
+        run: it keeps the first of these commands.
+        gate: what is to run.
+        node: its node, where it is decided per node.
+        recalled: it is only stated: what was needed to do it was needed then.
     """
-    said = f"needs {in_short(missing(lacking, run.standing))}"
-    if run.no_identity and any(about_cluster(key.partition("[")[0]) for key in lacking):
-        return f"{said}; earlier verdicts do not count: {run.no_identity}"
-    options = first_of_all(gate, node, run.cluster, run.standing)
-    if not options:
+    counting, standing = run.counting, run.standing
+    if gate.authorized and not recalled and (frozen := run.ledger.read().owed.frozen):
+        return f"{frozen[0].summary}; do NOT retry: no drill runs until the cluster is seen whole"
+    needed = [
+        key
+        for key in names_needed(gate, node, run.cluster)
+        if counting.bars(lookup(key.partition("[")[0])) and not (recalled and key in gate.after)
+    ]
+    if lacking := unsatisfied(needed, standing):
+        said = f"needs {in_short(missing(lacking, standing))}"
+        if run.no_identity and any(about_cluster(key.partition("[")[0]) for key in lacking):
+            return f"{said}; earlier verdicts do not count: {run.no_identity}"
+        running = counting.running
+        return _typed(run, said, first_of_all(gate, node, run.cluster, standing, running=running))
+    # A look at the grown cluster harms nothing, and tells what is wrong with the new nodes.
+    lapsed = [each for each in map(counting.standing, needed) if run.identity or each.fallen]
+    lapsed = [each for each in lapsed if each.remark and not each.outgrown]
+    if gate.authorized and run.drilling.means(gate):
+        lapsed += counting.unsure_below(gate)
+    for each in lapsed:
+        cause = lookup(each.fallen.gate) if each.fallen else each.gate
+        options = [] if cause.authorized else advice.options([cause], whole=False)
+        return _typed(run, f"needs {each.key} ({each.remark or standing.get(each.key)})", options)
+    return None
+
+
+def _typed(run: Run, said: str, options: list[str]) -> str:
+    if not options or run.ledger.read().owed.frozen:
         return said
     command = shlex.join([COMMAND.gates, *options, *advice.target_of(run.command)])
     run.type_first = run.type_first or command
@@ -40,7 +63,12 @@ def why(run: Run, gate: Gate, node: Node | None, lacking: list[str]) -> str:
 
 
 def first_of_all(
-    gate: Gate, node: Node | None, cluster: Cluster, standing: Mapping[str, Verdict]
+    gate: Gate,
+    node: Node | None,
+    cluster: Cluster,
+    standing: Mapping[str, Verdict],
+    *,
+    running: bool = False,
 ) -> list[str]:
     """The options that decide what has to be decided first of all before this gate can run.
 
@@ -52,12 +80,14 @@ def first_of_all(
     while queue:
         for key in unsatisfied(names_needed(*queue.pop(), cluster), standing):
             needed = lookup(key.partition("[")[0])
-            if needed.id not in lacking:
+            if needed.id not in lacking and not (running and needed.phase is Phase.ZERO):
                 lacking[needed.id] = needed
                 queue.append((needed, None))
     phase = min((each.phase for each in lacking.values()), key=lambda each: each.position)
     first = [each for each in of_phase(phase) if each.id in lacking]
     if any(each.authorized and each.id in standing for each in first):
+        return []
+    if not all(advice.possible(each, running=running) for each in first):
         return []
     # What must be true just now is proved in the run that builds on it.
     at_once = not all(each.carries for each in first)

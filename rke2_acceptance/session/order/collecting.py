@@ -21,12 +21,13 @@ _PHASES: Final = re.compile(r"gate_\w+( or gate_\w+)*( and not \w+)*")
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Generator[None, object, object]:
-    """Importing makes many objects and no garbage: looking for some is a third of the time."""
+    """Importing makes many objects and no garbage: looking for some is wasted."""
     gc.disable()
     try:
         return (yield)
     finally:
         gc.freeze()
+        gc.set_threshold(20_000)
         gc.enable()
 
 

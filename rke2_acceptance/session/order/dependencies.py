@@ -2,15 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 import pytest
 
 from rke2_acceptance.session.marks import gate_of, key_of, node_of
 from rke2_acceptance.session.state import CLUSTER
-
-if TYPE_CHECKING:
-    from rke2_acceptance.session.run import Run
 
 
 def mark(item: pytest.Item) -> None:
@@ -30,14 +25,12 @@ def mark(item: pytest.Item) -> None:
     )
 
 
-def tell(item: pytest.Item, run: Run) -> None:
-    """Give the plugin the computed results, so that its skip and ours never disagree."""
+def tell(item: pytest.Item) -> None:
+    """The gate is admitted: the plugin, which knows nothing of earlier runs, must not skip it."""
     from pytest_dependency import DependencyItemStatus, DependencyManager
 
-    from rke2_acceptance.session.order.prerequisites import satisfies
-
     manager = DependencyManager.getManager(item, "session")
-    for key, verdict in run.standing.items():
-        status = manager.results[key] = DependencyItemStatus()
-        outcome = "passed" if satisfies(key, verdict) else "failed"
-        status.results = dict.fromkeys(status.Phases, outcome)
+    for marker in item.iter_markers("dependency"):
+        for key in marker.kwargs["depends"]:
+            status = manager.results[key] = DependencyItemStatus()
+            status.results = dict.fromkeys(status.Phases, "passed")

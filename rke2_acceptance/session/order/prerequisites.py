@@ -6,6 +6,7 @@ import re
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.gates import Each, lookup, needs
+from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.session.order.selection import nodes_of
 
 if TYPE_CHECKING:
@@ -74,3 +75,8 @@ def in_short(absent: Iterable[str]) -> str:
         if len(names) > _NAMED:
             told[-1] += f" and {len(names) - _NAMED} more of {gate} {why}"
     return ", ".join(told)
+
+
+def by_role(cluster: Cluster) -> dict[str, list[str]]:
+    """The names of its nodes."""
+    return {each.value: [node.name for node in cluster.nodes if node.role is each] for each in Role}

@@ -8,14 +8,16 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.gates import carries
+from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.inventory.installation import COMMAND, SUITE
+from rke2_acceptance.session import target
 from rke2_acceptance.session.marks import gate_of, key_of, node_of
-from rke2_acceptance.session.order.prerequisites import names_needed, unsatisfied
+from rke2_acceptance.session.order.prerequisites import by_role, names_needed
 from rke2_acceptance.session.state import CLUSTER
 
 if TYPE_CHECKING:
-    from rke2_acceptance.inventory.verdicts import Verdict
+    from rke2_acceptance.applylog.counting.standing import Counting
+    from rke2_acceptance.inventory.cluster import Cluster
 
 ASKED: pytest.StashKey[list[str]] = pytest.StashKey()
 COLLECTED: pytest.StashKey[list[pytest.Item]] = pytest.StashKey()
@@ -46,22 +48,28 @@ def add_missing(session: pytest.Session) -> None:
     cluster = config.stash.get(CLUSTER, None)
     if ASKED not in config.stash or cluster is None:
         return
+    from rke2_acceptance.report.advice import possible
+
     asked = config.stash[ASKED]
     session.items[:] = [item for item in session.items if _asked_for(item, asked)]
     by_key = {key_of(item): item for item in config.stash[COLLECTED] if gate_of(item)}
-    standing = _standing(config, cluster.name)
+    counting = _counting(config, cluster)
     chosen = {key_of(item): item for item in session.items if gate_of(item)}
     queue = list(chosen.values())
     while queue:
         item = queue.pop()
         gate = gate_of(item)
         assert gate is not None
-        needed = names_needed(gate, node_of(item), cluster)
-        for key in unsatisfied(needed, standing):
+        for found in map(counting.standing, names_needed(gate, node_of(item), cluster)):
+            if (found.holds and found.gate.carries) or not counting.bars(found.gate):
+                continue
+            key = found.fallen.key if found.fallen and found.gate.carries else found.key
             if key in chosen or key not in by_key:
                 continue
             prerequisite = by_key[key]
             wanted = gate_of(prerequisite)
+            if wanted is not None and not possible(wanted, running=counting.running):
+                continue
             if wanted is not None and wanted.drill:
                 raise pytest.UsageError(
                     f"{key_of(item)} needs {key}, which is a drill: run it yourself, with a named "
@@ -73,14 +81,18 @@ def add_missing(session: pytest.Session) -> None:
     session.items[:] = [*chosen.values(), *others]
 
 
-def _standing(config: pytest.Config, cluster: str) -> dict[str, Verdict]:
+def _counting(config: pytest.Config, cluster: Cluster) -> Counting:
     """What the log says of the cluster as it was last identified."""
-    from rke2_acceptance.applylog.counting import history
-    from rke2_acceptance.applylog.reading import read
+    from rke2_acceptance.applylog.counting.log import Reader
+    from rke2_acceptance.applylog.counting.standing import Counting
 
-    lines = list(read(Path(config.option.reports) / cluster))
-    latest = history.latest(lines, history.last_identity(lines))
-    return {key: record.verdict for key, record in latest.items() if carries(record.gate)}
+    looks = config.option.plan or config.option.collectonly
+    folder = Path(config.option.reports) / cluster.name
+    try:
+        log = (Reader(folder, "") if looks else target.ledger(config)).read()
+    except LedgerError as error:
+        raise pytest.UsageError(str(error)) from None
+    return Counting(log, by_role(cluster))
 
 
 def _asked_for(item: pytest.Item, asked: list[str]) -> bool:

@@ -53,7 +53,9 @@ def pytest_runtestloop(session: pytest.Session) -> None:
     from rke2_acceptance.report.pages import render
 
     try:
-        render.unreported(run.ledger.folder, datetime.now(UTC), running=run.ledger.run)
+        render.unreported(
+            run.ledger.folder, run.ledger.read(), datetime.now(UTC), running=run.ledger.run
+        )
     except LedgerError as error:
         session.config.stash[REPORT_TROUBLE].append(str(error))
 
@@ -92,7 +94,7 @@ def _finish(config: pytest.Config, run: Run, trouble: list[str]) -> None:
     try:
         if path and config.pluginmanager.hasplugin("rke2-gate-report"):
             sealing.seal(Path(path), run.ledger)
-        render.cumulative(run.ledger.folder, datetime.now(UTC))
+        render.cumulative(run.ledger.folder, run.ledger.read(), datetime.now(UTC))
     except LedgerError as error:
         trouble.append(str(error))
     except OSError as error:

@@ -112,21 +112,21 @@ class GateReport:
             return
 
         try:
-            lines = list(run.ledger.lines())
+            log = run.ledger.read()
         except LedgerError as error:
             self._config.stash[REPORT_TROUBLE].append(str(error))
             return
-        (mine,) = (each for each in history.runs(lines) if each.id == run.ledger.run)
+        (mine,) = (each for each in history.runs(log.lines) if each.id == run.ledger.run)
         own = {key for gate, _, key in run.selected if gate.own}
         checks = [_redacted(each) for each in run.records if each.key in own]
         undecided = len(run.selected) - len(run.verdicts)
         prefix.append(
             element(
                 "div",
-                fragments.run_header(run_parts.header_of(mine)),
                 fragments.strip([*mine.records, *checks], undecided=undecided),
                 fragments.notes(run.notes),
-                definition_of_done.folded(done.of(lines)),
+                fragments.run_header(run_parts.header_of(mine)),
+                definition_of_done.folded(done.of(log)),
                 class_="page",
             )
         )
@@ -137,7 +137,7 @@ class GateReport:
         if run is None or record.gate not in {gate.id for gate in GATES if gate.authorized}:
             return []
         try:
-            return [line for line in run.ledger.lines() if line.run == run.ledger.run]
+            return [line for line in run.ledger.read().lines if line.run == run.ledger.run]
         except LedgerError as error:
             self._config.stash[REPORT_TROUBLE].append(str(error))
             return []

@@ -178,7 +178,7 @@ def _done(run: Run) -> list[str]:
     if asked != {gate.phase for gate in GATES}:
         return []
     try:
-        return definition_of_done.told_shortly(done.of(list(run.ledger.lines())))
+        return definition_of_done.told_shortly(done.of(run.ledger.read()))
     except LedgerError as error:
         return [f"dod: the apply log cannot be read: {error}"]
 

@@ -10,6 +10,7 @@ from rke2_acceptance.lab.model import journal, layout
 from rke2_acceptance.lab.model.trouble import Rejoin
 from rke2_acceptance.lab.model.world import SERVER
 from rke2_acceptance.lab.subjects.etcd import databases, membership
+from rke2_acceptance.lab.subjects.nodes.drop_ins import may_start
 
 if TYPE_CHECKING:
     import asyncio
@@ -65,6 +66,9 @@ def stop(world: World, host: Host) -> None:
 
 
 async def _keep_starting(world: World, host: Host) -> int:
+    if not await may_start(world, host, SERVER):
+        host.units[SERVER] = host.units[SERVER].stopped()
+        return 1
     while not await _start_once(world, host):
         host.processes -= OF_THE_UNIT | OF_THE_SERVER
         unit = host.units[SERVER]

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import posixpath
 from dataclasses import replace
 from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.model.filesystem import FileError
 from rke2_acceptance.lab.model.host import Unit
+from rke2_acceptance.lab.subjects.nodes.drop_ins import drop_ins
 from rke2_acceptance.lab.subjects.nodes.unit_changes import CHANGES, change
 from rke2_acceptance.lab.subjects.workers.power import restart
 from rke2_acceptance.lab.tools.call import UsageError, split
@@ -35,7 +35,9 @@ _PROPERTIES = (
     "ActiveState",
     "SubState",
     "FragmentPath",
+    "DropInPaths",
     "UnitFileState",
+    "Job",
     "KillMode",
     "InvocationID",
 )
@@ -128,6 +130,8 @@ def _show(call: Call, names: list[str], options: Options) -> int:
             "SubState": unit.sub,
             "FragmentPath": _fragment(unit),
             "UnitFileState": "masked" if unit.masked else unit.file_state,
+            "DropInPaths": " ".join(drop_ins(call.host, name)),
+            "Job": "471" if unit.sub == "start" else "",
             "KillMode": "process" if name in _SERVERS else "control-group",
             "InvocationID": call.world.seed.hex("invocation", call.host.name, name, digits=32)
             if unit.started
@@ -241,16 +245,10 @@ def _cat(call: Call, names: list[str], _options: Options) -> int:
         if unit.masked:
             call.say(f"# Unit {name} is masked.")
             continue
-        folder = f"/etc/systemd/system/{name}.d"
-        dropped = [
-            posixpath.join(folder, each)
-            for each in call.files.children(folder)
-            if each.endswith(".conf")
-        ]
         try:
             texts = [
                 f"# {path}\n{call.files.read(path, call.user).decode()}"
-                for path in (_fragment(unit), *dropped)
+                for path in (_fragment(unit), *drop_ins(call.host, name))
             ]
         except FileError:
             call.complain(f"No files found for {name}.")

@@ -44,6 +44,8 @@ async def change(call: Call, verb: str, names: list[str], options: Options) -> i
     rc = 0
     for name in _matched(call, names):
         unit = call.host.units.get(name)
+        if unit is None and name not in names:
+            continue
         if unit is None:
             call.complain(f"Failed to {verb} {name}: Unit {name} not {_missing(verb)}.")
             rc = 5 if verb != "reset-failed" else 1

@@ -71,6 +71,8 @@ def _up(world: World, host: Host) -> None:
             actions.start_unit(world, host, name)
         else:
             host.units[name] = unit.running(world.now(host), 400 + len(name))
+    for name in host.files.children("/run"):
+        host.files.remove(f"/run/{name}")
     for name in (SERVER, AGENT):
         found = host.units.get(name)
         if found is None or found.file_state != "enabled" or found.masked:

@@ -1,0 +1,29 @@
+"""A unit's drop-ins, and what they have to say before it starts."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.lab.shell.interpreter import Shell
+from rke2_acceptance.lab.shell.streams import Streams
+
+if TYPE_CHECKING:
+    from rke2_acceptance.lab.model.host import Host
+    from rke2_acceptance.lab.model.world import World
+
+
+def drop_ins(host: Host, unit: str) -> list[str]:
+    """Their paths."""
+    folder = f"/etc/systemd/system/{unit}.d"
+    return [f"{folder}/{each}" for each in host.files.children(folder) if each.endswith(".conf")]
+
+
+async def may_start(world: World, host: Host, unit: str) -> bool:
+    """Whether their asserts hold, and each `ExecStartPre` ends with 0."""
+    text = "\n".join(host.files.read(path).decode() for path in drop_ins(host, unit))
+    lines = [f"! ls -d {each}" for each in re.findall(r"(?m)^AssertPathExistsGlob=!(.+)", text)]
+    for line in [*lines, *re.findall(r"(?m)^ExecStartPre=(/.+)", text)]:
+        if await Shell.login(world, host, "root").run_line(line, Streams()):
+            return False
+    return True

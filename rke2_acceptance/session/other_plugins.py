@@ -1,0 +1,83 @@
+"""No other plugin repeats a gate or cuts it short. What would is known by what it does."""
+
+from __future__ import annotations
+
+import faulthandler
+import signal
+import threading
+from functools import wraps
+from typing import TYPE_CHECKING, Any, Final
+
+import pytest
+
+from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.session.guard import run_of
+from rke2_acceptance.session.marks import claim_of, key_of
+
+if TYPE_CHECKING:
+    from collections.abc import Generator
+
+    from rke2_acceptance.session.run import Run
+
+_BEGUN: Final = pytest.StashKey[bool]()
+_TIMED: Final = (
+    "another plugin's time limit was switched off: it could cut a drill or a line of the log; "
+    "gates have their own limits (`limits:` of the inventory)"
+)
+
+
+def only_once(item: pytest.Item, run: Run) -> None:
+    """Called at each set-up: a second one is refused, and so is a second call of the body.
+
+    Raises:
+        pytest.fail.Exception: it was begun before.
+    """
+    refusal = f"another plugin wanted to repeat {key_of(item)}: its first verdict stands"
+    if _BEGUN in item.stash:
+        _note(run, refusal)
+        pytest.fail(refusal, pytrace=False)
+    item.stash[_BEGUN] = True
+    claim = claim_of(item)
+    if not isinstance(item, pytest.Function) or not claim or (claim.own and not claim.drill):
+        return
+    _disarm(run)
+    body, ended = item.obj, list[BaseException]()
+
+    @wraps(body)
+    def once(*args: Any, **kwargs: Any) -> Any:
+        if ended or run.current is None or run.current.not_run:
+            _note(run, refusal)
+            raise ended[-1] if ended else Undecided(refusal)
+        ended.append(Undecided(refusal))
+        _disarm(run)
+        try:
+            return body(*args, **kwargs)
+        except BaseException as error:
+            ended.append(error)
+            raise
+
+    item.obj = once
+
+
+@pytest.hookimpl(wrapper=True, trylast=True)
+def pytest_runtest_teardown(item: pytest.Item) -> Generator[None]:
+    """Undo and recording follow."""
+    if run := run_of(item):
+        _disarm(run)
+    return (yield)
+
+
+def _disarm(run: Run) -> None:
+    clocks = (signal.ITIMER_REAL, signal.ITIMER_VIRTUAL, signal.ITIMER_PROF)
+    left = [signal.setitimer(clock, 0)[0] for clock in clocks]
+    timers = [each for each in threading.enumerate() if isinstance(each, threading.Timer)]
+    for timer in timers:
+        timer.cancel()
+    faulthandler.cancel_dump_traceback_later()
+    if (timers or any(left)) and not (run.current and run.current.gate.own):
+        _note(run, _TIMED)
+
+
+def _note(run: Run, text: str) -> None:
+    if text not in run.notes:
+        run.notes.append(text)

@@ -197,6 +197,7 @@ limits:
   evidence_cap_bytes: 65536    # [suite] kept of one output in a log line; the rest is a side file
 
   vip_settle: 10               # [runbook gate C] a VIP on the move lands within this
+  vip_holds: 10                # [suite] how long the VIP must stay where it is
   vip_poll: 1                  # [suite] between two looks at who holds the VIP
   vip_failover: 10             # [runbook gate C] keepalived stopped to VIP on the best peer
   api_port_open: 600           # [runbook B] wait_for 127.0.0.1:6443 after a server's start
@@ -252,7 +253,7 @@ limits:
   undo_drain: 900              # [suite] the drained node is uncordoned by itself (W-1)
   reboot: 600                  # [runbook W-2] Ready again within 10 min
   reboot_residue: 300          # [runbook W-2] no NotReady residue after ~5 min
-  ready_holds: 60              # [suite] how long a node that came back must stay Ready
+  ready_holds: 60              # [suite] how long a node that came back, or a restarted unit, must stay up
 
   encryption_settles: 60       # [suite] a starting server tells of its encryption, hashes agree
   ceph_port: 3                 # [runbook F1] nc -w 3

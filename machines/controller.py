@@ -1,13 +1,15 @@
 """The controller's side, as the operator's workstation has it (runbook 0): below the lab's state.
 
-Git is the real one, and so is what it says; Ansible tells its version and does no more.
+Git is the real one, and so is what it says; Ansible is a stand-in.
 """
 
 from __future__ import annotations
 
 import json
 import os
+import shlex
 import shutil
+import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -87,6 +89,7 @@ _DECISIONS: Final = {
     f"docs/decisions/{name}.md": "Status: accepted.\n"
     for name in ("ADR-0004-rke2-api-endpoint", "ADR-0005-cilium-first-addon")
 }
+_INVENTORY: Final = "rke2_acceptance.lab.subjects.preconditions.ansible_inventory"
 _ANSIBLE: Final = f"""\
 #!/bin/sh
 # The real one wants a newer Python than this host may have, and is never asked for more.
@@ -120,7 +123,10 @@ def lay_out(token: str) -> dict[str, str]:
     _private(NODE_TOKEN, f"{token}\n")
     render_hosts()
     _private(PATHS["ansible_playbook"], _ANSIBLE)
-    (dirs.state() / PATHS["ansible_playbook"]).chmod(0o700)
+    listing = PATHS["ansible_playbook"].replace("-playbook", "-inventory")
+    _private(listing, f'#!/bin/sh\nexec {shlex.quote(sys.executable)} -m {_INVENTORY} "$@"\n')
+    for program in (PATHS["ansible_playbook"], listing):
+        (dirs.state() / program).chmod(0o700)
     return commits
 
 

@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from machines.plan import Machine
 
 LIMITS: Final = {
+    "vip_holds": 2,
     "outage_watch": 20,
     "undo_outage": 240,
     "api_port_open": 120,
@@ -32,7 +33,7 @@ LIMITS: Final = {
 }
 """Seconds where the lab waits less than the real cluster, so that what is wrong there is said soon.
 A gate's claim holds in this time or is FAIL: none becomes easier to pass, but for `outage_watch`,
-`journal_quiet` and `ready_holds`, which are how long the lab is watched."""
+`journal_quiet`, `vip_holds` and `ready_holds`, which are how long the lab is watched."""
 
 OPERATIONS: Final = {
     "infrastructure": f"~/{switch.CHECKOUT}",

@@ -42,6 +42,7 @@ def commit(why: str, *paths: str) -> None:
     _as_user("git", "-C", FOLDER, "add", *paths)
     who = ("-c", "user.name=Machines Lab", "-c", f"user.email=lab@{plan.BASTION.name}")
     _as_user("git", "-C", FOLDER, *who, "commit", "--quiet", f"--message={why}")
+    _as_user("git", "-C", FOLDER, "update-ref", "refs/remotes/origin/main", "HEAD")
 
 
 def variables(*, on: bool) -> str:

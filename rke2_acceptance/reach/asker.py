@@ -6,7 +6,9 @@ import contextlib
 import queue
 import threading
 import time
+from collections import deque
 from datetime import UTC, datetime
+from itertools import zip_longest
 from typing import TYPE_CHECKING, TypeAlias
 
 from rke2_acceptance.asking.requests import (
@@ -40,6 +42,8 @@ if TYPE_CHECKING:
 
 
 _GLANCE = 0.2
+_THREADS = 48
+"""So many hosts at most are dialled at once; the limit of each begins with its turn."""
 
 
 class RemoteAsker:
@@ -171,17 +175,23 @@ class RemoteAsker:
         self.bastion.prepare()
         results: _Results = queue.SimpleQueue()
         interruptions = self.bastion.interruptions
+        by_host: dict[str, list[Request]] = {}
+        for request in requests:
+            by_host.setdefault(_place(request), []).append(request)
+        # Host by host in turn: a silent one must not take up every thread.
+        waiting = deque(each for row in zip_longest(*by_host.values()) for each in row if each)
         try:
-            for request in requests:
+            for _ in requests[:_THREADS]:
                 # Not an executor: its threads are waited for when the interpreter exits.
                 threading.Thread(
                     target=self._work,
-                    args=(request, interruptions, results),
+                    args=(waiting, interruptions, results),
                     name="asking",
                     daemon=True,
                 ).start()
             answers = [_next(results) for _ in requests]
         except BaseException:
+            waiting.clear()
             self.bastion.interrupt()
             self._kube.interrupt()
             raise
@@ -190,12 +200,14 @@ class RemoteAsker:
                 raise answer
             yield request, answer
 
-    def _work(self, request: Request, interruptions: int, results: _Results) -> None:
-        try:
-            results.put((request, self._answer(request, interruptions)))
-        except Exception as error:
-            # Handed to the caller, who waits for it.
-            results.put((request, error))
+    def _work(self, waiting: deque[Request], interruptions: int, results: _Results) -> None:
+        with contextlib.suppress(IndexError):
+            while request := waiting.popleft():
+                try:
+                    results.put((request, self._answer(request, interruptions)))
+                except Exception as error:
+                    # Handed to the caller, who waits for it.
+                    results.put((request, error))
 
     def _answer(self, request: Request, interruptions: int) -> Answer:
         at, started = datetime.now(UTC), time.monotonic()

@@ -34,6 +34,8 @@ OBSERVERS: Final = {
     "cilium_status": "subjects.cilium.status:CiliumStatus",
     "hubble": "subjects.cilium.traffic.hubble:Hubble",
     "etcd": "subjects.etcd.etcd:Etcd",
+    "etcd_status": "subjects.etcd.status:EtcdStatus",
+    "rollouts": "subjects.pods.rollouts:Rollouts",
     "api": "subjects.nodes.api:Api",
     "identity": "subjects.nodes.identity:Identity",
     "journals": "subjects.nodes.journal:Journals",

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from rke2_acceptance.inventory.cluster import Node
 from rke2_acceptance.session import guard, hooks, other_plugins, target
 from rke2_acceptance.session.arguments import choice
 from rke2_acceptance.session.checks import collection, running
@@ -83,6 +84,10 @@ def pytest_collection(session: pytest.Session) -> bool | None:
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Apply `--gate`, before -m, -k and --lf apply theirs."""
+    # A gate of each worker is none where there is no worker.
+    items[:] = [item for item in items if isinstance(node_of(item), Node | None)]
+    for item in filter(gate_of, items):
+        item.extra_keyword_matches.add(key_of(item))
     widen.remember(config, items)
     ids = selection.gate_ids(config.getoption("gate"), "--gate")
     if ids:
@@ -92,14 +97,6 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_finish(session: pytest.Session) -> None:
     """Put the gates into the runbook's order, whatever any other plugin did to them."""
-    try:
-        _arrange(session)
-    except pytest.UsageError:
-        target.drop_report(session.config)
-        raise
-
-
-def _arrange(session: pytest.Session) -> None:
     widen.add_missing(session)
     session.items[:] = selection.in_order(session.items)
     gates = [item for item in session.items if gate_of(item)]

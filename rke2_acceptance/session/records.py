@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.applylog import evidence
 from rke2_acceptance.applylog.counting.undos import UNDO, UNDO_TITLE
 from rke2_acceptance.applylog.record import GateRecord
+from rke2_acceptance.asking.requests import Executed, Output, Response
+from rke2_acceptance.asking.withheld import withheld
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.session.outcomes import Attempt, decide
 
@@ -58,9 +60,17 @@ def record_of_undo(decided: GateRecord, failed: UndoFailed) -> GateRecord:
 
 
 def first_and_last(answers: Sequence[Answer]) -> list[Answer]:
-    """Of what a wait asked again and again, the first answer and the last."""
+    """Of what a wait asked again and again, the first answer and the last, as they are shown."""
     by_request: dict[Request, list[Answer]] = {}
     for answer in answers:
         by_request.setdefault(answer.request, []).append(answer)
     ends = {id(each) for found in by_request.values() for each in (found[0], found[-1])}
-    return [answer for answer in answers if id(answer) in ends]
+    return [_shown(answer) for answer in answers if id(answer) in ends]
+
+
+def _shown(answer: Answer) -> Answer:
+    if isinstance(answer, Response):
+        return replace(answer, body=withheld(answer.body))
+    if isinstance(answer, Output | Executed):
+        return replace(answer, stdout=withheld(answer.stdout), stderr=withheld(answer.stderr))
+    return answer

@@ -92,19 +92,25 @@ def test_a_whole_apply_is_complete_and_says_what_it_does_not_show() -> None:
 
 @pytest.mark.parametrize("verdict", [Verdict.FAIL, Verdict.UNKNOWN])
 @pytest.mark.parametrize("gate", gates.GATES, ids=[gate.id for gate in gates.GATES])
-def test_a_gate_that_falls_takes_its_rows_and_no_other(gate: gates.Gate, verdict: Verdict) -> None:
+def test_a_gate_that_falls_takes_what_stands_on_it_and_no_other(
+    gate: gates.Gate, verdict: Verdict
+) -> None:
     story = Story()
     story.accept()
     fallen = keys(gate)[-1]
     story.decide(fallen, verdict)
     found = done.of(Log.of(story.lines))
     assert not found.complete
-    assert [proof.key for proof in found.open] == [fallen]
+    first, *stale = found.open
+    assert first.key == fallen
+    for proof in stale:
+        assert gate.id in gates.below(proof.gate)
+        assert proof.remark == f"stale: {fallen}, which it stands on, is {verdict} since"
     assert {item.row.claim for item in found.items if item.state is State.UNMET} == {
-        row.claim for row in ROWS if gate.id in row.gates
+        row.claim for row in ROWS if any(each.gate in row.gates for each in found.open)
     }
     text = "\n".join(done_lines(found))
-    assert "\nNOT complete: 1 open" in text
+    assert f"\nNOT complete: {len(found.open)} open" in text
     assert f"{fallen} {verdict}" in text.partition("\nNOT complete: ")[2]
 
     story.decide(fallen, Verdict.BLOCKED)
@@ -147,7 +153,9 @@ def test_a_drift_check_is_put_off_only_while_nothing_can_drift(
     for verdict in (Verdict.PASS, Verdict.FAIL):
         story.decide("G.6", verdict, application={"resources": resources})
         found = {item.row.claim: item.state for item in done.of(Log.of(story.lines)).items}
-        assert found["drift is detectable"] is (State.UNMET if due else State.DEFERRED)
+        assert found["drift is detectable"] is (
+            State.UNMET if due or verdict is Verdict.FAIL else State.DEFERRED
+        )
     story.decide("G.6", application={"resources": resources})
     assert done.of(Log.of(story.lines)).complete is not due
     # Measured anew, and nothing is managed any more.
@@ -231,8 +239,8 @@ def test_the_console_shows_each_row_with_its_evidence(ledger: Ledger, decide: De
 
 def test_a_run_ends_with_it_in_two_lines(ledger: Ledger, decide: Decide) -> None:
     bind(ledger)
-    meet(decide, QUORUM)
     decide("C.6", Verdict.UNKNOWN)
+    meet(decide, QUORUM)
     first, second = told_shortly(done.of(ledger.read()))
     assert first == "dod: 1 of 16 rows met, 1 explicit gap, 1 documented, not exercised"
     assert "losing one control plane does not break the API (C.6 UNKNOWN and 2 more)" in second

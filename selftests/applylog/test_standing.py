@@ -48,7 +48,7 @@ def test_a_gate_is_stale_when_what_it_stands_on_fell(ledger: Ledger, decide: Dec
 
     found = standing(ledger, "C.1")
     assert not found.holds
-    assert found.shown
+    assert not found.shown
     assert found.remark == "stale: B.3, which it stands on, is FAIL since"
 
 
@@ -195,7 +195,7 @@ def test_a_node_that_no_run_selected_is_open_all_the_same(ledger: Ledger, decide
     assert [each.shown for each in found] == [True, False, False]
 
 
-def test_a_failed_undo_is_told_until_a_human_clears_the_latch_or_the_drill_holds(
+def test_a_failed_undo_is_told_until_the_cluster_is_seen_whole_or_the_drill_holds(
     ledger: Ledger, decide: Decide
 ) -> None:
     def told() -> list[str]:
@@ -214,5 +214,33 @@ def test_a_failed_undo_is_told_until_a_human_clears_the_latch_or_the_drill_holds
     assert told() == ["C.5.undo"]
     ledger.append(Kind.LATCH, state="clearing", by="Ada: seen")
     assert told() == ["C.5.undo"]
-    ledger.append(Kind.LATCH, state="cleared", by="Ada: seen")
+    ledger.append(Kind.LATCH, state="cleared", whole=True, by="Ada: seen")
     assert told() == []
+
+
+def test_a_statement_is_about_one_plan(ledger):
+    story = Story()
+    story.accept()
+    story.decide("F0.plan", plan={"sha256": "a" * 64})
+    story.decide("F0.apply", Verdict.ATTESTED)
+    for digit, holds in (("a", True), ("b", False)):
+        story.decide("F0.plan", plan={"sha256": digit * 64})
+        found = next(each for each in standings(Log.of(story.lines)) if each.key == "F0.apply")
+        assert found.holds is found.shown is holds
+
+
+def test_a_verdict_about_every_node_names_those_that_it_was_not_asked_of():
+    story = Story()
+    story.accept()
+    story.decide("E.6", covered=["rke-cp01", "rke-platform01"])
+    (found,) = (each for each in standings(Log.of(story.lines)) if not each.shown)
+    assert "not asked of rke-platform02, rke-platform03" in found.remark
+
+
+def test_revisions_that_went_back_are_a_restore():
+    story = Story()
+    story.accept()
+    for revision, counts in ((500, True), (900, True), (700, False)):
+        story.add(Kind.IDENTITY, identity=IDENTITY, workers=3, revisions={"rke-cp01": revision})
+        shown = {each.key for each in standings(Log.of(story.lines)) if each.shown}
+        assert ("D2.nodes" in shown, "F6-2R" in shown) == (counts, True)

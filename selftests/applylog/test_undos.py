@@ -59,7 +59,7 @@ def test_the_definition_of_done_is_not_complete_after_it(story: Story) -> None:
 def test_the_status_begins_with_it_and_says_what_to_type(story: Story) -> None:
     rows = list(status_lines(Log.of(story.lines), AT + timedelta(minutes=4)))
     undo = next(row for row in rows if row.startswith("C.6.undo"))
-    assert rows.index(undo) == 1
+    assert rows[0].startswith("worst: C.6.undo is UNKNOWN")
     assert "UNKNOWN" in undo
     assert "4 min" in undo
     assert "C.6 of run killed (ada@desk) was not finished" in undo
@@ -68,9 +68,11 @@ def test_the_status_begins_with_it_and_says_what_to_type(story: Story) -> None:
 
     story.decide("C.6.undo", Verdict.FAIL)
     assert list(status_lines(Log.of(story.lines), AT))[-1] == (
-        "next: pytest '--clear-latch=NAME: REASON' --lab"
+        "next: bring back what C.6.undo names, then let a run look: pytest -m gate_b --lab"
     )
-    story.add(Kind.LATCH, state="cleared", by="Ada: seen")
+    story.add(Kind.LATCH, state="cleared", whole=False, by="Ada: it will be fine")
+    assert told(story) == ["C.6.undo FAIL"]
+    story.add(Kind.LATCH, state="cleared", whole=True, by="Ada: seen")
     assert list(status_lines(Log.of(story.lines), AT))[-1] == "every gate of the table is shown"
     assert next_step(standings(Log.of(story.lines)), Log.of(story.lines)) is None
 
@@ -102,7 +104,7 @@ def test_whoever_releases_the_dead_run_s_lock_has_said_nothing_of_what_it_change
     story.add(Kind.LATCH, state="releasing", by="Ada: that run is dead")
     story.add(Kind.LATCH, state="lock released", by="Ada: that run is dead")
     assert told(story) == ["C.6.undo UNKNOWN"]
-    story.add(Kind.LATCH, state="cleared", by="Ada: seen")
+    story.add(Kind.LATCH, state="cleared", whole=True, by="Ada: seen")
     assert told(story) == []
 
 
@@ -143,5 +145,7 @@ def test_a_drill_that_its_run_decided_is_told_by_that_verdict() -> None:
     drill(story, "one", LOCKING, "stop rke2-server")
     assert told(story) == ["C.6.undo UNKNOWN"]
     story.decide("C.6", Verdict.FAIL)
+    assert told(story), "the line of its undo may not have found room"
+    story.add(Kind.RUN_END)
     assert told(story) == []
-    assert [proof.key for proof in done.of(Log.of(story.lines)).open] == ["C.6"]
+    assert done.of(Log.of(story.lines)).open[0].key == "C.6"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
@@ -54,17 +53,3 @@ def kinds(runners: Runners, gate: str) -> dict[str, int]:
     for number, title in enumerate(runners.titles(gate), start=1):
         found.setdefault(title, number)
     return found
-
-
-def frozen(lab: Outliving, runners: Runners, *, reset: bool) -> None:
-    """Each server is as the restore's last finished step left it, and stays so; so are the latches.
-
-    `reset`: it was sent, whatever the log could still say of it.
-    """
-    changed = runners.servers()
-    lab.hurry()
-    time.sleep(0.2)
-    assert lab.inside(lab.servers) == changed
-    done = runners.titles("F6-3")
-    latched = "latch: done" in done and "latch: cleared" not in done
-    assert lab.inside(lab.latched) == (latched, latched and reset)

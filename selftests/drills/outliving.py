@@ -15,8 +15,11 @@ from rke2_acceptance.lab.model.host import Link
 from rke2_acceptance.lab.model.pace import Pace
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.server import Lab, Settings
+from rke2_acceptance.lab.shell.interpreter import Shell
+from rke2_acceptance.lab.shell.streams import Streams
 from rke2_acceptance.lab.subjects.nodes import taints
 from rke2_acceptance.lab.subjects.preconditions import controller
+from rke2_acceptance.subjects.restore.seal import MARKS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -31,12 +34,12 @@ T = TypeVar("T")
 LOCK = "/home/ubuntu/.rke2-acceptance/lab/lock"
 STOP = "/home/ubuntu/.rke2-acceptance/lab/STOP"
 LATCH = "/home/ubuntu/.rke2-acceptance/lab/latch"
-RESET_LATCH = "/var/lib/rancher/rke2-acceptance/latch"
 
 # A drill must not last longer than it has to.
 LIMITS = {
     "outage_watch": 0.1,
     "sampler_baseline": 0.1,
+    "vip_holds": 0.05,
     "vip_poll": 0.03,
     "reconnect_backoff": 0.1,
     "connect": 2.0,
@@ -227,18 +230,25 @@ class Outliving:
             found.append(f"etcd votes on {voters}")
         return found
 
-    def servers(self) -> dict[str, tuple[bool, bool]]:
-        """By control plane: whether rke2-server is active or starting, and masked."""
-        units = {host.name: host.units["rke2-server.service"] for host in self.world.control_planes}
-        return {
-            name: (unit.active in {"active", "activating"}, unit.masked)
-            for name, unit in units.items()
-        }
+    def stopped(self) -> list[str]:
+        """The control planes whose server does not run."""
+        return [
+            each.name
+            for each in self.world.control_planes
+            if not each.active("rke2-server.service")
+        ]
+
+    def type(self, host: str, line: str) -> int:
+        """What root types there; its exit status."""
+        typed = Shell.login(self.world, self.world.hosts[host], "root").run_line(line, Streams())
+        return asyncio.run_coroutine_threadsafe(typed, self._loop).result(20)
 
     def latched(self) -> tuple[bool, bool]:
         """Whether the bastion and the first control plane have a latch."""
         first = self.world.first_control_plane
-        return self.world.bastion.files.has(LATCH), first.files.has(RESET_LATCH)
+        return self.world.bastion.files.has(LATCH), any(
+            each.startswith(("reset-", "restored-")) for each in first.files.children(MARKS)
+        )
 
     def locked(self) -> bool:
         """Whether a run has the lock."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import io
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from itertools import count
 from typing import TYPE_CHECKING, Any
 
@@ -14,6 +15,7 @@ from rke2_acceptance.applylog.reading import read
 from rke2_acceptance.asking.milestones import LOOKED_AFTER
 from rke2_acceptance.gates import GATES
 from rke2_acceptance.report.command import main as applylog
+from rke2_acceptance.report.console import status_lines
 from selftests.passed import CONTROL_PLANES, RUN, write
 from selftests.session.suite import Ended, begin, log_lines
 
@@ -26,10 +28,10 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Kill:
-    """How a runner is ended: with what, at which step line of which gate."""
+    """How a runner is ended: at which step line (its number, or `step: state: host`)."""
 
     gate: str
-    at: int
+    at: int | str
     means: str = "SIGKILL"
 
 
@@ -110,19 +112,6 @@ class Runners:
         """Their steps and states."""
         return [f"{line['step']}: {line['state']}" for line in self.steps(gate)]
 
-    def servers(self) -> dict[str, tuple[bool, bool]]:
-        """By control plane: active and masked, as the finished steps of a restore leave it."""
-        states = dict.fromkeys(CONTROL_PLANES, (True, False))
-        for line in self.steps("F6-3"):
-            verb, _, what = line["step"].partition(" ")
-            if line["state"] != "done" or what != "rke2-server":
-                continue
-            active, masked = states[line["host"]]
-            active = {"stop": False, "start": True}.get(verb, active)
-            masked = {"mask": True, "unmask": False}.get(verb, masked)
-            states[line["host"]] = active, masked
-        return states
-
     def told_of(self, run: str) -> dict[str, Any]:
         """What the last run told of an unfinished drill of that run, before it did anything."""
         mine = [each for each in self.lines if each["run"] == self.last_run]
@@ -147,6 +136,10 @@ class Runners:
         sent = [each for each in titles if each.endswith(": sending")]
         changed = len(sent) > 1 and "recovery: done" not in titles
         return [f"{gate}.undo UNKNOWN"] if changed else []
+
+    def status(self) -> list[str]:
+        """The lines of `applylog status`."""
+        return list(status_lines(Log.of(read(self.reports / "lab")), datetime.now(UTC)))
 
     def verify(self) -> None:
         """The log holds."""

@@ -110,7 +110,7 @@ WAIT = [
 ]
 
 
-def test_no_database_is_moved_before_the_copy_is_proved_again(tmp_path: Path) -> None:
+def test_no_peer_gives_up_its_database_before_the_copy_is_proved_again(tmp_path: Path) -> None:
     """The snapshots lie in the folder that is moved, so the copy off that node must be whole now.
 
     Nothing of a database is ever removed by the drill itself.
@@ -119,7 +119,7 @@ def test_no_database_is_moved_before_the_copy_is_proved_again(tmp_path: Path) ->
     sent = [sorted(block.sent) for block in blocks(planned.text) if block.of == "F6-3"]
     order = [each for block in sent for each in block]
     reset = next(place for place, each in enumerate(order) if "--unit=rke2-reset-" in each)
-    moves = [place for place, each in enumerate(order) if " mv -t " in each.lower()]
+    moves = [place for place, each in enumerate(order) if "seal.sh lift" in each][1:]
     assert len(moves) == 2
     for after, move in zip([reset, moves[0]], moves, strict=True):
         proofs = [each for each in order[after:move] if "sha256sum" in each]

@@ -35,7 +35,7 @@ def test_the_plan_of_the_whole_runbook(tmp_path):
 def test_the_rehearsal_gives_its_verdicts_and_tells_no_planted_secret(tmp_path):
     planted = Planted(tmp_path)
     planted.plant_the_labs()
-    scenario = planted.scenario()
+    scenario = planted.scenario("  - login-prints\n  - speaks-spanish")
     ended = []
 
     def rehearse(*selection: str, **stated: str) -> None:
@@ -62,6 +62,7 @@ def test_the_rehearsal_gives_its_verdicts_and_tells_no_planted_secret(tmp_path):
     for report in (planted.reports / "lab").glob("*.html"):
         assert "[redacted]" in report.read_text(), report
     assert list((planted.reports / "lab" / "evidence").iterdir()), "long streams are kept beside"
+    assert "the login shell prints text before each answer" in told
     assert planted.found(Ended(0, told)) == []
 
 

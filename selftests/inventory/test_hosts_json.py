@@ -196,7 +196,7 @@ def test_an_address_that_is_none(address: object, bare: str, write: Callable[...
         ("{", "is not valid YAML"),
         ("[]", "found a list, expected a table"),
         ("{}", "found no host with ansible_host, expected groups with `hosts`"),
-        ('{"_meta": {}}', "_meta.hostvars: required key is missing"),
+        ('{"_meta": {}}', "found no host"),
         ('{"all": {"hosts": ["cp01"]}}', "all.hosts: found a list, expected a table"),
         ('{"all": {"children": ["a"]}}', "all.children: found a list, expected a table"),
         ('{"all": 1}', "all: found the number 1, expected a table"),

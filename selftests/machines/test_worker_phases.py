@@ -29,7 +29,7 @@ from machines.dirs import CHECKOUT
 from machines.errors import LabError
 from machines.pki import Pair
 from rke2_acceptance import gates
-from rke2_acceptance.applylog.counting.history import identity_of
+from rke2_acceptance.applylog.counting.book import identity_of
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import GateRecord, Kind
 from rke2_acceptance.gates import Phase, of_phase

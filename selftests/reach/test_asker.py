@@ -37,7 +37,7 @@ def test_a_batch_asks_each_thing_once(site: Site) -> None:
     again = asker.ask([on("rke-cp01", "exit 0"), on("rke-cp01", "exit 3")])
     assert again[on("rke-cp01", "exit 0")] is first[on("rke-cp01", "exit 0")]
     assert sorted(site.cp01.commands) == ["exit 0", "exit 3"]
-    assert site.said == ["asking 2 things on 2 hosts", "asking 1 things on 1 hosts"]
+    assert site.said == ["asking rke-cp01 and 1 more", "asking rke-cp01"]
 
 
 def test_silences_are_remembered_too(site: Site) -> None:

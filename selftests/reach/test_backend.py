@@ -30,7 +30,7 @@ def test_modules_work(site: Site, cp01: Any) -> None:
         "test -e /etc/hosts": (0, b"", b""),
         "test -e /etc/none": (1, b"", b""),
         "stat -Lc %a /etc/hosts": (0, b"644\n", b""),
-        "LC_ALL=C stat -Lc %F -- /etc/none": (1, b"", b"stat: No such file or directory\n"),
+        "stat -Lc %F -- /etc/none": (1, b"", b"stat: No such file or directory\n"),
         "systemctl is-active keepalived": (0, b"active\n", b""),
     }
     assert cp01.file("/etc/hosts").exists

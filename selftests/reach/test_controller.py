@@ -26,7 +26,9 @@ def test_streams_and_status_are_kept_apart() -> None:
 def test_the_environment_points_git_nowhere(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("GIT_DIR", "elsewhere")
     monkeypatch.setenv("LC_ALL", "es_ES.UTF-8")
-    assert run(command('echo "$GIT_DIR $LC_ALL"'), CAP).stdout == b" C\n"
+    assert run(command('echo "$GIT_DIR $LC_ALL"'), CAP).stdout == b" C.UTF-8\n", (
+        "Ansible refuses plain C"
+    )
 
 
 def test_a_flood_is_cut_and_counted() -> None:

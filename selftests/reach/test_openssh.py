@@ -41,12 +41,19 @@ class Sshd:
         (folder / "host_key").write_bytes(host_key.export_private_key())
         (folder / "host_key").chmod(0o600)
         (folder / "authorized").write_bytes(site.user_key.export_public_key())
+        self.host_key, self.authority = host_key, new_key()
+        (folder / "authority").write_bytes(self.authority.export_public_key())
+        certificate = self.authority.generate_host_certificate(
+            host_key, "it", principals=["127.0.0.1"]
+        )
+        certificate.write_certificate(folder / "host_key-cert.pub")
         (folder / "sshd_config").write_text(
             f"ListenAddress 127.0.0.1:{self.port}\n"
             f"HostKey {folder}/host_key\nAuthorizedKeysFile {folder}/authorized\n"
             f"PidFile none\nStrictModes no\nUsePAM no\nPasswordAuthentication no\n"
             f"KbdInteractiveAuthentication no\nMaxAuthTries 2\nPermitRootLogin yes\n"
-            f"LogLevel VERBOSE\n"
+            f"HostCertificate {folder}/host_key-cert.pub\nTrustedUserCAKeys {folder}/authority\n"
+            f"LogLevel VERBOSE\nPermitOpen 127.0.0.1:*\n"
         )
         site.known_hosts.write_text(known_line(f"[127.0.0.1]:{self.port}", host_key))
         if os.getuid() == 0:
@@ -144,3 +151,42 @@ def test_the_reason_of_a_refused_channel_is_the_system_s(sshd: Sshd) -> None:
         port = probe.getsockname()[1]
     with pytest.raises(ChannelRefusedError, match=r"^Connection refused$"):
         link.channel("127.0.0.1", port, 5)
+
+
+def test_known_hosts_as_openssh_reads_it(sshd, site):
+    vouches = known_line("@cert-authority *", sshd.authority)
+    for text, trusted in (
+        (known_line("127.0.0.1", sshd.host_key), True),
+        (known_line("127.0.0.1", sshd.host_key) + known_line("[127.0.0.1]:*", new_key()), False),
+        (vouches, True),
+        (vouches + known_line("@revoked *", sshd.authority), False),
+        (vouches + known_line("@revoked *", sshd.host_key), False),
+        (known_line("@cert-authority *", new_key()), False),
+        (known_line("@cert-authority 10.*", sshd.authority), False),
+        (known_line("@cert-authority *", sshd.host_key), False),
+    ):
+        site.known_hosts.write_text(text)
+        assert isinstance(ask(sshd.asker(), "true"), Output) is trusted, text
+
+
+@pytest.mark.parametrize("kind", ["ssh-ed25519", "ssh-rsa"])
+def test_a_key_beside_its_certificate_and_in_an_agent(sshd, site, monkeypatch, kind):
+    site.user_key = key = new_key(kind)
+    site.write_key()
+    certificate = sshd.authority.generate_user_certificate(
+        key, "me", principals=[getpass.getuser()]
+    )
+    certificate.write_certificate(f"{site.key_file}-cert.pub")
+    assert isinstance(ask(sshd.asker(), "true"), Output)
+    key.write_public_key(public := site.key_file.with_suffix(".pub"))
+    monkeypatch.chdir(site.folder)
+    monkeypatch.setenv("SSH_AUTH_SOCK", "agent")
+    with subprocess.Popen(["ssh-agent", "-D", "-a", "agent"], stdout=subprocess.PIPE) as agent:
+        try:
+            agent.stdout.readline()
+            subprocess.run(["ssh-add", "-q", site.key_file], check=True)
+            site.key_file.unlink()
+            for named in (public, None):
+                assert isinstance(answer := ask(sshd.asker(key=named), "true"), Output), answer
+        finally:
+            agent.terminate()

@@ -77,7 +77,7 @@ def test_the_next_command_follows_the_runbook(ledger: Ledger, decide: Decide) ->
     assert next_command(ledger) == "pytest --gate=C.5,C.6 --authorize=NAME --lab"
 
     decide("B.3", Verdict.FAIL)
-    assert next_command(ledger) == "pytest -m gate_b --lab"
+    assert next_command(ledger) == "pytest --gate=B.3 --lab"
 
 
 def test_the_next_commands_lead_through_the_whole_runbook() -> None:
@@ -154,7 +154,8 @@ def test_status_prints_a_row_per_gate(
 
     assert code == 0
     rows = out.splitlines()
-    assert rows[1].split()[:2] == ["0.1", "-"]
+    assert "wrote no end" in rows[0]
+    assert rows[2].split()[:2] == ["0.1", "-"]
     assert ["B.1", "PASS"] in [row.split()[:2] for row in rows]
     assert sum(row.startswith("C.3[") for row in rows) == 3
     assert rows[-1] == f"next: pytest -m gate_0 {STATED} --lab"

@@ -87,7 +87,7 @@ def test_a_failed_undo_is_an_open_stop_that_stands_first(
     stops = written.part("Open STOPs")
     assert stops.index("keepalived is still stopped") < stops.index("B_1 in monday")
     assert "was not brought back: look at that machine first" in stops
-    ledger.append(Kind.LATCH, state="cleared", by="Ada: started by hand")
+    ledger.append(Kind.LATCH, state="cleared", whole=True, by="Ada: started by hand")
     assert "keepalived is still stopped" not in written.part("Open STOPs")
 
 

@@ -97,6 +97,20 @@ class Planted:
                 f"  - {{kind: Secret, namespace: {namespace}, name: planted, "
                 f"merge: {{type: Opaque, data: {{password: {held}}}}}}}"
             )
+        env = [{"name": "SMTP_USERPW", "value": self.plant("a pod's environment", drawn()[:-7])}]
+        noted = {"annotations": {"mail": self.plant("an annotation", drawn()[:-7])}}
+        value = self.plant("a Helm value", drawn()[:-7])
+        containers = [{"name": "kube-scheduler", "image": "scheduler", "env": env}]
+        for kind, namespace, name, merge in (
+            ("Pod", "kube-system", "kube-scheduler-rke-cp01", {"spec": {"containers": containers}}),
+            ("Node", "", "rke-cp01", {}),
+            ("ConfigMap", "kube-system", "cilium-config", {"data": {"mail": value}}),
+            ("Application", "argocd", "root", {"spec": {"source": {"helm": {"values": value}}}}),
+        ):
+            patch = {"kind": kind, "name": name, "merge": {"metadata": noted, **merge}}
+            lines.append(
+                f"  - {json.dumps(patch | ({'namespace': namespace} if namespace else {}))}"
+            )
         told = f"token: {self.plant('a file of the controller')}"
         lines += ["files:", f"  - {{path: tmp/notes, content: {_quoted(told)}}}"]
         path = self.folder / "planted.yaml"

@@ -103,7 +103,7 @@ def suite(
 def log_lines(reports: Path, cluster: str = "lab") -> list[dict[str, Any]]:
     """The apply log's lines as they are in the file."""
     text = (reports / cluster / "apply-log.jsonl").read_text("utf-8")
-    return [json.loads(line) for line in text.splitlines()]
+    return [json.loads(line) for line in text.split("\n")[:-1]]
 
 
 def verdicts(reports: Path, cluster: str = "lab") -> dict[str, str]:

@@ -25,8 +25,8 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")
-ROWS = ["0.2", "0.4", "0.5", "0.7", "0.9"]
-OTHERS = ["0.1", "0.3", "0.6", "0.8"]
+ROWS = ["0.2", "0.4", "0.5", "0.6", "0.7", "0.9"]
+OTHERS = ["0.1", "0.3", "0.8"]
 B = [gate.id for gate in gates.of_phase(gates.Phase.B)]
 FIRST = gates.lookup("B.1")
 IDENTITY = "ab" * 32
@@ -72,7 +72,7 @@ def next_command(ledger: Ledger) -> str | None:
 
 
 @pytest.mark.parametrize("gate", B)
-def test_every_gate_of_b_needs_the_five_rows(ledger: Ledger, gate: str) -> None:
+def test_every_gate_of_b_needs_the_six_rows(ledger: Ledger, gate: str) -> None:
     assert in_the_way(ledger, gate, None) == [f"{row} (no verdict)" for row in ROWS]
     decide(ledger, *ROWS)
     assert in_the_way(ledger, gate, None) == []
@@ -107,16 +107,15 @@ def test_the_other_rows_are_judged_and_bar_nothing(
 
 
 @pytest.mark.parametrize("row", ROWS)
-def test_a_row_that_falls_later_bars_b_and_not_what_stands_on_b(ledger: Ledger, row: str) -> None:
+def test_a_row_that_falls_later_makes_b_stale(ledger: Ledger, row: str) -> None:
     decide(ledger, *ROWS, *OTHERS)
     bind(ledger)
     decide(ledger, *B)
     decide(ledger, row, verdict=Verdict.FAIL)
     assert in_the_way(ledger) == [f"{row} (FAIL)"]
-    assert in_the_way(ledger, "C.1") == []
     stale = {each.key: each.remark for each in standings(ledger.read())}
     assert {stale[gate] for gate in B} == {f"stale: {row}, which it stands on, is FAIL since"}
-    assert next_command(ledger) == "pytest -m gate_0"
+    assert next_command(ledger) == f"pytest --gate={row}"
 
 
 def test_what_comes_first_of_all_is_told_whatever_is_asked(ledger: Ledger) -> None:
@@ -162,10 +161,12 @@ def test_a_restore_stales_b_and_what_is_encrypted_but_not_the_controller(ledger:
 
 def test_the_run_of_the_restore_stales_the_same(ledger: Ledger) -> None:
     run = Run(CLUSTER, ledger, [], "ada")
-    run._loaded = dict.fromkeys([*ROWS, "0.8", *B, "C.3[rke-cp01]"], Verdict.PASS)
-    run._counting = {"0.4": Verdict.FAIL, "F6-2": Verdict.PASS}
-    run.stale()
-    assert run.standing == {**dict.fromkeys(ROWS, Verdict.PASS), "0.4": Verdict.FAIL}
+    run.identity = IDENTITY
+    bind(ledger)
+    decide(ledger, *ROWS, "0.8", *B)
+    assert "B.1" in run.standing
+    run.write(Kind.STEP, gate="F6-3", step="reset", state="sending", stales=True)
+    assert run.standing == dict.fromkeys(ROWS, Verdict.PASS)
 
 
 def test_a_cluster_that_cannot_be_identified_does_not_bar_b(ledger: Ledger) -> None:
@@ -205,13 +206,14 @@ def test_missing_rows_are_added_on_request_and_only_those(tmp_path: Path) -> Non
     assert [line[:3] for line in plan.text.splitlines() if line[:2] in {"0.", "B."}] == [
         "0.4",
         "0.5",
+        "0.6",
         "0.7",
         "B.4",
     ]
-    assert "  (BLOCKED without 0.2, 0.4, 0.5, 0.7, 0.9)" in plan.text.splitlines()
+    assert "  (BLOCKED without 0.2, 0.4, 0.5, 0.6, 0.7, 0.9)" in plan.text.splitlines()
     ended = suite("--lab", f"--reports={tmp_path}", "--gate=C.1", "--with-prerequisites")
     assert ended.status == 0, ended.text
-    assert list(verdicts(tmp_path)) == ["0.4", "0.5", "0.7", *B, "C.1"]
+    assert list(verdicts(tmp_path)) == ["0.4", "0.5", "0.6", "0.7", *B, "C.1"]
     once_more = suite("--lab", f"--reports={tmp_path}", "--gate=C.4", "--with-prerequisites")
     assert once_more.status == 0, once_more.text
     lines = log_lines(tmp_path)
@@ -235,7 +237,7 @@ def test_a_red_row_is_seen_in_the_run_that_asks_it_and_in_the_next(tmp_path: Pat
 
     blocked = suite(*target, "--gate=B.4,C.4")
     assert again in blocked.text
-    assert (verdicts(reports)["B.4"], verdicts(reports)["C.4"]) == ("BLOCKED", "PASS")
+    assert (verdicts(reports)["B.4"], verdicts(reports)["C.4"]) == ("BLOCKED", "BLOCKED")
 
     mended = suite(*target, "--gate=0.4,B.4")
     assert mended.status == 0, mended.text

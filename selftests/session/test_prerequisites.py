@@ -25,7 +25,7 @@ def test_the_first_phase_needs_nothing() -> None:
 
 def test_phase_b_needs_what_it_is_built_from() -> None:
     for gate in gates.of_phase(gates.Phase.B):
-        assert names_needed(gate, None, CLUSTER) == ["0.2", "0.4", "0.5", "0.7", "0.9"]
+        assert names_needed(gate, None, CLUSTER) == ["0.2", "0.4", "0.5", "0.6", "0.7", "0.9"]
 
 
 def test_a_phase_needs_every_gate_of_the_one_before() -> None:

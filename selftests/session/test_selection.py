@@ -189,3 +189,19 @@ def test_reports_that_cannot_be_written_are_exit_4_before_any_contact(tmp_path: 
 def test_the_embedded_suite_is_untouched_by_the_gates_rules() -> None:
     ended = suite("selftests/session/test_prerequisites.py", "-q", "-k", "order")
     assert ended.status == 0, ended.text
+
+
+@pytest.mark.parametrize(
+    ("typed", "status", "said"),
+    [(["-k", "0.7"], 0, "1 PASS"), (["C.1"], 4, "--gate=C.1"), (["-m", "nonsense"], 4, "nonsense")],
+)
+def test_a_gate_is_found_as_people_type_it(tmp_path, typed, status, said):
+    ended = suite("--lab", f"--reports={tmp_path}", *typed)
+    assert (ended.status, said in ended.text) == (status, True), ended.text
+    assert bool(list(tmp_path.rglob("*.html"))) == (status == 0)
+
+
+def test_a_plan_without_workers_has_no_gate_of_a_worker(tmp_path):
+    ended = suite("--lab", "--lab-nodes=3", f"--reports={tmp_path}", "--plan", "-m", "gate_d")
+    assert ended.status == 0, ended.text
+    assert "\nD.1" not in ended.text

@@ -117,11 +117,17 @@ def observations_used(
     """The `noun.observation` names a gate's body really asks."""
     nouns = {observer(noun): noun for noun in OBSERVERS}
     used: set[str] = set()
+    inner = []
     call = BoundObservation.__call__
 
     def noting(self: BoundObservation[Any, Any, Any], *args: Any, **kwargs: Any) -> Any:
-        used.add(f"{nouns[type(self.observer)]}.{self.observation.read.__name__}")
-        return call(self, *args, **kwargs)
+        if not inner:
+            used.add(f"{nouns[type(self.observer)]}.{self.observation.read.__name__}")
+        inner.append(self)
+        try:
+            return call(self, *args, **kwargs)
+        finally:
+            inner.pop()
 
     monkeypatch.setattr(BoundObservation, "__call__", noting)
     decide(world, gate, node)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, unquote
 
 from rke2_acceptance.asking.requests import HostCommand, KubeGet, Refusal, Response, Silence
-from selftests.subjects.texts import CPS, unit
+from selftests.subjects.texts import CONFIG, CPS, FIND_RKE2, SED, unit
 from selftests.subjects.world import AT, Reply, World, answer, wetopi
 
 if TYPE_CHECKING:
@@ -105,6 +105,8 @@ class Joined(World):
         return Response(request, status, json.dumps(document).encode(), now, self.slow)
 
     def document(self, path: str, now: datetime) -> tuple[int, Any]:
+        if path == "/apis/apps/v1/daemonsets":
+            return 200, {"kind": "DaemonSetList", "items": []}
         if path == LIST_PODS:
             return 200, {"kind": "PodList", "items": self.pods}
         if path.startswith(SELECT_PODS):
@@ -224,6 +226,8 @@ def joined() -> Joined:
         world.ahead[name] = 0.0
         world.unit(name)
         world.say(name, STAT_KUBECONFIG, Reply("600 root root regular file\n"))
+        world.say(name, FIND_RKE2, Reply(f"{CONFIG}\n"))
+        world.say(name, SED + CONFIG, Reply("server: https://10.72.0.20:9345\n"))
         world.ciliumnodes[name] = {
             "metadata": {"name": name},
             "spec": {"ipam": {"podCIDRs": [f"10.64.{number}.0/24", f"fd00:{number}::/64"]}},

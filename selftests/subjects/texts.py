@@ -8,6 +8,10 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any
 
+from rke2_acceptance.asking.kube.pods import ask_pods
+from rke2_acceptance.inventory.file import load
+from rke2_acceptance.inventory.installation import SUITE
+
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
@@ -44,7 +48,7 @@ SHOW_KEEPALIVED = (
 FIND_CONFIG = "sudo -n find /etc/rancher/rke2 -maxdepth 1 -name config.yaml"
 PING = "ping -c 3 -W 2 10.72.0.20"
 GET_NODES = f"{KUBECTL} get nodes -o json"
-GET_PODS = f"{KUBECTL} get pods -A -o json"
+GET_PODS = ask_pods(load(SUITE / "inventories" / "wetopi.yaml"))[0].command
 GET_NAMESPACE = f"{KUBECTL} get namespace kube-system -o json"
 CAT_CA = f"sudo -n cat {TLS}/server-ca.crt"
 CAT_CONF = "sudo -n cat /etc/keepalived/keepalived.conf"

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.asking.requests import ApiGet, HostCommand, Output, Refusal, Response, Silence
 from rke2_acceptance.inventory.file import load
@@ -20,6 +20,7 @@ from selftests.subjects.texts import (
     CAT_CA,
     CAT_CHECK,
     CAT_CONF,
+    CLUSTER_ID,
     CONFIG,
     CPS,
     CURL,
@@ -29,6 +30,7 @@ from selftests.subjects.texts import (
     GET_NODES,
     GET_PODS,
     GETENT,
+    IDS,
     NO_KUBECTL,
     NO_UNIT,
     PING,
@@ -46,6 +48,7 @@ from selftests.subjects.texts import (
     addresses,
     conf,
     endpoint_health,
+    etcdctl,
     health,
     items,
     listing,
@@ -183,6 +186,8 @@ def healthy(applied: Sequence[str] = CPS) -> World:
     world.say(BASTION, PING, Reply(PING_OK))
     for node in CPS:
         _host(world, node, applied)
+    for worker in world.cluster.workers:
+        world.say(worker.name, ADDRS, Reply(addresses(f"{worker.address}/23")))
     first = "rke-cp01"
     world.say(first, GET_NODES, Reply(items(node_object(each) for each in applied)))
     pending = pod_object("coredns-abc", phase="Pending", owners=("ReplicaSet",))
@@ -202,8 +207,8 @@ def _host(world: World, node: str, applied: Sequence[str]) -> None:
     world.say(node, SHOW_KEEPALIVED, Reply(unit("keepalived.service", **NO_UNIT)))
     absent = "find: '/etc/rancher/rke2': No such file or directory\n"
     world.say(node, FIND_CONFIG, Reply(stderr=absent, rc=1))
-    for question in (member_list(node), endpoint_health(node), GET_NAMESPACE):
-        world.say(node, question, Reply(stderr=NO_KUBECTL, rc=1))
+    for asked in (question(node), member_list(node), endpoint_health(node), GET_NAMESPACE):
+        world.say(node, asked, Reply(stderr=NO_KUBECTL, rc=1))
     world.say(node, CAT_CA, Reply(stderr=f"cat: {TLS}/server-ca.crt: {ABSENT}", rc=1))
 
 
@@ -228,9 +233,33 @@ def _control_plane(world: World, node: str, applied: Sequence[str]) -> None:
         STAT_CHECK: "755 root root regular file\n",
         CAT_CHECK: SCRIPT,
         RUN_CHECK: "",
+        "sudo -n keepalived -t -f /etc/keepalived/keepalived.conf": "",
+        question(node): json.dumps([endpoint(each) for each in applied]),
         STAT_RKE2: "750 root root directory\n",
         FIND_RKE2: f"/etc/rancher/rke2/rke2.yaml\n{CONFIG}\n",
         SED + CONFIG: rke2_config(node),
     }.items():
         world.say(node, command, Reply(text))
     world.say(node, GETENT, Reply(rc=2))
+
+
+def endpoint(node: str, **changes: Any) -> dict[str, Any]:
+    status = {
+        "header": {
+            "cluster_id": changes.pop("cluster_id", CLUSTER_ID),
+            "member_id": IDS[node],
+            "revision": 1,
+            "raft_term": 3,
+        },
+        "version": "3.6.14",
+        "dbSize": 20480,
+        "leader": IDS["rke-cp01"],
+        "raftIndex": 1000,
+        "raftTerm": 3,
+        "raftAppliedIndex": 1000,
+    } | changes
+    return {"Endpoint": f"https://{ADDRESSES[node]}:2379", "Status": status}
+
+
+def question(node: str) -> str:
+    return etcdctl(node, "endpoint status --cluster")

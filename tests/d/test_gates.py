@@ -8,12 +8,13 @@ from rke2_acceptance.asking.findings import all_of, message
 from rke2_acceptance.asking.waiting import clears, joining, readiness
 from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.nodes.readiness_judge import Staying
-from rke2_acceptance.subjects.nodes.units_judge import running
+from rke2_acceptance.subjects.nodes.units_judge import running, stays_up
 from rke2_acceptance.subjects.workers.joined_judge import (
     control_planes_tainted,
     joined,
     labelled_exactly,
     private_kubeconfig,
+    through_the_vip,
     untainted,
 )
 
@@ -23,12 +24,13 @@ if TYPE_CHECKING:
     from rke2_acceptance.asking.kube.nodes import Nodes
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.subjects.nodes.node_heartbeat import NodeHeartbeat
+    from rke2_acceptance.subjects.nodes.rke2 import Rke2
     from rke2_acceptance.subjects.workers.agents import Agents
 
 
 @gate("D.1")
 def test_a_worker_is_registered_under_its_own_name(
-    nodes: Nodes, units: Units, cluster: Cluster, node: Node, wait: Wait
+    *, nodes: Nodes, units: Units, cluster: Cluster, node: Node, wait: Wait, rke2: Rke2
 ) -> None:
     """Runbook D: `kubectl get node <name>` (60 x 10 s) → metadata.name is the inventory's.
 
@@ -37,9 +39,16 @@ def test_a_worker_is_registered_under_its_own_name(
     seen, unit = nodes.one.polling(), units.rke2.polling()
 
     def look() -> Findings:
-        return all_of(lambda: joined(seen(node), node), lambda: running(unit(node), node.name))
+        return all_of(
+            lambda: joined(seen(node), node, cluster), lambda: running(unit(node), node.name)
+        )
 
     findings = clears(look, wait, joining(cluster.limits), f"{node.name} joins")
+    assert not findings, message(findings)
+    findings = all_of(
+        lambda: through_the_vip(rke2.values(node) or rke2.values.again(node), node, cluster),
+        lambda: stays_up(units.rke2, node, wait),
+    )
     assert not findings, message(findings)
 
 

@@ -11,6 +11,7 @@ from rke2_acceptance.subjects.cilium.status_judge import counted, good, on_every
 from rke2_acceptance.subjects.cilium.traffic import connectivity_judge as tried
 from rke2_acceptance.subjects.cilium.traffic import hubble_judge as seen
 from rke2_acceptance.subjects.cilium.traffic.connectivity_trial import connectivity
+from rke2_acceptance.subjects.pods.rollouts import Rollouts, rollout_ends
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -28,7 +29,13 @@ if TYPE_CHECKING:
 
 @gate("D2.status")
 def test_cilium_status_is_good_on_every_node(
-    cilium_status: CiliumStatus, nodes: Nodes, cluster: Cluster, wait: Wait, record: Record
+    *,
+    cilium_status: CiliumStatus,
+    nodes: Nodes,
+    cluster: Cluster,
+    wait: Wait,
+    record: Record,
+    rollouts: Rollouts,
 ) -> None:
     """Runbook D2: `cilium status --wait` → all agents ready, Hubble Ok/Enabled.
 
@@ -44,6 +51,8 @@ def test_cilium_status_is_good_on_every_node(
         )
 
     findings = clears(look, wait, starting(cluster.limits), "`cilium status` is good")
+    assert not findings, message(findings)
+    findings = rollout_ends(rollouts.cilium.polling(), cluster, wait, starting(cluster.limits))
     assert not findings, message(findings)
 
 

@@ -9,7 +9,8 @@ from rke2_acceptance.asking.waiting import clears, readiness, settling
 from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.cilium.ciliumnodes_judge import allocated, one_for_each_node
 from rke2_acceptance.subjects.nodes.readiness_judge import Staying, registered_exactly
-from rke2_acceptance.subjects.nodes.units_judge import all_running
+from rke2_acceptance.subjects.nodes.registration_judge import registered_as_planned
+from rke2_acceptance.subjects.nodes.units_judge import all_running, stay_up
 from rke2_acceptance.subjects.pods.components_judge import (
     AGENT,
     AUTOSCALER,
@@ -23,6 +24,7 @@ from rke2_acceptance.subjects.pods.components_judge import (
     places,
     runs,
 )
+from rke2_acceptance.subjects.pods.rollouts import Rollouts, rollout_ends
 from rke2_acceptance.subjects.workers.joined_judge import labelled_exactly
 
 if TYPE_CHECKING:
@@ -42,7 +44,7 @@ if TYPE_CHECKING:
 
 @gate("D2.nodes")
 def test_all_nodes_are_ready_and_stay_so(
-    node_heartbeat: NodeHeartbeat, units: Units, cluster: Cluster, wait: Wait
+    node_heartbeat: NodeHeartbeat, units: Units, cluster: Cluster, wait: Wait, nodes: Nodes
 ) -> None:
     """Runbook D2: `get nodes` → 6 nodes, ALL Ready (60 x 10 s).
 
@@ -60,6 +62,13 @@ def test_all_nodes_are_ready_and_stay_so(
         )
 
     findings = clears(look, wait, readiness(cluster.limits), "all nodes are Ready")
+    assert not findings, message(findings)
+    findings = registered_as_planned(nodes.listed(), cluster.nodes, cluster) or stay_up(
+        units.rke2_everywhere(),
+        lambda name: units.rke2.again(cluster.node(name)),
+        wait,
+        cluster.limits,
+    )
     assert not findings, message(findings)
 
 
@@ -167,13 +176,15 @@ def test_hubble_relay_runs(
 
 @gate("D2.agents")
 def test_one_cilium_agent_runs_on_each_node(
-    components: Components, cluster: Cluster, wait: Wait, record: Record
+    components: Components, cluster: Cluster, wait: Wait, record: Record, rollouts: Rollouts
 ) -> None:
     """Runbook D2: `get pods -l k8s-app=cilium` → exactly one Running+Ready on each of the nodes.
 
     STOP: missing cilium-ds pod on any node.
     """
     component_runs_everywhere(components.agents.polling(), AGENT, cluster, wait, record)
+    findings = rollout_ends(rollouts.cilium.polling(), cluster, wait, settling(cluster.limits))
+    assert not findings, message(findings)
 
 
 @gate("D2.kube-proxy")

@@ -28,6 +28,7 @@ from rke2_acceptance.subjects.pods.components_judge import (
     places,
     runs,
 )
+from rke2_acceptance.subjects.pods.rollouts import Rollouts, rollout_ends
 from rke2_acceptance.subjects.preconditions.bastion.provisioning_judge import (
     found_there,
     provisioned,
@@ -204,7 +205,7 @@ def test_each_pod_has_its_endpoint(
 
 @gate("E.7")
 def test_cilium_is_installed_as_designed(
-    cilium_release: CiliumRelease, cluster: Cluster, record: Record
+    cilium_release: CiliumRelease, cluster: Cluster, record: Record, rollouts: Rollouts, wait: Wait
 ) -> None:
     """Runbook E: chart 1.20.1; VXLAN tunnel, kubeProxyReplacement false, Hubble enabled.
 
@@ -213,4 +214,6 @@ def test_cilium_is_installed_as_designed(
     seen = cilium_release.installed()
     record("installed", released(seen))
     findings = as_designed(seen, cluster)
+    assert not findings, message(findings)
+    findings = rollout_ends(rollouts.cilium.polling(), cluster, wait, starting(cluster.limits))
     assert not findings, message(findings)

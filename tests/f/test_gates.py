@@ -26,6 +26,7 @@ from rke2_acceptance.subjects.ceph.network.routes_judge import (
 )
 from rke2_acceptance.subjects.ceph.tofu.changes import names_the_plan, told
 from rke2_acceptance.subjects.ceph.tofu.plan_judge import adds_one_nic
+from rke2_acceptance.subjects.preconditions.checkout_judge import clean_main
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -43,6 +44,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.subjects.ceph.network.rp_filter import Kernels
     from rke2_acceptance.subjects.ceph.network.tcp_probe import TcpProbes
     from rke2_acceptance.subjects.ceph.tofu.plan import Plans
+    from rke2_acceptance.subjects.preconditions.checkouts import Checkouts
 
     Record = Callable[[str, object], None]
     Fact = Callable[[str, str], Any]
@@ -50,7 +52,9 @@ if TYPE_CHECKING:
 
 
 @gate("F0.plan")
-def test_the_plan_adds_one_nic(tofu: Plans, cluster: Cluster, fact: Fact, record: Record) -> None:
+def test_the_plan_adds_one_nic(
+    tofu: Plans, cluster: Cluster, fact: Fact, record: Record, checkouts: Checkouts
+) -> None:
     """Runbook F0: ADD of exactly one NIC on wetopi-natgw01 and ZERO destroys; record the output.
 
     STOP: plan shows destroys or extra resource churn.
@@ -58,6 +62,7 @@ def test_the_plan_adds_one_nic(tofu: Plans, cluster: Cluster, fact: Fact, record
     plan = tofu.saved()
     record("plan", told(plan, cluster))
     findings = adds_one_nic(plan, cluster, fact("F1.a", "allocation"))
+    findings = findings or clean_main(checkouts.of_the_plan(), cluster)
     assert not findings, message(findings)
 
 

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.asking.findings import all_of, message
 from rke2_acceptance.asking.waiting import clears, csi_starts
+from rke2_acceptance.inventory.statements import Statement
 from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.ceph.csi.settings_judge import (
     dedicated,
     filled_in,
+    names_the_monitors,
     names_used,
     names_what_is_used,
 )
@@ -17,6 +20,8 @@ from rke2_acceptance.subjects.ceph.csi.storage_class_judge import facts as class
 from rke2_acceptance.subjects.ceph.csi.storage_class_judge import is_as_designed
 from rke2_acceptance.subjects.pods.components import CSI
 from rke2_acceptance.subjects.pods.components_judge import csi_runs, places
+from rke2_acceptance.subjects.pods.rollouts import Rollouts, rollout_ends
+from rke2_acceptance.subjects.preconditions.checkout_judge import clean_main
 from rke2_acceptance.subjects.secrets.at_rest import ceph_secret
 from rke2_acceptance.subjects.secrets.at_rest_judge import CLOCK, came_before
 from rke2_acceptance.subjects.secrets.cleanup_judge import ceph
@@ -31,6 +36,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.subjects.ceph.csi.settings import CephSettings
     from rke2_acceptance.subjects.ceph.csi.storage_class import StorageClasses
     from rke2_acceptance.subjects.pods.components import Components
+    from rke2_acceptance.subjects.preconditions.checkouts import Checkouts
     from rke2_acceptance.subjects.secrets.at_rest import AtRest
     from rke2_acceptance.subjects.secrets.credential import Cleanup
     from rke2_acceptance.subjects.secrets.encryption import Encryption
@@ -41,11 +47,13 @@ if TYPE_CHECKING:
 
 @gate("F2.enc-i")
 def test_secrets_are_encrypted_before_the_ceph_secret_is_made(
+    *,
     encryption: Encryption,
     at_rest: AtRest,
     wait: Wait,
     held: Held,
     record: Record,
+    statement: Callable[[], Statement],
 ) -> None:
     """Runbook F2: before creating the Secret, `rke2 secrets-encrypt status` on all three CPs.
 
@@ -55,7 +63,7 @@ def test_secrets_are_encrypted_before_the_ceph_secret_is_made(
     findings = protected(settled(encryption.everywhere.polling(), wait, cluster.limits), cluster)
     assert not findings, message(findings)
     clock, secret = encryption.clock.again(), ceph_secret(cluster)
-    came_before([*held(), {CLOCK: clock}], secret, at_rest.version.again(secret))
+    came_before([*held(), {CLOCK: clock}], secret, at_rest.version.again(secret), statement)
     record(CLOCK, clock)
 
 
@@ -71,7 +79,10 @@ def test_etcd_keeps_the_ceph_secret_encrypted(cleanup: Cleanup) -> None:
 
 @gate("F2.pre")
 def test_the_driver_may_be_installed_with_what_there_is(
-    ceph_settings: CephSettings, statement: Callable[[], Statement], record: Record
+    ceph_settings: CephSettings,
+    statement: Callable[[], Statement],
+    record: Record,
+    checkouts: Checkouts,
 ) -> None:
     """Runbook F2: placeholders replaced by reviewed PR; dedicated user, never admin, and pool.
 
@@ -80,13 +91,18 @@ def test_the_driver_may_be_installed_with_what_there_is(
     seen, cluster = ceph_settings.at_head(), ceph_settings.cluster
     record("files", names_used(seen))
     findings = all_of(lambda: filled_in(seen), lambda: dedicated(ceph_settings.user.again()))
+    findings = (
+        findings
+        or names_the_monitors(seen, cluster)
+        or clean_main(checkouts.infrastructure().checkout, cluster)
+    )
     assert not findings, message(findings)
     names_what_is_used(statement(), seen, cluster)
 
 
 @gate("F2.pods")
 def test_the_csi_driver_runs(
-    components: Components, cluster: Cluster, wait: Wait, record: Record
+    components: Components, cluster: Cluster, wait: Wait, record: Record, rollouts: Rollouts
 ) -> None:
     """Runbook F2: `kubectl -n kube-system get pods -l app=ceph-csi-rbd` → all Running.
 
@@ -96,6 +112,7 @@ def test_the_csi_driver_runs(
     lag = csi_starts(cluster.limits)
     findings = clears(lambda: csi_runs(pods(), cluster), wait, lag, "the CSI driver runs")
     record("pods", places(components.csi(), CSI))
+    findings = findings or rollout_ends(rollouts.csi.polling(), cluster, wait, lag)
     assert not findings, message(findings)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.asking.answers import known
@@ -25,6 +26,7 @@ from rke2_acceptance.subjects.argocd.argocd_judge import (
     seven_pods,
     versions_told,
 )
+from rke2_acceptance.subjects.preconditions.checkout_judge import clean_main
 from rke2_acceptance.subjects.secrets.at_rest_judge import CLOCK, came_before
 from rke2_acceptance.subjects.secrets.cleanup_judge import initial_admin, repository
 from rke2_acceptance.subjects.secrets.encryption_judge import protected, settled
@@ -34,10 +36,12 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.asking.findings import Wait
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.inventory.statements import Statement
     from rke2_acceptance.subjects.argocd.argocd import ArgoCd
     from rke2_acceptance.subjects.argocd.cli import ArgoCdCli
     from rke2_acceptance.subjects.argocd.manifest import ArgoCdManifest
     from rke2_acceptance.subjects.argocd.repository import ArgoCdRepository
+    from rke2_acceptance.subjects.preconditions.checkouts import Checkouts
     from rke2_acceptance.subjects.secrets.at_rest import AtRest
     from rke2_acceptance.subjects.secrets.credential import Cleanup
     from rke2_acceptance.subjects.secrets.encryption import Encryption
@@ -71,7 +75,13 @@ def test_client_and_server_are_of_the_pinned_version(
 
 @gate("G.3")
 def test_secrets_were_encrypted_before_the_credential_was_made(
-    encryption: Encryption, at_rest: AtRest, wait: Wait, held: Held, record: Record
+    *,
+    encryption: Encryption,
+    at_rest: AtRest,
+    wait: Wait,
+    held: Held,
+    record: Record,
+    statement: Callable[[], Statement],
 ) -> None:
     """Runbook G, step 1: check (i) FIRST, before creating the Secret, on all three CPs.
 
@@ -82,7 +92,7 @@ def test_secrets_were_encrypted_before_the_credential_was_made(
     assert not findings, message(findings)
     clock, secret = encryption.clock.again(), repository(cluster).secret
     checks = [*held("G.3", "F2.enc-i"), {CLOCK: clock}]
-    came_before(checks, secret, at_rest.version.again(secret))
+    came_before(checks, secret, at_rest.version.again(secret), statement)
     record(CLOCK, clock)
 
 
@@ -151,11 +161,12 @@ def test_the_namespace_that_the_sync_makes_is_active(argocd: ArgoCd, cluster: Cl
 
 @gate("G.10")
 def test_the_pinned_manifest_is_the_recorded_one(
-    argocd_manifest: ArgoCdManifest, cluster: Cluster, record: Record
+    argocd_manifest: ArgoCdManifest, cluster: Cluster, record: Record, checkouts: Checkouts
 ) -> None:
     """Runbook G: the SHA-256 is the recorded one; the awk rule splits it into 1 and 58."""
     seen = argocd_manifest.pinned()
     if seen:
         record("sha256", seen.sha256)
     findings = reviewed_manifest(seen, cluster)
+    findings = findings or clean_main(checkouts.on_the_bastion(), cluster)
     assert not findings, message(findings)

@@ -9,11 +9,14 @@ from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.etcd.etcd_judge import voters_where_applied
 from rke2_acceptance.subjects.nodes.api_judge import ready
 from rke2_acceptance.subjects.nodes.network_judge import lost_nothing
-from rke2_acceptance.subjects.nodes.registration_judge import ready_states, registered
+from rke2_acceptance.subjects.nodes.registration_judge import (
+    ready_states,
+    registered_as_planned,
+)
 from rke2_acceptance.subjects.nodes.rke2_judge import matches_facts
-from rke2_acceptance.subjects.nodes.units_judge import running
+from rke2_acceptance.subjects.nodes.units_judge import running, stays_up
 from rke2_acceptance.subjects.vip.keepalived_judge import as_designed
-from rke2_acceptance.subjects.vip.vip_judge import held_by_the_best, places
+from rke2_acceptance.subjects.vip.vip_judge import held_by_the_best, places, stays_there
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -57,6 +60,8 @@ def test_keepalived_runs_on_the_first_control_plane(
         cluster.limits,
         f"keepalived runs on {first.name}",
     )
+    findings = stays_up(units.keepalived, first, wait)
+    assert not findings, message(findings)
 
 
 @gate("B.3")
@@ -75,6 +80,8 @@ def test_the_best_ready_control_plane_alone_holds_the_vip(
         return held_by_the_best(holding, cluster)
 
     wait_for(look, wait, cluster.limits, "the best ready control plane alone holds the VIP")
+    findings = stays_there(vip, wait, record)
+    assert not findings, message(findings)
 
 
 @gate("B.4")
@@ -113,7 +120,7 @@ def test_the_first_control_plane_is_registered(
     """
     seen = nodes.registered()
     record("nodes", ready_states(seen, cluster))
-    findings = registered(seen, [cluster.first_control_plane])
+    findings = registered_as_planned(seen, [cluster.first_control_plane], cluster)
     assert not findings, message(findings)
 
 

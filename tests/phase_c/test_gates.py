@@ -7,15 +7,21 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.asking.findings import all_of, message, wait_for
 from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.etcd.etcd_judge import voters_on_every_control_plane
+from rke2_acceptance.subjects.etcd.status_judge import of_the_pinned_version
 from rke2_acceptance.subjects.nodes.api_judge import ready
-from rke2_acceptance.subjects.nodes.registration_judge import ready_states, registered, taints
-from rke2_acceptance.subjects.nodes.units_judge import running
+from rke2_acceptance.subjects.nodes.registration_judge import (
+    ready_states,
+    registered,
+    registered_as_planned,
+    taints,
+)
+from rke2_acceptance.subjects.nodes.units_judge import running, stays_up
 from rke2_acceptance.subjects.pods.placement_judge import (
     finished,
     no_platform_workload,
     not_registered,
 )
-from rke2_acceptance.subjects.vip.vip_judge import held_by_the_best, places
+from rke2_acceptance.subjects.vip.vip_judge import held_by_the_best, places, stays_there
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -26,6 +32,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.asking.kube.pods import Pods
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.subjects.etcd.etcd import Etcd
+    from rke2_acceptance.subjects.etcd.status import EtcdStatus
     from rke2_acceptance.subjects.nodes.api import Api
     from rke2_acceptance.subjects.vip.vip import Vip
 
@@ -33,12 +40,15 @@ if TYPE_CHECKING:
 
 
 @gate("C.1")
-def test_etcd_has_one_living_voter_on_each_control_plane(etcd: Etcd, cluster: Cluster) -> None:
+def test_etcd_has_one_living_voter_on_each_control_plane(
+    etcd: Etcd, cluster: Cluster, etcd_status: EtcdStatus
+) -> None:
     """Runbook C: etcd member list → exactly 3 members, all started; quorum = 2 of 3.
 
     STOP: member count != 3.
     """
     findings = voters_on_every_control_plane(etcd.membership(), cluster)
+    findings = findings or of_the_pinned_version(etcd_status.everywhere(), cluster)
     assert not findings, message(findings)
 
 
@@ -70,6 +80,8 @@ def test_keepalived_runs_and_one_control_plane_holds_the_vip(
         )
 
     wait_for(look, wait, cluster.limits, f"keepalived runs on {node.name}, one holder of the VIP")
+    findings = stays_up(units.keepalived, node, wait) or stays_there(vip, wait, record)
+    assert not findings, message(findings)
 
 
 @gate("C.4")
@@ -80,7 +92,7 @@ def test_the_control_planes_are_registered(nodes: Nodes, cluster: Cluster, recor
     """
     seen = nodes.registered()
     record("nodes", ready_states(seen, cluster))
-    findings = registered(seen, cluster.control_planes)
+    findings = registered_as_planned(seen, cluster.control_planes, cluster)
     assert not findings, message(findings)
 
 

@@ -171,6 +171,7 @@ class Book:
         self.applied |= names_in(record.facts.get("applied"))
         if record.node and record.verdict is Verdict.PASS:
             self.joined.setdefault(record.node, record.seq or 0)
+            self.running |= record.gate == "D.1"
         if record.gate == PLAN and (found := re.search("[0-9a-f]{64}", str(record.facts))):
             self.plans[PLAN] = found[0]
         elif record.gate == APPLY:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import fnmatch
+import gzip
 import math
 import shlex
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.faults.registry import cut_of, fault, pattern_of
+from rke2_acceptance.lab.faults.registry import cut_of, fault, host_of, pattern_of
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.replies import BLOCK, LOCALE_WARNING, Noise, Reply
 
@@ -91,3 +92,12 @@ def speaks_spanish(world: World, host: str = "*") -> None:
     """By `/etc/default/locale`, which PAM reads."""
     for name in fnmatch.filter(world.hosts, host):
         world.hosts[name].files.file("/etc/default/locale", b"LANG=es_ES.UTF-8\n")
+
+
+@fault("file-on-host", "the host has this file, or its file or folder has this mode")
+def file_on_host(world: World, host: str, path: str, text: str = "", mode: str = "0644") -> None:
+    """A name that ends with `.gz` is compressed."""
+    files = host_of(world, host).files
+    if text or not files.has(path):
+        files.file(path, gzip.compress(text.encode()) if path.endswith(".gz") else text.encode())
+    files.change(path, mode=int(mode, 8))

@@ -125,13 +125,15 @@ def _filled(template: str, item: Object) -> str:
 
     def value(match: re.Match[str]) -> str:
         found: Any = item
-        for part in match[1].split("."):
-            found = found.get(part, "") if isinstance(found, dict) else ""
-        return str(found)
+        for part in re.split(r"(?<!\\)\.", match[1]):
+            found = found.get(part.replace("\\", ""), "") if isinstance(found, dict) else ""
+        return found if isinstance(found, str) else json.dumps(found, separators=(",", ":"))
 
+    template = template.removeprefix("{range .items[*]}").removesuffix("{end}")
+    template = template.replace('{"\\t"}', "\t").replace('{"\\n"}', "\n")
     if "[" in template:
         raise UsageError("error: the lab fills in plain fields only")
-    return re.sub(r"\{\.([A-Za-z.]+)\}", value, template)
+    return re.sub(r"\{\.([A-Za-z./\\]+)\}", value, template)
 
 
 def _print_json(call: Call, found: _Found) -> None:

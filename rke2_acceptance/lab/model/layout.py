@@ -17,6 +17,7 @@ DNS = "10.68.0.10"
 CLUSTER_DOMAIN = "cluster.local"
 TLS_SAN = (VIP, "10.72.0.21", "10.72.0.22", "10.72.0.23")
 RKE2 = "v1.36.3+rke2r1"
+CEPH_CSI = "3.17.1"
 ETCD = "3.6.14"
 CILIUM = "1.20.1"
 USER = "ubuntu"

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from gzip import decompress
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.lab.model.filesystem import FileError
 from rke2_acceptance.lab.tools.call import UsageError, split
 from rke2_acceptance.lab.tools.files import INVALID, inputs
 
@@ -55,3 +57,16 @@ async def xxd(call: Call) -> int:
     for start in range(0, len(data), width):
         call.say(data[start : start + width].hex())
     return rc
+
+
+async def gzip(call: Call) -> int:
+    """`gzip -cdf FILE`: what is not compressed is passed on."""
+    options = split(call.arguments, flags=("-c", "-d", "-f"), name="gzip")
+    for path in options.rest:
+        try:
+            data = call.files.read(call.path(path), call.user)
+        except FileError as error:
+            call.complain(f"gzip: {path}: {error.reason}")
+            return 1
+        call.write(decompress(data) if data.startswith(b"\x1f\x8b") else data)
+    return 0

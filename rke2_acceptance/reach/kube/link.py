@@ -6,6 +6,7 @@ import threading
 import time
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 from weakref import WeakSet
 
@@ -86,6 +87,16 @@ class KubeLink:
             LinkError: it was not asked: there is no usable kubeconfig, or the run was interrupted
                 since `interruptions` was counted.
         """
+        patience = Deadline(request.limit)
+        while True:
+            answer = self._once(request, interruptions)
+            # An API that starts or is crowded has done nothing, and asks for a second's patience.
+            crowded = isinstance(answer, Response) and answer.status == HTTPStatus.TOO_MANY_REQUESTS
+            if not crowded or patience.remaining < 1 or "/eviction" in line_of(request):
+                return answer
+            time.sleep(min(1.0, request.limit / 10))
+
+    def _once(self, request: KubeRequest, interruptions: int) -> Answer:
         ready = self._loaded()
         with self._slots:
             if self._bastion.interruptions != interruptions:
@@ -235,7 +246,12 @@ def _sent(
 ) -> tuple[int, bytes]:
     if isinstance(request, KubeGet):
         return pages.whole(
-            lambda path, room: client.send("GET", path, deadline, room), request.path, cap
+            lambda path, room: client.send(
+                "GET", path, Deadline(request.limit) if request.slim else deadline, room
+            ),
+            request.path,
+            cap,
+            slim=request.slim,
         )
     try:
         return client.send(

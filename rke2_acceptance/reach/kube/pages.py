@@ -14,6 +14,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 PAGE: Final = 500
+LONGER: Final = 64
+"""A slim list may be so many read caps long: 1 GiB, some 60,000 pods."""
 """Objects of one page: kubectl's own chunk size."""
 
 _CHANGED: Final = "the list changed while it was read"
@@ -22,13 +24,16 @@ _OF_A_PAGE: Final = ("continue", "remainingItemCount")
 _LIST = re.compile(r"/(?:api/v1|apis/[^/?]+/[^/?]+)/(?:namespaces/[^/?]+/)?[^/?]+(?:\?.*)?")
 
 
-def whole(ask: Callable[[str, int], tuple[int, bytes]], path: str, cap: int) -> tuple[int, bytes]:
+def whole(
+    ask: Callable[[str, int], tuple[int, bytes]], path: str, cap: int, *, slim: bool = False
+) -> tuple[int, bytes]:
     """Status and body of the answer to `path`; a list is complete, whatever its length.
 
     Args:
         ask: asks for a path with at most so many bytes of answer.
         path: as the request names it.
         cap: bytes that all pages together may have.
+        slim: drop what no gate judges.
 
     Raises:
         LinkError: it changed while it was read, it is too long, or `ask` says so.
@@ -38,20 +43,21 @@ def whole(ask: Callable[[str, int], tuple[int, bytes]], path: str, cap: int) -> 
         return ask(path, cap)
     paged = f"{path}{'&' if '?' in path else '?'}limit={PAGE}"
     status, body = ask(paged, cap)
-    first = _list_of(body) if status == 200 else None
+    first = _list_of(body, slim=slim) if status == 200 else None
     if first is None or not (token := _token(first)):
         return status, body
     items, seen, size = list(first["items"]), {token}, len(body)
+    most = cap * LONGER if slim else cap
     while token:
-        status, body = ask(f"{paged}&continue={quote(token, safe='')}", cap - size)
+        status, body = ask(f"{paged}&continue={quote(token, safe='')}", min(cap, most - size))
         if status == _GONE:
             raise LinkError(_CHANGED)
         if status != 200:
             return status, body
         size += len(body)
-        if size > cap:
+        if size > most:
             raise TooMuchError
-        page = _list_of(body)
+        page = _list_of(body, slim=slim)
         if page is None:
             raise LinkError("a page of the list cannot be read")
         if _version(page) != _version(first):
@@ -65,14 +71,26 @@ def whole(ask: Callable[[str, int], tuple[int, bytes]], path: str, cap: int) -> 
     return 200, json.dumps({**first, "metadata": kept, "items": items}).encode()
 
 
-def _list_of(body: bytes) -> dict[str, Any] | None:
+def _list_of(body: bytes, *, slim: bool) -> dict[str, Any] | None:
     try:
-        document = json.loads(body)
+        document = json.loads(body, object_hook=_slim if slim else None)
     except (ValueError, RecursionError):
         return None
     if not isinstance(document, dict) or not isinstance(document.get("items"), list):
         return None
     return document if isinstance(document.get("metadata"), dict) else None
+
+
+def _slim(item: dict[str, Any]) -> dict[str, Any]:
+    for key in ("managedFields", "projected", "kubectl.kubernetes.io/last-applied-configuration"):
+        item.pop(key, None)
+    if "image" in item and "name" in item:
+        return {
+            key: item[key]
+            for key in ("name", "image", "ready", "state", "restartCount")
+            if key in item
+        }
+    return item
 
 
 def _token(page: dict[str, Any]) -> str:

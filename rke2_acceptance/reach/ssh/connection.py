@@ -30,7 +30,7 @@ from rke2_acceptance.reach.text import printable
 
 if TYPE_CHECKING:
     import socket
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
     from typing import Protocol
 
     from rke2_acceptance.reach.ssh.peer import Peer
@@ -118,6 +118,14 @@ class Connection(Heartbeat):
     def lost(self) -> LinkLostError:
         """The error that says how the connection ended."""
         return LinkLostError(f"{self.peer}: the connection was lost ({self.obituary})")
+
+    certificates_first = False
+
+    @property
+    def preferred_keys(self) -> Sequence[str]:
+        """A host shows its certificate only if that is asked for before its plain key."""
+        known = super().preferred_keys
+        return sorted(known, key=lambda each: ("-cert-" in each) != self.certificates_first)
 
     def offer(self, key: paramiko.PKey, answered: threading.Event) -> None:
         """Offer one key; `answered` is set when the server has accepted or refused it.

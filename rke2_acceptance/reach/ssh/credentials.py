@@ -7,6 +7,9 @@ import threading
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from paramiko.pkey import PublicBlob
+
+from rke2_acceptance.inventory import small_file
 from rke2_acceptance.reach.errors import LinkError, RejectedError
 from rke2_acceptance.reach.ssh import keyfile
 from rke2_acceptance.reach.ssh.agent import agent_keys
@@ -17,9 +20,6 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     import paramiko
-
-# OpenSSH's MaxAuthTries is 6, and the sixth refusal already ends the connection.
-_MOST_OFFERS = 5
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,16 +77,26 @@ class Credentials:
 
     def _find(self) -> tuple[Identity, ...]:
         if self._path is not None:
-            return (self._named(self._path),)
+            plain = self._named(self._path)
+            return (*_certified(plain, self._path), plain)
         held = agent_keys(self._limit)
         if not held:
             raise RejectedError(
                 "no key to log in with: the inventory names none (bastion.key) and no SSH agent "
                 "holds one; run `ssh-add`, or name the key in the inventory"
             )
-        return tuple(Identity(key, "SSH agent") for key in held[:_MOST_OFFERS])
+        return tuple(Identity(key, "SSH agent") for key in held)
 
     def _named(self, path: Path) -> Identity:
+        if path.suffix == ".pub":
+            wanted = keyfile.public_part(path.with_suffix(""), b"")
+            for key in agent_keys(self._limit):
+                if wanted in {key.asbytes(), key.blob}:
+                    return Identity(key, f"{path}, held by the SSH agent")
+            raise RejectedError(
+                f"{path} is not a private key, and no SSH agent holds the one that belongs to it: "
+                "`ssh-add` it, or name it as bastion.key"
+            )
         data = keyfile.read(path)
         public = keyfile.public_part(path, data)
         try:
@@ -114,6 +124,19 @@ class Credentials:
             ) from None
         except ValueError as error:
             raise RejectedError(f"the private key {path} cannot be used: {error}") from None
+
+
+def _certified(plain: Identity, path: Path) -> list[Identity]:
+    """The key with the certificate that lies beside it, if one does."""
+    beside = path.with_name(f"{path.name.removesuffix('.pub')}-cert.pub")
+    # Not `copy`: an agent's key hands on every attribute that it lacks, for ever.
+    key = object.__new__(type(plain.key))
+    vars(key).update(vars(plain.key))
+    try:
+        key.public_blob = PublicBlob.from_string(small_file.read(beside).data.decode())
+    except (small_file.UnreadableError, ValueError):
+        return []
+    return [Identity(key, str(beside))]
 
 
 def terminal_passphrase() -> Callable[[str], str] | None:

@@ -55,6 +55,7 @@ def _exchange_keys(connection: Connection, known: KnownHosts, deadline: Deadline
     peer = connection.peer
     options = connection.get_security_options()
     options.key_types = hostkeys.preferred_algorithms(known, peer, tuple(options.key_types))
+    connection.certificates_first = bool(known.authorities(peer.known_as))
     # Both clocks are ours; paramiko's own are only kept from running out first.
     connection.banner_timeout = connection.handshake_timeout = deadline.limit * 2
     done = threading.Event()
@@ -79,7 +80,9 @@ def _exchange_keys(connection: Connection, known: KnownHosts, deadline: Deadline
 
 def _log_in(connection: Connection, identities: Sequence[Identity], deadline: Deadline) -> None:
     peer = connection.peer
-    for identity in identities:
+    untried = list(identities)
+    while untried:
+        identity = untried.pop(0)
         answered = threading.Event()
         try:
             connection.offer(identity.key, answered)
@@ -107,7 +110,11 @@ def _log_in(connection: Connection, identities: Sequence[Identity], deadline: De
             break
     if not connection.is_active() and not connection.farewell:
         raise LinkError(_hung_up(connection))
-    offered = ", ".join(str(identity) for identity in identities)
+    offered = ", ".join(str(identity) for identity in identities[: -len(untried) or None])
+    if untried:
+        offered += (
+            f"; it hung up before {len(untried)} more: name the right one's .pub as bastion.key"
+        )
     said = f" ({connection.farewell})" if connection.farewell else ""
     raise RejectedError(
         f"{peer} refuses to log {peer.user} in with {offered}{said}. It is not tried again in this "

@@ -3,7 +3,18 @@
 from __future__ import annotations
 
 import shlex
+import time
+from base64 import b64decode, b64encode
 from typing import TYPE_CHECKING
+
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.hazmat.primitives.serialization import (
+    Encoding,
+    PublicFormat,
+    SSHCertificate,
+    SSHCertificateType,
+    load_ssh_public_identity,
+)
 
 from rke2_acceptance.reach.errors import RejectedError
 from rke2_acceptance.reach.ssh.known_hosts import fingerprint
@@ -49,7 +60,7 @@ def verify(known: KnownHosts, peer: Peer, key: paramiko.PKey) -> None:
             "as revoked: nothing was sent to it. Find out why it is still in use"
         )
     trusted = known.trusted(name)
-    if any(line.blob == blob for line in trusted):
+    if any(line.blob == blob for line in trusted) or _vouched(known, peer, key):
         return
     entry = f"{name} {key.get_name()} {key.get_base64()}"
     kind = key.get_name().removeprefix("ssh-").partition("-")[0]
@@ -69,4 +80,29 @@ def verify(known: KnownHosts, peer: Peer, key: paramiko.PKey) -> None:
         f"rebuilt and it is the same, run "
         f"`ssh-keygen -R {shlex.quote(name)} -f {shlex.quote(str(known.path))}` and add this line "
         f"to the file: {entry}"
+    )
+
+
+def _vouched(known: KnownHosts, peer: Peer, key: paramiko.PKey) -> bool:
+    """Whether it came with a host certificate, for this address and now, of a known authority."""
+    if key.public_blob is None:
+        return False
+    text = f"{key.public_blob.key_type} {b64encode(key.public_blob.key_blob).decode()}"
+    try:
+        shown = load_ssh_public_identity(text.encode())
+        if not isinstance(shown, SSHCertificate):
+            return False
+        shown.verify_cert_signature()
+    except (ValueError, InvalidSignature, UnsupportedAlgorithm):
+        return False
+    signer = b64decode(
+        shown.signature_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).split()[1]
+    )
+    return (
+        any(each.blob == signer for each in known.authorities(peer.known_as))
+        and not known.revoked(peer.known_as, signer)
+        and shown.type is SSHCertificateType.HOST
+        and shown.valid_after <= time.time() < shown.valid_before
+        and not shown.critical_options
+        and (not shown.valid_principals or peer.address.encode() in shown.valid_principals)
     )

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 _REVOKED = "@revoked"
+_AUTHORITY = "@cert-authority"
 _LARGEST = 16 * small_file.MIB
 _HASHED = "|1|"
 
@@ -33,6 +34,7 @@ class KnownKey:
     blob: bytes
     line: int
     revoked: bool = False
+    authority: bool = False
 
     def covers(self, name: str) -> bool:
         """Whether the line speaks of `name` (an address, or `[address]:port`)."""
@@ -77,12 +79,22 @@ class KnownHosts:
 
     def trusted(self, name: str) -> tuple[KnownKey, ...]:
         """The keys under which `name` is known."""
-        return tuple(key for key in self.keys if not key.revoked and key.covers(name))
+        return self._of(name, authority=False)
+
+    def authorities(self, name: str) -> tuple[KnownKey, ...]:
+        """The keys that may vouch for it."""
+        return self._of(name, authority=True)
+
+    def _of(self, name: str, *, authority: bool) -> tuple[KnownKey, ...]:
+        """As in OpenSSH, a line without the port counts where there is none with it."""
+        keys = [key for key in self.keys if not key.revoked and key.authority == authority]
+        exact = tuple(key for key in keys if key.covers(name))
+        return exact or tuple(key for key in keys if key.covers(_bare(name)))
 
     def revoked(self, name: str, blob: bytes) -> KnownKey | None:
         """The line that revokes this key for `name`, if there is one."""
         for key in self.keys:
-            if key.revoked and key.blob == blob and key.covers(name):
+            if key.revoked and key.blob == blob and (key.covers(name) or key.covers(_bare(name))):
                 return key
         return None
 
@@ -91,20 +103,26 @@ def parse_line(line: str, number: int) -> KnownKey | None:
     """The key on one line; None for blanks, comments, certificate authorities and junk."""
     fields = line.split()
     marker = fields.pop(0) if fields and fields[0].startswith("@") else ""
-    if len(fields) < 3 or fields[0].startswith("#") or marker not in {"", _REVOKED}:
+    if len(fields) < 3 or fields[0].startswith("#") or marker not in {"", _REVOKED, _AUTHORITY}:
         return None
     patterns, key_type, encoded = fields[:3]
     try:
         blob = base64.b64decode(encoded, validate=True)
     except (binascii.Error, ValueError):
         return None
-    return KnownKey(tuple(patterns.split(",")), key_type, blob, number, marker == _REVOKED)
+    return KnownKey(
+        tuple(patterns.split(",")), key_type, blob, number, marker == _REVOKED, marker == _AUTHORITY
+    )
 
 
 def fingerprint(blob: bytes) -> str:
     """`SHA256:…` of a public key, as `ssh-keygen -l` prints it."""
     digest = base64.b64encode(hashlib.sha256(blob).digest()).decode("ascii")
     return f"SHA256:{digest.rstrip('=')}"
+
+
+def _bare(name: str) -> str:
+    return name.removeprefix("[").partition("]:")[0]
 
 
 def _matches(pattern: str, name: str) -> bool:

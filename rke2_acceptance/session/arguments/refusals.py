@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from rke2_acceptance.gates import GATES
 from rke2_acceptance.session.arguments.wording import read_names
 from rke2_acceptance.session.order.attesting import parsed
 from rke2_acceptance.session.order.selection import gate_ids
@@ -100,6 +101,8 @@ def refuse_senseless(config: pytest.Config) -> None:
         if given is not None and not given.strip():
             raise pytest.UsageError(f"{switch}= names nothing: is a variable in it unset?")
     _refuse_contradictions(option)
+    if bare := [gate.id for gate in GATES if gate.id in config.args]:
+        raise pytest.UsageError(f"{bare[0]} is a gate and no file: --gate={','.join(bare)}")
     if option.scenario and not option.lab:
         raise pytest.UsageError("--scenario needs --lab")
     if (option.lab_rtt or option.lab_nodes is not None) and not option.lab:

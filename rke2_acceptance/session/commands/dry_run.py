@@ -182,7 +182,7 @@ class _Drafting:
 
     def _run(self, gate: Gate, item: pytest.Function) -> bool:
         """Run the gate's test on paper; whether it came to its end."""
-        test: Callable[..., None] = item.function
+        test: Callable[..., None] = inspect.unwrap(item.function)
         stage = self._stage(gate)
         wanted = inspect.signature(test).parameters
         if "node" in wanted:

@@ -10,7 +10,9 @@ import pytest
 
 from rke2_acceptance.gates import GATES
 from rke2_acceptance.inventory.installation import SUITE
+from rke2_acceptance.session import target
 from rke2_acceptance.session.order import selection
+from rke2_acceptance.session.state import TAKEN
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -20,11 +22,15 @@ _PHASES: Final = re.compile(r"gate_\w+( or gate_\w+)*( and not \w+)*")
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_collection() -> Generator[None, object, object]:
+def pytest_collection(session: pytest.Session) -> Generator[None, object, object]:
     """Importing makes many objects and no garbage: looking for some is wasted."""
     gc.disable()
     try:
         return (yield)
+    except pytest.UsageError:
+        if TAKEN in session.config.stash:
+            target.drop_report(session.config)
+        raise
     finally:
         gc.freeze()
         gc.set_threshold(20_000)

@@ -118,7 +118,7 @@ def begin(config: pytest.Config, run: Run) -> None:
     reporter = _reporter(config)
     if reporter is None:
         return
-    if config.get_verbosity() == 0:
+    if config.get_verbosity() >= 0:
         reporter.showfspath = False
         keys = [key for _, _, key in run.selected]
         config.pluginmanager.register(GateLines(reporter, keys), "rke2-gate-lines")

@@ -16,15 +16,13 @@ from selftests.subjects.captured import like
 from selftests.subjects.drilling import drilled
 from selftests.subjects.texts import (
     ADDRESSES,
-    CLUSTER_ID,
     CPS,
     GET_NODES,
     IDS,
-    etcdctl,
     items,
     node_object,
 )
-from selftests.subjects.world import Reply, World, wetopi
+from selftests.subjects.world import Reply, World, endpoint, question, wetopi
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -32,28 +30,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.asking.findings import Findings
 
 LEADER = IDS["rke-cp01"]
-
-
-def question(node: str) -> str:
-    return etcdctl(node, "endpoint status --cluster")
-
-
-def endpoint(node: str, **changes: Any) -> dict[str, Any]:
-    status = {
-        "header": {
-            "cluster_id": changes.pop("cluster_id", CLUSTER_ID),
-            "member_id": IDS[node],
-            "revision": 1,
-            "raft_term": 3,
-        },
-        "version": "3.6.14",
-        "dbSize": 20480,
-        "leader": LEADER,
-        "raftIndex": 1000,
-        "raftTerm": 3,
-        "raftAppliedIndex": 1000,
-    } | changes
-    return {"Endpoint": f"https://{ADDRESSES[node]}:2379", "Status": status}
 
 
 def statuses(rows: Iterable[dict[str, Any]]) -> str:

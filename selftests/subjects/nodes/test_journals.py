@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import gzip
+import subprocess
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -9,7 +12,8 @@ from hypothesis import strategies as st
 from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.nodes.journal import parse_clock, parse_journal, parse_pod_log
-from selftests.subjects.restore.test_journal import START, STARTED, entry, read
+from rke2_acceptance.subjects.restore.journal_judge import clean
+from selftests.subjects.restore.test_journal import LIMITS, POD, START, STARTED, entry, judged, read
 from selftests.subjects.world import Reply
 
 
@@ -19,7 +23,6 @@ from selftests.subjects.world import Reply
         Reply("half a li"),
         Reply("[]\n"),
         Reply('{"MESSAGE": "x"}\n'),
-        Reply('{"__REALTIME_TIMESTAMP": "1"}\n'),
         Reply(entry("x", __REALTIME_TIMESTAMP="-1")),
         Reply(entry({"a": 1})),
         Reply(STARTED, "Hint: You are currently not seeing messages from other users\n"),
@@ -65,3 +68,35 @@ def test_any_text_is_read_or_refused(text: str) -> None:
             parse(text)
         except Misread:
             continue
+
+
+def test_a_real_shell_finds_damage_in_what_the_kubelet_rotated(tmp_path):
+    folder = tmp_path / "kube-system_etcd-a_1" / "etcd"
+    folder.mkdir(parents=True)
+    line = '2026-11-30T13:25:00Z stderr F {"level":"warn","msg":"%s"}\n'
+    slow = line % "apply request took too long" * 60_000
+    rotated = slow + line % "found different hash values from remote peer" + slow
+    (folder / "0.log.20261130-132600.gz").write_bytes(gzip.compress(rotated.encode()))
+    (folder / "0.log").write_text(slow)
+    command = POD.removeprefix("sudo -n ").replace("/var/log/pods", str(tmp_path))
+    text = subprocess.check_output(command, shell=True, text=True)
+    assert len(text) < 1_000
+    assert "different hash" in judged(etcd=text)[0]
+
+
+@pytest.mark.parametrize(
+    ("entries", "says"),
+    [
+        ([entry("ok", 500)], "begins 500 s after the restore"),
+        ([STARTED, entry("Suppressed 812 messages from rke2-server.service")], "dropped lines"),
+        ([entry("rke2 is up and running", 0)], "rotated away"),
+    ],
+)
+def test_a_window_that_is_not_covered_proves_nothing(entries, says):
+    with pytest.raises(Undecided, match=says):
+        clean(read(*entries), LIMITS, 0)
+
+
+def test_an_ordinary_stop_and_an_entry_without_words_are_no_damage():
+    stop = entry('level=fatal msg="Error: context canceled"')
+    assert judged(stop, '{"__REALTIME_TIMESTAMP": "1796044820000000"}\n') == ()

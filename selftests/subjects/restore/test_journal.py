@@ -18,7 +18,7 @@ from selftests.drills.test_drill_units import SHOW_SERVICES
 from selftests.subjects import k3s
 from selftests.subjects.drilling import drilled, node
 from selftests.subjects.texts import unit
-from selftests.subjects.world import Reply
+from selftests.subjects.world import Reply, wetopi
 
 if TYPE_CHECKING:
     from rke2_acceptance.asking.findings import Findings
@@ -27,8 +27,7 @@ if TYPE_CHECKING:
 HOST = "rke-cp02"
 START = 1796044800
 NOW = START + 600.5
-JOURNAL = f"sudo -n journalctl -u rke2-server.service --since=@{START} -o json --all --no-pager"
-POD = "sudo -n sh -c 'cat /var/log/pods/kube-system_etcd-*/etcd/*.log | tail -c 8000000'"
+_, JOURNAL, POD, _ = (each.command for each in Journals.of.requests(wetopi(), node(HOST), START))
 CLOCK = "date -u +%s.%N"
 LIMITS = Limits()
 

@@ -221,7 +221,7 @@ def test_a_wrong_token_is_told_by_the_shutdown_not_by_the_last_line() -> None:
     ("text", "says"),
     [
         ("panic: tocommit(640) is out of range\ngoroutine 1 [running]:\n", "panic: tocommit"),
-        ("touch: cannot touch '/x/latch': No space left on device\n", "latch could not be"),
+        ("mv: cannot move '/x/spare': No space left on device\n", "mark could not be"),
         ("/bin/sh: 1: exec: /usr/local/bin/rke2: not found\n", "there is no rke2"),
         ("", "it said nothing of a failure"),
     ],

@@ -10,11 +10,12 @@ from typing import Any
 import pytest
 
 from rke2_acceptance.asking.host.files import FileFacts
+from rke2_acceptance.asking.requests import HostCommand
 from rke2_acceptance.inventory.cluster import Vm
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.restore.snapshot.files import Privacy, SnapshotFile
 from rke2_acceptance.subjects.restore.snapshot.markers import Marker
-from rke2_acceptance.subjects.restore.snapshot.snapshots import Row, Save, Saved
+from rke2_acceptance.subjects.restore.snapshot.snapshots import Row, Save, Saved, parse_save
 from rke2_acceptance.subjects.restore.snapshot.snapshots_judge import (
     equal,
     listed,
@@ -25,9 +26,10 @@ from rke2_acceptance.subjects.restore.snapshot.snapshots_judge import (
     saved,
     sound,
     taken_after,
+    too_near,
 )
 from rke2_acceptance.subjects.restore.snapshot.take import folder_on_bastion
-from selftests.subjects.world import wetopi
+from selftests.subjects.world import Reply, answer, wetopi
 
 BASE, NODE = "pre-addons-fase6", "rke-cp01"
 NAME = f"{BASE}-{NODE}-1796044509"
@@ -205,19 +207,19 @@ def test_a_control_plane_takes_no_copy() -> None:
     assert outside(replace(cluster, bastion=named))
 
 
-def test_the_same_proxmox_node_is_the_same_failure_domain() -> None:
+def test_the_same_proxmox_node_is_a_remark() -> None:
     cluster = wetopi()
     first = cluster.first_control_plane.vm
     assert first is not None
     bastion = replace(cluster.bastion, vm=Vm(first.proxmox_node, 1))
-    (finding,) = outside(replace(cluster, bastion=bastion))
+    finding = too_near(replace(cluster, bastion=bastion))
+    assert not outside(replace(cluster, bastion=bastion))
     assert f"runs on {first.proxmox_node} like rke-cp01" in finding
 
 
-def test_an_unknown_proxmox_node_is_undecided() -> None:
+def test_an_unknown_proxmox_node_is_a_remark() -> None:
     cluster = wetopi()
-    with pytest.raises(Undecided, match="wetopi-ops01 runs"):
-        outside(replace(cluster, bastion=replace(cluster.bastion, vm=None)))
+    assert "`proxmox_node`" in too_near(replace(cluster, bastion=replace(cluster.bastion, vm=None)))
 
 
 @pytest.mark.parametrize(("free", "good"), [(100, True), (99, False)])
@@ -230,3 +232,9 @@ def test_nothing_is_left_in_tmp() -> None:
     assert nothing_left((), NODE) == ()
     (finding,) = nothing_left(("/tmp/a", "/tmp/b"), NODE)
     assert "`/tmp/a, /tmp/b`" in finding
+
+
+def test_a_snapshot_that_went_to_s3_too_is_one():
+    said = Reply(stderr='level=info msg="Snapshot pre-rke-cp01-1788059400 saved."\n' * 2)
+    output = answer(HostCommand("rke-cp01", "save", 1), said)
+    assert parse_save(output, "rke-cp01", "pre").names == ("pre-rke-cp01-1788059400",)

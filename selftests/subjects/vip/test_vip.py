@@ -199,7 +199,7 @@ def test_the_vip_may_be_moving_for_the_runbooks_ten_seconds() -> None:
     world.say("rke-cp01", ADDRS, away, away, away, back)
     decided = decide(world, "B.3")
     assert decided.verdict == "PASS"
-    assert 0 < decided.waited <= world.cluster.limits.vip_settle
+    assert 0 < decided.waited - world.cluster.limits.vip_holds <= world.cluster.limits.vip_settle
     world = healthy()
     world.say("rke-cp01", ADDRS, *[away] * 40, back)
     decided = decide(world, "B.3")

@@ -21,7 +21,18 @@ async def journalctl(call: Call) -> int:
     options = split(
         call.arguments,
         flags=("--no-pager", "-q", "--quiet", "-r", "-e", "-b", "-a", "--all"),
-        valued=("-u", "--unit", "-n", "--lines", "-o", "--output", "--since", "--until", "-p"),
+        valued=(
+            "-u",
+            "--unit",
+            "-n",
+            "--lines",
+            "-o",
+            "--output",
+            "--since",
+            "--until",
+            "-p",
+            "--output-fields",
+        ),
         refuse="journalctl: invalid option -- '{letter}'",
         name="journalctl",
     )
@@ -40,7 +51,11 @@ async def journalctl(call: Call) -> int:
     if call.user != "root" and not call.host.sudo:
         lines = []
     for line in lines:
-        call.say(_shown(call, line, form))
+        text = _shown(call, line, form)
+        if form == "json" and (fields := options.get("--output-fields")):
+            kept = {"__REALTIME_TIMESTAMP", "_BOOT_ID", *fields.split(",")}
+            text = json.dumps({key: each for key, each in json.loads(text).items() if key in kept})
+        call.say(text)
     if not lines and form != "json" and {"-q", "--quiet"}.isdisjoint(options.values):
         call.say("-- No entries --")
     return 0

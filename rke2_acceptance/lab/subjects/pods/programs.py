@@ -5,13 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from rke2_acceptance.lab.model import layout
+from rke2_acceptance.lab.model.layout import CEPH_CSI
 from rke2_acceptance.lab.model.phase import Phase
 
 SYSTEM = "kube-system"
 RANCHER = "index.docker.io/rancher/"
 KUBERNETES = "hardened-kubernetes:v1.36.3-rke2r1-build20260716"
 _CEPH_LABELS = {"app": "ceph-csi-rbd", "release": "ceph-csi-rbd"}
-_CEPH_IMAGE = "quay.io/cephcsi/cephcsi:v3.17.1"
+_CEPH_IMAGE = f"quay.io/cephcsi/cephcsi:v{CEPH_CSI}"
 _SERVERS_TAINTS = ("node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/etcd")
 
 

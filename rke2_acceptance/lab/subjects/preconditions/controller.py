@@ -7,7 +7,9 @@ from __future__ import annotations
 
 import json
 import os
+import shlex
 import shutil
+import sys
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.lab.model import layout
@@ -32,6 +34,7 @@ NODE_TOKEN: Final = f"{INFRASTRUCTURE}/ansible/files/rke2/node-token"
 HOSTS_JSON: Final = f"{INFRASTRUCTURE}/ansible/inventories/prod/hosts.json"
 ANSIBLE: Final = f"{INFRASTRUCTURE}/.venv/bin/ansible-playbook"
 _OWN: Final = frozenset({TMP, INFRASTRUCTURE, DOCS})
+_INVENTORY: Final = "rke2_acceptance.lab.subjects.preconditions.ansible_inventory"
 _ANSIBLE: Final = """\
 #!/bin/sh
 [ "$*" = --version ] || { echo "the lab only tells its version" >&2; exit 2; }
@@ -61,7 +64,10 @@ def lay_out(folder: Path, world: World, port: int, files: Iterable[ControllerFil
     }
     for path, content in private.items():
         _write(folder / path, content)
-    (folder / ANSIBLE).chmod(0o700)
+    listing = (folder / ANSIBLE).with_name("ansible-inventory")
+    _write(listing, f'#!/bin/sh\nexec {shlex.quote(sys.executable)} -m {_INVENTORY} "$@"\n')
+    for program in (folder / ANSIBLE, listing):
+        program.chmod(0o700)
     for file in files:
         if file.git:
             continue

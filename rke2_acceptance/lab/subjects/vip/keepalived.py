@@ -1,0 +1,42 @@
+"""`keepalived -t`, with the words and exit statuses of keepalived 2.2."""
+
+from __future__ import annotations
+
+import re
+from pathlib import PurePosixPath
+
+from rke2_acceptance.lab.tools.call import Call, UsageError
+
+
+async def keepalived(call: Call) -> int:
+    """Of its objections: a check that is tracked before it is defined, and an insecure one."""
+    if call.arguments[:2] != ("-t", "-f"):
+        raise UsageError("keepalived: the lab knows `-t -f FILE` only")
+    path = call.arguments[2]
+    if not call.files.has(path):
+        call.complain(f"Failed to find config file '{path}'")
+        return 4
+    text = re.sub(r"[#!].*", "", call.files.read(path).decode(errors="replace"))
+    rc, guarded = 0, "enable_script_security" in text
+    for found in re.finditer(r'vrrp_script\s+(\S+)\s*\{[^}]*?script\s+"?([^\s"]+)', text):
+        name, script = found[1], PurePosixPath(found[2])
+        way = [
+            call.files.entry(str(e)) for e in (script, *script.parents) if call.files.has(str(e))
+        ]
+        insecure = any(
+            each.owner != "root" or each.mode & (0o002 if each.group == "root" else 0o022)
+            for each in way
+        )
+        if re.search(rf"track_script\s*\{{[^}}]*{re.escape(name)}", text[: found.start()]):
+            call.complain(f"({path}) (VI_1) track script {name} not found, ignoring...")
+            rc = 5
+        elif not guarded:
+            said = (
+                "SECURITY VIOLATION - scripts are being executed but script_security not enabled."
+            )
+            call.complain(said + " There are insecure scripts." * insecure)
+            rc = 6
+        elif insecure:
+            call.complain(f"Disabling track script {name} due to insecure")
+            rc = 5
+    return rc

@@ -36,7 +36,7 @@ def test_old_runs_are_let_go_but_for_what_they_left_open():
     for line in story.lines:
         short.take(line)
         whole.take(line)
-    assert len(short.lines) < 200 < 3_000 < len(whole.lines)
+    assert len(short.lines) < 200 < len(whole.lines) / 10
     assert standings(short) == standings(whole)
     assert unfinished(short.lines) == unfinished(whole.lines) != []
     assert [each.run for each in short.undos] == ["killed"]

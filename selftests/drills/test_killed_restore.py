@@ -39,7 +39,7 @@ def both(tmp_path):
     with lab_and_runners(tmp_path, undo_outage=60) as (lab, runners):
         yield lab, runners
         runners.verify()
-        serving = [each for each in lab.world.etcd if lab.world.with_life(each).alive]
+        serving = [each for each in lab.world.etcd if lab.world.with_life(each).quorum]
         assert len(serving) <= 1, "a second cluster"
 
 

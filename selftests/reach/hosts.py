@@ -44,7 +44,6 @@ class SshHost:
     forwards: dict[tuple[str, int], int | asyncssh.ChannelOpenError | None] = field(
         default_factory=dict
     )
-    login_noise: bytes = b""
     runs_commands: bool = True
     takes_keys: bool = True
     answers_auth: bool = True
@@ -160,8 +159,8 @@ class _Server(asyncssh.SSHServer):
         command = process.command or ""
         if command.startswith(PREAMBLE):
             command = command.removeprefix(PREAMBLE)
-            process.stdout.write(host.login_noise + MARKER)
-            process.stderr.write(host.login_noise + MARKER)
+            process.stdout.write(MARKER)
+            process.stderr.write(MARKER)
         host.commands.append(command)
         task = asyncio.current_task()
         assert task is not None

@@ -164,3 +164,14 @@ def test_pages_that_never_end_are_silence_within_the_limit(kube: KubeStand) -> N
     answer = kube.get("/api/v1/pods", limit=0.4)
     assert isinstance(answer, Silence)
     assert 0.4 <= answer.seconds < 1.5
+
+
+def test_six_thousand_pods_are_read_without_what_nobody_judges() -> None:
+    def ask(path: str, _room: int) -> tuple[int, bytes]:
+        status, body = pages.ask(path, CAP)
+        env = f'"name": "a", "image": "b", "env": "{"x" * 4000}", "n"'
+        return status, body.replace(b'"n"', env.encode())
+
+    pages = Pages(*[500] * 12)
+    _, body = whole(ask, "/api/v1/pods", 16 << 20, slim=True)
+    assert json.loads(body)["items"] == [{"name": "a", "image": "b"}] * 6000

@@ -99,7 +99,11 @@ def test_with_workers_nothing_advises_a_restore_or_another_token(tmp_path):
 
 
 def test_a_password_of_a_pod_is_in_nothing_that_is_left(tmp_path):
-    spec = {"containers": [{"name": "a", "env": [{"name": "SMTP_USERPW", "value": "tulip"}]}]}
+    spec = {
+        "containers": [
+            {"name": "a", "image": "a", "env": [{"name": "SMTP_USERPW", "value": "tulip"}]}
+        ]
+    }
     merge = {"spec": spec, "metadata": {"annotations": {"mail": "tulip"}}}
     pod = {"kind": "Pod", "namespace": "kube-system", "name": "etcd-rke-cp01", "merge": merge}
     assert run(pass_all_before(tmp_path, Phase.D), "--gate=C.8,E.6", objects=[pod]).status == 0

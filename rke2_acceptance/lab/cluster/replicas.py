@@ -245,6 +245,9 @@ def _controlled_by(owner: Object) -> Object:
 def _numbers(owner: Object, there: int, ready: int, nodes: int) -> Object:
     generation = owner["metadata"].get("generation", 1)
     if owner["kind"] == "DaemonSet":
+        # The lab replaces no pod for its template: a rollout that a scenario began stays half done.
+        told = owner.get("status", {})
+        old = told.get("currentNumberScheduled", 0) - told.get("updatedNumberScheduled", 0)
         return {
             "currentNumberScheduled": there,
             "desiredNumberScheduled": nodes,
@@ -252,7 +255,7 @@ def _numbers(owner: Object, there: int, ready: int, nodes: int) -> Object:
             "numberReady": ready,
             "numberUnavailable": nodes - ready or None,
             "observedGeneration": generation,
-            "updatedNumberScheduled": there,
+            "updatedNumberScheduled": max(0, there - max(0, old)),
         }
     return {
         "availableReplicas": ready,

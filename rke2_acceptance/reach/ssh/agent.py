@@ -59,9 +59,13 @@ def agent_keys(limit: float) -> tuple[AgentKey, ...]:
     if not path:
         return ()
     try:
-        return Agent(path, limit).get_keys()
+        keys = Agent(path, limit).get_keys()
     except (OSError, paramiko.SSHException) as error:
         raise LinkError(
             f"the SSH agent at {path} (SSH_AUTH_SOCK) does not answer ({error}): check it with "
             "`ssh-add -l`"
         ) from None
+    for key in keys:
+        # Else paramiko offers a certificate's bare key.
+        key.public_blob = key.inner_key.public_blob if key.inner_key else None
+    return keys

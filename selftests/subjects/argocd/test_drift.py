@@ -172,3 +172,9 @@ def test_which_config_map_can_be_edited(item: ConfigMap | None, says: str) -> No
     why = why_not_edited(item, "settings")
     assert says in why
     assert bool(why) is bool(says)
+
+
+def test_a_self_heal_that_names_it_proves_that_the_drift_was_seen() -> None:
+    ours, named = course(), replace(SYNCING, drifted=(replace(TRACKED, namespace=""),))
+    assert ours.see(replace(HEALED, operation=named), BACK) == ()
+    assert ours.out_of_sync

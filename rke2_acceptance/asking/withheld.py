@@ -41,6 +41,6 @@ def _without(item: dict[str, Any]) -> dict[str, Any]:
             item[key] = {
                 name: each if name in _JUDGED else NOT_KEPT for name, each in item[key].items()
             }
-        else:
+        elif key != "data" or "metadata" in item:
             item[key] = NOT_KEPT
     return item

@@ -11,3 +11,9 @@ PREAMBLE: Final = (
     "export LC_ALL=C.UTF-8 LANGUAGE=C; "
     "echo rke2-acceptance:'answer'; echo rke2-acceptance:'answer' >&2; "
 )
+
+STATUS: Final = "\nrke2-acceptance:status "
+"""Where one command stands for several, it ends each one's answer; the exit status follows it."""
+AFTER_EACH: Final = (
+    "; printf '\\nrke2-acceptance:status %s\\n' $?; printf '\\nrke2-acceptance:status 0\\n' >&2; "
+)

@@ -231,6 +231,7 @@ def _document(world: World, port: int, *, scenario: bool, rtt: float) -> dict[st
         "tofu": plan.FACTS,
         **_proxmox(world),
         "group_vars": checkouts.NAMES,
+        "health": {"accept": world.trouble.accepted},
         "limits": limits,
     }
 

@@ -23,6 +23,7 @@ from rke2_acceptance.asking.requests import (
 )
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.reach import controller
+from rke2_acceptance.reach.bundles import bundle, is_short, unbundle
 from rke2_acceptance.reach.errors import LinkError
 from rke2_acceptance.reach.following import Following
 from rke2_acceptance.reach.kube.api import ApiLink, without_secret
@@ -94,6 +95,20 @@ class RemoteAsker:
                 self.note(first)
             self.note(answer)
         return answers
+
+    def ask_ahead(self, requests: Sequence[Request]) -> None:
+        """Fill the batch, with one command a host for all that is short."""
+        short: dict[str, list[HostCommand]] = {}
+        apart = []
+        for each in dict.fromkeys(requests):
+            if isinstance(each, HostCommand) and is_short(each):
+                short.setdefault(each.host, []).append(each)
+            else:
+                apart.append(each)
+        bundles = {bundle(each): each for each in short.values()}
+        self._answers.update(self._ask_now([*apart, *bundles]))
+        for whole, parts in bundles.items():
+            self._answers |= unbundle(self._answers.pop(whole), parts)
 
     def refresh(self, requests: Sequence[Request]) -> Mapping[Request, Answer]:
         """Forget what is known of these requests and ask them again."""

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Generator
 
 SESSION: Final = "rke2_acceptance.session.plugin"
-_FIXTURES: Final = ("cluster", "subjects", "drills", "short_lived", "hosts", "kube")
+_FIXTURES: Final = ("cluster", "subjects", "drills", "short_lived", "hosts", "kube", "health")
 _MARKERS: Final = (
     "nodes(*names): the roles or hosts on which a test that takes `host` runs",
     "drill: stops, moves, reboots, drains or restores something; needs --authorize",

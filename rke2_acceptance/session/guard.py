@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from contextlib import nullcontext
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 import pytest
 
+from rke2_acceptance.asking.requests import Response
 from rke2_acceptance.drills.locks import Refused, Stopped
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.session.marks import claim_of
@@ -63,6 +65,14 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
     finally:
         run.asker.hushed = False
         run.current.answers = run.asker.used()
+        if item.get_closest_marker("health_check"):
+            # Day after day, lists of everybody's objects: the findings say what was in them.
+            run.current.answers = [
+                replace(each, body=b"")
+                if isinstance(each, Response) and each.status == 200
+                else each
+                for each in run.current.answers
+            ]
         if seen := item.config.stash[INTERRUPTIONS].seen:
             item.session.shouldstop = f"interrupted by {seen}"
     run.current.called = True

@@ -16,6 +16,7 @@ from rke2_acceptance.session.guard import run_of
 from rke2_acceptance.session.interrupts import Interruptions
 from rke2_acceptance.session.marks import claim_of, gate_of, key_of, node_of
 from rke2_acceptance.session.order import (
+    adopting,
     attesting,
     collecting,
     dependencies,
@@ -98,6 +99,9 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 def pytest_collection_finish(session: pytest.Session) -> None:
     """Put the gates into the runbook's order, whatever any other plugin did to them."""
     widen.add_missing(session)
+    option = session.config.option
+    if option.adopt and CLUSTER in session.config.stash and not (option.plan or option.collectonly):
+        adopting.leave_the_measured(session, target.ledger(session.config).read())
     session.items[:] = selection.in_order(session.items)
     gates = [item for item in session.items if gate_of(item)]
     checks = collection.adopt(session)
@@ -167,12 +171,14 @@ def _admit(item: pytest.Item, run: Run) -> None:
         return
     phase = item.stash.get(outgrown.DURING, gate.phase)
     if run.phase is not phase:
-        item.config.hook.rke2_phase_starting(config=item.config, phase=phase.value.lower())
+        # A cluster that is adopted has all those phases behind it.
+        applied = run.selected[-1][0].phase if item.config.option.adopt else phase
+        item.config.hook.rke2_phase_starting(config=item.config, phase=applied.value.lower())
         run.begin_phase(phase)
         terminal.tell_notes(item.config, run)
     run.admit(gate, node)
     if run.recalls(gate):
-        run.statement()
+        adopting.state(run, gate)
         recalling.leave_out(item)
     dependencies.tell(item)
 

@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.inventory.statements import Statement
     from rke2_acceptance.reach.asker import RemoteAsker
+    from rke2_acceptance.session.arguments.adoption import Adopted
     from rke2_acceptance.session.changes.drills import Drilling
 
 
@@ -61,6 +62,7 @@ class Run:
     verdicts: dict[str, Verdict] = field(default_factory=dict)
     records: list[GateRecord] = field(default_factory=list)
     stated: dict[str, Statement] = field(default_factory=dict)
+    adoption: dict[str, Adopted] = field(default_factory=dict)
     kept: set[str] = field(default_factory=set)
     drilling: Drilling = field(init=False)
     life: Life = field(init=False)
@@ -188,6 +190,10 @@ class Run:
         assert self.current is not None
         gate = self.current.gate
         found = self.stated.get(gate.id) or self._stated_before.get(gate.id)
+        if adopted := self.adoption.get(gate.id):
+            found, self.current.facts["adopted"] = adopted.statement, adopted.details
+        elif gate.id not in self.stated and (details := self.fact(gate.id, "adopted")):
+            self.current.facts["adopted"] = details
         if found is None:
             raise attesting.missing(gate)
         self.current.attested = True
@@ -196,6 +202,8 @@ class Run:
 
     def recalls(self, gate: Gate) -> bool:
         """Whether it was done before this log existed, is stated so, and is not done now."""
+        if gate.id in self.adoption:
+            return gate.adoptable
         if not gate.recallable or self.drilling.means(gate):
             return False
         stated = gate.id in self.stated or gate.id in self._stated_before
@@ -263,8 +271,10 @@ class Run:
             if verdict.supersedes and self.identity is None:
                 # No later run may build on it; the rest of this phase may.
                 self._unidentified[attempt.key] = verdict
-            self._facts[attempt.key] = record.facts
-            self.write(Kind.GATE, identity=self.identity, **record.fields())
+            if verdict.supersedes:
+                self._facts[attempt.key] = record.facts
+        kind = Kind.CHECK if attempt.gate.own else Kind.GATE
+        self.write(kind, identity=self.identity, **record.fields())
         self.current = None
         return record
 
@@ -283,5 +293,5 @@ class Run:
         counts = Counter(map(str, self.verdicts.values()))
         found = {each.value: counts[each] for each in Verdict if counts[each]}
         self.write(Kind.RUN_END, status=status, verdicts=found)
-        if self.phase is not None:
+        if self.phase is not None or self.identity:
             self.anchor()

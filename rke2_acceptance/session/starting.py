@@ -21,7 +21,7 @@ from rke2_acceptance.inventory.installation import COMMAND, INSTALLED, PROGRAM
 from rke2_acceptance.session import target
 from rke2_acceptance.session.changes.drills import Drilling, seconds_of
 from rke2_acceptance.session.marks import claim_of, key_of, node_of
-from rke2_acceptance.session.order import attesting, recalling, selection
+from rke2_acceptance.session.order import adopting, attesting, recalling, selection
 from rke2_acceptance.session.run import Run
 from rke2_acceptance.session.state import CLUSTER
 
@@ -59,6 +59,8 @@ def of_session(
     except (LedgerError, pytest.UsageError) as error:
         target.drop_report(config)
         raise pytest.UsageError(str(error)) from None
+
+    run.adoption = config.stash.get(adopting.ADOPTION, {})
 
     def plan() -> Iterator[Section]:
         from rke2_acceptance.session.commands.dry_run import sections
@@ -123,7 +125,7 @@ def start(
         commit=suite_commit(),
         operator=operator,
         command=run.command,
-        gates=[key for gate, _, key in selected if not gate.own],
+        gates=[key for _, _, key in selected],
         nodes=run.nodes,
         report=report,
     )

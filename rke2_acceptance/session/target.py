@@ -13,6 +13,7 @@ from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.redaction import environment_secrets
 from rke2_acceptance.session.arguments import choice
 from rke2_acceptance.session.arguments.refusals import refuse_senseless, refuse_switches
+from rke2_acceptance.session.order import adopting
 from rke2_acceptance.session.order.selection import selection_name
 from rke2_acceptance.session.state import CLUSTER, SOURCE, TAKEN
 
@@ -68,6 +69,8 @@ def take(config: pytest.Config) -> None:
     """
     config.stash[TAKEN] = True
     environment_secrets.learn(os.environ)
+    if config.option.adopt or config.option.adopt_details:
+        adopting.select(config)
     refuse_senseless(config)
     lists = choice.only_lists(config)
     if not lists:

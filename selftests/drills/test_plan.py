@@ -85,7 +85,15 @@ def test_what_is_sent_is_what_was_planned(tmp_path: Path) -> None:
     log = log_lines(reports)
     told = Told(log)
     plan = [told.fill(block) for block in blocks(planned.text)]
-    assert differences([block.only(is_command) for block in plan], commands(reports)) == []
+    assert "(B.7, B.8: asked again first, if nodes have joined since)" in planned.text
+    again = {
+        f"{each['host']} $ {each.get('command')}"
+        for line in log
+        if line.get("gate") in {"B.7", "B.8"}
+        for each in line["evidence"]
+    }
+    unplanned = differences([block.only(is_command) for block in plan], commands(reports))
+    assert [each for each in unplanned if each.partition(": ")[2] not in again] == []
     names = {str(node.address): node.name for node in wetopi().nodes}
     for gate in ("C.5", "C.6", "F6-2", "F6-3", "F6-2R"):
         sent = [each for block in plan if block.of == gate for each in block.sent]

@@ -17,7 +17,7 @@ SUBJECTS = [
     f"subjects.{name}"
     for name in (
         *("nodes", "pods", "etcd", "vip", "control_plane", "workers", "preconditions"),
-        *("cilium", "argocd", "secrets", "ceph", "restore"),
+        *("cilium", "argocd", "secrets", "ceph", "restore", "health"),
     )
 ]
 BELOW = {

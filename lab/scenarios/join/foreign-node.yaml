@@ -1,6 +1,6 @@
 name: a node that the inventory has not carries the workers' label
 phase: d2
-expect: {D2.nodes: FAIL, D2.labels: FAIL}
+expect: {D2.nodes: FAIL, D2.labels: FAIL, D2.agents: FAIL}
 faults:
   - node-stranger: ubuntu
 objects:

@@ -48,6 +48,7 @@ RESTORE: Final = "F6-3"
 PLAN: Final = "F0.plan"
 APPLY: Final = "F0.apply"
 _RECALLABLE: Final = frozenset(gate.id for gate in gates.GATES if gate.recallable)
+_ADOPTABLE: Final = frozenset(gate.id for gate in gates.GATES if gate.adoptable)
 _PAST: Final = frozenset(
     gate.id
     for gate in gates.GATES
@@ -164,7 +165,7 @@ class Book:
         unidentified = record.identity is None and self.bound and not _not_of_the_cluster(record)
         if unidentified and record.verdict.satisfies:
             return
-        if _recalled(record) and _measured(self.records.get(record.key)):
+        if _recalled(record) and measured(self.records.get(record.key)):
             return
         self.void.pop(record.key, None)
         self.records[record.key] = record
@@ -191,11 +192,18 @@ def _not_of_the_cluster(record: GateRecord) -> bool:
 def _recalled(record: GateRecord) -> bool:
     """A statement that something was done before the log existed."""
     stated = record.verdict is Verdict.ATTESTED
-    return stated and record.gate in _RECALLABLE
+    return (stated and record.gate in _RECALLABLE) or (
+        bool(record.adopted) and record.gate in _ADOPTABLE
+    )
 
 
-def _measured(record: GateRecord | None) -> bool:
-    return record is not None and record.verdict in {Verdict.PASS, Verdict.FAIL, Verdict.UNKNOWN}
+def measured(record: GateRecord | None) -> bool:
+    """Whether the gate was really tried; release 0.1 logged some that were not as UNKNOWN."""
+    if record is None or record.summary.startswith(
+        ("skipped without", "the log knows of no restore")
+    ):
+        return False
+    return record.verdict in {Verdict.PASS, Verdict.FAIL, Verdict.UNKNOWN}
 
 
 def names_in(value: object) -> set[str]:

@@ -46,6 +46,8 @@ class Excerpt:
     def take(self, line: Line) -> None:
         """Take the next line in."""
         fields = {sys.intern(key): each for key, each in line.fields.items() if key != "evidence"}
+        if line.kind is Kind.CHECK:
+            fields.pop("facts", None)
         self._newest.append(Line(line.seq, line.at, line.run, line.kind, "", line.hash, fields))
         if self.most and len(self._newest) > self.most and self._newest[0].run != self.own:
             self.cut = True
@@ -63,7 +65,7 @@ class Excerpt:
         in_order = line.kind is Kind.GATE and said("gate") in _IN_ORDER
         if line.seq == 1 or line.kind is Kind.LATCH or in_order:
             self._lasting[line.seq] = run.ends, [line]
-        elif line.kind in {Kind.GATE, Kind.DEVIATION}:
+        elif line.kind in {Kind.GATE, Kind.CHECK, Kind.DEVIATION}:
             self._lasting[f"{said('gate')} {said('node')} {said('verdict')}"] = run.ends, [line]
         if line.kind is Kind.STEP:
             run.steps.append(line)

@@ -91,6 +91,18 @@ RESOURCES = (
         short=("app", "apps"),
         since=Phase.G,
     ),
+    Resource("HelmChart", "helmcharts", "helmchart", "helm.cattle.io/v1"),
+    Resource("CiliumIdentity", "ciliumidentities", "ciliumidentity", "cilium.io/v2", (), False),
+    *(
+        Resource(kind, f"{kind.lower()}s", kind.lower(), f"{group}/v1", namespaced=False)
+        for kind, group in (
+            ("APIService", "apiregistration.k8s.io"),
+            ("ETCDSnapshotFile", "k3s.cattle.io"),
+            ("MutatingWebhookConfiguration", "admissionregistration.k8s.io"),
+            ("ValidatingWebhookConfiguration", "admissionregistration.k8s.io"),
+            ("VolumeAttachment", "storage.k8s.io"),
+        )
+    ),
     Resource("Lease", "leases", "lease", "coordination.k8s.io/v1"),
     Resource("EndpointSlice", "endpointslices", "endpointslice", "discovery.k8s.io/v1"),
     Resource(

@@ -125,6 +125,7 @@ def control_plane(world: World, host: Host, *, bootstrap: bool) -> None:
     files.file(f"{TLS}/client-admin.key", lambda: pki.admin().key, 0o600)
     files.folder(f"{TLS}/etcd", 0o700)
     files.file(f"{TLS}/etcd/server-ca.crt", lambda: pki.etcd_ca.certificate)
+    files.file(f"{TLS}/request-header-ca.crt", lambda: pki.client_ca.certificate)
     files.file(f"{TLS}/etcd/peer-ca.crt", lambda: pki.etcd_ca.certificate)
     for name in ("client", "server-client", "peer-server-client"):
         _etcd_pair(world, host, name)

@@ -121,6 +121,8 @@ class Trouble:
     stays_cordoned: set[str] = field(default_factory=set)
     clinging_taints: set[str] = field(default_factory=set)
     idle: set[tuple[str, str, str]] = field(default_factory=set)
+    certificate_days: dict[str, int] = field(default_factory=dict)
+    accepted: list[dict[str, str]] = field(default_factory=list)
     policy_delay: float = 0.0
     stale_leases: dict[str, float] = field(default_factory=dict)
     journal: dict[str, list[Murmur]] = field(default_factory=dict)

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.inventory.preamble import PREAMBLE
+from rke2_acceptance.inventory.preamble import AFTER_EACH, PREAMBLE, STATUS
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.shell.interpreter import Shell
 from rke2_acceptance.lab.shell.streams import Stdin, Streams
@@ -79,7 +79,13 @@ class CommandLog:
 
 
 async def run(
-    world: World, host: Host, line: str, log: CommandLog, stdin: Stdin | None = None
+    world: World,
+    host: Host,
+    line: str,
+    log: CommandLog,
+    stdin: Stdin | None = None,
+    *,
+    shell: Shell | None = None,
 ) -> AsyncIterator[Chunk | Ended]:
     """The command's output and, last, how it ended.
 
@@ -88,11 +94,11 @@ async def run(
     """
     rc: int | None = None
     mysteries: list[str] = []
-    shell = Shell.login(world, host, layout.USER)
+    fresh, shell = shell is None, shell or Shell.login(world, host, layout.USER)
     try:
         # Scenarios and the log speak of the command behind the preamble.
         sent, line = line, line.removeprefix(PREAMBLE)
-        for piece in await _logged_in(shell, sent):
+        for piece in await _logged_in(shell, sent) if fresh else ():
             yield piece
         reply = next((r for r in world.replies if r.answers_host(host.name, line)), None)
         if reply is not None:
@@ -120,6 +126,29 @@ async def run(
         yield Ended(rc)
     finally:
         log.write(host.name, line, rc, mysteries)
+
+
+async def run_each(
+    world: World, host: Host, line: str, log: CommandLog, stdin: Stdin
+) -> AsyncIterator[Chunk | Ended]:
+    """The same; of a bundle of commands, a scenario may answer each by itself."""
+    if AFTER_EACH not in line:
+        async for piece in run(world, host, line, log, stdin):
+            yield piece
+        return
+    shell, streams = Shell.login(world, host, layout.USER), Streams()
+    for piece in await _logged_in(shell, line):
+        yield piece
+    for command in line.split(AFTER_EACH)[:-1]:
+        async for piece in run(world, host, command, log, shell=shell):
+            if isinstance(piece, Ended):
+                streams.out += f"{STATUS}{piece.rc}\n".encode()
+                streams.err += f"{STATUS}0\n".encode()
+            else:
+                (streams.err if piece.error else streams.out).extend(piece.data)
+    for piece in _taken(streams):
+        yield piece
+    yield Ended(0)
 
 
 async def _logged_in(shell: Shell, sent: str) -> list[Chunk]:

@@ -15,7 +15,7 @@ from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.host import Link, Ssh
 from rke2_acceptance.lab.model.world import API_PORT, SSH_PORT, Door, World
 from rke2_acceptance.lab.replies import Cut
-from rke2_acceptance.lab.shell.commands import CommandLog, Ended, LinkCut, run
+from rke2_acceptance.lab.shell.commands import CommandLog, Ended, LinkCut, run_each
 from rke2_acceptance.lab.shell.streams import Stdin
 from rke2_acceptance.lab.ssh.keys import host_key, user_key
 from rke2_acceptance.lab.ssh.pipes import Mute, Stream, pair
@@ -261,7 +261,7 @@ class Fleet:
         ended = Ended(255)
         try:
             stdin = Stdin(source=_received(process))
-            async for piece in run(self.stage.world, host, line, self._log, stdin):
+            async for piece in run_each(self.stage.world, host, line, self._log, stdin):
                 if isinstance(piece, Ended):
                     ended = piece
                     continue

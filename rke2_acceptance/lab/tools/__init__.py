@@ -44,6 +44,7 @@ _FAMILIES = {
         "which",
     ),
     "subjects.vip.keepalived": ("keepalived",),
+    "subjects.health.tools": ("ionice", "nice", "openssl", "timedatectl"),
     "tools.ip": ("ip",),
     "subjects.nodes.journalctl": ("journalctl",),
     "subjects.ceph.kernel": ("arping", "sysctl"),

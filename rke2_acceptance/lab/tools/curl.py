@@ -15,6 +15,7 @@ from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.filesystem import FileError
 from rke2_acceptance.lab.model.pki import client_of
 from rke2_acceptance.lab.model.world import API_PORT, SUPERVISOR_PORT, Door
+from rke2_acceptance.lab.subjects.health.tools import etcd_metrics
 from rke2_acceptance.lab.tools.call import split
 
 if TYPE_CHECKING:
@@ -123,6 +124,8 @@ async def _fetch(call: Call, options: Options, url: str) -> Answer:
     parsed = urlsplit(url if "://" in url else f"http://{url}")
     address, port = parsed.hostname or "", parsed.port or (443 if parsed.scheme == "https" else 80)
     limit = float(options.get("-m", "--max-time") or options.get("--connect-timeout") or 127)
+    if url == "http://127.0.0.1:2381/metrics" and "etcd" in call.host.processes:
+        return Answer(200, etcd_metrics())
     client = _client(call, options)
     trust = _trust(call, options)
     host = await _connect(call, address, port, limit)

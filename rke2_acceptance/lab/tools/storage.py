@@ -110,6 +110,8 @@ async def df(call: Call) -> int:
         "used": ("Used", str((TOTAL - free) // unit)),
         "avail": ("Avail", str(free // unit)),
         "pcent": ("Use%", f"{100 - 100 * free // TOTAL}%"),
+        "itotal": ("Inodes", "12902400"),
+        "iavail": ("IFree", "12655109"),
         "target": ("Mounted on", "/"),
     }
     wanted = (options.get("--output") or ",".join(cells)).split(",")

@@ -67,5 +67,5 @@ def agent_keys(limit: float) -> tuple[AgentKey, ...]:
         ) from None
     for key in keys:
         # Else paramiko offers a certificate's bare key.
-        key.public_blob = key.inner_key.public_blob if key.inner_key else None
+        key.public_blob = getattr(vars(key).get("inner_key"), "public_blob", None)
     return keys

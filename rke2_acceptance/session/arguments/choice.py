@@ -41,7 +41,7 @@ def named(config: pytest.Config) -> bool:
     """Whether the command line itself speaks of a cluster."""
     option = config.option
     texts = (option.inventory, option.clear_latch, option.release_lock, option.authorize)
-    switches = (option.lab, option.scenario, option.ping, option.plan, option.gate)
+    switches = (option.lab, option.scenario, option.ping, option.plan, option.gate, option.adopt)
     return any(switches) or any(text is not None for text in texts)
 
 

@@ -15,6 +15,7 @@ from rke2_acceptance.drills.availability.sampler import Sampler
 from rke2_acceptance.drills.availability.watch import Watch
 from rke2_acceptance.drills.context import DrillContext
 from rke2_acceptance.drills.locks import Locks, Refused, Stopped
+from rke2_acceptance.gates import Phase
 from rke2_acceptance.inventory.verdicts import Undecided, Verdict
 from rke2_acceptance.reach.copying import Copy
 from rke2_acceptance.reach.stream import Streamer
@@ -96,6 +97,8 @@ class Drilling:
             NotRun: UNAUTHORIZED, with how to authorize it.
             Interrupted: somebody stopped the countdown before the first change.
         """
+        if not self.name and gate.phase is Phase.F6 and self.run.counting.running:
+            raise NotRun(Verdict.BLOCKED, "F6 is for a cluster without workers; this one has some")
         if not self.name:
             raise NotRun(Verdict.UNAUTHORIZED, "a drill; authorize it by name: --authorize=NAME")
         if self._given is None:

@@ -121,6 +121,8 @@ def _claim(item: pytest.Item) -> Gate:
 
 def _name(item: pytest.Item) -> str:
     """`checks/test_time.py::test_in_sync`, with its parameters but for the host."""
+    if marker := item.get_closest_marker("health_check"):
+        return str(marker.args[0])
     name, _, parameters = item.nodeid.partition("::")[2].removesuffix("]").partition("[")
     if host := host_of(item):
         parameters = f"-{parameters}-".replace(f"-{host}-", "-", 1)[1:-1]

@@ -8,9 +8,11 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.asking.requests import KUBERNETES, ApiGet, HostCommand, TcpProbe, line_of
 from rke2_acceptance.drills.placeholders import shown
 from rke2_acceptance.drills.plan import Asked, Remark
-from rke2_acceptance.session.commands.dry_run import sections
-from rke2_acceptance.session.marks import CHECK, key_of
+from rke2_acceptance.gates import COVERS, below
+from rke2_acceptance.session.commands.dry_run import Section, sections
+from rke2_acceptance.session.marks import CHECK, gate_of, key_of
 from rke2_acceptance.session.state import CLUSTER
+from rke2_acceptance.subjects.health.questions import questions
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -19,7 +21,6 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.asking.requests import Request
     from rke2_acceptance.drills.plan import Entry
-    from rke2_acceptance.session.commands.dry_run import Section
 
 _AT_ONCE: Final = "at once, when the phase begins"
 _OPEN: Final = "  "
@@ -42,12 +43,20 @@ def lines(config: pytest.Config, items: Sequence[pytest.Item]) -> Iterator[str]:
     sent = 0
     yield ""
     yield from _LEGEND
-    for section in sections(config.stash[CLUSTER], items):
+    if config.option.adopt:
+        stated = [item for item in items if (gate := gate_of(item)) and gate.adoptable]
+        items = [item for item in items if item not in stated]
+        yield f"stated, and not run: {', '.join(map(key_of, stated))}"
+    health = [item for item in items if item.get_closest_marker("health_check")]
+    batch = (
+        [Section(None, "health", questions(config.stash[CLUSTER]), whole=False)] if health else []
+    )
+    for section in (*sections(config.stash[CLUSTER], items), *batch):
         yield ""
         yield from _section(section)
         asked = (entry for entry in section.entries if isinstance(entry, Asked))
         sent += len(section.batch) + sum(len(entry.requests) for entry in asked)
-    if checks := [key_of(item) for item in items if CHECK in item.stash]:
+    if checks := [key_of(item) for item in items if CHECK in item.stash and item not in health]:
         yield ""
         yield "checks of your own: a plan does not run them, and cannot know what they will ask"
         yield from (f"  {key}" for key in checks)
@@ -60,6 +69,8 @@ def _section(section: Section) -> Iterator[str]:
     yield f"{section.key}  {gate.title}" if gate else section.key
     if gate and gate.authorized:
         yield f"  only with --authorize=NAME (runbook: {gate.section})"
+        if again := [each for each in COVERS if each in below(gate.id)]:
+            yield f"  ({', '.join(again)}: asked again first, if nodes have joined since)"
     if section.batch:
         if gate:
             yield f"  {_AT_ONCE}:"

@@ -5,17 +5,20 @@ from __future__ import annotations
 import shlex
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.gates import Phase, about_cluster, lookup, of_phase
+from rke2_acceptance.applylog.counting.book import RESTORE, measured
+from rke2_acceptance.gates import Phase, about_cluster, below, carries, lookup, of_phase
 from rke2_acceptance.inventory.installation import COMMAND
+from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report import advice
+from rke2_acceptance.session.order import deviations
 from rke2_acceptance.session.order.prerequisites import in_short, missing, names_needed, unsatisfied
+from rke2_acceptance.subjects.nodes.identity import Identity
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from rke2_acceptance.gates import Gate
     from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.inventory.verdicts import Verdict
     from rke2_acceptance.session.run import Run
 
 
@@ -31,17 +34,12 @@ def why(run: Run, gate: Gate, node: Node | None, *, recalled: bool) -> str | Non
     counting, standing = run.counting, run.standing
     if gate.authorized and not recalled and (frozen := run.ledger.read().owed.frozen):
         return f"{frozen[0].summary}; do NOT retry: no drill runs until the cluster is seen whole"
-    needed = [
-        key
-        for key in names_needed(gate, node, run.cluster)
-        if counting.bars(lookup(key.partition("[")[0])) and not (recalled and key in gate.after)
-    ]
+    needed = _needed(run, gate, node, recalled=recalled)
     if lacking := unsatisfied(needed, standing):
         said = f"needs {in_short(missing(lacking, standing))}"
         if run.no_identity and any(about_cluster(key.partition("[")[0]) for key in lacking):
             return f"{said}; earlier verdicts do not count: {run.no_identity}"
-        running = counting.running
-        return _typed(run, said, first_of_all(gate, node, run.cluster, standing, running=running))
+        return _advised(run, gate, node, said)
     # A look at the grown cluster harms nothing, and tells what is wrong with the new nodes.
     lapsed = [each for each in map(counting.standing, needed) if run.identity or each.fallen]
     lapsed = [each for each in lapsed if each.remark and not each.outgrown]
@@ -52,6 +50,31 @@ def why(run: Run, gate: Gate, node: Node | None, *, recalled: bool) -> str | Non
         options = [] if cause.authorized else advice.options([cause], whole=False)
         return _typed(run, f"needs {each.key} ({each.remark or standing.get(each.key)})", options)
     return None
+
+
+def _needed(run: Run, gate: Gate, node: Node | None, *, recalled: bool) -> list[str]:
+    counting, keys = run.counting, names_needed(gate, node, run.cluster)
+    if gate.phase is Phase.F and deviations.before_w(run):
+        keys = [key for key in keys if not key.startswith("W-")]
+        keys += names_needed(lookup("W-1"), None, run.cluster)
+    then = [key for key in gate.after if recalled and not (run.adoption and carries(key))]
+    return [key for key in keys if counting.bars(lookup(key.partition("[")[0])) and key not in then]
+
+
+def _advised(run: Run, gate: Gate, node: Node | None, said: str) -> str:
+    log, standing = run.ledger.read(), run.standing
+    red = any(standing.get(each) is Verdict.FAIL and about_cluster(each) for each in below(gate.id))
+    if advice.adoption(log) and not red and not run.adoption:
+        found, cilium = Identity(run.cluster, run.asker).in_short()
+        said = f"this cluster runs already ({found}), and this log has not seen it applied"
+        return _typed(run, said, advice.adoption(log, cilium=cilium))
+    options = first_of_all(gate, node, run.cluster, standing, running=log.now.running)
+    restored = RESTORE in standing and (
+        standing[RESTORE].satisfies or measured(log.now.records.get(RESTORE))
+    )
+    if log.now.running and not (options or red or restored) and RESTORE in below(gate.id):
+        return advice.OF_F6
+    return _typed(run, said, options)
 
 
 def _typed(run: Run, said: str, options: list[str]) -> str:

@@ -40,6 +40,9 @@ def pytest_collection(session: pytest.Session) -> Generator[None, object, object
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     """Leave out a file that has nothing but gates, and none of the chosen ones."""
     option = config.option
+    if collection_path == SUITE / "tests" / "health":
+        # The runbook has no such phase: it runs only when it is asked for.
+        return "health" not in option.markexpr or None
     ours = collection_path.suffix == ".py" and collection_path.is_relative_to(SUITE / "tests")
     if not ours or option.with_prerequisites:
         return None
@@ -50,4 +53,8 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     text = collection_path.read_text("utf-8", "replace")
     decided = re.findall(r'@gate\("([^"]+)"\)', text)
     plain = decided and len(decided) == text.count("def test_") and "mark." not in text
-    return True if wanted and plain and set(wanted).isdisjoint(decided) else None
+    return (
+        True
+        if (wanted or option.markexpr == "health") and plain and set(wanted).isdisjoint(decided)
+        else None
+    )

@@ -5,13 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.applylog.record import Kind
-from rke2_acceptance.gates import passed_over
+from rke2_acceptance.gates import Phase, passed_over
 from rke2_acceptance.session.order.prerequisites import keys, missing
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from rke2_acceptance.gates import Phase
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.inventory.verdicts import Verdict
     from rke2_acceptance.session.run import Run
@@ -19,9 +18,17 @@ if TYPE_CHECKING:
 
 def tell(run: Run, phase: Phase) -> None:
     """Record that it is, and note it."""
-    if why := out_of_order(phase, run.cluster, run.standing):
+    why = out_of_order(phase, run.cluster, run.standing)
+    if phase is Phase.F and before_w(run):
+        why = "phase F is decided before W: the adopted cluster's workers have not been drilled yet"
+    if why:
         run.write(Kind.DEVIATION, gate=phase.value, deviation=why)
         run.notes.append(f"deviation: {why}")
+
+
+def before_w(run: Run) -> bool:
+    """Whether F stands on D2: on an adopted cluster a look at Ceph waits for no drain or reboot."""
+    return run.counting.adopted and "W-1" not in run.standing
 
 
 def out_of_order(phase: Phase, cluster: Cluster, standing: Mapping[str, Verdict]) -> str:

@@ -58,8 +58,8 @@ def keys(gate: Gate, cluster: Cluster) -> list[str]:
 
 
 def satisfies(key: str, verdict: Verdict) -> bool:
-    """Whether that verdict is an answer to the gate of this key."""
-    return lookup(key.partition("[")[0]).satisfied_by(verdict)
+    """Whether that verdict can answer the gate of this key; whether it does, `Counting` says."""
+    return lookup(key.partition("[")[0]).satisfied_by(verdict, adopted=True)
 
 
 def in_short(absent: Iterable[str]) -> str:

@@ -106,6 +106,8 @@ def _place(item: pytest.Item) -> tuple[int, int]:
 
 def selection_name(config: pytest.Config) -> str:
     """A short file-name-safe name of what was selected: `gate_c`, `C.1`, `all`."""
+    if config.getoption("adopt"):
+        return "adopt"
     source = ",".join(config.getoption("gate")) or config.getoption("markexpr") or "all"
     safe = "".join(char if char.isalnum() or char in "._-" else "-" for char in source)
     return "-".join(part for part in safe.split("-") if part)[:60] or "all"

@@ -117,13 +117,11 @@ class GateReport:
             self._config.stash[REPORT_TROUBLE].append(str(error))
             return
         (mine,) = (each for each in history.runs(log.lines) if each.id == run.ledger.run)
-        own = {key for gate, _, key in run.selected if gate.own}
-        checks = [_redacted(each) for each in run.records if each.key in own]
         undecided = len(run.selected) - len(run.verdicts)
         prefix.append(
             element(
                 "div",
-                fragments.strip([*mine.records, *checks], undecided=undecided),
+                fragments.strip(mine.records, undecided=undecided),
                 fragments.notes(run.notes),
                 fragments.run_header(run_parts.header_of(mine)),
                 definition_of_done.folded(done.of(log)),

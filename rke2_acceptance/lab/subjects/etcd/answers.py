@@ -84,6 +84,8 @@ def status(cluster: EtcdCluster, member: Member) -> dict[str, object]:
     if not leader:
         answer["errors"] = ["etcdserver: no leader"]
     answer |= {"dbSizeInUse": 2310144, "storageVersion": "3.6.0", "dbSizeQuota": 2147483648}
+    if cluster.filled:
+        answer |= dict.fromkeys(("dbSize", "dbSizeInUse"), 2147483648 * cluster.filled // 100)
     if member.learner:
         answer["isLearner"] = True
     return answer | {"downgradeInfo": {}}

@@ -59,6 +59,7 @@ class EtcdCluster:
     objects: Store | None = None
     leaderless: bool = False
     led_by: str = ""
+    filled: int = 0
 
     @property
     def voters(self) -> list[Member]:

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.model import actions, journal, layout
 from rke2_acceptance.lab.model.filesystem import FileError
+from rke2_acceptance.lab.subjects.health.tools import certificate_check
 from rke2_acceptance.lab.subjects.restore.etcd_snapshot import etcd_snapshot
 from rke2_acceptance.lab.subjects.restore.reset import ClusterReset
 from rke2_acceptance.lab.subjects.secrets.encryption import status
@@ -25,6 +26,8 @@ async def rke2(call: Call) -> int:
         call.say("go version go1.26.8")
         return 0
     command, words = (call.arguments or ("",))[0], list(call.arguments[1:])
+    if call.arguments == ("certificate", "check", "--output", "json"):
+        return certificate_check(call)
     if command == "server":
         return await _server(call, words)
     if command in ("etcd-snapshot", "secrets-encrypt"):

@@ -189,6 +189,7 @@ def _agent(world: World, node: str) -> Object:
         "cluster": {"ciliumHealth": {"state": "Ok"}, "self": f"default/{node}"},
         "controllers": [],
         "hubble": {"state": "Ok"},
+        "ipam": {"status": "IPv4: 5/254 allocated from 10.42.0.0/24, "},
         "kubernetes": {"state": "Ok", "msg": "1.36 (v1.36.3+rke2r1) [linux/amd64]"},
         "kvstore": dict(_DISABLED),
     }

@@ -1,0 +1,60 @@
+"""What has counted since some start, and how much of it falls into the last 24 hours."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+from math import ceil
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from rke2_acceptance.applylog.record import GateRecord
+
+DAY: Final = timedelta(hours=24)
+_BY_DRILLS: Final = frozenset({"H9", "H17"})
+"""Each drill may cause one election, and start each container once more."""
+_EVERY_OTHER: Final = "*"
+"""A counter of this name stands for all that are left out, because they are zero."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Reading:
+    value: int
+    at: datetime
+    drills: int
+    rises: tuple[tuple[datetime, int], ...] = ()
+
+
+@dataclass(slots=True)
+class Counters:
+    """The readings in the log (`facts.counters`), whoever made them; `drills` were begun so far."""
+
+    drills: int = 0
+    _last: dict[tuple[str | None, str], dict[str, _Reading]] = field(default_factory=dict)
+
+    def read(self, check: GateRecord) -> None:
+        """Take a check's readings in."""
+        pairs, now = check.facts.get("counters"), {}
+        key = check.identity, check.gate
+        for pair in pairs if isinstance(pairs, list) else ():
+            match pair:
+                case [str(name), int(value)]:
+                    now[name] = self._next(key, name, value, check.started)
+        self._last[key] = now if _EVERY_OTHER in now else self._last.get(key, {}) | now
+
+    def growth(self, key: tuple[str | None, str], name: str, value: int, at: datetime) -> int:
+        """By how much a counter of this cluster and check has grown; 0 at its first reading."""
+        return sum(rise for _, rise in self._next(key, name, value, at).rises)
+
+    def _next(self, key: tuple[str | None, str], name: str, value: int, at: datetime) -> _Reading:
+        known = self._last.get(key, {})
+        if (last := known.get(name) or known.get(_EVERY_OTHER)) is None:
+            return _Reading(value, at, self.drills)
+        # One that fell has begun at zero; of a longer time than a day, a day's share counts.
+        rise = value - last.value if value >= last.value else value
+        rise -= self.drills - last.drills if key[1] in _BY_DRILLS else 0
+        rise = ceil(rise * (DAY / max(DAY, at - last.at)))
+        rises = tuple(
+            each for each in (*last.rises, (at, rise)) if each[1] > 0 and at - each[0] < DAY
+        )
+        return _Reading(value, at, self.drills, rises)

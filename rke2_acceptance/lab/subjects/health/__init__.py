@@ -1,0 +1,1 @@
+"""What only a health run asks for."""

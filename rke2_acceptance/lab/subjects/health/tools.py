@@ -1,0 +1,71 @@
+"""The programs that a health run calls on a node, and etcd's metrics."""
+
+from __future__ import annotations
+
+import json
+from datetime import timedelta
+
+from cryptography import x509
+
+from rke2_acceptance.lab.model.filesystem import FileError
+from rke2_acceptance.lab.tools.call import Call, UsageError
+
+
+def certificate_check(call: Call) -> int:
+    """`rke2 certificate check --output json`, with some of its rows."""
+    names = ["client-kubelet", "serving-kubelet"]
+    if call.files.has("/var/lib/rancher/rke2/server/tls"):
+        names += ["client-admin", "serving-kube-apiserver", "peer-server-client"]
+    days = call.world.trouble.certificate_days.get(call.host.name, 364)
+    status = "OK" if days > 120 else "WARNING" if days > 0 else "EXPIRED"
+    end = f"{call.world.now() + timedelta(days=days):%Y-%m-%dT%H:%M:%SZ}"
+    rows = [{"Filename": f"{each}.crt", "ExpiryTime": end, "Status": status} for each in names]
+    call.say(json.dumps({"Certificates": rows}))
+    return 0
+
+
+def etcd_metrics() -> str:
+    """Of a member with a fast disk."""
+    lines = [
+        f'etcd_disk_{name}_duration_seconds_bucket{{le="{bound}"}} {count}'
+        for name in ("backend_commit", "wal_fsync")
+        for bound, count in ((0.002, 7100), (0.004, 9950), (0.008, 9999), ("+Inf", 10000))
+    ]
+    lines += ["etcd_server_leader_changes_seen_total 1", "etcd_server_slow_apply_total 0"]
+    return "\n".join([*lines, ""])
+
+
+async def openssl(call: Call) -> int:
+    """`s_client` to the node's own supervisor, and `x509 -noout -enddate [-in FILE]`."""
+    if call.arguments[:1] == ("s_client",):
+        if "supervisor" not in call.host.processes:
+            return 1
+        call.write(call.world.pki.serving(call.host.name, ("127.0.0.1",)).certificate)
+        return 0
+    if call.arguments[:3] != ("x509", "-noout", "-enddate"):
+        raise UsageError("openssl: the lab tells when a certificate ends, and no more")
+    try:
+        path = call.arguments[4:]
+        text = call.files.read(path[0], call.user) if path else await call.streams.stdin.read()
+        end = x509.load_pem_x509_certificate(text).not_valid_after_utc
+    except (FileError, ValueError):
+        call.complain("Unable to load certificate")
+        return 1
+    call.say(f"notAfter={end:%b %e %H:%M:%S %Y} GMT")
+    return 0
+
+
+async def timedatectl(call: Call) -> int:
+    """A clock that a fault has set is not synchronized."""
+    if call.arguments != ("show", "-p", "NTPSynchronized", "--value"):
+        raise UsageError("timedatectl: the lab shows NTPSynchronized only")
+    call.say("no" if call.host.clock_offset else "yes")
+    return 0
+
+
+async def nice(call: Call) -> int:
+    """`nice -n N COMMAND…`: the lab has no priorities."""
+    return await call.shell.execute(call.arguments[2:], call.streams)
+
+
+ionice = nice

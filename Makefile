@@ -41,6 +41,7 @@ machines: .venv/.stamp ## as root on Linux: build the machines lab, run what it 
 
 bench: .venv/.bench ## round trips, milliseconds and memory on 6, 24 and 100 nodes, beside testinfra's backends and ansible
 	@.ci/step 'benchmark' $(python) -m bench
+	@.ci/step 'a health run' $(python) -m bench.health
 
 docs: .venv/.stamp ## write docs/gates.md, docs/limits.md and docs/coverage.md from the code
 	@.ci/step 'docs/gates.md' $(python) docs/gate_list.py

@@ -130,7 +130,7 @@ class Stand:
 
 
 @contextmanager
-def stand(nodes: int, round_trip: float) -> Iterator[tuple[Stand, RelayProcess]]:
+def stand(nodes: int, round_trip: float, phase: str = "d2") -> Iterator[tuple[Stand, RelayProcess]]:
     """Start a lab of that size that is so many seconds away, and a relay; end both on leaving.
 
     Raises:
@@ -147,7 +147,7 @@ def stand(nodes: int, round_trip: float) -> Iterator[tuple[Stand, RelayProcess]]
         )
         stack.enter_context(lab)
         ready = _answer(lab)
-        _tell(lab, {"apply": "d2"})
+        _tell(lab, {"apply": phase})
         relay = RelayProcess(int(ready["port"]))
         stack.callback(relay.close)
         built = _behind(Path(ready["inventory"]), relay.port)

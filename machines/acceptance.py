@@ -34,6 +34,7 @@ from machines.expectations import (
     BEFORE_B,
     BEFORE_SECRET,
     EXPECTATIONS,
+    HEALTH,
     HEALTHY,
     IN_ETCD,
     IN_TURN,
@@ -172,6 +173,8 @@ class Acceptance:
         with self.score.step("joined: phase D and D2's real part PASS, exit 0"):
             self._all_pass("joined", JOINED)
             suite.record_unasked(reports, UNASKED_D2)
+        with self.score.step(f"health: {HEALTH}"):
+            self._expect(HEALTH, reports=self._copy("health"))
         with self.score.step("drain and reboot of workers: every gate PASS, exit 0"):
             self._all_pass("workers-w", ("-m", "gate_w", AUTHORIZED))
         with self.score.step("the saved plan of the gateway's leg: PASS, its apply ATTESTED"):

@@ -77,7 +77,7 @@ def run(selection: Sequence[str], *, reports: Path, output: Path, **env: str) ->
     verdicts = {
         f"{line['gate']}[{line['node']}]" if line.get("node") else line["gate"]: line["verdict"]
         for line in lines
-        if line.get("kind") == "gate"
+        if line.get("kind") in {"gate", "check"}
     }
     return SuiteRun(done.returncode, verdicts, lines, done.stdout)
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from . import (
     agent,
+    certificate_check,
     client,
     container,
     crictl,
@@ -99,6 +100,7 @@ _COMMANDS: Final[dict[str, Callable[[Sequence[str]], int]]] = {
     "agent": _agent,
     "etcd-snapshot": snapshots.command,
     "secrets-encrypt": encryption.command,
+    "certificate": certificate_check.command,
     "crictl": crictl.command,
     "run-container": container.command,
     "in-container": in_container.command,

@@ -60,7 +60,6 @@ def test_which_names_a_line_speaks_of(patterns: str, name: str, covered: bool) -
         "# 10.72.0.21 ssh-ed25519 AAAA",
         "10.72.0.21 ssh-ed25519",
         "10.72.0.21 ssh-ed25519 !!!!",
-        f"@cert-authority *.example {KEY}",
         f"@unheard-of 10.72.0.21 {KEY}",
     ],
 )

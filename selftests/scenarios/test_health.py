@@ -94,11 +94,11 @@ GROUPS = [
             ),
             "argocd/a: OutOfSync",
         ),
-        "H29": (fault("encryption", state="disabled"), "rke-cp0"),
+        "H29": (fault("encryption", enabled=False), "rke-cp0"),
     },
     {
         "H4": (fault("ops-kubeconfig-expired"), "the kubeconfig: expired"),
-        "H8": (fault("etcd-member-down", node="rke-cp03"), "rke-cp03"),
+        "H8": (fault("etcd-member-down", node="rke-cp03"), "gives no status"),
     },
 ]
 
@@ -125,7 +125,7 @@ def test_all_is_well_and_twice_the_same(tmp_path):
     assert not [line for line in log_lines(tmp_path) if line["kind"] in {"gate", "step"}]
 
 
-@pytest.mark.parametrize("group", GROUPS)
+@pytest.mark.parametrize("group", [pytest.param(each, id=min(each)) for each in GROUPS])
 def test_what_is_not_well_is_named(tmp_path, group):
     _, rows = health(tmp_path, *(part for part, _ in group.values()))
     missed = {

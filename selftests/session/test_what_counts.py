@@ -81,7 +81,7 @@ def test_a_restore_by_hand_is_noticed(tmp_path):
     ended = run(tmp_path, "--gate=D2.labels", objects=objects)
     assert verdicts(tmp_path)["D2.labels"] == "BLOCKED"
     assert "etcd was restored outside this log" in ended.text
-    assert status(tmp_path)[-1].startswith("next: pytest -m gate_0")
+    assert status(tmp_path)[-1].startswith("next: pytest -m gate_b")
     assert "authorize" not in ended.text
 
 

@@ -35,9 +35,10 @@ def test_every_gate_of_b_and_c_has_one_body() -> None:
 @pytest.mark.parametrize("gate", READ_ONLY)
 def test_a_healthy_cluster_passes(gate: str) -> None:
     decided = decide(healthy(), gate, node_for(gate))
-    assert (decided.verdict, decided.waited) == ("PASS", 10.0 * ("vip.holding" in gate.asks)), (
-        decided.text
-    )
+    assert (decided.verdict, decided.waited) == (
+        "PASS",
+        10.0 * ("vip.holding" in lookup(gate).asks),
+    ), decided.text
 
 
 @pytest.mark.parametrize("gate", [gate for gate in READ_ONLY if gate.startswith("B.")])
@@ -61,7 +62,9 @@ def test_what_is_declared_is_sent_and_what_follows_is_in_the_plan(gate: str) -> 
     entry, node = lookup(gate), node_for(gate)
     declared = set(requests_of(entry, world.cluster.node(node) if node else None, world.cluster))
     decide(world, gate, node)
-    assert len(world.sent) == len(set(world.sent)) or "vip.holding" in gate.asks, "it is watched"
+    assert len(world.sent) == len(set(world.sent)) or "vip.holding" in lookup(gate).asks, (
+        "it is watched"
+    )
     assert set(world.sent) == declared | set(follow_ups(entry, world))
 
 

@@ -47,6 +47,9 @@ def why(run: Run, gate: Gate, node: Node | None, *, recalled: bool) -> str | Non
         lapsed += counting.unsure_below(gate)
     for each in lapsed:
         cause = lookup(each.fallen.gate) if each.fallen else each.gate
+        if gate.id == f"{cause.id}R" and not gate.authorized:
+            # It asks the very question again.
+            continue
         options = [] if cause.authorized else advice.options([cause], whole=False)
         return _typed(run, f"needs {each.key} ({each.remark or standing.get(each.key)})", options)
     return None
@@ -57,6 +60,9 @@ def _needed(run: Run, gate: Gate, node: Node | None, *, recalled: bool) -> list[
     if gate.phase is Phase.F and deviations.before_w(run):
         keys = [key for key in keys if not key.startswith("W-")]
         keys += names_needed(lookup("W-1"), None, run.cluster)
+    if run.adoption and gate.phase is Phase.C and not recalled:
+        # Both phases look at the same three servers now; C says best what is wrong with them.
+        keys = [key for key in keys if not key.startswith("B.")]
     then = [key for key in gate.after if recalled and not (run.adoption and carries(key))]
     return [key for key in keys if counting.bars(lookup(key.partition("[")[0])) and key not in then]
 

@@ -36,7 +36,7 @@ def test_an_answer_and_what_was_sent_for_it(kube: KubeStand) -> None:
 
 
 @pytest.mark.parametrize("status", [302, 401, 403, 404, 410, 429, 500, 503])
-def test_every_status_is_an_answer_and_no_change_is_sent_again(
+def test_every_status_is_an_answer_and_only_too_many_requests_is_sent_again(
     kube: KubeStand, status: int
 ) -> None:
     extra = "Retry-After: 0\r\nLocation: https://10.72.0.20:6443/elsewhere\r\n"
@@ -44,9 +44,11 @@ def test_every_status_is_an_answer_and_no_change_is_sent_again(
     for answer in (kube.get(), kube.change("DELETE", "/api/v1/nodes/x")):
         assert isinstance(answer, Response)
         assert (answer.status, answer.body) == (status, b"nope")
-    # "Later" is taken at its word, for a read.
-    reads = len(api.lines) - 1 if status == 429 else 1
-    assert api.lines == ["GET /api/v1/nodes?limit=500"] * reads + ["DELETE /api/v1/nodes/x"]
+    assert list(dict.fromkeys(api.lines)) == [
+        "GET /api/v1/nodes?limit=500",
+        "DELETE /api/v1/nodes/x",
+    ]
+    assert (len(api.lines) > 2) == (status == 429)
 
 
 def test_a_write_carries_its_document(kube: KubeStand) -> None:

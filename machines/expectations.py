@@ -151,7 +151,7 @@ EXPECTATIONS: Final[dict[str, tuple[Expectation, ...]]] = {
         Expectation(
             "stopped",
             # Its log is a new one.
-            (*ALL_READ_ONLY, "--with-prerequisites"),
+            ("-m", "(gate_0 or gate_b or gate_c) and not drill and not creates", *STATED_0),
             statuses=frozenset({3}),
             says=("No space left on device",),
         ),

@@ -151,7 +151,8 @@ def test_a_failed_undo_is_a_red_row_of_its_own_and_latches(tmp_path: Path) -> No
         latched = runners.run(*C5)
         assert "C.5  BLOCKED" in latched.text
         assert "the latch is set (C.6: the undo failed" in latched.text
-        assert runners.run("--clear-latch=grace: cp02 is back").status == 0
+        cleared = runners.run("--clear-latch=grace: cp02 is back")
+        assert (cleared.status, runners.undos) == (1, ["C.6.undo FAIL"])
         assert lab.inside(lab.latched) == (False, False)
 
 

@@ -86,14 +86,15 @@ def test_what_is_sent_is_what_was_planned(tmp_path: Path) -> None:
     told = Told(log)
     plan = [told.fill(block) for block in blocks(planned.text)]
     assert "(B.7, B.8: asked again first, if nodes have joined since)" in planned.text
-    again = {
-        f"{each['host']} $ {each.get('command')}"
+    again = frozenset(
+        f"{each['host']} $ {each.get('command')}".lower()
         for line in log
         if line.get("gate") in {"B.7", "B.8"}
         for each in line["evidence"]
-    }
-    unplanned = differences([block.only(is_command) for block in plan], commands(reports))
-    assert [each for each in unplanned if each.partition(": ")[2] not in again] == []
+    )
+    first_drill = next(number for number, block in enumerate(plan) if block.of == "C.5")
+    plan.insert(first_drill, Block("B", again, "only if nodes have joined", -1))
+    assert differences([block.only(is_command) for block in plan], commands(reports)) == []
     names = {str(node.address): node.name for node in wetopi().nodes}
     for gate in ("C.5", "C.6", "F6-2", "F6-3", "F6-2R"):
         sent = [each for block in plan if block.of == gate for each in block.sent]

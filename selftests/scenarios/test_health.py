@@ -165,3 +165,10 @@ def test_an_accepted_finding_is_a_remark_until_its_date(tmp_path, place, until, 
     accepted = fault("accepted", check="H1", place=place, until=until)
     ended, _ = health(tmp_path, fault("certificates-end"), accepted)
     assert (ended.status, words in ended.text) == (status, True), ended.text
+
+
+def test_a_kubelet_with_another_folder_hides_no_full_disk(tmp_path):
+    rows = "Mounted on 1B-blocks Avail Inodes IFree\n/ 100 50 9 9\n/var/log 100 4 9 9\n"
+    absent = "df: /var/lib/kubelet: No such file or directory\n"
+    _, found = health(tmp_path, says(CP, "df -B1", rows, stderr=absent, rc=1))
+    assert "4 % of the disk under /var/log" in found["H11"]["summary"]

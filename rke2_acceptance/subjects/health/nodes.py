@@ -6,10 +6,11 @@ import re
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.asking.answers import Unknown
+from rke2_acceptance.asking.answers import Unknown, ran
 from rke2_acceptance.asking.host import clocks
 from rke2_acceptance.asking.host.units import Units
 from rke2_acceptance.asking.kube.nodes import Nodes
+from rke2_acceptance.asking.requests import HostCommand
 from rke2_acceptance.subjects.etcd.status import EtcdStatus
 from rke2_acceptance.subjects.etcd.status_judge import of_the_pinned_version
 from rke2_acceptance.subjects.health import questions as ask
@@ -35,8 +36,15 @@ _STATIC: Final = ("kube-apiserver", "kube-controller-manager", "kube-scheduler",
 
 def disks(look: Look, node: Node) -> Found:
     """Bytes and inodes under RKE2, the kubelet and the logs."""
-    _, rancher, kubelet, logs = look.text(node, ask.DISKS).splitlines()
-    for row in (rancher, kubelet, logs):
+    request = HostCommand(node.name, ask.DISKS, look.cluster.limits.command)
+    output = ran(look.asker.ask([request]), request)
+    elsewhere = output.complaint.strip() == "df: /var/lib/kubelet: No such file or directory"
+    if elsewhere:
+        yield Finding(node.name, "the kubelet's folder is elsewhere, and not measured", remark=True)
+    _, rancher, *kubelet, logs = (
+        output.text if elsewhere else look.text(node, ask.DISKS)
+    ).splitlines()
+    for row in (rancher, *kubelet, logs):
         target, size, free, inodes, free_inodes = row.rsplit(maxsplit=4)
         yield from _scarce(
             node, f"the disk under {target.strip()}", size, free, "`du -xh -d2` there"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import cache
 from pkgutil import resolve_name
 from typing import TYPE_CHECKING, Final
 
@@ -68,6 +69,7 @@ RENAMED: Final = {
 """Fixtures of release 0.1 that have another name now; both names work."""
 
 
+@cache
 def observer(name: str) -> type[Observer]:
     """The class behind that fixture."""
     found: type[Observer] = resolve_name(f"rke2_acceptance.{OBSERVERS[name]}")

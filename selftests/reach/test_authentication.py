@@ -267,12 +267,12 @@ def test_the_agent_is_asked_for_the_inventory_s_encrypted_key_only(
 
 
 @pytest.mark.external
-def test_of_many_agent_keys_only_five_are_offered(site: Site, agent: Path) -> None:
+def test_of_many_agent_keys_each_is_offered(site: Site, agent: Path) -> None:
     for n in range(7):
         add(agent, new_key(), f"other{n}")
     text = reason(site, site.asker(key=None))
     assert "refuses to log ubuntu in" in text
-    assert len(site.bastion.offers) == 5
+    assert len(site.bastion.offers) == 7
     assert len(site.bastion.connections) == 1
 
 

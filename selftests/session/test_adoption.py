@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import subprocess
 import sys
+from dataclasses import replace
 
 import pytest
 
-from rke2_acceptance.gates import Phase
-from selftests.passed import pass_all_before
+from rke2_acceptance.applylog.ledger import Ledger
+from rke2_acceptance.gates import Phase, lookup
+from rke2_acceptance.inventory.verdicts import Verdict
+from selftests.passed import RUN, pass_all_before, write
 from selftests.project.tree import ROOT
 from selftests.session.suite import log_lines, verdicts
 from selftests.session.test_what_counts import fell, run, status
@@ -73,3 +76,10 @@ def test_an_empty_log_is_told_the_way_and_no_drill(tmp_path):
 def test_what_says_nothing_is_refused(tmp_path, said):
     ended = run(tmp_path, f"--adopt={said}")
     assert (ended.status, "--adopt:" in ended.text) == (4, True)
+
+
+def test_the_dead_end_of_release_0_1_is_freed(tmp_path):
+    ledger = Ledger.open(pass_all_before(tmp_path, Phase.F6), "lab", run=RUN)
+    skipped = replace(lookup("F6-3"), title="skipped without a verdict: it depends on P1")
+    write(ledger, [skipped], verdict=Verdict.UNKNOWN)
+    assert run(tmp_path, ADOPT).status == 0

@@ -24,7 +24,8 @@ def test_each_control_plane_has_its_verdict(folder):
     assert list(folder.verdicts.values()) == ["PASS", "FAIL", "UNKNOWN"]
     assert "rke-cp02 $ systemctl is-active keepalived" in ended.text
     assert "refused" in folder.decided["test_a[rke-cp03]"][1]
-    assert "gate" not in {line["kind"] for line in log_lines(folder.path / "reports")}
+    rows = [(e["kind"], e["verdict"]) for e in log_lines(folder.path / "reports") if "verdict" in e]
+    assert rows[-3:] == [("check", "PASS"), ("check", "FAIL"), ("check", "UNKNOWN")]
     assert not (folder.path / "reports/.lab/applied").exists(), "a rehearsal goes on where it was"
 
 

@@ -141,7 +141,9 @@ class _Walk:
         if place.block == len(self._plan):
             return
         block, number = self._plan[place.block], place.block + 1
-        last = number == len(self._plan) or self._plan[number].stretch != block.stretch
+        # A stretch also ends with its gate.
+        following = [(each.of, each.stretch) for each in self._plan[number : number + 1]]
+        last = following != [(block.of, block.stretch)]
         if block.optional or not (place.left or block.repeated):
             yield self._at(number)
         if block.repeated:

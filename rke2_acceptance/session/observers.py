@@ -7,7 +7,7 @@ from pkgutil import resolve_name
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from rke2_acceptance.asking.observation import Observer
+    from rke2_acceptance.asking.question import Observer
 
 OBSERVERS: Final = {
     "units": "asking.host.units:Units",

@@ -110,23 +110,18 @@ class TestEventually:
         observation = observe(Undecided("rke-cp02: no link"), "cp01")
         with pytest.raises(AssertionError) as caught:
             wait(time, observation)
-        assert str(caught.value) == (
-            "the VIP is on cp02: not so (limit 10 s, 5 tries in 10.0 s); last value: 'cp01'; "
-            "last error: Undecided: rke-cp02: no link"
-        )
+        assert str(caught.value) == ("cp01; 10 s, 5 looks, waiting until the VIP is on cp02")
 
     def test_the_last_sample_could_not_be_asked(self, time: Time, observe: Any) -> None:
         gone = Undecided("rke-cp02: no link")
         with pytest.raises(Undecided) as caught:
             wait(time, observe("cp01", gone))
         assert str(caught.value) == (
-            "the VIP is on cp02: could not be asked at the end (limit 10 s, 5 tries in 10.0 s); "
-            "last value: 'cp01'; last error: Undecided: rke-cp02: no link"
+            "rke-cp02: no link; 10 s, 5 looks, waiting until the VIP is on cp02"
         )
-        assert caught.value.__cause__ is gone
 
     def test_nothing_was_ever_seen(self, time: Time, observe: Any) -> None:
-        with pytest.raises(Undecided, match=r"\(limit 0 s, 1 try in 0\.0 s\); last value: none;"):
+        with pytest.raises(Undecided, match=r"^no link; 0 s, 1 look, waiting"):
             wait(time, observe(Undecided("no link")), within=0)
 
     def test_only_named_errors_are_retried(self, time: Time, observe: Any) -> None:
@@ -137,7 +132,7 @@ class TestEventually:
             wait(time, observe(Undecided("not retried"), "cp02"), retry=(KeyError,))
 
     def test_any_named_error_at_the_end_means_undecided(self, time: Time, observe: Any) -> None:
-        with pytest.raises(Undecided, match="last error: ConnectionResetError: gone"):
+        with pytest.raises(Undecided, match=r"ConnectionResetError\(.gone"):
             wait(time, observe(ConnectionResetError("gone")), retry=(ConnectionError,))
 
     def test_a_judge_that_cannot_decide_is_asked_again(self, time: Time, observe: Any) -> None:

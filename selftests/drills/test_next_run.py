@@ -135,7 +135,7 @@ def test_a_failed_undo_is_a_red_row_of_its_own_and_latches(tmp_path: Path) -> No
         records = {line["gate"]: line for line in runners.last_lines("gate")}
         assert list(records) == ["C.5", "C.6", "C.6.undo"]
         assert records["C.6.undo"]["verdict"] == "FAIL"
-        assert "rke-cp02 is back: not so" in records["C.6.undo"]["summary"]
+        assert "waiting until rke-cp02 is back" in records["C.6.undo"]["summary"]
         assert "stays armed on rke-cp02" in ended.text
         assert lab.inside(lab.latched) == (True, False)
         cases = ET.parse(junit).getroot().iter("testcase")

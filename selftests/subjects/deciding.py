@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from functools import cache
 from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.asking.observation import BoundObservation
+from rke2_acceptance.asking.question import BoundQuestion
 from rke2_acceptance.asking.waits import eventually
 from rke2_acceptance.gates import lookup
 from rke2_acceptance.inventory.verdicts import Undecided
@@ -118,18 +118,18 @@ def observations_used(
     nouns = {observer(noun): noun for noun in OBSERVERS}
     used: set[str] = set()
     inner = []
-    call = BoundObservation.__call__
+    call = BoundQuestion.__call__
 
-    def noting(self: BoundObservation[Any, Any, Any], *args: Any, **kwargs: Any) -> Any:
+    def noting(self: BoundQuestion[Any, Any, Any], *args: Any, **kwargs: Any) -> Any:
         if not inner:
-            used.add(f"{nouns[type(self.observer)]}.{self.observation.read.__name__}")
+            used.add(f"{nouns[type(self.observer)]}.{self.question.name}")
         inner.append(self)
         try:
             return call(self, *args, **kwargs)
         finally:
             inner.pop()
 
-    monkeypatch.setattr(BoundObservation, "__call__", noting)
+    monkeypatch.setattr(BoundQuestion, "__call__", noting)
     decide(world, gate, node)
     return used
 

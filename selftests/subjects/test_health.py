@@ -2,23 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 import pytest
 
 from rke2_acceptance.gates import GATES, Each, Phase, lookup
-from rke2_acceptance.session.batch import requests_of
-from rke2_acceptance.session.observers import observer
+from rke2_acceptance.session.batch import follow_ups_of, requests_of
 from selftests.subjects.deciding import bodies, decide, observations_used
 from selftests.subjects.texts import CPS
-from selftests.subjects.world import World, healthy
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.asking.requests import Request
-    from rke2_acceptance.gates import Gate
-    from selftests.subjects.world import World
+from selftests.subjects.world import healthy
 
 DRILLS = [gate.id for gate in GATES if gate.phase in {Phase.B, Phase.C} and gate.drill]
 READ_ONLY = [gate.id for gate in GATES if gate.phase in {Phase.B, Phase.C} and not gate.drill]
@@ -65,14 +55,9 @@ def test_what_is_declared_is_sent_and_what_follows_is_in_the_plan(gate: str) -> 
     assert len(world.sent) == len(set(world.sent)) or "vip.holding" in lookup(gate).asks, (
         "it is watched"
     )
-    assert set(world.sent) == declared | set(follow_ups(entry, world))
-
-
-def follow_ups(entry: Gate, world: World) -> Iterator[Request]:
-    for name in entry.asks:
-        noun, _, verb = name.partition(".")
-        args = () if verb != "keepalived" else (world.cluster.first_control_plane,)
-        yield from getattr(observer(noun), verb).then(world.cluster, *args)
+    assert set(world.sent) == declared | set(
+        follow_ups_of(entry, world.cluster.node(node) if node else None, world.cluster)
+    )
 
 
 @pytest.mark.parametrize("gate", READ_ONLY)

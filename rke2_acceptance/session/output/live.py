@@ -47,7 +47,7 @@ class LiveLine:
 
     def waiting(self, what: str, elapsed: float, limit: float) -> None:
         """Show a wait: what, how long already, the limit."""
-        self.say(f"waiting for {what}: {elapsed:.0f} s of {limit:.0f} s")
+        self.say(f"waiting until {what}: {elapsed:.0f} s of {limit:.0f} s")
 
     def following(self, what: str, limit: float) -> Callable[[str | None], None]:
         """Show what a long command does: call the result with that, or with None for no news."""

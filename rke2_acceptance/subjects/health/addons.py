@@ -38,7 +38,7 @@ def cilium(look: Look) -> Found:
 def identities(look: Look) -> Found:
     """One is asked for; the API counts the rest."""
     request = look.request("identities")
-    page = objects.got(look.asker.ask([request]), request, fields.parsed)
+    page = objects.got(look.asker.ask([request])[request], fields.parsed)
     count = len(at(page, "items")) + at(page, "metadata.remainingItemCount", 0)
     if count >= _FULL * _IDENTITIES:
         yield Finding(

@@ -62,7 +62,7 @@ def kubeconfig(look: Look) -> Found:
     """A copy is not renewed with its original."""
     if (request := config.reading(look.cluster)) is None:
         raise Undecided(f"the inventory has no `operations: {config.NAME}`")
-    admin = config.Kubeconfig.parse(ran(look.asker.ask([request]), request)).admin
+    admin = config.Kubeconfig.parse(ran(look.asker.ask([request])[request])).admin
     end = admin.not_after
     if (end - look.now).days < _SOON:
         yield from _leaf(look, request.host, "the kubeconfig", end, "copy it anew from a server")

@@ -91,7 +91,7 @@ class Look:
             Undecided: it did not succeed.
         """
         request = HostCommand(node.name, command, self.cluster.limits.command)
-        return succeeded(self.asker.ask([request]), request).text
+        return succeeded(self.asker.ask([request])[request]).text
 
     def request(self, name: str) -> KubeGet:
         """That for one of `LISTS`."""
@@ -103,7 +103,7 @@ class Look:
         Raises:
             Undecided: the API did not give them.
         """
-        return objects.got(self.asker.ask([self.request(name)]), self.request(name), _items)
+        return objects.got(self.asker.ask([self.request(name)])[self.request(name)], _items)
 
     def grown(self, name: str, value: int) -> int:
         """Record a counter; by how much it has grown in the last 24 hours."""

@@ -37,7 +37,7 @@ _STATIC: Final = ("kube-apiserver", "kube-controller-manager", "kube-scheduler",
 def disks(look: Look, node: Node) -> Found:
     """Bytes and inodes under RKE2, the kubelet and the logs."""
     request = HostCommand(node.name, ask.DISKS, look.cluster.limits.command)
-    output = ran(look.asker.ask([request]), request)
+    output = ran(look.asker.ask([request])[request])
     elsewhere = output.complaint.strip() == "df: /var/lib/kubelet: No such file or directory"
     if elsewhere:
         yield Finding(node.name, "the kubelet's folder is elsewhere, and not measured", remark=True)
@@ -71,7 +71,7 @@ def _scarce(node: Node, what: str, whole: str, free: str, then: str) -> Found:
 def clock(look: Look, node: Node) -> Found:
     """By its own word, and against ours."""
     request = clocks.ask(look.cluster, node.name)
-    skew = clocks.ahead(look.asker.ask([request]), request)
+    skew = clocks.ahead(look.asker.ask([request])[request])
     if skew.beyond(look.cluster.limits.clock_skew):
         yield Finding(
             node.name, f"its clock is {skew.ahead:+.0f} s off", "`timedatectl` there and here"

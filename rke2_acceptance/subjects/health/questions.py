@@ -25,7 +25,7 @@ from rke2_acceptance.subjects.vip.vip import Vip
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rke2_acceptance.asking.observation import Observation
+    from rke2_acceptance.asking.question import Question
 
 CERTIFICATES: Final = f"sudo -n {RKE2} certificate check --output json"
 DISKS: Final = (
@@ -91,7 +91,7 @@ def questions(cluster: Cluster) -> list[Request]:
             commands += [served(cluster), *AUTHORITIES.values(), METRICS]
             found += [*Units.keepalived.requests(cluster, node), *ask_facts(cluster, node.name)]
         found += [HostCommand(node.name, each, cluster.limits.command) for each in commands]
-    observations: Sequence[Observation[Any, [], Any]] = (
+    observations: Sequence[Question[Any, [], Any]] = (
         Etcd.membership,
         EtcdStatus.everywhere,
         Vip.holding,

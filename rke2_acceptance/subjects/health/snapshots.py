@@ -61,8 +61,8 @@ def _hashing(look: Look, host: str, path: str) -> HostCommand:
 
 def _sound(look: Look, request: HostCommand, path: str) -> Found:
     answers, host, file = look.asker.ask([request]), request.host, None
-    if not is_absent(ran(answers, request)):
-        stat, body, end = succeeded(answers, request).text.split("\n", 2)
+    if not is_absent(ran(answers[request])):
+        stat, body, end = succeeded(answers[request]).text.split("\n", 2)
         file = SnapshotFile(
             host, path, *parse_size(stat), "", parse_digest(body), parse_trailer(end)
         )
@@ -81,7 +81,7 @@ def copied(look: Look) -> Found:
         return
     request = ask.copies(look.cluster)
     answers = look.asker.ask([request])
-    text = "" if is_absent(ran(answers, request)) else succeeded(answers, request).text
+    text = "" if is_absent(ran(answers[request])) else succeeded(answers[request]).text
     files = re.findall(r"(?m)^regular file \d+ (\d+) .*-\d{10}(?:\.\w+)?(?<!\.part)$", text)
     if not any(int(each) > since.timestamp() for each in files):
         seen = "no copy of a snapshot from the last 24 hours, here or in S3"

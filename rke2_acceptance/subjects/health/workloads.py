@@ -67,7 +67,7 @@ def leaders(look: Look) -> Found:
             yield Finding(name, "no control plane holds its Lease", then)
             continue
         request, renewed = clocks.ask(look.cluster, holder), fields.is_time(spec["renewTime"], "it")
-        skew = clocks.ahead(look.asker.ask([request]), request)
+        skew = clocks.ahead(look.asker.ask([request])[request])
         if (asked - renewed).total_seconds() + skew.ahead - skew.within > _LEASE:
             yield Finding(name, f"its Lease was last renewed {renewed:%Y-%m-%d %H:%M:%S}Z", then)
 
@@ -124,7 +124,7 @@ def room_in_volumes(look: Look) -> Found:
 
 
 def _filled(look: Look, request: KubeGet) -> Found:
-    summary: Any = objects.got(look.asker.ask([request]), request, fields.parsed)
+    summary: Any = objects.got(look.asker.ask([request])[request], fields.parsed)
     for volume in (each for pod in summary["pods"] for each in pod.get("volume", ())):
         if "pvcRef" in volume and volume.get("usedBytes"):
             free = 100 * volume["availableBytes"] // volume["capacityBytes"]

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.asking.answers import excerpt
-from rke2_acceptance.asking.observation import Observer, observation
+from rke2_acceptance.asking.question import Observer, observation
 from rke2_acceptance.asking.waiting import Lag, clears
 from rke2_acceptance.subjects.nodes.registration_judge import pinned
 from rke2_acceptance.subjects.pods.components import NAMESPACE, Components

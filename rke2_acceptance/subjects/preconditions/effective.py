@@ -16,7 +16,7 @@ from rke2_acceptance.inventory.verdicts import Undecided
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from rke2_acceptance.asking.observation import Observer
+    from rke2_acceptance.asking.question import Observer
     from rke2_acceptance.inventory.cluster import Cluster
 
 
@@ -42,7 +42,7 @@ def variables(
     Raises:
         Undecided: Ansible does not tell.
     """
-    output = ran(answers, listing(cluster))
+    output = ran(answers[listing(cluster)])
     if output.rc:
         raise Undecided(
             f"`ansible-inventory -i {cluster.controller['hosts_json']} --list` ended with rc "

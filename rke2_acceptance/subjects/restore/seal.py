@@ -62,7 +62,7 @@ class Seal:
         listing = f"sudo -n sh -c '[ ! -d {MARKS} ] || ls -1 {MARKS} {Path(DB).parent}'"
         request = HostCommand(node.name, listing, self.context.cluster.limits.command)
         answers = self.context.asker.refresh([request])
-        return self.context.learn(lambda: _MARK.findall(succeeded(answers, request).text), [])
+        return self.context.learn(lambda: _MARK.findall(succeeded(answers[request]).text), [])
 
     def unsealed(self, node: Node) -> Findings:
         """No earlier restore is unfinished there."""
@@ -99,7 +99,7 @@ class Seal:
         if not context.log(GUARDING, state="sending", **about):
             raise Undecided(f"{node.name}: nothing is begun, the apply log is broken")
         answers = context.asker.refresh([request])
-        context.learn(lambda: succeeded(answers, request), None)
+        context.learn(lambda: succeeded(answers[request]), None)
         context.log(GUARDING, state="done", **about)
 
     def fenced(self, step: Step) -> Step:
@@ -128,7 +128,7 @@ class Seal:
         answers = self.context.asker.refresh([request])
         self.context.forget()
         try:
-            self.context.learn(lambda: succeeded(answers, request), None)
+            self.context.learn(lambda: succeeded(answers[request]), None)
         except Undecided as error:
             self.context.log(step.title, state="failed", why=str(error), **about)
             raise

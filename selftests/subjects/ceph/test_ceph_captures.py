@@ -70,7 +70,7 @@ def test_marks() -> None:
 def test_a_trace_with_many_probes_silences_the_next() -> None:
     again = noted("traceroute -n -w", "asked again at once, 16 probes at a time")
     assert [hop.addresses for hop in parse_traceroute(again.stdout)][1:] == [(), (), ()]
-    (ask, *_) = Hops(CLUSTER, Answering({})).traced.observation.requests(CLUSTER)
+    (ask, *_) = Hops(CLUSTER, Answering({})).traced.question.requests(CLUSTER)
     assert isinstance(ask, HostCommand)
     assert ask.command == "traceroute -n -N 3 -w 2 -q 3 -m 4 192.168.96.10"
 

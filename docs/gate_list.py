@@ -54,8 +54,8 @@ def _phase(phase: Phase) -> Iterator[str]:
     if needed:
         yield f"Needs, from the phase before: {_listed([gate.id for gate in needed])}."
         yield ""
-    yield "| gate | claim | decided for | asks | also needs |"
-    yield "|---|---|---|---|---|"
+    yield "| gate | claim | decided for | also needs |"
+    yield "|---|---|---|---|"
     for gate in gates:
         yield _row(gate)
     yield ""
@@ -69,8 +69,7 @@ def _phase(phase: Phase) -> Iterator[str]:
 
 def _row(gate: Gate) -> str:
     claim = f"{''.join(f'**{mark}** ' for mark in _marks(gate))}{gate.title}"
-    asks = _listed([f"`{name}`" for name in gate.asks])
-    cells = (gate.id, claim, _EACH[gate.each], asks, _listed(gate.after))
+    cells = (gate.id, claim, _EACH[gate.each], _listed(gate.after))
     return f"| {' | '.join(cell.replace('|', chr(92) + '|') for cell in cells)} |"
 
 

@@ -109,7 +109,6 @@ def pytest_collection_finish(session: pytest.Session) -> None:
     if (gates or checks) and TAKEN not in session.config.stash:
         target.take(session.config)
         html_report.begin_late(session)
-        terminal.tell_target(session.config)
     attesting.refuse_unselected(session.config.option.attest, gates)
     if (cluster := session.config.stash.get(CLUSTER, None)) is not None:
         attesting.refuse_measured(session.config.option.attest, cluster)
@@ -136,14 +135,16 @@ def pytest_runtestloop(session: pytest.Session) -> bool | None:
     from rke2_acceptance.session import starting
     from rke2_acceptance.session.output.live import LiveLine
 
-    interruptions = config.stash[INTERRUPTIONS] = Interruptions(LiveLine().tell)
+    live = LiveLine()
+    interruptions = config.stash[INTERRUPTIONS] = Interruptions(live.tell)
     interruptions.install()
     # From its first line on, a run has an end.
     with interruptions.held("the run is being opened, stopping after it"):
         config.stash[RUN] = run = starting.of_session(config, gates, interruptions)
+        run.live = live
+        terminal.begin(session, run)
     if interruptions.seen:
         raise session.Interrupted(f"interrupted by {interruptions.seen}")
-    terminal.begin(config, run)
     return None
 
 
@@ -175,7 +176,7 @@ def _admit(item: pytest.Item, run: Run) -> None:
         applied = run.selected[-1][0].phase if item.config.option.adopt else phase
         item.config.hook.rke2_phase_starting(config=item.config, phase=applied.value.lower())
         run.begin_phase(phase)
-        terminal.tell_notes(item.config, run)
+        item.config.stash[terminal.SCREEN].notes()
     run.admit(gate, node)
     if run.recalls(gate):
         adopting.state(run, gate)

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, cast
 
 from rke2_acceptance.applylog import evidence
 from rke2_acceptance.applylog.counting.undos import UNDO, UNDO_TITLE
 from rke2_acceptance.applylog.record import GateRecord
+from rke2_acceptance.applylog.redaction.redact import REDACTOR
+from rke2_acceptance.asking.findings import Finding, Message, message
 from rke2_acceptance.asking.requests import Executed, Output, Response
 from rke2_acceptance.asking.withheld import withheld
 from rke2_acceptance.inventory.verdicts import Verdict
-from rke2_acceptance.session.outcomes import Attempt, decide
+from rke2_acceptance.session.outcomes import Attempt, decide, told
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -20,6 +22,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.asking.requests import Answer, Request
     from rke2_acceptance.drills.recovery import UndoFailed
     from rke2_acceptance.inventory.cluster import Cluster
+
+_ROWS = 50
 
 
 def record_of(attempt: Attempt, cluster: Cluster, identity: str | None, folder: Path) -> GateRecord:
@@ -43,6 +47,7 @@ def record_of(attempt: Attempt, cluster: Cluster, identity: str | None, folder: 
         section=attempt.gate.section,
         title=attempt.gate.title,
         deviation=attempt.gate.deviation,
+        found=in_parts(told(attempt)) if not verdict.satisfies else {},
     )
 
 
@@ -56,7 +61,30 @@ def record_of_undo(decided: GateRecord, failed: UndoFailed) -> GateRecord:
         facts={},
         title=UNDO_TITLE,
         deviation=None,
+        found=in_parts(str(failed)),
     )
+
+
+def in_parts(text: str) -> dict[str, Any]:
+    """A message as the log keeps it beside the summary, which is cut."""
+    whole = cast("Message", message([text]))
+    findings = [
+        {
+            name: part[: _ROWS if name == "rows" else None]
+            for name, part in vars(Finding(each)).items()
+            if part
+        }
+        for each in whole.findings[:_ROWS]
+        if each
+    ]
+    more = max(0, len(whole.findings) - _ROWS)
+    parts = {
+        "findings": findings,
+        "since": whole.since,
+        "consequence": whole.consequence,
+        "more": more,
+    }
+    return REDACTOR.fields({name: part for name, part in parts.items() if part})
 
 
 def first_and_last(answers: Sequence[Answer]) -> list[Answer]:

@@ -68,7 +68,7 @@ class Run:
     life: Life = field(init=False)
     notes: list[str] = field(default_factory=list)
     told: int = 0
-    type_first: str | None = None
+    status: int = 0
     current: Attempt | None = None
     phase: Phase | None = None
     broken_log: str | None = None
@@ -287,6 +287,7 @@ class Run:
 
     def close_log(self, status: int) -> None:
         """Record how the run ended."""
+        self.status = status
         self.notes += attesting.not_used(sorted(self.stated.keys() - self.kept), self.verdicts)
         if "asker" in self.__dict__:
             self.notes += self.asker.noise()

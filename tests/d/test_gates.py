@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.asking.findings import all_of, message
+from rke2_acceptance.asking.findings import all_of, require_none
 from rke2_acceptance.asking.waiting import clears, joining, readiness
 from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.nodes.readiness_judge import Staying
@@ -43,13 +43,12 @@ def test_a_worker_is_registered_under_its_own_name(
             lambda: joined(seen(node), node, cluster), lambda: running(unit(node), node.name)
         )
 
-    findings = clears(look, wait, joining(cluster.limits), f"{node.name} joins")
-    assert not findings, message(findings)
+    require_none(clears(look, wait, joining(cluster.limits), f"{node.name} joins"))
     findings = all_of(
         lambda: through_the_vip(rke2.values(node) or rke2.values.again(node), node, cluster),
         lambda: stays_up(units.rke2, node, wait),
     )
-    assert not findings, message(findings)
+    require_none(findings)
 
 
 @gate("D.2")
@@ -58,8 +57,7 @@ def test_exactly_the_workers_carry_the_platform_label(nodes: Nodes, cluster: Clu
 
     STOP: a failed gate aborts before the next worker joins.
     """
-    findings = labelled_exactly(nodes.listed(), cluster)
-    assert not findings, message(findings)
+    require_none(labelled_exactly(nodes.listed(), cluster))
 
 
 @gate("D.3")
@@ -68,8 +66,7 @@ def test_the_control_planes_have_their_taint(nodes: Nodes, cluster: Cluster) -> 
 
     STOP: a control plane without it takes workload.
     """
-    findings = control_planes_tainted(nodes.listed(), cluster)
-    assert not findings, message(findings)
+    require_none(control_planes_tainted(nodes.listed(), cluster))
 
 
 @gate("D.4")
@@ -78,8 +75,7 @@ def test_the_kubelets_kubeconfig_is_private(agents: Agents, node: Node) -> None:
 
     STOP: a failed gate aborts before the next worker joins.
     """
-    findings = private_kubeconfig(agents.kubeconfig(node), node)
-    assert not findings, message(findings)
+    require_none(private_kubeconfig(agents.kubeconfig(node), node))
 
 
 @gate("D.5")
@@ -94,7 +90,7 @@ def test_a_worker_becomes_ready_and_stays_so(
     findings = clears(
         lambda: staying([sign(node)]), wait, readiness(cluster.limits), f"{node.name} is Ready"
     )
-    assert not findings, message(findings)
+    require_none(findings)
 
 
 @gate("D.6")
@@ -112,4 +108,4 @@ def test_no_taint_is_left_on_a_worker(
         readiness(cluster.limits),
         f"{node.name} has no taint",
     )
-    assert not findings, message(findings)
+    require_none(findings)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.asking.findings import all_of, message
+from rke2_acceptance.asking.findings import all_of, require_none
 from rke2_acceptance.asking.waiting import clears, starting
 from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.cilium.status_judge import counted, good, on_every_node
@@ -50,10 +50,8 @@ def test_cilium_status_is_good_on_every_node(
             lambda: good(status, registered, cluster), lambda: on_every_node(status, cluster)
         )
 
-    findings = clears(look, wait, starting(cluster.limits), "`cilium status` is good")
-    assert not findings, message(findings)
-    findings = rollout_ends(rollouts.cilium.polling(), cluster, wait, starting(cluster.limits))
-    assert not findings, message(findings)
+    require_none(clears(look, wait, starting(cluster.limits), "`cilium status` is good"))
+    require_none(rollout_ends(rollouts.cilium.polling(), cluster, wait, starting(cluster.limits)))
 
 
 @gate("D2.connectivity")
@@ -66,8 +64,7 @@ def test_pods_reach_pods_services_and_the_world(
     """
     report = connectivity(trial, follow)
     record("connectivity test", tried.told(report))
-    findings = tried.everything_passed(report)
-    assert not findings, message(findings)
+    require_none(tried.everything_passed(report))
 
 
 @gate("D2.hubble")
@@ -88,11 +85,9 @@ def test_hubble_relay_hears_every_node(
             lambda: seen.as_the_api_has_it(status, listed(), cluster),
         )
 
-    findings = clears(look, wait, starting(cluster.limits), "hubble-relay hears every node")
-    assert not findings, message(findings)
+    require_none(clears(look, wait, starting(cluster.limits), "hubble-relay hears every node"))
     again = hubble.status.again
-    findings = seen.sees_more(again(), again, wait, cluster.limits)
-    assert not findings, message(findings)
+    require_none(seen.sees_more(again(), again, wait, cluster.limits))
 
 
 @gate("D2.flows")
@@ -110,5 +105,4 @@ def test_hubble_shows_real_flows(
         record("flows", seen.summed(flows))
         return seen.real_flows(flows, listed())
 
-    findings = clears(look, wait, starting(cluster.limits), "Hubble shows flows")
-    assert not findings, message(findings)
+    require_none(clears(look, wait, starting(cluster.limits), "Hubble shows flows"))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.asking.findings import all_of, message
+from rke2_acceptance.asking.findings import all_of, require_none
 from rke2_acceptance.asking.waiting import clears, readiness, settling
 from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.cilium.ciliumnodes_judge import allocated, one_for_each_node
@@ -61,15 +61,14 @@ def test_all_nodes_are_ready_and_stay_so(
             lambda: all_running(states),
         )
 
-    findings = clears(look, wait, readiness(cluster.limits), "all nodes are Ready")
-    assert not findings, message(findings)
+    require_none(clears(look, wait, readiness(cluster.limits), "all nodes are Ready"))
     findings = registered_as_planned(nodes.listed(), cluster.nodes, cluster) or stay_up(
         units.rke2_everywhere(),
         lambda name: units.rke2.again(cluster.node(name)),
         wait,
         cluster.limits,
     )
-    assert not findings, message(findings)
+    require_none(findings)
 
 
 @gate("D2.labels")
@@ -78,8 +77,7 @@ def test_exactly_three_workers_carry_the_exact_label(nodes: Nodes, cluster: Clus
 
     STOP: a platform worker without the exact label.
     """
-    findings = labelled_exactly(nodes.listed(), cluster)
-    assert not findings, message(findings)
+    require_none(labelled_exactly(nodes.listed(), cluster))
 
 
 def component_runs(
@@ -96,8 +94,7 @@ def component_runs(
         record("pods", places(seen, component))
         return runs(seen, component)
 
-    findings = clears(look, wait, settling(cluster.limits), f"{component.name} runs")
-    assert not findings, message(findings)
+    require_none(clears(look, wait, settling(cluster.limits), f"{component.name} runs"))
 
 
 def component_runs_everywhere(
@@ -118,7 +115,7 @@ def component_runs_everywhere(
         )
 
     findings = clears(look, wait, settling(cluster.limits), f"{component.name} runs on each node")
-    assert not findings, message(findings)
+    require_none(findings)
 
 
 @gate("D2.coredns")
@@ -183,8 +180,7 @@ def test_one_cilium_agent_runs_on_each_node(
     STOP: missing cilium-ds pod on any node.
     """
     component_runs_everywhere(components.agents.polling(), AGENT, cluster, wait, record)
-    findings = rollout_ends(rollouts.cilium.polling(), cluster, wait, settling(cluster.limits))
-    assert not findings, message(findings)
+    require_none(rollout_ends(rollouts.cilium.polling(), cluster, wait, settling(cluster.limits)))
 
 
 @gate("D2.kube-proxy")
@@ -213,5 +209,4 @@ def test_each_node_has_one_ciliumnode_with_addresses_of_its_own(
         record("podCIDRs", allocated(seen))
         return one_for_each_node(seen, cluster)
 
-    findings = clears(look, wait, settling(cluster.limits), "each node has its CiliumNode")
-    assert not findings, message(findings)
+    require_none(clears(look, wait, settling(cluster.limits), "each node has its CiliumNode"))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.asking.answers import known
-from rke2_acceptance.asking.findings import message
+from rke2_acceptance.asking.findings import require_none
 from rke2_acceptance.session.marks import gate
 from rke2_acceptance.short_lived.scheduling import on_platform_workers, places
 from rke2_acceptance.subjects.cilium.traffic.isolation_trial import Isolation
@@ -34,8 +34,7 @@ def test_the_kubernetes_service_resolves_from_a_pod(
     trial.ready(pod, within=cluster.limits.dns_pod_ready)
     (answer,) = dns.asked(pod, KUBERNETES_SERVICE)
     record("lookup", facts(answer))
-    findings = resolves_to_services(answer, cluster)
-    assert not findings, message(findings)
+    require_none(resolves_to_services(answer, cluster))
 
 
 @gate("D2.dns-utils")
@@ -52,8 +51,7 @@ def test_the_kubernetes_service_resolves_from_busybox(
     # Recorded only: with no way out, what the cluster does not know is answered late, or never.
     short = known(lambda: dns.asked(pod, SHORT)[0])
     record("lookups", [facts(answer), facts(short)])
-    findings = resolves_to_services(answer, cluster)
-    assert not findings, message(findings)
+    require_none(resolves_to_services(answer, cluster))
 
 
 @gate("D2.sched")
@@ -67,8 +65,7 @@ def test_pods_land_on_platform_workers(trial: Trial, cluster: Cluster, record: R
     pods = trial.begin(labelled, unlabelled)
     landed = trial.landed(*pods, within=cluster.limits.dns_pod_ready)
     record("placement", places(landed))
-    findings = on_platform_workers(landed, cluster)
-    assert not findings, message(findings)
+    require_none(on_platform_workers(landed, cluster))
 
 
 @gate("D2.netpol")
@@ -79,6 +76,5 @@ def test_a_default_deny_policy_drops_the_probe(trial: Trial, record: Record) -> 
     """
     isolation = Isolation(trial)
     isolation.begin()
-    findings = isolation.deny()
-    assert not findings, message(findings)
+    require_none(isolation.deny())
     record("dropped", isolation.drop())

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.asking.findings import all_of, message
+from rke2_acceptance.asking.findings import all_of, require_none
 from rke2_acceptance.asking.waiting import clears, starting
 from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.cilium.agents_judge import members, served
@@ -63,8 +63,7 @@ def test_the_bastion_is_provisioned(
     """
     seen = provisioning.seen()
     record("provisioning", found_there(seen))
-    findings = provisioned(seen, cluster)
-    assert not findings, message(findings)
+    require_none(provisioned(seen, cluster))
 
 
 @gate("E.1")
@@ -93,8 +92,7 @@ def test_nothing_but_kube_proxy_came_before_cilium(
             lambda: before_cilium(cilium, seen, cluster, standing, statement),
         )
 
-    findings = clears(look, wait, starting(cluster.limits), "kube-proxy runs")
-    assert not findings, message(findings)
+    require_none(clears(look, wait, starting(cluster.limits), "kube-proxy runs"))
 
 
 @gate("E.2")
@@ -126,8 +124,7 @@ def test_cilium_status_is_good(
             lambda: one_on_each(everywhere(), AGENT, members(seen, cluster)),
         )
 
-    findings = clears(look, wait, starting(cluster.limits), "`cilium status` is good")
-    assert not findings, message(findings)
+    require_none(clears(look, wait, starting(cluster.limits), "`cilium status` is good"))
 
 
 @gate("E.3")
@@ -149,7 +146,7 @@ def test_an_agent_serves_each_control_plane(
         )
 
     findings = clears(look, wait, starting(cluster.limits), "an agent serves each control plane")
-    assert not findings, message(findings)
+    require_none(findings)
 
 
 @gate("E.4")
@@ -165,8 +162,7 @@ def test_the_operator_runs(pods: Pods, cluster: Cluster, wait: Wait, record: Rec
         record("operators", places(seen, OPERATOR))
         return runs(seen, OPERATOR, least=1)
 
-    findings = clears(look, wait, starting(cluster.limits), "the Cilium operator runs")
-    assert not findings, message(findings)
+    require_none(clears(look, wait, starting(cluster.limits), "the Cilium operator runs"))
 
 
 @gate("E.5")
@@ -179,8 +175,7 @@ def test_the_node_lan_lets_cilium_through(
     """
     lan = once_tried(cilium_lan.between.polling(), wait, starting(cluster.limits))
     record("node LAN", ways(lan))
-    findings = lets_cilium_through(lan, cluster)
-    assert not findings, message(findings)
+    require_none(lets_cilium_through(lan, cluster))
 
 
 @gate("E.6")
@@ -199,8 +194,7 @@ def test_each_pod_has_its_endpoint(
         record("pod network", on_the_pod_network(seen, cluster))
         return each_pod_has_its_endpoint(seen, cluster)
 
-    findings = clears(look, wait, starting(cluster.limits), "each pod has its CiliumEndpoint")
-    assert not findings, message(findings)
+    require_none(clears(look, wait, starting(cluster.limits), "each pod has its CiliumEndpoint"))
 
 
 @gate("E.7")
@@ -213,7 +207,5 @@ def test_cilium_is_installed_as_designed(
     """
     seen = cilium_release.installed()
     record("installed", released(seen))
-    findings = as_designed(seen, cluster)
-    assert not findings, message(findings)
-    findings = rollout_ends(rollouts.cilium.polling(), cluster, wait, starting(cluster.limits))
-    assert not findings, message(findings)
+    require_none(as_designed(seen, cluster))
+    require_none(rollout_ends(rollouts.cilium.polling(), cluster, wait, starting(cluster.limits)))

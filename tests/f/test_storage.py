@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.asking.findings import all_of, message
+from rke2_acceptance.asking.findings import all_of, require_none
 from rke2_acceptance.asking.waiting import clears, csi_starts
 from rke2_acceptance.inventory.statements import Statement
 from rke2_acceptance.session.marks import gate
@@ -61,7 +61,7 @@ def test_secrets_are_encrypted_before_the_ceph_secret_is_made(
     """
     cluster = encryption.cluster
     findings = protected(settled(encryption.everywhere.polling(), wait, cluster.limits), cluster)
-    assert not findings, message(findings)
+    require_none(findings)
     clock, secret = encryption.clock.again(), ceph_secret(cluster)
     came_before([*held(), {CLOCK: clock}], secret, at_rest.version.again(secret), statement)
     record(CLOCK, clock)
@@ -73,8 +73,7 @@ def test_etcd_keeps_the_ceph_secret_encrypted(cleanup: Cleanup) -> None:
 
     STOP: plaintext: do not run the csi playbook.
     """
-    findings = cleanup.kept(ceph(cleanup.cluster))
-    assert not findings, message(findings)
+    require_none(cleanup.kept(ceph(cleanup.cluster)))
 
 
 @gate("F2.pre")
@@ -96,7 +95,7 @@ def test_the_driver_may_be_installed_with_what_there_is(
         or names_the_monitors(seen, cluster)
         or clean_main(checkouts.infrastructure().checkout, cluster)
     )
-    assert not findings, message(findings)
+    require_none(findings)
     names_what_is_used(statement(), seen, cluster)
 
 
@@ -113,7 +112,7 @@ def test_the_csi_driver_runs(
     findings = clears(lambda: csi_runs(pods(), cluster), wait, lag, "the CSI driver runs")
     record("pods", places(components.csi(), CSI))
     findings = findings or rollout_ends(rollouts.csi.polling(), cluster, wait, lag)
-    assert not findings, message(findings)
+    require_none(findings)
 
 
 @gate("F2.class")
@@ -126,5 +125,4 @@ def test_the_storage_class_is_as_designed(
     """
     seen = storage_classes.seen()
     record("class", class_facts(seen))
-    findings = is_as_designed(seen, cluster)
-    assert not findings, message(findings)
+    require_none(is_as_designed(seen, cluster))

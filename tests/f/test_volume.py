@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.asking.findings import message
+from rke2_acceptance.asking.findings import require_none
 from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.ceph.csi.logs_judge import counts, unresolved
 
@@ -24,7 +24,7 @@ def test_a_claim_is_bound_in_time(volume: VolumeLife, record: Record) -> None:
     """
     findings, seen = volume.begin()
     record("volume", seen)
-    assert not findings, message(findings)
+    require_none(findings)
 
 
 @gate("F2.b")
@@ -33,8 +33,7 @@ def test_a_pod_mounts_the_volume_and_writes_to_it(volume: VolumeLife) -> None:
 
     STOP: any acceptance step (b)-(e) failing.
     """
-    findings = volume.write()
-    assert not findings, message(findings)
+    require_none(volume.write())
 
 
 @gate("F2.c")
@@ -43,8 +42,7 @@ def test_the_marker_survives_the_pod(volume: VolumeLife) -> None:
 
     STOP: any acceptance step (b)-(e) failing.
     """
-    findings = volume.recreate()
-    assert not findings, message(findings)
+    require_none(volume.recreate())
 
 
 @gate("F2.d")
@@ -53,8 +51,7 @@ def test_the_image_goes_with_its_claim(volume: VolumeLife) -> None:
 
     STOP: any acceptance step (b)-(e) failing.
     """
-    findings = volume.end()
-    assert not findings, message(findings)
+    require_none(volume.end())
 
 
 @gate("F2.e")
@@ -65,5 +62,4 @@ def test_the_driver_left_no_error_without_a_success(volume: VolumeLife, record: 
     """
     logs, names = volume.logged()
     record("logs", counts(logs, names))
-    findings = unresolved(logs, names)
-    assert not findings, message(findings)
+    require_none(unresolved(logs, names))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.asking.findings import all_of, message
+from rke2_acceptance.asking.findings import all_of, require_none
 from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.etcd.etcd_judge import voters_on_every_control_plane
 from rke2_acceptance.subjects.restore.journal_judge import ceases
@@ -27,8 +27,7 @@ def test_quorum_is_recorded_today(etcd: Etcd, cluster: Cluster) -> None:
 
     STOP: member count != 3 or any member not started.
     """
-    findings = voters_on_every_control_plane(etcd.membership(), cluster)
-    assert not findings, message(findings)
+    require_none(voters_on_every_control_plane(etcd.membership(), cluster))
 
 
 @gate("P1")
@@ -54,8 +53,7 @@ def test_the_journals_are_clean_since_the_restore(
         limits = cluster.limits
         return ceases(lambda: sample(node, began.clock), wait, limits, began.restarts)
 
-    findings = all_of(*((lambda node=node: look(node)) for node in cluster.control_planes))
-    assert not findings, message(findings)
+    require_none(all_of(*((lambda node=node: look(node)) for node in cluster.control_planes)))
 
 
 @gate("F6-1R")
@@ -64,5 +62,4 @@ def test_quorum_is_recorded_after_the_restore(etcd: Etcd, cluster: Cluster) -> N
 
     STOP: member count != 3 or any member not started.
     """
-    findings = voters_on_every_control_plane(etcd.membership.again(), cluster)
-    assert not findings, message(findings)
+    require_none(voters_on_every_control_plane(etcd.membership.again(), cluster))

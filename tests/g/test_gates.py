@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.asking.answers import known
-from rke2_acceptance.asking.findings import all_of, message
+from rke2_acceptance.asking.findings import all_of, require_none
 from rke2_acceptance.asking.waiting import clears
 from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.argocd.application_judge import (
@@ -58,8 +58,7 @@ def test_the_seven_pods_of_argo_cd_run(argocd: ArgoCd, cluster: Cluster, record:
     """
     seen = argocd.pods()
     record("pods", pods_told(seen))
-    findings = seven_pods(seen, cluster)
-    assert not findings, message(findings)
+    require_none(seven_pods(seen, cluster))
 
 
 @gate("G.2")
@@ -69,8 +68,7 @@ def test_client_and_server_are_of_the_pinned_version(
     """Runbook G: `argocd version --short` → v3.4.8, client and server."""
     seen = argocd_cli.version()
     record("versions", versions_told(seen))
-    findings = pinned_versions(seen, cluster)
-    assert not findings, message(findings)
+    require_none(pinned_versions(seen, cluster))
 
 
 @gate("G.3")
@@ -89,7 +87,7 @@ def test_secrets_were_encrypted_before_the_credential_was_made(
     """
     cluster = encryption.cluster
     findings = protected(settled(encryption.everywhere.polling(), wait, cluster.limits), cluster)
-    assert not findings, message(findings)
+    require_none(findings)
     clock, secret = encryption.clock.again(), repository(cluster).secret
     checks = [*held("G.3", "F2.enc-i"), {CLOCK: clock}]
     came_before(checks, secret, at_rest.version.again(secret), statement)
@@ -107,7 +105,7 @@ def test_etcd_keeps_the_repository_credential_encrypted(cleanup: Cleanup) -> Non
         lambda: cleanup.kept(repository(cluster)),
         lambda: cleanup.password_kept(initial_admin(cluster)),
     )
-    assert not findings, message(findings)
+    require_none(findings)
 
 
 @gate("G.5")
@@ -119,8 +117,7 @@ def test_argo_cd_reaches_the_repository_with_the_labelled_secret(
     STOP: argocd repo list not Successful.
     """
     seen, clock = argocd_cli.repositories.again(), known(lambda: argocd.clock(SERVER))
-    findings = connected(seen, argocd_repository.registrations.again(), clock, cluster)
-    assert not findings, message(findings)
+    require_none(connected(seen, argocd_repository.registrations.again(), clock, cluster))
 
 
 @gate("G.6")
@@ -136,7 +133,7 @@ def test_the_root_application_is_synced_healthy_and_as_reviewed(
     findings = clears(lambda: in_order(sample(), cluster, clock), wait, lag, what)
     if seen := argocd.application():
         record("application", told(seen))
-    assert not findings, message(findings)
+    require_none(findings)
 
 
 @gate("G.7")
@@ -147,7 +144,7 @@ def test_the_sync_of_the_root_application_succeeded(
     sample = argocd.application.polling()
     what = "the root Application's sync ends"
     findings = clears(lambda: synced_once(sample(), cluster), wait, syncing(cluster.limits), what)
-    assert not findings, message(findings)
+    require_none(findings)
     if seen := argocd.application():
         record("sync", sync_told(seen))
 
@@ -155,8 +152,7 @@ def test_the_sync_of_the_root_application_succeeded(
 @gate("G.8")
 def test_the_namespace_that_the_sync_makes_is_active(argocd: ArgoCd, cluster: Cluster) -> None:
     """Runbook G: `kubectl get ns platform` → Active, created by the sync."""
-    findings = active(argocd.namespace(), cluster)
-    assert not findings, message(findings)
+    require_none(active(argocd.namespace(), cluster))
 
 
 @gate("G.10")
@@ -169,4 +165,4 @@ def test_the_pinned_manifest_is_the_recorded_one(
         record("sha256", seen.sha256)
     findings = reviewed_manifest(seen, cluster)
     findings = findings or clean_main(checkouts.on_the_bastion(), cluster)
-    assert not findings, message(findings)
+    require_none(findings)

@@ -43,13 +43,13 @@ def test_snapshots(look: Look) -> None:
 
 @check("H6")
 def test_copy_and_token(look: Look) -> None:
-    """A snapshot of the last day lies elsewhere, and one token opens all."""
+    """Today's snapshot has a copy, and one token opens all."""
     look.require(snapshots.copied(look))
 
 
 @check("H7")
 def test_etcd_size(look: Look) -> None:
-    """Each member of etcd is below 80 % of its quota, without an alarm."""
+    """Each etcd is below 80 % of its quota, without an alarm."""
     look.require(look.on_each(look.cluster.control_planes, etcd.room))
 
 
@@ -148,7 +148,7 @@ def test_apiservices(look: Look) -> None:
 
 @check("H24")
 def test_keepalived(look: Look) -> None:
-    """One control plane holds the VIP, and keepalived is as designed."""
+    """One node holds the VIP, and keepalived is as designed."""
     look.require(nodes.vip(look))
 
 

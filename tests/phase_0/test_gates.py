@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.asking.findings import all_of, message
+from rke2_acceptance.asking.findings import all_of, require_none
 from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.preconditions.ansible_hosts_judge import reaches_all
 from rke2_acceptance.subjects.preconditions.checkout_judge import recorded
@@ -53,8 +53,7 @@ def test_the_decisions_are_merged(checkouts: Checkouts, record: Record) -> None:
     """
     seen = checkouts.docs()
     record("docs", recorded(seen.checkout))
-    findings = decisions_merged(seen)
-    assert not findings, message(findings)
+    require_none(decisions_merged(seen))
 
 
 @gate("0.2")
@@ -67,8 +66,7 @@ def test_the_infrastructure_checkout_is_reviewed_and_clean(
     """
     seen = checkouts.infrastructure()
     record("infrastructure", recorded(seen.checkout))
-    findings = infrastructure_reviewed(seen)
-    assert not findings, message(findings)
+    require_none(infrastructure_reviewed(seen))
 
 
 @gate("0.3")
@@ -86,8 +84,7 @@ def test_the_join_token_is_private(token_file: TokenFiles) -> None:
 
     STOP: missing, or not 0600.
     """
-    findings = token_private(token_file.seen())
-    assert not findings, message(findings)
+    require_none(token_private(token_file.seen()))
 
 
 @gate("0.5")
@@ -98,8 +95,7 @@ def test_the_ansible_inventory_reaches_every_vm(
 
     STOP: render it anew.
     """
-    findings = reaches_all(ansible_hosts.rendered(), cluster)
-    assert not findings, message(findings)
+    require_none(reaches_all(ansible_hosts.rendered(), cluster))
 
 
 @gate("0.6")
@@ -115,7 +111,7 @@ def test_each_vm_has_its_snapshot(
     findings = all_of(
         lambda: old_enough(seen, cluster.limits), lambda: names_the_rest(statement, cluster)
     )
-    assert not findings, message(findings)
+    require_none(findings)
 
 
 @gate("0.7")
@@ -130,7 +126,7 @@ def test_the_clusters_facts_agree(
     findings = all_of(
         lambda: facts_agree(cluster), lambda: variables_agree(group_variables.named(), cluster)
     )
-    assert not findings, message(findings)
+    require_none(findings)
 
 
 @gate("0.8")
@@ -152,8 +148,7 @@ def test_secrets_are_encrypted_at_rest(
     record("covered", sorted(rke2.applied().names))
     limits, cluster = encryption.cluster.limits, encryption.cluster
     seen = settled(encryption.everywhere.polling(), wait, limits)
-    findings = all_of(lambda: protected(seen, cluster), lambda: encrypted(own_secret.stored()))
-    assert not findings, message(findings)
+    require_none(all_of(lambda: protected(seen, cluster), lambda: encrypted(own_secret.stored())))
 
 
 @gate("0.9")
@@ -164,5 +159,4 @@ def test_the_controller_is_ready(controller: Controllers, cluster: Cluster, reco
     """
     seen = controller.ready()
     record("ansible-core", str(seen.ansible.version))
-    findings = controller_ready(seen, cluster)
-    assert not findings, message(findings)
+    require_none(controller_ready(seen, cluster))

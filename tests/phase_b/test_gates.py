@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.asking.findings import message, wait_for
+from rke2_acceptance.asking.findings import require_none, wait_for
 from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.etcd.etcd_judge import voters_where_applied
 from rke2_acceptance.subjects.nodes.api_judge import ready
@@ -41,8 +41,7 @@ def test_the_api_is_ready_through_the_vip(api: Api) -> None:
 
     STOP: /readyz via VIP fails.
     """
-    findings = ready(api.readyz_through_vip())
-    assert not findings, message(findings)
+    require_none(ready(api.readyz_through_vip()))
 
 
 @gate("B.2")
@@ -60,8 +59,7 @@ def test_keepalived_runs_on_the_first_control_plane(
         cluster.limits,
         f"keepalived runs on {first.name}",
     )
-    findings = stays_up(units.keepalived, first, wait)
-    assert not findings, message(findings)
+    require_none(stays_up(units.keepalived, first, wait))
 
 
 @gate("B.3")
@@ -80,8 +78,7 @@ def test_the_best_ready_control_plane_alone_holds_the_vip(
         return held_by_the_best(holding, cluster)
 
     wait_for(look, wait, cluster.limits, "the best ready control plane alone holds the VIP")
-    findings = stays_there(vip, wait, record)
-    assert not findings, message(findings)
+    require_none(stays_there(vip, wait, record))
 
 
 @gate("B.4")
@@ -92,8 +89,7 @@ def test_ping_to_the_vip_loses_nothing(network: Network, record: Record) -> None
     """
     ping = network.ping_vip()
     record("ping", {"duplicates": ping.duplicates, "errors": ping.errors})
-    findings = lost_nothing(ping)
-    assert not findings, message(findings)
+    require_none(lost_nothing(ping))
 
 
 @gate("B.5")
@@ -106,8 +102,7 @@ def test_etcd_has_one_voter_per_applied_control_plane(
     """
     membership, applied = etcd.membership(), rke2.applied()
     record("applied", sorted(applied.names))
-    findings = voters_where_applied(membership, applied, applied_before, cluster)
-    assert not findings, message(findings)
+    require_none(voters_where_applied(membership, applied, applied_before, cluster))
 
 
 @gate("B.6")
@@ -120,8 +115,7 @@ def test_the_first_control_plane_is_registered(
     """
     seen = nodes.registered()
     record("nodes", ready_states(seen, cluster))
-    findings = registered_as_planned(seen, [cluster.first_control_plane], cluster)
-    assert not findings, message(findings)
+    require_none(registered_as_planned(seen, [cluster.first_control_plane], cluster))
 
 
 @gate("B.7")
@@ -133,8 +127,7 @@ def test_keepalived_is_configured_as_designed(
     STOP: keepalived not active on cp01.
     """
     record("applied", sorted(rke2.applied().names))
-    findings = as_designed(keepalived.configuration(), cluster)
-    assert not findings, message(findings)
+    require_none(as_designed(keepalived.configuration(), cluster))
 
 
 @gate("B.8")
@@ -144,5 +137,4 @@ def test_rke2_is_configured_as_the_facts_say(rke2: Rke2, cluster: Cluster, recor
     STOP: any playbook play fails.
     """
     record("applied", sorted(rke2.applied().names))
-    findings = matches_facts(rke2.configuration(), cluster)
-    assert not findings, message(findings)
+    require_none(matches_facts(rke2.configuration(), cluster))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.asking.findings import all_of, message, wait_for
+from rke2_acceptance.asking.findings import all_of, require_none, wait_for
 from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.etcd.etcd_judge import voters_on_every_control_plane
 from rke2_acceptance.subjects.etcd.status_judge import of_the_pinned_version
@@ -49,7 +49,7 @@ def test_etcd_has_one_living_voter_on_each_control_plane(
     """
     findings = voters_on_every_control_plane(etcd.membership(), cluster)
     findings = findings or of_the_pinned_version(etcd_status.everywhere(), cluster)
-    assert not findings, message(findings)
+    require_none(findings)
 
 
 @gate("C.2")
@@ -58,8 +58,7 @@ def test_the_api_is_ready_through_the_vip(api: Api) -> None:
 
     STOP: /readyz fails.
     """
-    findings = ready(api.readyz_through_vip())
-    assert not findings, message(findings)
+    require_none(ready(api.readyz_through_vip()))
 
 
 @gate("C.3")
@@ -80,8 +79,7 @@ def test_keepalived_runs_and_one_control_plane_holds_the_vip(
         )
 
     wait_for(look, wait, cluster.limits, f"keepalived runs on {node.name}, one holder of the VIP")
-    findings = stays_up(units.keepalived, node, wait) or stays_there(vip, wait, record)
-    assert not findings, message(findings)
+    require_none(stays_up(units.keepalived, node, wait) or stays_there(vip, wait, record))
 
 
 @gate("C.4")
@@ -92,8 +90,7 @@ def test_the_control_planes_are_registered(nodes: Nodes, cluster: Cluster, recor
     """
     seen = nodes.registered()
     record("nodes", ready_states(seen, cluster))
-    findings = registered_as_planned(seen, cluster.control_planes, cluster)
-    assert not findings, message(findings)
+    require_none(registered_as_planned(seen, cluster.control_planes, cluster))
 
 
 @gate("C.7")
@@ -106,8 +103,7 @@ def test_the_taints_of_each_control_plane_are_recorded(
     """
     seen = nodes.registered()
     record("taints", taints(seen, cluster))
-    findings = registered(seen, cluster.control_planes)
-    assert not findings, message(findings)
+    require_none(registered(seen, cluster.control_planes))
 
 
 @gate("C.8")
@@ -124,4 +120,4 @@ def test_no_platform_workload_runs_on_a_control_plane(
         lambda: no_platform_workload(seen, cluster),
         lambda: not_registered(nodes.registered(), cluster),
     )
-    assert not findings, message(findings)
+    require_none(findings)

@@ -23,6 +23,7 @@ from rke2_acceptance.session.arguments.options import Terminal
 from rke2_acceptance.session.changes.countdown import announcement, count_down
 from rke2_acceptance.session.changes.health import HEALTH
 from rke2_acceptance.session.outcomes import NotRun
+from rke2_acceptance.session.output.narration import Narration
 from rke2_acceptance.subjects.restore.snapshot.memory import Memory
 
 if TYPE_CHECKING:
@@ -54,6 +55,7 @@ class Drilling:
     window: float
     plan: Callable[[], Iterator[Section]]
     memory: Memory = field(default_factory=Memory)
+    narration: Narration | None = None
     _given: Authorization | None = None
     _announced: bool = False
     _flags: Locks | None = field(default=None, repr=False)
@@ -147,14 +149,16 @@ class Drilling:
         run = self.run
 
         def log(what: str, /, **fields: Any) -> bool:
-            return run.write(Kind.STEP, gate=gate, step=what, **fields)
+            if written := run.write(Kind.STEP, gate=gate, step=what, **fields):
+                narration.step(fields)
+            return written
 
         def deviate(why: str) -> None:
             run.write(Kind.DEVIATION, gate=gate, deviation=why)
             if run.current is not None:
                 run.current.facts["deviation"] = why
 
-        self._context = DrillContext(
+        context = self._context = DrillContext(
             cluster=run.cluster,
             run=run.ledger.run,
             gate=gate,
@@ -169,7 +173,8 @@ class Drilling:
             note=run.notes.append,
             checks=HEALTH,
         )
-        return self._context
+        narration = self.narration = Narration(run.live, lambda: context.on_interrupt)
+        return context
 
     def answer(self) -> str:
         """What a signal is answered while a drill is conducted."""
@@ -188,6 +193,8 @@ class Drilling:
 
         def log(**fields: Any) -> None:
             run.write(Kind.SAMPLE, gate=gate, **fields)
+            if narration := self.narration:
+                narration.sample(fields)
 
         def record(name: str, value: Any) -> None:
             if run.current is not None:

@@ -11,6 +11,7 @@ from typing import Final
 import pytest
 
 from rke2_acceptance.applylog.redaction.redact import redact
+from rke2_acceptance.asking.findings import Finding
 from rke2_acceptance.inventory.verdicts import PROGRAMS
 
 _WIDTH: Final = 300
@@ -32,8 +33,8 @@ def told(error: BaseException) -> str:
     said = [line if len(line) <= _WIDTH else f"{line[:_WIDTH]}…" for line in kept[:12]]
     if frames:
         (last,) = traceback.StackSummary.extract(iter(frames[-1:]))
-        said.append(f"(at {os.path.relpath(last.filename)}:{last.lineno}: {last.line})")
-    return "\n".join(said)
+        said.append(f"at {os.path.relpath(last.filename)}:{last.lineno}: {last.line}")
+    return Finding("".join(said[:1]), rows=said[1:])
 
 
 def _seen(error: BaseException) -> str:

@@ -18,7 +18,7 @@ from rke2_acceptance.drills.plan import Asked, PaperAsker
 from rke2_acceptance.gates import barrier
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.reach.copying import Copy
-from rke2_acceptance.session.batch import follow_ups_of, requests_of
+from rke2_acceptance.session.batch import questions_of, requests_of
 from rke2_acceptance.session.changes.health import HEALTH
 from rke2_acceptance.session.leftovers import (
     changed_objects,
@@ -166,8 +166,9 @@ class _Drafting:
         if gate.authorized:
             self._flags.forbid_unless_clear()
         whole = self._run(gate, cast("pytest.Function", item)) or not gate.authorized
-        self._asker.ask(asks)
-        self._asker.expect(follow_ups_of(gate, node_of(item), self._cluster))
+        # Blanks may have ended the test before it came to each of its questions.
+        for question, args in questions_of(gate, node_of(item), self._cluster):
+            getattr(question.owner(self._cluster, self._asker), question.name)(*args)
         return Section(gate, key_of(item), batch, known, self._asker.taken(), whole)
 
     def _released(self) -> Section:

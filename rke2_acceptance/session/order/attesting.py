@@ -8,10 +8,12 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rke2_acceptance.applylog.describe import STATEMENT
+from rke2_acceptance.asking.findings import Finding
 from rke2_acceptance.gates import lookup
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.statements import Statement
 from rke2_acceptance.inventory.verdicts import Undecided, Verdict
+from rke2_acceptance.report import advice
 from rke2_acceptance.session.arguments.wording import plain, worded
 from rke2_acceptance.session.marks import gate_of
 from rke2_acceptance.session.order.selection import gate_ids
@@ -112,10 +114,9 @@ def earlier(records: Mapping[str, GateRecord]) -> dict[str, Statement]:
 
 def missing(gate: Gate) -> Undecided:
     """Why an attested gate without a statement is undecided, and how to make one."""
+    stating = f'--gate={gate.id} --attest="{gate.id}=what was seen, and where" --operator=NAME'
     return Undecided(
-        f"nobody has stated it: {gate.title}; look, then state it by name: "
-        f'{COMMAND.gates} --gate={gate.id} --attest="{gate.id}=what was seen, and where" '
-        "--operator=NAME"
+        Finding(f"{advice.YOUR_WORD}: {gate.title}", look=f"{COMMAND.gates} {stating}")
     )
 
 

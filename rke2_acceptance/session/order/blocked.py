@@ -6,6 +6,7 @@ import shlex
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.applylog.counting.book import RESTORE, measured
+from rke2_acceptance.asking.findings import Finding
 from rke2_acceptance.gates import Phase, about_cluster, below, carries, lookup, of_phase
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.verdicts import Verdict
@@ -26,7 +27,7 @@ def why(run: Run, gate: Gate, node: Node | None, *, recalled: bool) -> str | Non
     """What stands in the gate's way, and the command that decides it; None if nothing does.
 
     Args:
-        run: it keeps the first of these commands.
+        run: what stands so far.
         gate: what is to run.
         node: its node, where it is decided per node.
         recalled: it is only stated: what was needed to do it was needed then.
@@ -36,7 +37,7 @@ def why(run: Run, gate: Gate, node: Node | None, *, recalled: bool) -> str | Non
         return f"{frozen[0].summary}; do NOT retry: no drill runs until the cluster is seen whole"
     needed = _needed(run, gate, node, recalled=recalled)
     if lacking := unsatisfied(needed, standing):
-        said = f"needs {in_short(missing(lacking, standing))}"
+        said = f"waits for {in_short(missing(lacking, standing))}"
         if run.no_identity and any(about_cluster(key.partition("[")[0]) for key in lacking):
             return f"{said}; earlier verdicts do not count: {run.no_identity}"
         return _advised(run, gate, node, said)
@@ -51,7 +52,9 @@ def why(run: Run, gate: Gate, node: Node | None, *, recalled: bool) -> str | Non
             # It asks the very question again.
             continue
         options = [] if cause.authorized else advice.options([cause], whole=False)
-        return _typed(run, f"needs {each.key} ({each.remark or standing.get(each.key)})", options)
+        return _typed(
+            run, f"waits for {each.key} ({each.remark or standing.get(each.key)})", options
+        )
     return None
 
 
@@ -87,8 +90,7 @@ def _typed(run: Run, said: str, options: list[str]) -> str:
     if not options or run.ledger.read().owed.frozen:
         return said
     command = shlex.join([COMMAND.gates, *options, *advice.target_of(run.command)])
-    run.type_first = run.type_first or command
-    return f"{said}; type first: {command}"
+    return Finding(said, look=command)
 
 
 def first_of_all(

@@ -2,19 +2,16 @@
 
 from __future__ import annotations
 
-import runpy
 from typing import TYPE_CHECKING, Final
 
 import pytest
 
 from rke2_acceptance.gates import Phase
-from rke2_acceptance.inventory.installation import SUITE
+from rke2_acceptance.session.batch import body_of
 from rke2_acceptance.session.marks import gate_of
 from rke2_acceptance.session.order.prerequisites import names_needed
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from rke2_acceptance.session.run import Run
 
 DURING: Final = pytest.StashKey[Phase]()
@@ -33,19 +30,10 @@ def ask_again(item: pytest.Item, run: Run) -> None:
     for each in counting.unsure_below(gate):
         if not each.outgrown or item.session.shouldstop:
             continue
-        test = _test_of(each.key)
+        test = body_of(each.key)
         again = pytest.Function.from_parent(item.parent, name=test.__name__, callobj=test)
         again.stash[DURING] = gate.phase
         if (each.gate, None, each.key) not in run.selected:
             run.selected.append((each.gate, None, each.key))
         item.session.testscollected += 1
         item.ihook.pytest_runtest_protocol(item=again, nextitem=item)
-
-
-def _test_of(gate_id: str) -> Callable[..., None]:
-    """Its file may not have been collected."""
-    files = (SUITE / "tests").rglob("test_*.py")
-    path = next(each for each in files if f'@gate("{gate_id}")' in each.read_text("utf-8"))
-    mark = pytest.mark.gate(gate_id).mark
-    found: list[Callable[..., None]] = list(runpy.run_path(str(path), run_name=path.stem).values())
-    return next(each for each in found if mark in getattr(each, "pytestmark", ()))

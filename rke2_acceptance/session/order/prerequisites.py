@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import re
+from itertools import starmap
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.gates import Each, lookup, needs
@@ -18,7 +18,6 @@ if TYPE_CHECKING:
 
 # A hundred workers that lack the same are one line to be read, not a page.
 _NAMED = 3
-_OF_A_NODE = re.compile(r"(?P<gate>[^\[\s]+)\[(?P<node>[^\]]+)\] (?P<why>\(.+\))")
 
 
 def names_needed(gate: Gate, node: Node | None, cluster: Cluster) -> list[str]:
@@ -40,7 +39,7 @@ def names_needed(gate: Gate, node: Node | None, cluster: Cluster) -> list[str]:
 def missing(names: list[str], standing: Mapping[str, Verdict]) -> list[str]:
     """The needed keys that are not satisfied, each with what stands in the way."""
     return [
-        f"{name} ({standing[name]})" if name in standing else f"{name} (no verdict)"
+        f"{name} ({standing[name]})" if name in standing else f"{name} (not run yet)"
         for name in unsatisfied(names, standing)
     ]
 
@@ -63,18 +62,16 @@ def satisfies(key: str, verdict: Verdict) -> bool:
 
 
 def in_short(absent: Iterable[str]) -> str:
-    """What `missing` found, in a sentence; of a gate that lacks the same on many nodes, some."""
-    alike: dict[tuple[str, str], list[str]] = {}
+    """What `missing` found, each reason once; a gate that lacks it on many nodes, as one."""
+    alike: dict[str, dict[str, list[str]]] = {}
     for each in absent:
-        match = _OF_A_NODE.fullmatch(each)
-        key = (match["gate"], match["why"]) if match else (each, "")
-        alike.setdefault(key, []).append(each)
-    told = []
-    for (gate, why), names in alike.items():
-        told += names[:_NAMED]
-        if len(names) > _NAMED:
-            told[-1] += f" and {len(names) - _NAMED} more of {gate} {why}"
-    return ", ".join(told)
+        key, _, why = each.partition(" ")
+        alike.setdefault(why, {}).setdefault(key.partition("[")[0], []).append(key)
+
+    def named(gate: str, keys: list[str]) -> str:
+        return ", ".join(keys) if len(keys) < _NAMED else f"{gate} x {len(keys)}"
+
+    return ", ".join(f"{', '.join(starmap(named, of.items()))} {why}" for why, of in alike.items())
 
 
 def by_role(cluster: Cluster) -> dict[str, list[str]]:

@@ -45,8 +45,7 @@ def explain(attempt: Attempt, verdict: Verdict, said: str) -> str:
     if verdict is Verdict.FAIL:
         lines += ["", f"STOP (runbook, {attempt.gate.section}): {attempt.gate.stop}"]
     elif verdict is Verdict.UNKNOWN:
-        next_step = "UNKNOWN is not green: do not go on before this gate could be asked"
-        lines += ["", f"{next_step} (runbook, {attempt.gate.section})."]
+        lines += ["", f"Not decided: do not go on (runbook, {attempt.gate.section})."]
     return "\n".join(lines)
 
 

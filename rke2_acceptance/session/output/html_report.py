@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -75,25 +76,14 @@ def pytest_sessionfinish(session: pytest.Session) -> Generator[None]:
     _finish(session.config, run, trouble)
 
 
-def pytest_terminal_summary(
-    terminalreporter: pytest.TerminalReporter, config: pytest.Config
-) -> None:
-    """Say which report is missing or incomplete; the log has everything nevertheless."""
-    for each in config.stash.get(REPORT_TROUBLE, []):
-        terminalreporter.write_line(f"report: {each}", yellow=True)
-
-
 def _finish(config: pytest.Config, run: Run, trouble: list[str]) -> None:
     from rke2_acceptance.applylog.errors import LedgerError
-    from rke2_acceptance.report.pages import (
-        render,
-        sealing,
-    )
+    from rke2_acceptance.report.pages import render
 
     path = getattr(config.option, "htmlpath", None)
     try:
-        if path and config.pluginmanager.hasplugin("rke2-gate-report"):
-            sealing.seal(Path(path), run.ledger)
+        if path and (report := config.pluginmanager.getplugin("rke2-gate-report")):
+            report.rewrite(Path(os.path.expandvars(path)).expanduser(), run)
         render.cumulative(run.ledger.folder, run.ledger.read(), datetime.now(UTC))
     except LedgerError as error:
         trouble.append(str(error))
@@ -110,7 +100,7 @@ def _clean_environment(config: pytest.Config) -> None:
     except ImportError:
         return
     from rke2_acceptance.applylog.redaction.redact import REDACTOR
-    from rke2_acceptance.report.pages.markup import text
+    from rke2_acceptance.report.pages.evidence import text
 
     table: dict[str, Any] = config.stash.get(metadata_key, {})
     for name, value in REDACTOR.fields(table).items():

@@ -3,47 +3,77 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import time
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.applylog.visible import visible
 from rke2_acceptance.session.arguments.options import Terminal
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable
 
-_EVERY = 10.0
+_EVERY = 30.0
+_COLOURS = {
+    "PASS|UNDONE|WHOLE|ADOPTED:|HEALTH:|YOUR CHECKS:|PHASES? [^:]+:": "32",
+    "ATTESTED|DEFERRED": "36",
+    "FAIL|STOP|FROZEN|NOT UNDONE": "1;31",
+    "UNKNOWN|INCOMPLETE": "1;35",
+    "BLOCKED|UNAUTHORIZED|note:": "33",
+}
 
 
 class LiveLine:
     """Writes progress to the terminal pytest was started on, past its capturing.
 
-    On a terminal it is one line rewritten in place; elsewhere (a pipe, CI) a line every ten
-    seconds, so that a log shows that a long wait is alive.
+    On a terminal it is rewritten in place; elsewhere (a pipe, CI) it is a line every half minute,
+    so that a log shows that a long wait is alive.
+
+    Attributes:
+        footer: during a drill, what stands below the live line.
     """
 
-    def __init__(self, prefix: str = "") -> None:
-        self.prefix = prefix
+    def __init__(self) -> None:
+        self.colour = False
+        self.footer: Callable[[], str] | None = None
         self._fd = Terminal.fd
         self._tty = self._fd is not None and os.isatty(self._fd)
         self._said = time.monotonic()
-        self._shown = False
+        self._shown = 0
 
     def say(self, text: str) -> None:
         """Show a short text; a host's control characters never reach the terminal."""
-        plain = _plain(f"{self.prefix}{text}")
+        width = min(100, shutil.get_terminal_size((100, 24)).columns) - 1
+        lines = [text]
+        if self.footer:
+            doing, below = re.sub(r"^\S+: (?:waiting )?", "", text), self.footer()
+            footer = [below] if len(below) + 2 <= width else below.split("  ")
+            lines = [
+                f"  {each}" for each in (doing and f"........   wait   {doing}", *footer) if each
+            ]
+        lines = [_plain(each)[:width] for each in lines]
         if self._tty:
-            width = shutil.get_terminal_size().columns
-            self._write(f"\r\x1b[K{plain[: width - 1]}")
-            self._shown = True
+            self.clear()
+            _write(self._fd, "\n".join(lines))
+            self._shown = len(lines)
         elif time.monotonic() - self._said >= _EVERY:
             self._said = time.monotonic()
-            self._write(f"{plain}\n")
+            self.tell(lines[0])
 
     def tell(self, text: str) -> None:
-        """Show a line that stays, on a terminal or not."""
+        """A line that stays, for whoever sits there, wherever the results go."""
         self.clear()
-        self._write(f"{_plain(text)}\n")
+        _write(self._fd, f"{_plain(text)}\n")
+
+    def show(self, lines: Iterable[str]) -> None:
+        """Results, redacted already, on stdout; a verdict at a line's start has its colour."""
+        self.clear()
+        text, self._said = "".join(f"{visible(each)}\n" for each in lines), time.monotonic()
+        for words, code in _COLOURS.items() if self.colour else ():
+            text = re.sub(rf"(?m)^( {{0,2}})({words})(?= )", f"\\1\x1b[{code}m\\2\x1b[0m", text)
+        _write(Terminal.out, text)
 
     def waiting(self, what: str, elapsed: float, limit: float) -> None:
         """Show a wait: what, how long already, the limit."""
@@ -65,16 +95,16 @@ class LiveLine:
     def clear(self) -> None:
         """Remove the line before a lasting one is printed."""
         if self._shown:
-            self._write("\r\x1b[K")
-            self._shown = False
+            _write(self._fd, "\x1b[A".join(["\r\x1b[K"] * self._shown))
+            self._shown = 0
 
-    def _write(self, text: str) -> None:
-        if self._fd is None:
-            return
-        try:
-            os.write(self._fd, text.encode("utf-8", errors="replace"))
-        except OSError:
-            self._fd = None
+
+def _write(fd: int | None, text: str) -> None:
+    """A terminal that is gone ends no drill."""
+    rest = text.encode("utf-8", errors="replace")
+    with suppress(OSError):
+        while fd is not None and rest:
+            rest = rest[os.write(fd, rest) :]
 
 
 def _plain(text: str) -> str:

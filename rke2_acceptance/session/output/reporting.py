@@ -86,14 +86,3 @@ def clean(text: str) -> str:
         char if char.isprintable() or char in "\n\t" else f"\\x{ord(char):02x}"
         for char in redact(text)
     )
-
-
-SHOWN = {
-    Verdict.PASS: (".", {"green": True}),
-    Verdict.ATTESTED: ("a", {"cyan": True}),
-    Verdict.DEFERRED: ("d", {"cyan": True}),
-    Verdict.FAIL: ("F", {"red": True, "bold": True}),
-    Verdict.UNKNOWN: ("U", {"purple": True, "bold": True}),
-    Verdict.BLOCKED: ("b", {"yellow": True}),
-    Verdict.UNAUTHORIZED: ("u", {"yellow": True}),
-}

@@ -40,7 +40,7 @@ def several(count: int, noun: str) -> str:
 
 def subject(ids: Iterable[str]) -> tuple[str, str]:
     """What these are together, and each: `phase C`, `gate`."""
-    found = {each: gates.find(each) for each in ids}
+    found = {each: gates.find(each.partition("[")[0]) for each in ids}
     phases = [
         each.value for each in gates.Phase if any(e and e.phase is each for e in found.values())
     ]
@@ -72,7 +72,7 @@ def of_run(
 
 def _green(records: Sequence[GateRecord], log: Log) -> Card:
     due = {each.gate: each for each in records if each.verdict is Verdict.UNAUTHORIZED}
-    held = {each.gate: each.verdict for each in records if each.gate not in due}
+    held = {each.key: each.verdict for each in records if each.gate not in due}
     (what, noun), found = subject(held or due), standings(log)
     passed = sum(each is Verdict.PASS for each in held.values())
     others = counts(each for each in held.values() if each is not Verdict.PASS)

@@ -30,13 +30,13 @@ def wrapped(margin: str, text: str, *, typed: bool = False) -> list[str]:
     room = width()
     if len(margin + text) <= room or is_command(text):
         return [margin + text]
-    words = _WORD.findall(text) if typed else text.split()
+    words = _WORD.findall(text) if typed else re.split(r" (?! )", text)
     if typed and "`" not in text and re.search(r" --?\w|ctl ", text):
         words = re.split(r"(?<=;) ", text)
     lines = [margin + "".join(words[:1])]
     for word in words[1:]:
         if len(lines[-1]) + 1 + len(word) > room:
-            lines.append(HANGING + word)
+            lines[-1:] = lines[-1].rstrip(), HANGING + word
         else:
             lines[-1] += f" {word}"
     return lines
@@ -50,7 +50,7 @@ def clipped(text: str, room: int) -> str:
 def headline(card: Card) -> list[str]:
     """`STOP  B.3  2 nodes hold the VIP`."""
     gap = " " if card.word.endswith(":") else "  "
-    return wrapped(card.word + gap, f"{card.about}  {card.headline}".strip())
+    return wrapped(card.word + gap, f"{card.about}  {card.headline}".lstrip())
 
 
 def card_lines(card: Card, *, whole: bool = False) -> Iterator[str]:

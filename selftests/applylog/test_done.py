@@ -13,9 +13,9 @@ from rke2_acceptance.applylog.counting.log import Log
 from rke2_acceptance.applylog.record import Kind
 from rke2_acceptance.gates.done import ROWS
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.report.answer import rows_met
 from rke2_acceptance.report.command import main
 from rke2_acceptance.report.console import done_lines
-from rke2_acceptance.report.pages.definition_of_done import told_shortly
 from selftests.applylog.story import Story, keys, usual
 
 if TYPE_CHECKING:
@@ -237,22 +237,12 @@ def test_the_console_shows_each_row_with_its_evidence(ledger: Ledger, decide: De
     assert "  phase D2: not decided: D2.nodes, " in text
 
 
-def test_a_run_ends_with_it_in_two_lines(ledger: Ledger, decide: Decide) -> None:
-    bind(ledger)
-    decide("C.6", Verdict.UNKNOWN)
-    meet(decide, QUORUM)
-    first, second = told_shortly(done.of(ledger.read()))
-    assert first == "dod: 1 of 16 rows met, 1 explicit gap, 1 documented, not exercised"
-    assert "losing one control plane does not break the API (C.6 UNKNOWN and 2 more)" in second
-    assert "and 12 more, see `python -m fixtures.applylog dod`" in second
-
-
 def test_a_run_ends_with_one_line_when_all_is_met(ledger: Ledger, decide: Decide) -> None:
     bind(ledger)
     for row in ROWS:
         meet(decide, row.claim)
-    (line,) = told_shortly(done.of(ledger.read()))
-    assert line.startswith("dod: 16 of 16 rows met, 1 explicit gap")
+    line = rows_met(done.of(ledger.read()))
+    assert line.startswith("16 of 16 rows met, 1 explicit gap")
 
 
 def test_the_command_prints_it(

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rke2_acceptance.applylog.visible import one_line, visible
-from rke2_acceptance.report.pages.markup import element, join
+from rke2_acceptance.report.pages.frame import environment
 
 
 def test_control_and_format_characters_are_spelled_out() -> None:
@@ -45,19 +45,9 @@ def test_ordinary_text_of_any_language_survives() -> None:
 
 @given(st.text(), st.text())
 def test_text_never_becomes_markup(child: str, value: str) -> None:
-    made = element("p", child, title=value)
+    made = environment().from_string('<p title="{{ a }}">{{ b }}</p>').render(a=value, b=child)
 
     inside = made.removeprefix('<p title="').removesuffix("</p>")
     attribute, _, content = inside.partition('">')
     assert not set('<>"') & set(attribute)
     assert not set("<>") & set(content)
-
-
-def test_markup_is_not_escaped_twice() -> None:
-    inner = element("b", "<")
-
-    assert element("p", inner, None, "&") == "<p><b>&lt;</b>&amp;</p>"
-    assert join(inner, ">") == "<b>&lt;</b>&gt;"
-    assert element("details", open=True, class_="x", hidden=False) == (
-        '<details open class="x"></details>'
-    )

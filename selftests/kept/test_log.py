@@ -28,14 +28,14 @@ def reports(tmp_path):
     return tmp_path
 
 
-def applylog(command, reports):
-    typed = [sys.executable, "-m", "fixtures.applylog", command, f"--reports={reports}"]
+def applylog(command, reports, *more):
+    typed = [sys.executable, "-m", "fixtures.applylog", command, *more, f"--reports={reports}"]
     return subprocess.check_output(typed, cwd=ROOT, text=True, timeout=60)
 
 
 def test_each_command_reads_it(reports):
     assert f"OK: 430 lines, the last is {HEAD}; 6 anchors agree" in applylog("verify", reports)
-    rows = re.findall(r"(?m)^\s*\S+ +(?!VERDICT)([A-Z]{4,}) ", applylog("status", reports))
+    rows = re.findall(r"(?m)^\s*\S+ +(?!VERDICT)([A-Z]{4,}) ", applylog("status", reports, "--all"))
     assert Counter(rows) == {"PASS": 106, "ATTESTED": 6, "DEFERRED": 1}
     assert "15 of 16 rows met, 1 deferred, 1 explicit gap" in applylog("dod", reports)
     assert len(re.findall(r"(?m)^run 2026", applylog("show", reports))) == 6
@@ -46,7 +46,7 @@ def test_a_new_run_goes_on_with_it(reports):
     before = log_lines(reports)
     ended = suite("--lab", f"--reports={reports}", "--gate=0.7")
     assert ended.status == 0, ended.text
-    assert "1 selected: 1 PASS" in ended.text
+    assert "1 of 1 read-only gate PASS" in ended.text
     assert applylog("verify", reports).startswith("OK: 434 lines")
     lines = log_lines(reports)
     assert lines[:430] == before

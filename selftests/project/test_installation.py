@@ -84,6 +84,6 @@ def test_from_the_wheel_to_the_log(tmp_path):
     (folder / "helper.py").write_text("def running(h, unit): assert h.service(unit).is_running")
     told = typed(1, "--lab", "test_own.py", "test_twin.py")
     assert "5 selected: 1 FAIL, 4 PASS" in told
-    assert "4 selected: 4 PASS" in typed(
+    assert "4 of 4 checks PASS" in typed(
         0, "-m", "pytest", "--lab", "test_own.py", program="python"
     )

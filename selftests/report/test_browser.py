@@ -90,6 +90,8 @@ def hostile(ledger: Ledger, make_record: MakeRecord) -> Path:
             fields = record.fields() | dict.fromkeys(
                 ("section", "stop", "title", "deviation"), EVIL
             )
+            parts = dict.fromkeys(("seen", "where", "right", "look"), EVIL) | {"rows": [EVIL]}
+            fields["found"] = {"findings": [parts], "since": EVIL, "consequence": EVIL}
             ledger.append(Kind.GATE, identity=IDENTITY, **fields)
     other = Ledger.open(ledger.folder.parent, "lab", run=EVIL)
     other.append(Kind.RUN_START, operator=EVIL, report="x.html")
@@ -114,11 +116,10 @@ def test_hostile_text_is_text_wherever_it_stands(tab: Browser, hostile: Path) ->
         asked = [each for each in tab.requested if not each.startswith("data:image/svg+xml;")]
         assert asked == [page.as_uri()]
         assert tab.evaluate("document.body.innerText.includes('<script>')")
-        foreign = (
-            "iframe, base, link, form, object, embed, svg, style ~ style, body style, [srcdoc]"
-        )
+        foreign = "iframe, base, link, form, object, embed, style ~ style, body style, [srcdoc]"
+        foreign += ", svg:not(.node, .axis)"
         assert tab.evaluate(f"document.querySelectorAll('{foreign}').length") == 0
-        assert tab.evaluate("document.scripts.length") == (page == pages[0])
+        assert tab.evaluate("document.scripts.length") == 1
         handlers = """[...document.querySelectorAll('*')].flatMap(e => e.getAttributeNames())
             .filter(name => name.startsWith('on') || name === 'style')"""
         assert tab.evaluate(handlers) == []
@@ -229,7 +230,9 @@ def test_a_search_shows_what_it_found_and_nothing_else(tab: Browser, page: Path)
     whole = seen("section")
     search("C.6 FAIL")
     assert 0 < seen("section") < whole
-    assert seen("[data-older] .row") == 1, "an earlier drill that was found is not left closed"
+    assert seen("#drills ~ [data-older] .row") == 1, (
+        "an earlier drill that was found is not left closed"
+    )
     search("nothing like it")
     assert seen("section") == 0
     assert counted(tab).startswith("0 of ")

@@ -15,8 +15,7 @@ from rke2_acceptance.applylog.record import EMPTY, GateRecord, Kind, Line
 from rke2_acceptance.gates import GATES
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report.pages import render
-from rke2_acceptance.report.pages.cumulative import log_page
-from rke2_acceptance.report.pages.frame import Rendering
+from rke2_acceptance.report.pages.frame import log_page
 from rke2_acceptance.report.pages.past import Past
 from selftests.report.test_pages import Structure
 
@@ -52,6 +51,9 @@ class Written:
         page = render.cumulative(
             self._ledger.folder, Reader(self._ledger.folder, "").read(), AT
         ).read_text()
+        page = " ".join(page.split())
+        if title == "Open STOPs":
+            return re.sub("<.*?>", "", page[page.index("<header") : page.index('"cluster"')])
         sections = page.split("<section>")
         (found,) = (each for each in sections if each.startswith("<h2") and f">{title}<" in each)
         return re.sub("<.*?>", "", found)
@@ -69,13 +71,13 @@ def test_an_open_stop_stands_until_the_gate_is_asked_again(
     written.run("monday", C_1=verdict, C_2=Verdict.PASS)
     stops = written.part("Open STOPs")
     assert "C_1 in monday" in stops
-    assert "the runbook's STOP" in stops
-    assert "anna, run monday" in stops
+    assert "--gate=C.1" in stops
+    assert "anna, run monday" in written.part("Gates")
     assert "C_2" not in stops
 
     written.run("tuesday", C_1=Verdict.BLOCKED)
     written.run("wednesday", C_1=Verdict.PASS)
-    assert "No gate's latest verdict is FAIL or UNKNOWN" in written.part("Open STOPs")
+    assert "No STOP is open" in written.part("Open STOPs")
 
 
 def test_a_failed_undo_is_an_open_stop_that_stands_first(
@@ -86,7 +88,7 @@ def test_a_failed_undo_is_an_open_stop_that_stands_first(
     ledger.append(Kind.GATE, identity=IDENTITY, **record.fields())
     stops = written.part("Open STOPs")
     assert stops.index("keepalived is still stopped") < stops.index("B_1 in monday")
-    assert "was not brought back: look at that machine first" in stops
+    assert "NOT UNDONE. keepalived" in stops
     ledger.append(Kind.LATCH, state="cleared", whole=True, by="Ada: started by hand")
     assert "keepalived is still stopped" not in written.part("Open STOPs")
 
@@ -214,8 +216,8 @@ def many(make_record: MakeRecord) -> list[Line]:
 def test_ten_thousand_entries_stay_light(make_record: MakeRecord) -> None:
     """What bounds the time to open it: bytes, elements, pictures, and what is open at first."""
     lines = many(make_record)
-    past = Past.of(runs(lines), {})
-    page = log_page("lab", Log.of(lines), past, Rendering(AT, lines[-1].head))
+    past = Past(runs(lines), {})
+    page = log_page("lab", Log.of(lines), past, at=AT, head=lines[-1].head)
 
     assert len(page) < 6_000_000
     assert all(f"entry {number}:" in page for number in range(0, ENTRIES, 97))

@@ -11,7 +11,7 @@ import pytest
 from rke2_acceptance.applylog.counting import history
 from rke2_acceptance.applylog.record import GateRecord, Kind
 from rke2_acceptance.report.console import run_lines
-from rke2_acceptance.report.pages.fragments import gate_detail
+from rke2_acceptance.report.pages.frame import environment
 from selftests.report.test_pages import Structure
 
 if TYPE_CHECKING:
@@ -48,6 +48,10 @@ TOTALS: dict[str, JSON] = {
 ARMING = "sudo -n systemd-run --unit=rke2-undo-one-C-5 --on-active=120s -- …"
 
 
+def drawn(record, lines):
+    return str(environment().get_template("drill.html").module.drill(record, lines))
+
+
 class Night:
     """Writes the lines of one drill."""
 
@@ -75,7 +79,7 @@ class Night:
     def detail(self, **facts: JSON) -> str:
         record = self._make("C.5", facts=facts)
         line = self._ledger.append(Kind.GATE, identity=None, **record.fields())
-        return gate_detail(GateRecord.of(line), 10_000, list(self._ledger.lines()))
+        return drawn(GateRecord.of(line), list(self._ledger.lines()))
 
 
 @pytest.fixture
@@ -88,7 +92,7 @@ def text_of(page: str) -> str:
 
 
 def rows_of(page: str) -> list[str]:
-    return [text_of(row) for row in re.findall(r"<tr>.*?</tr>", page)]
+    return [text_of(row) for row in re.findall(r"(?s)<tr>.*?</tr>", page)]
 
 
 def test_it_says_who_authorized_what_how_it_was_proved_and_undone(night: Night) -> None:
@@ -158,8 +162,8 @@ def test_availability_is_a_table_by_connection(night: Night) -> None:
     assert new == f"anewconnectioneachtime{gap}"
     assert reused == "oneconnection,kept0.00s0.00snone--"
     assert both == f"eitherofthem(judged){gap}"
-    assert "blind 0.20 s in all, 0.10 s at the longest; 4 connections" in night.detail(
-        availability=TOTALS
+    assert "blind 0.20 s in all, 0.10 s at the longest; 4 connections" in text_of(
+        night.detail(availability=TOTALS)
     )
 
 
@@ -193,7 +197,7 @@ def test_a_gate_that_changes_nothing_has_no_course(
 ) -> None:
     night = Night(ledger, make_record)
     night.step("stop keepalived", "done")
-    page = gate_detail(make_record("C.1"), 1000, list(ledger.lines()))
+    page = drawn(make_record("C.1"), list(ledger.lines()))
     assert "<table" not in page
     assert "Ada" not in page
 

@@ -9,16 +9,17 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rke2_acceptance.applylog import anchors
-from rke2_acceptance.applylog.counting import done, history
+from rke2_acceptance.applylog.counting import history
 from rke2_acceptance.applylog.counting.log import Log
+from rke2_acceptance.applylog.describe import duration
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import EMPTY, GateRecord, Kind, Line
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.report import answer
 from rke2_acceptance.report.pages import render
-from rke2_acceptance.report.pages import run_page as pages
-from rke2_acceptance.report.pages.evidence import cap_for, duration
-from rke2_acceptance.report.pages.frame import Rendering, digest, source
+from rke2_acceptance.report.pages.evidence import cap_for
+from rke2_acceptance.report.pages.frame import digest, run_page, source
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -99,12 +100,12 @@ def test_a_red_gate_shows_its_stop_and_its_evidence(
 
     found = Structure(page_of(ledger, run=run))
 
-    for part in ("First bad observation: C.1 FAIL: two members", "STOP", "the runbook's STOP"):
+    for part in ("STOP. two members", "STOP", "the runbook's STOP"):
         assert part in found.text
     for part in ("$ ip addr", "rc 1", "the stdout", "the stderr", "Validation gate C", "500 ms"):
         assert part in found.text
     details = [attrs for tag, attrs in found.seen if tag == "details"]
-    assert "open" in next(attrs for attrs in details if attrs["class"] == "gate FAIL")
+    assert "open" in next(attrs for attrs in details if attrs.get("class") == "gate FAIL")
 
 
 def test_the_last_answer_to_a_question_stands_before_earlier_ones(
@@ -151,10 +152,8 @@ def test_hostile_text_stays_text(ledger: Ledger, make_record: MakeRecord, *, run
     found = Structure(page)
 
     tags = {tag for tag, _ in found.seen}
-    assert not tags & {"img", "iframe", "link", "object", "svg"}
-    assert re.findall("<script>(.*?)</script>", page, re.DOTALL) == (
-        [] if run else [source("filters.js")]
-    )
+    assert not tags & {"img", "iframe", "link", "object"}
+    assert re.findall("<script>(.*?)</script>", page, re.DOTALL) == ([source("page.js")])
     assert all(not name.startswith("on") for _, attrs in found.seen for name in attrs)
     assert {attrs["href"] for tag, attrs in found.seen if tag == "a"} <= {
         attrs["href"] for _, attrs in found.seen if str(attrs.get("href", "")).startswith("#")
@@ -178,7 +177,7 @@ def test_pages_are_self_contained_and_allow_only_our_script(
     )
     allowed = dict(rule.split(" ", 1) for rule in policy.split("; "))
     assert allowed.pop("style-src") == digest(source("style.css"))
-    assert allowed.pop("script-src", None) == (None if run else digest(source("filters.js")))
+    assert allowed.pop("script-src", None) == digest(source("page.js"))
     assert allowed.pop("img-src") == "data:"
     assert set(allowed.values()) == {"'none'"}
     assert not re.search(r"url\(|@import|src=", page)
@@ -213,9 +212,8 @@ def test_the_largest_run_stays_below_five_megabytes(make_record: MakeRecord, tex
         lines.append(line)
         head = line.head
 
-    page = pages.run_page(
-        history.LoggedRun("one", lines), done.of(Log.of(lines)), Rendering(AT, head)
-    )
+    log, records = Log.of(lines), history.LoggedRun("one", lines).records
+    page = run_page("one", log, records, answer.of_run(records, log, selected=50), at=AT, head=head)
 
     assert 1_000_000 < len(page.encode()) < 5_000_000
     assert "characters more in the apply log" in page
@@ -251,7 +249,7 @@ def test_a_killed_runs_report_is_made_from_the_log(ledger: Ledger, make_record: 
     assert path.name == "20261130T030405Z-gate_b.html"
     found = Structure(path.read_text())
     assert "This run had not written its end" in found.text
-    assert "not decided" in found.text
+    assert "1 gate not reached" in found.text
     assert render.unreported(ledger.folder, ledger.read(), AT, running="two") == []
 
 

@@ -39,7 +39,12 @@ class Ended:
     """How a run ended and all it printed."""
 
     status: int
-    text: str
+    screen: str
+
+    @property
+    def text(self) -> str:
+        """With the lines joined that were broken for their length."""
+        return re.sub(r"\r?\n {12}(?=\S)", " ", self.screen)
 
 
 def environment(**more: str) -> dict[str, str]:
@@ -76,7 +81,7 @@ def begin(*args: str, cwd: Path = ROOT, limit: float = 120, **env: str) -> Calla
         answer = json.loads(warm.stdout.readline())
         _IDLE.append(warm)
         assert not answer.pop("late"), f"no end within {limit} s:\n{answer['text']}"
-        return Ended(**answer)
+        return Ended(answer["status"], answer["text"])
 
     return end
 

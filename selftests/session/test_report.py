@@ -15,9 +15,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from rke2_acceptance.applylog import anchors
-from rke2_acceptance.applylog.counting.drill_history import DrillHistory
 from rke2_acceptance.gates import Phase
-from rke2_acceptance.report.pages.drills import drill
+from rke2_acceptance.report.pages.drills import picture
 from selftests.passed import pass_all_before
 from selftests.session.suite import log_lines, suite
 
@@ -56,7 +55,7 @@ def pytest_runtest_call(item):
 
 @dataclass(frozen=True)
 class Report:
-    """One report: its file, its text, and what its script will make rows of."""
+    """One report: its file, its text, and pytest-html's data in it."""
 
     path: Path
     page: str
@@ -75,13 +74,7 @@ class Report:
 
     def evidence(self, gate: str) -> str:
         """The details of the gate's row."""
-        (test,) = (
-            test
-            for tests in self.tests.values()
-            for test in tests
-            if f">{gate}<" in test["resultsTableRow"][0]
-        )
-        return "".join(extra["content"] for extra in test["extras"])
+        return self.page.split(f'id="gate-{gate}"')[1].split("of the apply log.")[0]
 
 
 def read(path: Path) -> Report:
@@ -125,7 +118,7 @@ def test_one_row_a_gate_with_its_final_verdict(report: Report) -> None:
 def test_a_red_row_shows_stop_and_evidence_with_the_streams_apart(report: Report) -> None:
     shown = report.evidence("B.2")
 
-    assert "<b>STOP</b> — runbook, Validation gate B" in shown
+    assert "Runbook, Validation gate B; STOP: " in shown
     assert '<span class="host">rke-cp01</span>' in shown
     assert "keepalived.service</code>" in shown
     assert '<div class="stream stdout">' in shown
@@ -157,7 +150,7 @@ def test_the_header_names_the_run(report: Report) -> None:
     assert start["report"] == report.path.name
     for value in (start["operator"], start["run"], start["inventory"], "rehearsal in the lab"):
         assert html.escape(value) in report.page
-    assert "First bad observation: " in report.page
+    assert "UNKNOWN. " in report.page
     assert "<b>Definition of Done</b>: 0 of 16 rows met" in html.unescape(report.page)
 
 
@@ -257,9 +250,8 @@ def test_a_timeline_runs_nothing_even_without_a_policy(tmp_path: Path) -> None:
     attack = "top.document.title='owned'; document.title='owned'"
     script = f'onload="{attack}"><script>{attack}</script>'
     svg = f'<svg xmlns="http://www.w3.org/2000/svg" {script}</svg>'
-    (picture,) = drill(DrillHistory(None, ()), {"timeline": svg}, 100)
     page = tmp_path / "timeline.html"
-    page.write_text(f"<title>mine</title><body>{picture}</body>")
+    page.write_text(f"<title>mine</title><body><img src={picture(svg)}></body>")
     assert "<title>mine</title>" in browse(page, tmp_path / "profile")
     page.write_text(f"<title>mine</title><body>{svg}</body>")
     assert "owned</title>" in browse(page, tmp_path / "profile")

@@ -203,9 +203,9 @@ def test_pytests_own_options_work_as_its_users_expect(reports: Path) -> None:
     assert "test_ping_to_the_vip_loses_nothing PASS" in verbose.text
     keyword = lab(reports, "-k", "ping", "-m", "gate_b")
     assert keyword.status == 0
-    assert "1 selected: 1 PASS" in keyword.text
+    assert "1 of 1 read-only gate PASS" in keyword.text
     node_id = "tests/phase_b/test_gates.py::test_ping_to_the_vip_loses_nothing"
-    assert "1 selected: 1 PASS" in lab(reports, node_id).text
+    assert "1 of 1 read-only gate PASS" in lab(reports, node_id).text
 
 
 def test_the_failed_ones_can_be_asked_again(tmp_path: Path, reports: Path) -> None:
@@ -219,7 +219,7 @@ def test_the_failed_ones_can_be_asked_again(tmp_path: Path, reports: Path) -> No
     assert suite(*args, "-m", "gate_b", f"--scenario={scenario}").status == 1
     again = suite(*args, "-m", "gate_b", "--lf")
     assert again.status == 0, again.text
-    assert "1 selected: 1 PASS" in again.text
+    assert "1 of 1 read-only gate PASS" in again.text
 
 
 def test_junit_carries_verdict_gate_and_node(tmp_path: Path, reports: Path) -> None:

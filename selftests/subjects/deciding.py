@@ -12,8 +12,9 @@ from rke2_acceptance.asking.question import BoundQuestion
 from rke2_acceptance.asking.waits import eventually
 from rke2_acceptance.gates import lookup
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.session.batch import questions_of
 from rke2_acceptance.session.observers import OBSERVERS, observer
-from selftests.subjects.world import ROOT, World
+from selftests.subjects.world import ROOT, World, healthy
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -132,6 +133,14 @@ def observations_used(
     monkeypatch.setattr(BoundQuestion, "__call__", noting)
     decide(world, gate, node)
     return used
+
+
+def named_by(gate: str) -> set[str]:
+    """Those that its phase's batch asks for it."""
+    nouns = {observer(noun): noun for noun in OBSERVERS}
+    return {
+        f"{nouns[e.owner]}.{e.name}" for e, _ in questions_of(lookup(gate), None, healthy().cluster)
+    }
 
 
 def verdict_of(judge: Callable[[], Sequence[str]]) -> str:

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from rke2_acceptance.asking.requests import KubeGet
 from rke2_acceptance.gates import Each, Gate, phase_d, phase_d2
 from selftests.subjects.damage import VALUES, places, replaced
-from selftests.subjects.deciding import decide, observations_used
+from selftests.subjects.deciding import decide, named_by, observations_used
 from selftests.subjects.joined import WORKERS, joined
 from selftests.subjects.world import AT, Reply
 
@@ -46,4 +46,4 @@ def test_a_gate_says_something_of_any_object(gate: Gate, data: st.DataObject) ->
 @each_gate
 def test_a_gate_asks_what_its_row_says(gate: Gate, monkeypatch: pytest.MonkeyPatch) -> None:
     used = observations_used(joined(), gate.id, worker_of(gate), monkeypatch)
-    assert used == set(gate.asks)
+    assert used == named_by(gate.id)

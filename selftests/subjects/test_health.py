@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from rke2_acceptance.drills.plan import PaperAsker
 from rke2_acceptance.gates import GATES, Each, Phase, lookup
-from rke2_acceptance.session.batch import follow_ups_of, requests_of
-from selftests.subjects.deciding import bodies, decide, observations_used
+from rke2_acceptance.session.batch import questions_of, requests_of
+from selftests.subjects.deciding import bodies, decide, named_by, observations_used
 from selftests.subjects.texts import CPS
 from selftests.subjects.world import healthy
 
@@ -27,7 +28,7 @@ def test_a_healthy_cluster_passes(gate: str) -> None:
     decided = decide(healthy(), gate, node_for(gate))
     assert (decided.verdict, decided.waited) == (
         "PASS",
-        10.0 * ("vip.holding" in lookup(gate).asks),
+        10.0 * ("vip.holding" in named_by(gate)),
     ), decided.text
 
 
@@ -43,7 +44,7 @@ def test_the_body_asks_exactly_what_the_table_declares(
     gate: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     used = observations_used(healthy(), gate, node_for(gate), monkeypatch)
-    assert used == set(lookup(gate).asks)
+    assert used == named_by(gate)
 
 
 @pytest.mark.parametrize("gate", READ_ONLY)
@@ -52,12 +53,16 @@ def test_what_is_declared_is_sent_and_what_follows_is_in_the_plan(gate: str) -> 
     entry, node = lookup(gate), node_for(gate)
     declared = set(requests_of(entry, world.cluster.node(node) if node else None, world.cluster))
     decide(world, gate, node)
-    assert len(world.sent) == len(set(world.sent)) or "vip.holding" in lookup(gate).asks, (
+    assert len(world.sent) == len(set(world.sent)) or "vip.holding" in named_by(gate), (
         "it is watched"
     )
-    assert set(world.sent) == declared | set(
-        follow_ups_of(entry, world.cluster.node(node) if node else None, world.cluster)
-    )
+    paper = PaperAsker(world.cluster)
+    for each, args in questions_of(
+        entry, world.cluster.node(node) if node else None, world.cluster
+    ):
+        getattr(each.owner(world.cluster, paper), each.name)(*args)
+    later = {request for each in paper.entries if each.only_if for request in each.requests}
+    assert set(world.sent) == declared | later
 
 
 @pytest.mark.parametrize("gate", READ_ONLY)

@@ -60,6 +60,12 @@ class GateReport:
         report.title = f"{self._config.stash[CLUSTER].name}: {name}"
 
     @pytest.hookimpl(optionalhook=True)
+    def pytest_html_results_table_header(self, cells: list[str]) -> None:
+        """What is sortable becomes a key of each row's data."""
+        keys = ("testId", "verdict", "node", "", "", "result")
+        cells[:] = [key and f'<th class="sortable" data-column-type="{key}"></th>' for key in keys]
+
+    @pytest.hookimpl(optionalhook=True)
     def pytest_html_results_table_row(self, report: Any, cells: list[str]) -> None:
         """One row a gate, whatever parts of its test there are."""
         if report.when != "collect" and id(report) not in self._bearers:

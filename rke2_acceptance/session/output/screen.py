@@ -44,7 +44,7 @@ class Screen:
     def begin(self, target: Sequence[str]) -> None:
         """Which cluster, what is asked of it, and who answers for that."""
         run, source = self._run, self._config.stash[SOURCE]
-        asked = {e.id: e for e, _, _ in run.selected if not e.authorized or run.drilling.means(e)}
+        asked = {key: e for e, _, key in run.selected if not e.authorized or run.drilling.means(e)}
         what, noun = answer.subject(asked or self._wanted)
         what, who = (
             f"{what}, {answer.several(len(asked or self._wanted), noun)}",
@@ -113,7 +113,12 @@ class Screen:
         else:
             why = stated(findings_of(worst)[0]) if worst.verdict is Verdict.FAIL else "not decided"
             self._write(
-                [layout.clipped(margin + (f"{nodes}: " if nodes else "") + why, layout.width())]
+                [
+                    layout.clipped(
+                        margin + (f"{nodes}: " if alike < len(records) else "") + why,
+                        layout.width(),
+                    )
+                ]
             )
         remarks = listed(worst.facts.get("remarks"))
         for each in [*remarks[:3], f"and {len(remarks) - 3} more"] if remarks[4:] else remarks:
@@ -153,7 +158,7 @@ class Screen:
             self._write(
                 f"log: {run.ledger.path} (line {e.seq}, {e.hash[:16]}…)" for e in end.log.lines[-1:]
             )
-        self._write([""] if worst.records else [])
+        self._write([""] if worst.records and len(blocked) < len(run.records) else [])
         self._write(layout.answer_lines(end.cards, whole=self._verbose > 0))
         self._write(
             [f"  report  {min(report, os.path.relpath(report), key=len)}"] if report else []

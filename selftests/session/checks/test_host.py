@@ -38,7 +38,7 @@ def test_nodes_narrows_by_role_and_name(folder):
         def test_some(name, request): assert name in request.node.name
     """)
     ended = folder.run("--lab")
-    assert "10 selected: 10 PASS" in ended.text, ended.text
+    assert "10 of 10 checks PASS" in ended.text, ended.text
     assert "test_some[wetopi-ops01]" in folder.verdicts
 
 

@@ -107,4 +107,4 @@ def test_the_examples_of_the_manual_pass(folder):
         (ROOT / "docs" / "own-checks.md").read_text("utf-8").split("```")[1].removeprefix("python")
     )
     ended = folder.run("--lab")
-    assert "5 selected: 5 PASS" in ended.text, ended.text
+    assert "5 of 5 checks PASS" in ended.text, ended.text

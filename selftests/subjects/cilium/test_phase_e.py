@@ -13,7 +13,7 @@ from rke2_acceptance.asking.requests import KubeExec, KubeGet
 from rke2_acceptance.gates import Gate, phase_e
 from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.subjects.damage import VALUES, places, replaced
-from selftests.subjects.deciding import decide, observations_used
+from selftests.subjects.deciding import decide, named_by, observations_used
 from selftests.subjects.installed import LIST, OPS, STATUS, Installed, installed, release, status
 from selftests.subjects.world import AT, Reply
 
@@ -36,7 +36,7 @@ def test_it_holds_when_all_is_well(gate: Gate) -> None:
 
 @each_gate
 def test_a_gate_asks_what_its_row_says(gate: Gate, monkeypatch: pytest.MonkeyPatch) -> None:
-    assert observations_used(installed(), gate.id, "", monkeypatch) == set(gate.asks)
+    assert observations_used(installed(), gate.id, "", monkeypatch) == named_by(gate.id)
 
 
 @each_gate

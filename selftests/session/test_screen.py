@@ -1,0 +1,86 @@
+"""What a tired person sees: short, the answer last, each cause once."""
+
+import re
+
+import pytest
+
+from rke2_acceptance.gates import GATES, Phase
+from rke2_acceptance.report.command import main
+from selftests.passed import pass_all_before
+from selftests.session.suite import suite
+from selftests.session.terminal import Attended
+
+
+def run(reports, scenario, *words, phase=Phase.C, **env):
+    pass_all_before(reports, phase)
+    chosen = [f"--scenario=lab/scenarios/{scenario}.yaml"] if scenario else []
+    return suite("--lab", f"--reports={reports}", "--operator=ops", *chosen, *words, **env)
+
+
+def page(reports):
+    return max((reports / "lab").glob("2*.html")).read_text()
+
+
+def test_a_title_has_sixty_characters_at_most():
+    assert [each.id for each in GATES if len(each.short or each.title) > 60] == []
+
+
+def test_a_green_phase_says_which_drills_are_due(tmp_path):
+    lines = run(tmp_path, None, "-m", "gate_c").screen.splitlines()
+    assert lines[0] == "lab (rehearsal) | phase C, 8 read-only gates | operator ops"
+    assert lines[4] == "  PASS  C.3  keepalived runs on 3 of 3, VIP on rke-cp01 only"
+    assert re.fullmatch(
+        r"PHASE C: 8 of 8 .* PASS in \d+ s. 2 drills are still due before F6.", lines[-3]
+    )
+    assert lines[-2].startswith("  next    pytest --gate=C.5,C.6 --authorize=NAME --lab")
+
+
+@pytest.mark.parametrize("columns", [60, 100])
+def test_one_fail_fits_a_screen_and_ends_with_what_it_means(tmp_path, columns, capsys):
+    ended = run(tmp_path, "c-two-holders", "-m", "gate_c", COLUMNS=str(columns))
+    lines = ended.screen.splitlines()
+    assert len(lines) <= 25
+    assert [e for e in lines if len(e) > columns and tmp_path.name not in e] == []
+    assert "STOP  C.3 x 3  2 nodes hold the VIP 10.72.0.20, must be 1" in ended.text
+    assert lines[-1] == "  Do not start phase F6."
+    assert "\x1b" not in ended.screen
+    assert re.findall(r"(\S+): C.3 fails, holds the VIP", page(tmp_path)) == [
+        "<title>rke-cp01",
+        "<title>rke-cp03",
+    ]
+    assert page(tmp_path).count("<mark>10.72.0.20</mark>") >= 2
+    main(["status", f"--reports={tmp_path}"])
+    first, *between, last = capsys.readouterr().out.splitlines()
+    assert (first[:9], len(between) < 22, last.split()[2]) == ("STOP  C.3", True, "--gate=C.3")
+
+
+def test_one_cause_is_told_once(tmp_path):
+    text = run(tmp_path, "c-cp02-silent", "-m", "gate_c").text
+    assert re.findall("(?m)^UNKNOWN.*", text) == [
+        "UNKNOWN  rke-cp02 does not answer: C.1 and C.3 x 3 not decided"
+    ]
+    assert page(tmp_path).count('class="node silent"') == 1
+
+
+def test_v_brings_each_node_and_vv_the_evidence(tmp_path):
+    text = run(tmp_path, "c-two-holders", "--gate=C.3", "-vv").text
+    assert "FAIL  C.3[rke-cp02]" in text
+    assert "rke-cp02 $ ip -j -4 addr show" in text
+
+
+def test_a_drill_tells_its_steps_what_ctrl_c_does_and_that_it_is_undone(tmp_path):
+    run(tmp_path, None, "-m", "gate_c")
+    text = (
+        Attended.start("--lab", f"--reports={tmp_path}", "--gate=C.5", "--authorize=ops").end().text
+    )
+    told = (
+        "| drill C.5, VIP failover | authorized by ops until",
+        "safety net: rke-cp01 starts keepalived by itself at",
+        "Z  STOP   keepalived on rke-cp01",
+        "  PASS  C.5  VIP failover: API away",
+        "  UNDONE     keepalived runs on 3 of 3",
+    )
+    assert sorted(told, key=text.index) == list(told)
+    assert "s away so far.  Ctrl-C once = stop safely and undo." in text
+    assert re.search(r"allowed [\d.]+ s. Undone: yes", page(tmp_path))
+    assert {"allowed", "outage"} <= set(re.findall(r'<rect class="(\w+)"', page(tmp_path)))

@@ -43,10 +43,9 @@ bench: .venv/.bench ## round trips, milliseconds and memory on 6, 24 and 100 nod
 	@.ci/step 'benchmark' $(python) -m bench
 	@.ci/step 'a health run' $(python) -m bench.health
 
-docs: .venv/.stamp ## write docs/gates.md, docs/limits.md and docs/coverage.md from the code
+docs: .venv/.stamp ## write docs/gates.md and docs/limits.md from the code
 	@.ci/step 'docs/gates.md' $(python) docs/gate_list.py
 	@.ci/step 'docs/limits.md' $(python) docs/limit_list.py
-	@.ci/step 'docs/coverage.md' $(python) -m docs.coverage
 
 lock: ## write the lock files anew from pyproject.toml (UPGRADE=1 moves versions)
 	@.ci/step 'lock files' .ci/lock "$$(.ci/find-python '$(PYTHON)')"

@@ -26,6 +26,7 @@ No other gate takes a statement, and no statement replaces a measurement that is
 A drill that was done before the log existed may be stated, with date and reference, or run;
 so may F6-3.journal with F6-3.
 What *creates* makes short-lived objects, and always removes them: `-m creates`.
+Below each table: where a gate deviates from the runbook's command, and why.
 """
 _F6 = """\
 Every gate of this phase is also `-m destructive`.
@@ -59,8 +60,9 @@ def _phase(phase: Phase) -> Iterator[str]:
     for gate in gates:
         yield _row(gate)
     yield ""
-    for gate in gates:
-        yield from _notes(gate)
+    for why in dict.fromkeys(gate.deviation for gate in gates if gate.deviation):
+        yield f"- {_listed([gate.id for gate in gates if gate.deviation == why])}: {why}."
+    yield ""
     for stop in dict.fromkeys(gate.stop for gate in gates):
         ids = [gate.id for gate in gates if gate.stop == stop]
         yield f"**STOP** ({_listed(ids)}): {stop}."
@@ -86,12 +88,6 @@ def _marks(gate: Gate) -> Iterator[str]:
         yield "measured; what ended its CLEANUP STOP is attested"
     if gate.deferrable:
         yield "may be deferred"
-
-
-def _notes(gate: Gate) -> Iterator[str]:
-    if gate.deviation:
-        yield f"- {gate.id} deviates from the runbook's command: {gate.deviation}."
-        yield ""
 
 
 def _listed(names: Sequence[str]) -> str:

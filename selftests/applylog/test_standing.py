@@ -127,7 +127,7 @@ def test_what_was_deferred_for_want_of_a_cluster_is_due_once_there_is_one() -> N
     (after,) = (each for each in standings(Log.of(story.lines)) if each.key == "0.8")
     assert not after.holds
     assert not after.shown
-    assert after.remark == "was deferred until there was a cluster; there is one now: decide it"
+    assert after.remark == "due now, the cluster exists: pytest --gate=0.8"
 
 
 def test_a_restore_leaves_what_came_before_it_shown_and_nothing_to_build_on(

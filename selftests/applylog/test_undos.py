@@ -57,9 +57,9 @@ def test_the_definition_of_done_is_not_complete_after_it(story: Story) -> None:
 
 
 def test_the_status_begins_with_it_and_says_what_to_type(story: Story) -> None:
-    rows = list(status_lines(Log.of(story.lines), AT + timedelta(minutes=4)))
+    rows = list(status_lines(Log.of(story.lines), AT + timedelta(minutes=4), every=True))
     undo = next(row for row in rows if row.startswith("C.6.undo"))
-    assert rows[0].startswith("worst: C.6.undo is UNKNOWN")
+    assert rows[0].startswith("NOT UNDONE  C.6")
     assert "UNKNOWN" in undo
     assert "4 min" in undo
     assert "C.6 of run killed (ada@desk) was not finished" in undo

@@ -78,7 +78,7 @@ def test_what_a_gate_reaches_through_its_fixtures(tmp_path):
     reports = pass_all_before(tmp_path / "reports", Phase.F6)
     where = ("tests/w", str(tmp_path / "test_own.py"), f"--reports={reports}")
     ended = suite("--lab", "-c", "pyproject.toml", *where, "--gate=C.5", "--authorize=Ana")
-    assert "1 of 1 read-only gate PASS" in ended.text, ended.text
+    assert "1 of 1 gate PASS" in ended.text, ended.text
 
 
 def test_imports():

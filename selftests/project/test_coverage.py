@@ -1,4 +1,4 @@
-"""Every gate and each STOP clause is covered: by scenarios, and in the document."""
+"""Every gate and each STOP clause is covered by scenarios."""
 
 from __future__ import annotations
 
@@ -6,9 +6,9 @@ import importlib
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from docs import coverage
-from docs.stop_clauses import CLAUSES
 from rke2_acceptance.gates import GATES
+from selftests.project import coverage
+from selftests.project.stop_clauses import CLAUSES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -43,25 +43,13 @@ def test_scenarios_expect_something_of_gates_only() -> None:
     assert coverage.verdicts().keys() <= IDS | undone
 
 
-def test_the_document_has_every_gate_and_every_stop() -> None:
-    page = coverage.render()
-    rows = [line for line in page.splitlines() if line.startswith("| ")]
-    for gate in GATES:
-        (row,) = (row for row in rows if f"| **{gate.id}** " in row)
-        assert gate.stop.replace("|", "\\|") in row
-
-
 def test_the_stop_clauses_name_every_gate_and_none_that_is_not() -> None:
     named = {gate for _, _, gates in CLAUSES for gate in gates}
-    assert named - IDS == set(), "docs/stop_clauses.py names what is no gate"
-    assert IDS - named == set(), "docs/stop_clauses.py has no STOP for these gates"
+    assert named - IDS == set(), "stop_clauses.py names what is no gate"
+    assert IDS - named == set(), "stop_clauses.py has no STOP for these gates"
 
 
 def test_each_stop_clause_has_a_gate_and_is_there_once() -> None:
     assert [clause for _, clause, gates in CLAUSES if not gates] == []
     said = [(place, clause) for place, clause, _ in CLAUSES]
     assert len(said) == len(set(said))
-
-
-def test_the_document_is_up_to_date() -> None:
-    assert coverage.TARGET.read_text("utf-8") == coverage.render(), "run `make docs`"

@@ -150,7 +150,7 @@ def test_status_prints_a_row_per_gate(
     decide("B.1")
     reports = str(ledger.folder.parent)
 
-    code, out, _ = run(capsys, "status", f"--reports={reports}")
+    code, out, _ = run(capsys, "status", "--all", f"--reports={reports}")
 
     assert code == 0
     rows = out.splitlines()

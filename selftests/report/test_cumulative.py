@@ -223,5 +223,5 @@ def test_ten_thousand_entries_stay_light(make_record: MakeRecord) -> None:
     assert all(f"entry {number}:" in page for number in range(0, ENTRIES, 97))
     assert page.count("<") - page.count("</") < 80_000
     assert page.count("<img ") <= 24
-    opened = re.findall(r"<details [^>]*\bopen\b[^>-]*>", page)
+    opened = re.findall(r"<details [^>]* open\b", page)
     assert len(opened) < 4 * len(GATES)

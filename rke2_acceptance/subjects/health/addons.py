@@ -7,13 +7,14 @@ from typing import Any, Final
 
 from rke2_acceptance.asking import fields
 from rke2_acceptance.asking.answers import Unknown, excerpt
+from rke2_acceptance.asking.findings import Finding
 from rke2_acceptance.asking.kube import objects
 from rke2_acceptance.asking.kube.nodes import Nodes
 from rke2_acceptance.asking.requests import Output
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.cilium.status import CiliumStatus
 from rke2_acceptance.subjects.cilium.status_judge import good
-from rke2_acceptance.subjects.health.look import Finding, Found, Look, at, named
+from rke2_acceptance.subjects.health.look import Found, Look, Remark, at, describe, named
 from rke2_acceptance.subjects.secrets.encryption import Encryption
 from rke2_acceptance.subjects.secrets.encryption_judge import protected
 
@@ -30,27 +31,26 @@ def cilium(look: Look) -> Found:
         if not (told := re.search(r"IPv4: (\d+)/(\d+)", at(agent, "ipam.status", ""))):
             yield Unknown(f"agent {excerpt(pod)} does not tell how many addresses it has given out")
         elif int(told[1]) >= _FULL * int(told[2]):
-            yield Finding(
-                pod, f"{told[1]} of {told[2]} addresses are taken", "fewer pods on its node"
-            )
+            said = f"{told[1]} of {told[2]} addresses are taken"
+            yield Finding(said, where=pod, look="fewer pods on its node")
 
 
 def identities(look: Look) -> Found:
     """One is asked for; the API counts the rest."""
     request = look.request("identities")
-    page = objects.got(look.asker.ask([request])[request], fields.parsed)
+    page = objects.got(look.answer(request), fields.parsed)
     count = len(at(page, "items")) + at(page, "metadata.remainingItemCount", 0)
     if count >= _FULL * _IDENTITIES:
-        yield Finding(
-            "cilium", f"{count} of {_IDENTITIES} identities", "which label makes so many?"
-        )
+        said = f"{count} of {_IDENTITIES} identities"
+        yield Finding(said, where="cilium", look="which label makes so many?")
 
 
 def lost_events(look: Look) -> Found:
     """Those that an agent's monitor missed; what Hubble's ring overwrites is no loss."""
     for pod, agent in _agents(look).items():
         if grown := look.grown(pod, at(agent, "nodeMonitor.lost", 0)):
-            yield Finding(pod, f"events lost in 24 hours: {grown}", "flows are missing there", True)
+            said = f"events lost in 24 hours: {grown}"
+            yield Remark(said, where=pod, look="flows are missing there")
 
 
 def _agents(look: Look) -> dict[str, Any]:
@@ -59,21 +59,22 @@ def _agents(look: Look) -> dict[str, Any]:
     assert isinstance(output, Output)
     agents = at(fields.parsed(output.text), "cilium_status", {})
     if not agents or not all(agents.values()):
-        raise Undecided("`cilium status` has not heard from every agent; run it on the bastion")
+        then = f"on {output.request.host}: {output.request.command}"
+        raise Undecided(Finding("`cilium status` has not heard from every agent", look=then))
     return dict(agents)
 
 
 def applications(look: Look) -> Found:
     """Every one, not the root alone."""
-    (answer,) = look.asker.ask([look.request("applications")]).values()
-    if getattr(answer, "status", None) == 404:
-        yield Finding("argocd", "not installed", remark=True)
+    if getattr(look.answer(look.request("applications")), "status", None) == 404:
+        yield Remark("not installed", where="argocd")
         return
     for each in look.items("applications"):
         state = [at(each, f"status.{part}.status", "Unknown") for part in ("sync", "health")]
         state += [row["type"] for row in at(each, "status.conditions", [])]
         if state != ["Synced", "Healthy"]:
-            yield Finding(named(each), ", ".join(state), "`argocd app get` says why")
+            then = describe("application", named(each))
+            yield Finding(", ".join(state), where=named(each), look=then)
 
 
 def encryption(look: Look) -> Found:

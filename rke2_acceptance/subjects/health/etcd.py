@@ -6,14 +6,13 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.asking.answers import excerpt
+from rke2_acceptance.asking.findings import Finding
 from rke2_acceptance.asking.kube.nodes import Nodes
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.subjects.etcd.etcd import Etcd
-from rke2_acceptance.subjects.etcd.etcd_judge import voters_on_every_control_plane
-from rke2_acceptance.subjects.etcd.status import EtcdStatus, MemberStatus
-from rke2_acceptance.subjects.etcd.status_judge import caught_up, voting
+from rke2_acceptance.subjects.etcd.etcd import Etcd, voters_on_every_control_plane
+from rke2_acceptance.subjects.etcd.status import EtcdStatus, MemberStatus, caught_up, voting
 from rke2_acceptance.subjects.health import questions as ask
-from rke2_acceptance.subjects.health.look import Finding, Found, Look
+from rke2_acceptance.subjects.health.look import Found, Look, Remark
 
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Node
@@ -29,22 +28,22 @@ def room(look: Look, node: Node) -> Found:
     """A full one takes no write."""
     status = _own(look, node)
     share = status.db_size / (status.quota or _DEFAULT_QUOTA)
-    then = "`systemctl restart rke2-server` defragments it, one node at a time"
+    then = f"defragment, one node at a time; on {node.name}: sudo systemctl restart rke2-server"
     if share >= _FULL:
-        yield Finding(
-            node.name, f"etcd is at {100 * share:.0f} % of its quota", f"find what fills it; {then}"
-        )
+        said = f"etcd is at {100 * share:.0f} % of its quota"
+        yield Finding(said, where=node.name, look=f"find what fills it; {then}")
     elif 100_000_000 < status.in_use < status.db_size / 2:
-        yield Finding(node.name, "less than half of etcd's file is in use", then, remark=True)
+        yield Remark("less than half of etcd's file is in use", where=node.name, look=then)
     for error in status.errors:
-        yield Finding(node.name, f"etcd complains of {excerpt(error)}", "`etcdctl alarm list`")
+        said = f"etcd complains of {excerpt(error)}"
+        yield Finding(said, where=node.name, look="`etcdctl alarm list`")
 
 
 def _own(look: Look, node: Node) -> MemberStatus:
     for status in EtcdStatus(look.cluster, look.asker).seen_from(node).statuses:
         if f"//{node.address}:" in status.endpoint:
             return status
-    raise Undecided(f"{node.name}: its etcd gives no status; see H10")
+    raise Undecided(Finding("etcd gives no status", where=node.name, look="see H10"))
 
 
 def agreement(look: Look) -> Found:
@@ -58,12 +57,9 @@ def agreement(look: Look) -> Found:
             for status in getattr(view.progress, "statuses", ()):
                 revisions.setdefault(status.applied, set()).add(status.revision)
         if any(len(each) > 1 for each in revisions.values()):
-            return (
-                (
-                    "members with the same entries applied have different revisions; next: "
-                    "`etcdctl endpoint hashkv --cluster --rev N` with the lowest; change nothing"
-                ),
-            )
+            seen_apart = "members with the same entries applied have different revisions"
+            then = "change nothing; with the lowest as N: etcdctl endpoint hashkv --cluster --rev N"
+            return (Finding(seen_apart, look=then),)
         return caught_up(seen, cluster, cluster.control_planes)
 
     yield from look.as_a_gate("etcd", lambda: differing() and differing())
@@ -79,12 +75,13 @@ def speed(look: Look, node: Node) -> Found:
         slower = max((bound for bound, count in buckets if count < nearly_all), default=0)
         if slower >= (0.01 if name == "wal_fsync" else limit):
             seen = f"more than 1 in 100 of etcd's {name} take over {slower:g} s"
-            yield Finding(node.name, seen, then, slower < limit)
+            yield (Remark if slower < limit else Finding)(seen, where=node.name, look=then)
     totals = dict(re.findall(r"etcd_server_(\w+)_total (.+)", text))
     for what, name in (("elections", "leader_changes_seen"), ("slow requests", "slow_apply")):
         if grown := look.grown(f"{node.name} {what}", int(float(totals[name]))):
             few = what != "elections" or grown < _ELECTIONS
-            yield Finding(node.name, f"etcd's {what} in 24 hours: {grown}", then, few)
+            kind = Remark if few else Finding
+            yield kind(f"etcd's {what} in 24 hours: {grown}", where=node.name, look=then)
 
 
 def voters(look: Look) -> Found:

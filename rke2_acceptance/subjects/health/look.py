@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import shlex
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from rke2_acceptance.asking.answers import Unknown, excerpt, succeeded
-from rke2_acceptance.asking.findings import Findings, decide, require_none
+from rke2_acceptance.asking.findings import Finding, Findings, decide, require_none
+from rke2_acceptance.asking.host.replies import reasons
 from rke2_acceptance.asking.kube import kubectl, objects
-from rke2_acceptance.asking.requests import Asker, HostCommand, KubeGet
+from rke2_acceptance.asking.requests import Answer, Asker, HostCommand, KubeGet, Request
 from rke2_acceptance.inventory.text import shown
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.health.questions import LISTS
@@ -22,22 +24,14 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster, Node
 
 
-@dataclass(frozen=True, slots=True)
-class Finding:
-    """Where, what is seen and what to do; a remark leaves the check green."""
-
-    where: str
-    seen: str
-    then: str = ""
-    remark: bool = False
-
-    def __str__(self) -> str:
-        where = "" if self.seen.startswith(self.where) else f"{self.where}: "
-        return shown(where + self.seen + (f"; next: {self.then}" if self.then else ""), 600)
+class Remark(Finding):
+    """A finding that leaves the check green."""
 
 
-Found: TypeAlias = "Iterator[Finding | Unknown]"
+Found: TypeAlias = "Iterator[Finding | tuple[str, Finding] | Unknown]"
+"""The inventory accepts a finding by its place: its `where`, unless it comes behind another."""
 _TOLD: Final = 50
+_SHOWN: Final = 600
 _items = lru_cache(maxsize=len(LISTS))(kubectl.items)
 
 
@@ -55,6 +49,12 @@ def named(item: Any) -> str:
     return "/".join(filter(None, (at(item, "metadata.namespace"), item["metadata"]["name"])))
 
 
+def describe(kind: str, name: str) -> str:
+    """The command that shows an object, which is `named` so."""
+    namespace, _, own = name.rpartition("/")
+    return shlex.join(["kubectl", *(("-n", namespace) if namespace else ()), "describe", kind, own])
+
+
 def quietly(where: str, found: Found) -> Found:
     """What cannot be asked or read of one place hides nothing of the others."""
     try:
@@ -62,7 +62,9 @@ def quietly(where: str, found: Found) -> Found:
     except Undecided as undecided:
         yield Unknown(str(undecided))
     except (ArithmeticError, AttributeError, LookupError, TypeError, ValueError) as error:
-        yield Unknown(f"{where}: its answer cannot be read ({excerpt(repr(error))}); ask by hand")
+        yield Unknown(
+            Finding("its answer cannot be read", where=where, rows=[excerpt(repr(error))])
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,26 +86,22 @@ class Look:
     earlier: Mapping[str, Any]
     growth: Callable[[str, int], int]
 
-    def text(self, node: Node, command: str) -> str:
-        """What a command prints there.
+    def answer(self, request: Request) -> Answer:
+        """From the batch, if it is there."""
+        return self.asker.ask([request])[request]
 
-        Raises:
-            Undecided: it did not succeed.
-        """
+    def text(self, node: Node, command: str) -> str:
+        """What a command prints there."""
         request = HostCommand(node.name, command, self.cluster.limits.command)
-        return succeeded(self.asker.ask([request])[request]).text
+        return succeeded(self.answer(request)).text
 
     def request(self, name: str) -> KubeGet:
         """That for one of `LISTS`."""
         return objects.listing(self.cluster, LISTS[name])
 
     def items(self, name: str) -> list[Any]:
-        """The objects of one of `LISTS`.
-
-        Raises:
-            Undecided: the API did not give them.
-        """
-        return objects.got(self.asker.ask([self.request(name)])[self.request(name)], _items)
+        """The objects of one of `LISTS`."""
+        return objects.got(self.answer(self.request(name)), _items)
 
     def grown(self, name: str, value: int) -> int:
         """Record a counter; by how much it has grown in the last 24 hours."""
@@ -113,11 +111,11 @@ class Look:
     def as_a_gate(self, where: str, judge: Callable[[], Findings]) -> Found:
         """What a gate's judgement finds; its place is the node that it names first."""
         try:
-            for each in judge():
-                names = [node.name for node in self.cluster.nodes if node.name in each]
-                yield Finding(
-                    min(names, key=lambda e: (each.index(e), -len(e)), default=where), each
-                )
+            for each in map(Finding, judge()):
+                text = each.removesuffix(each.look)
+                names = [node.name for node in self.cluster.nodes if node.name in text]
+                place = min(names, key=lambda e: (text.index(e), -len(e)), default=where)
+                yield place, Finding(each, where=each.where or place)
         except Undecided as undecided:
             yield Unknown(str(undecided))
 
@@ -127,32 +125,28 @@ class Look:
             yield from quietly(node.name, judge(self, node))
 
     def require(self, *parts: Found) -> None:
-        """Nothing but remarks may be found.
-
-        Raises:
-            DoesNotHold: something is, and nobody has accepted it.
-            Undecided: nothing is, but something could not be asked.
-        """
+        """Nothing but remarks may be found."""
         found = [each for part in parts for each in quietly("the cluster", part)]
-        judged = [
-            self._accepted(each) for each in dict.fromkeys(found) if isinstance(each, Finding)
-        ]
-        for name, remark in (("remarks", True), ("findings", False)):
-            if told := [str(each) for each in judged if each.remark is remark]:
-                more = [f"and {len(told) - _TOLD} more"] if told[_TOLD:] else []
-                self.facts[name] = told[:_TOLD] + more
-        unknown = [each.reason for each in found if isinstance(each, Unknown)]
-        require_none(decide(self.facts.get("findings", ()), unknown))
+        judged = [self._accepted(e) for e in found if not isinstance(e, Unknown)]
+        told: dict[type[Finding], list[str]] = {}
+        for name, kind in (("remarks", Remark), ("findings", Finding)):
+            these = list(dict.fromkeys(each for each in judged if type(each) is kind))
+            more = [f"and {len(these) - _TOLD} more"] if these[_TOLD:] else []
+            told[kind] = [*these[:_TOLD], *more]
+            if these:
+                self.facts[name] = [shown(each, _SHOWN) for each in told[kind]]
+        require_none(decide(told[Finding], reasons(*found)))
 
-    def _accepted(self, found: Finding) -> Finding:
-        known = [
-            e
-            for e in self.cluster.accepted
-            if e.check == self.check and fnmatchcase(found.where, e.object)
-        ]
-        if found.remark or not known:
-            return found
-        last = max(known, key=lambda each: each.until)
-        lasts = self.now.date() <= last.until
-        seen = f"{found.seen} ({'' if lasts else 'was '}accepted by {last.who} until {last.until})"
-        return Finding(found.where, seen, "" if lasts else found.then, lasts)
+    def _accepted(self, placed: Finding | tuple[str, Finding]) -> Finding:
+        """Safe to show, whatever names are in it; a remark while the inventory accepts it."""
+        place, found = (placed.where, placed) if isinstance(placed, Finding) else placed
+        seen, where, look = (shown(each, _SHOWN) for each in (found.seen, found.where, found.look))
+        kind = Remark if isinstance(found, Remark) else Finding
+        rows = [shown(each, _SHOWN) for each in found.rows]
+        ours = (each for each in self.cluster.accepted if each.check == self.check)
+        if kind is not Remark and (known := [e for e in ours if fnmatchcase(place, e.object)]):
+            last = max(known, key=lambda each: each.until)
+            if lasts := self.now.date() <= last.until:
+                kind, look = Remark, ""
+            rows.append(f"{'' if lasts else 'was '}accepted by {last.who} until {last.until}")
+        return kind(seen, where=where, right=found.right, look=look, cause=found.cause, rows=rows)

@@ -91,7 +91,7 @@ def questions(cluster: Cluster) -> list[Request]:
             commands += [served(cluster), *AUTHORITIES.values(), METRICS]
             found += [*Units.keepalived.requests(cluster, node), *ask_facts(cluster, node.name)]
         found += [HostCommand(node.name, each, cluster.limits.command) for each in commands]
-    observations: Sequence[Question[Any, [], Any]] = (
+    of_gates: Sequence[Question[Any, [], Any]] = (
         Etcd.membership,
         EtcdStatus.everywhere,
         Vip.holding,
@@ -104,7 +104,7 @@ def questions(cluster: Cluster) -> list[Request]:
         Rollouts.cilium,
         Rollouts.csi,
     )
-    found += [request for each in observations for request in each.requests(cluster)]
+    found += [request for each in of_gates for request in each.requests(cluster)]
     return list(
         dict.fromkeys([*found, *(objects.listing(cluster, each) for each in LISTS.values())])
     )

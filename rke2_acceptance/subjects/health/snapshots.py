@@ -9,10 +9,11 @@ from typing import Any, Final
 
 from rke2_acceptance.asking import fields
 from rke2_acceptance.asking.answers import ran, succeeded
+from rke2_acceptance.asking.findings import Finding
 from rke2_acceptance.asking.host.files import is_absent, parse_digest
 from rke2_acceptance.asking.requests import HostCommand
 from rke2_acceptance.subjects.health import questions as ask
-from rke2_acceptance.subjects.health.look import Finding, Found, Look, at, quietly
+from rke2_acceptance.subjects.health.look import Found, Look, Remark, at, quietly
 from rke2_acceptance.subjects.restore.snapshot.files import (
     TRAILER,
     SnapshotFile,
@@ -25,9 +26,7 @@ _SCHEDULED: Final = timedelta(hours=13)
 """RKE2 saves one at 00:00 and at 12:00."""
 _COPIED: Final = timedelta(hours=24)
 _OF_RKE2: Final = "etcd.rke2.cattle.io/snapshot-"
-_THEN: Final = (
-    "`journalctl -u rke2-server | grep -i snapshot` there, then `rke2 etcd-snapshot save`"
-)
+_THEN: Final = "journalctl -u rke2-server -g snapshot; sudo rke2 etcd-snapshot save"
 
 
 def scheduled(look: Look) -> Found:
@@ -37,9 +36,9 @@ def scheduled(look: Look) -> Found:
     look.facts["sound"] = []
     for name in (node.name for node in look.cluster.control_planes):
         if why := _unfit(newest[name], look.now - _SCHEDULED) if name in newest else "no snapshot":
-            yield Finding(name, why, _THEN)
+            yield Finding(why, where=name, look=f"on {name}: {_THEN}")
         elif (path := newest[name]["spec"]["location"].removeprefix("file://")).endswith(".zip"):
-            yield Finding(name, "its snapshots are compressed, and were not hashed", remark=True)
+            yield Remark("its snapshots are compressed, and were not hashed", where=name)
         elif f"{name}:{path}" in look.earlier.get("sound", ()):
             look.facts["sound"].append(f"{name}:{path}")
         else:
@@ -60,15 +59,15 @@ def _hashing(look: Look, host: str, path: str) -> HostCommand:
 
 
 def _sound(look: Look, request: HostCommand, path: str) -> Found:
-    answers, host, file = look.asker.ask([request]), request.host, None
-    if not is_absent(ran(answers[request])):
-        stat, body, end = succeeded(answers[request]).text.split("\n", 2)
+    answer, host, file = look.answer(request), request.host, None
+    if not is_absent(ran(answer)):
+        stat, body, end = succeeded(answer).text.split("\n", 2)
         file = SnapshotFile(
             host, path, *parse_size(stat), "", parse_digest(body), parse_trailer(end)
         )
     if not (found := sound(file, host, path)):
         look.facts["sound"].append(f"{host}:{path}")
-    yield from (Finding(host, each) for each in found)
+    yield from (Finding(each, where=host) for each in found)
 
 
 def copied(look: Look) -> Found:
@@ -76,16 +75,18 @@ def copied(look: Look) -> Found:
     items, since = look.items("snapshots"), look.now - _COPIED
     tokens = {at(each, "metadata.annotations", {}).get(f"{_OF_RKE2}token-hash") for each in items}
     if len(tokens - {None}) > 1:
-        yield Finding("snapshots", "not all were made with the same token", "keep the old one too")
+        said = "not all were made with the same token"
+        yield Finding(said, where="snapshots", look="keep the old one too")
     if any(_in_s3(each) and not _unfit(each, since) for each in items):
         return
     request = ask.copies(look.cluster)
-    answers = look.asker.ask([request])
-    text = "" if is_absent(ran(answers[request])) else succeeded(answers[request]).text
+    answer = look.answer(request)
+    text = "" if is_absent(ran(answer)) else succeeded(answer).text
     files = re.findall(r"(?m)^regular file \d+ (\d+) .*-\d{10}(?:\.\w+)?(?<!\.part)$", text)
     if not any(int(each) > since.timestamp() for each in files):
         seen = "no copy of a snapshot from the last 24 hours, here or in S3"
-        yield Finding(request.host, seen, "copy the newest off its server, or set `etcd-s3`")
+        then = "copy the newest off its server, or set `etcd-s3`"
+        yield Finding(seen, where=request.host, look=then)
 
 
 def _unfit(item: Any, since: datetime) -> str:

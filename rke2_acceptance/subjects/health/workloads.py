@@ -8,11 +8,12 @@ from urllib.parse import quote
 
 from rke2_acceptance.asking import fields
 from rke2_acceptance.asking.answers import Misread, excerpt
+from rke2_acceptance.asking.findings import Finding
 from rke2_acceptance.asking.host import clocks
 from rke2_acceptance.asking.kube import objects
 from rke2_acceptance.asking.kube.pod import pod_of
 from rke2_acceptance.asking.requests import KubeGet
-from rke2_acceptance.subjects.health.look import Finding, Found, Look, at, named, quietly
+from rke2_acceptance.subjects.health.look import Found, Look, Remark, at, describe, named, quietly
 from rke2_acceptance.subjects.pods.components import Components
 from rke2_acceptance.subjects.pods.components_judge import csi_runs
 from rke2_acceptance.subjects.pods.health import state_of
@@ -30,11 +31,10 @@ def oom_kills(look: Look) -> Found:
             ended = at(row, "state.terminated") or at(row, "lastState.terminated", {})
             when = fields.time_if_any(ended.get("finishedAt")) or look.now
             if ended.get("reason") == "OOMKilled" and (look.now - when).days < 1:
-                seen, others = (
-                    f"{row['name']} ran out of memory",
-                    not named(pod).startswith("kube-system/"),
-                )
-                yield Finding(named(pod), seen, "look at its memory limit", others)
+                seen = f"{row['name']} ran out of memory"
+                others = not named(pod).startswith("kube-system/")
+                kind = Remark if others else Finding
+                yield kind(seen, where=named(pod), look="look at its memory limit")
 
 
 def pods(look: Look) -> Found:
@@ -44,32 +44,32 @@ def pods(look: Look) -> Found:
         raise Misread("not one pod")
     look.grown("*", 0)
     for pod in found:
-        then = "`kubectl describe pod`, `kubectl logs --previous`"
+        then = describe("pod", str(pod))
         well = pod.healthy or (pod.finished and not pod.deleting)
         if not well and (pod.since is None or look.now - pod.since > _STUCK):
-            yield Finding(str(pod), f"for more than 15 minutes {state_of(pod)}", then)
+            yield Finding(f"for more than 15 minutes {state_of(pod)}", where=str(pod), look=then)
         most = max((count for _, count in pod.logging), default=0)
         if most and (grown := look.grown(pod.uid, most)):
-            yield Finding(str(pod), f"restarts in 24 hours: {grown}", then, grown <= _RESTARTS)
+            kind = Remark if grown <= _RESTARTS else Finding
+            yield kind(f"restarts in 24 hours: {grown}", where=str(pod), look=then)
 
 
 def leaders(look: Look) -> Found:
     """Their pods are Running also when they do nothing; their Leases are not renewed then."""
     leases = {each["metadata"]["name"]: each for each in look.items("leases")}
-    asked = look.asker.ask([look.request("leases")])[look.request("leases")].at
+    asked = look.answer(look.request("leases")).at
     for name in ("kube-scheduler", "kube-controller-manager"):
-        spec, then = (
-            at(leases.get(name, {}), "spec", {}),
-            f"`kubectl -n kube-system logs -l component={name}`",
-        )
+        spec = at(leases.get(name, {}), "spec", {})
+        then = f"kubectl -n kube-system logs -l component={name}"
         holder = spec.get("holderIdentity", "").partition("_")[0]
         if holder not in {node.name for node in look.cluster.control_planes}:
-            yield Finding(name, "no control plane holds its Lease", then)
+            yield Finding("no control plane holds its Lease", where=name, look=then)
             continue
         request, renewed = clocks.ask(look.cluster, holder), fields.is_time(spec["renewTime"], "it")
-        skew = clocks.ahead(look.asker.ask([request])[request])
+        skew = clocks.ahead(look.answer(request))
         if (asked - renewed).total_seconds() + skew.ahead - skew.within > _LEASE:
-            yield Finding(name, f"its Lease was last renewed {renewed:%Y-%m-%d %H:%M:%S}Z", then)
+            said = f"its Lease was last renewed {renewed:%Y-%m-%d %H:%M:%S}Z"
+            yield Finding(said, where=name, look=then)
 
 
 def charts(look: Look) -> Found:
@@ -77,11 +77,11 @@ def charts(look: Look) -> Found:
     then = "`kubectl -n kube-system logs` of its job helm-install-…"
     for chart in look.items("charts"):
         if _holds(chart, "Failed"):
-            yield Finding(named(chart), "its installation failed", then)
+            yield Finding("its installation failed", where=named(chart), look=then)
     for job in look.items("jobs"):
         if "/helm-install-" in named(job) and not at(job, "status.succeeded"):
             young = not _holds(job, "Failed") and not _older(look, job, _STUCK)
-            yield Finding(named(job), "not complete", then, young)
+            yield (Remark if young else Finding)("not complete", where=named(job), look=then)
 
 
 def volumes(look: Look) -> Found:
@@ -89,20 +89,21 @@ def volumes(look: Look) -> Found:
     classes = look.items("classes")
     waiting = {named(e) for e in classes if e.get("volumeBindingMode") == "WaitForFirstConsumer"}
     for claim in look.items("claims"):
-        phase, patient = (
-            at(claim, "status.phase", "Pending"),
-            at(claim, "spec.storageClassName") in waiting,
-        )
+        phase = at(claim, "status.phase", "Pending")
+        patient = at(claim, "spec.storageClassName") in waiting
         if phase == "Lost" or (
             phase == "Pending" and not patient and _older(look, claim, _UNBOUND)
         ):
-            yield Finding(named(claim), f"the claim is {phase}", "`kubectl describe pvc`")
+            said = f"the claim is {phase}"
+            yield Finding(said, where=named(claim), look=describe("pvc", named(claim)))
     for volume in look.items("volumes"):
         if at(volume, "status.phase") == "Failed":
-            yield Finding(named(volume), "the volume is Failed", "`kubectl describe pv`")
+            said = "the volume is Failed"
+            yield Finding(said, where=named(volume), look=describe("pv", named(volume)))
     for each in look.items("attachments"):
         if error := at(each, "status.attachError") or at(each, "status.detachError"):
-            yield Finding(named(each), excerpt(error.get("message", "")), "the CSI driver's logs")
+            said = excerpt(error.get("message", ""))
+            yield Finding(said, where=named(each), look="the CSI driver's logs")
     driver = Components(look.cluster, look.asker).csi()
     if driver.pods or any(each.get("provisioner") == "rbd.csi.ceph.com" for each in classes):
         yield from look.as_a_gate("ceph-csi-rbd", lambda: csi_runs(driver, look.cluster))
@@ -124,15 +125,14 @@ def room_in_volumes(look: Look) -> Found:
 
 
 def _filled(look: Look, request: KubeGet) -> Found:
-    summary: Any = objects.got(look.asker.ask([request])[request], fields.parsed)
+    summary: Any = objects.got(look.answer(request), fields.parsed)
     for volume in (each for pod in summary["pods"] for each in pod.get("volume", ())):
         if "pvcRef" in volume and volume.get("usedBytes"):
             free = 100 * volume["availableBytes"] // volume["capacityBytes"]
             if free < 15:
                 where = named({"metadata": volume["pvcRef"]})
-                yield Finding(
-                    where, f"{free} % of the volume free", "let the claim grow", free >= 3
-                )
+                kind = Remark if free >= 3 else Finding
+                yield kind(f"{free} % of the volume free", where=where, look="let the claim grow")
 
 
 def webhooks(look: Look) -> Found:
@@ -151,9 +151,8 @@ def webhooks(look: Look) -> Found:
             needed = service and hook.get("failurePolicy") != "Ignore"
             if needed and (service["namespace"], service["name"]) not in served:
                 seen = f"webhook {hook['name']} has no ready endpoint, and refuses what it is asked"
-                yield Finding(
-                    named(each), seen, f"the pods of service {named({'metadata': service})}"
-                )
+                then = f"the pods of service {named({'metadata': service})}"
+                yield Finding(seen, where=named(each), look=then)
 
 
 def apiservices(look: Look) -> Found:
@@ -162,7 +161,8 @@ def apiservices(look: Look) -> Found:
         raise Misread("not one APIService")
     for each in items:
         if not _holds(each, "Available"):
-            yield Finding(named(each), "not Available", "`kubectl describe apiservice`")
+            then = describe("apiservice", named(each))
+            yield Finding("not Available", where=named(each), look=then)
 
 
 def _holds(item: Any, condition: str) -> bool:

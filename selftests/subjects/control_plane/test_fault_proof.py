@@ -6,10 +6,14 @@ import pytest
 
 from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.subjects.control_plane.mounts import Mounts, parse_mounts
-from rke2_acceptance.subjects.control_plane.mounts_judge import no_volume
-from rke2_acceptance.subjects.control_plane.ports import Ports, Reach, parse_listeners
-from rke2_acceptance.subjects.control_plane.ports_judge import open_before, taken_away
+from rke2_acceptance.subjects.control_plane.mounts import Mounts, no_volume, parse_mounts
+from rke2_acceptance.subjects.control_plane.ports import (
+    Ports,
+    Reach,
+    open_before,
+    parse_listeners,
+    taken_away,
+)
 from selftests.subjects.drilling import SILENT, Drilled, drilled, node
 from selftests.subjects.world import Reply
 

@@ -119,7 +119,7 @@ def test_a_dead_member_still_prints_started(gate: str) -> None:
         world.say("rke-cp03", command, Reply(stderr=NOT_EXECUTED[1], rc=1))
     decided = decide(world, gate)
     assert decided.verdict == "FAIL"
-    assert "`https://10.72.0.23:2379` is unhealthy, asked from rke-cp01" in decided.text
+    assert "rke-cp01 says that etcd on rke-cp03 is unhealthy" in decided.text
 
 
 @pytest.mark.parametrize("gate", ["B.5", "C.1"])

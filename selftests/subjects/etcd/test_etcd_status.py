@@ -10,8 +10,7 @@ import pytest
 from rke2_acceptance.asking.answers import Misread, Unknown
 from rke2_acceptance.asking.kube.nodes import Nodes
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.subjects.etcd.status import EtcdStatus, parse_statuses
-from rke2_acceptance.subjects.etcd.status_judge import LAG, caught_up, voting
+from rke2_acceptance.subjects.etcd.status import LAG, EtcdStatus, caught_up, parse_statuses, voting
 from selftests.subjects.captured import like
 from selftests.subjects.drilling import drilled
 from selftests.subjects.texts import (
@@ -67,7 +66,7 @@ def test_a_healthy_cluster_has_caught_up() -> None:
 @pytest.mark.parametrize(
     ("rows", "says"),
     [
-        ([endpoint(node, leader=0) for node in CPS], "no member that answered is the leader (none"),
+        ([endpoint(node, leader=0) for node in CPS], "no etcd member that answers is the leader"),
         (
             [
                 endpoint("rke-cp01"),
@@ -78,7 +77,7 @@ def test_a_healthy_cluster_has_caught_up() -> None:
         ),
         (
             [endpoint("rke-cp01"), endpoint("rke-cp02", raftTerm=4), endpoint("rke-cp03")],
-            "terms 3, 4",
+            "term 4",
         ),
         (
             [
@@ -86,15 +85,15 @@ def test_a_healthy_cluster_has_caught_up() -> None:
                 endpoint("rke-cp02", raftAppliedIndex=989),
                 endpoint("rke-cp03"),
             ],
-            "rke-cp02: its member has applied 989 entries, the leader 1000",
+            "rke-cp02 is 11 entries behind",
         ),
         (
             [endpoint("rke-cp01"), endpoint("rke-cp02", isLearner=True), endpoint("rke-cp03")],
-            "rke-cp02: its member is a learner",
+            "rke-cp02 is a learner",
         ),
         (
             [endpoint("rke-cp01"), endpoint("rke-cp02", errors=["NOSPACE"]), endpoint("rke-cp03")],
-            "rke-cp02: its member complains of `NOSPACE`",
+            "rke-cp02 complains of `NOSPACE`",
         ),
         (
             [endpoint("rke-cp01"), endpoint("rke-cp02", cluster_id=7), endpoint("rke-cp03")],
@@ -117,8 +116,8 @@ def test_members_are_asked_one_after_another_so_a_few_entries_are_no_lag(behind:
 def test_a_member_that_does_not_answer_is_named() -> None:
     rows = statuses([endpoint("rke-cp01"), endpoint("rke-cp03")])
     found = judged(standing(rke_cp01=Reply(rows, failure("rke-cp02"), 1)))
-    assert [finding.partition(";")[0] for finding in found] == [
-        "`https://10.72.0.22:2379` gives no status, seen from rke-cp01: `context deadline exceeded`"
+    assert [finding.seen for finding in found] == [
+        "rke-cp01 says that etcd on rke-cp02 gives no status"
     ]
 
 
@@ -227,9 +226,7 @@ def test_a_node_that_is_not_registered_does_not_vote() -> None:
     world = drilled()
     world.say("rke-cp01", GET_NODES, Reply(items([])))
     found = voting(Nodes(wetopi(), world).registered(), wetopi().control_planes)
-    assert [finding.partition(",")[0] for finding in found] == [
-        f"{name}: it is not registered" for name in CPS
-    ]
+    assert [finding.seen for finding in found] == [f"{name} is not registered" for name in CPS]
 
 
 def test_an_unknown_view_stands_beside_what_was_found() -> None:

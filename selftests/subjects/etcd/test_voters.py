@@ -38,7 +38,7 @@ def test_b5_fails_where_a_member_is_on_a_control_plane_that_is_not_applied() -> 
     world.say("rke-cp01", member_list("rke-cp01"), Reply(two))
     decided = decide(world, "B.5")
     assert decided.verdict == "FAIL"
-    assert "rke-cp02 has a member though RKE2 is not applied there" in decided.text
+    assert "rke-cp02 has an etcd member though RKE2 is not applied there" in decided.text
 
 
 def test_b5_never_forgets_what_was_applied() -> None:

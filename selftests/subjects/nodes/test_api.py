@@ -23,7 +23,7 @@ UNAUTHORIZED = (
     ("status", "body", "verdict", "says"),
     [
         (200, b"ok", "PASS", ""),
-        (200, b"ok\n", "FAIL", "expected 200 and `ok`"),
+        (200, b"ok\n", "FAIL", "must be 200 and `ok`"),
         (200, b"", "FAIL", "HTTP 200"),
         (200, b"<html>ok</html>", "FAIL", "HTTP 200"),
         (200, b"\xff\xfeok", "FAIL", "HTTP 200"),

@@ -9,7 +9,7 @@ import pytest
 from rke2_acceptance.asking.waiting import clears, readiness
 from rke2_acceptance.asking.waits import eventually
 from rke2_acceptance.subjects.nodes.node_heartbeat import NodeHeartbeat
-from rke2_acceptance.subjects.nodes.readiness_judge import Staying
+from rke2_acceptance.subjects.nodes.readiness import Staying
 from selftests.subjects.deciding import Time, decide
 from selftests.subjects.joined import (
     LIST_NODES,
@@ -51,8 +51,8 @@ def test_what_never_becomes_ready_fails_at_the_limit(gate: str, node: str) -> No
     assert decided.verdict == "FAIL"
     assert decided.waited == 600
     text = decided.text[:400]
-    assert f"{WORKER} is not Ready since 2026-11-30T11:00:00Z: False, Why (because)" in text
-    assert "next: its Cilium agent, `kubectl" in text
+    assert f"{WORKER} is not Ready since 2026-11-30T11:00:00Z (False, Why: because)" in text
+    assert "next: its Cilium agent: kubectl" in text
     assert "last of 61 looks (limit 600 s)" in text
 
 

@@ -39,7 +39,7 @@ def test_a_healthy_cluster_passes_at_once(gate: str, node: str) -> None:
 @pytest.mark.parametrize(
     ("break_", "says"),
     [
-        (lambda world: world.ready(WORKER, "Unknown"), "systemctl status rke2-*"),
+        (lambda world: world.ready(WORKER, "Unknown"), "systemctl status 'rke2-*'"),
         (lambda world: world.nodes.pop(WORKER), "is not registered"),
         (lambda world: world.nodes[WORKER]["status"].pop("conditions"), "no Ready condition"),
         (lambda world: world.renewed_ago.update({WORKER: 1200.0}), "has not renewed its Lease"),

@@ -29,7 +29,7 @@ def rke2(text: str, node: str = CP) -> World:
     [
         ("cni: none", "cni: [none]", "PASS", ""),
         ("cni: none", "cni:\n  - none", "PASS", ""),
-        ("cni: none", "cni: canal", "FAIL", "cni is canal, expected none"),
+        ("cni: none", "cni: canal", "FAIL", "cni is canal, must be none"),
         ("cni: none", "cni: [none, cilium]", "FAIL", "cni is none, cilium"),
         ("cni: none\n", "", "FAIL", "cni is not set"),
         ("cni: none", "cni: nonexistent", "FAIL", "cni is nonexistent"),

@@ -68,7 +68,7 @@ def test_a_killed_keepalived_that_left_its_address_fails_everywhere() -> None:
     decided = decide(world, "C.3", "rke-cp01")
     assert decided.verdict == "FAIL"
     assert "result signal" in decided.text
-    assert "2 control planes hold the VIP" in decided.text
+    assert "2 nodes hold the VIP" in decided.text
     assert decide(world, "B.2").verdict == "FAIL"
 
 

@@ -17,8 +17,8 @@ NO_FILE = "No such file or directory\n"
     ("old", "new", "says"),
     [
         ("virtual_router_id 51", "virtual_router_id 52", "virtual_router_id is 52"),
-        ("interface eth0", "interface eth1", "interface is eth1, the design says eth0"),
-        ("priority 100", "priority 145", "priority is 145, the design says 100"),
+        ("interface eth0", "interface eth1", "interface is eth1, must be eth0"),
+        ("priority 100", "priority 145", "priority is 145, must be 100"),
         ("    priority 100\n", "", "priority is not set"),
         ("advert_int 1", "advert_int 3", "advert_int is 3"),
         ("10.72.0.20/23", "10.72.0.20/32", "virtual_ipaddress is 10.72.0.20/32"),

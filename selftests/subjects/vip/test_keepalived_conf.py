@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from dataclasses import replace
 from typing import TYPE_CHECKING
 
 import pytest
@@ -132,8 +131,9 @@ def test_defaults_are_keepaliveds_own() -> None:
     assert script.path == "/x"
     assert instance.advert_int == 1.0
     assert [str(each) for each in instance.addresses] == ["10.0.0.9/32"]
-    assert config.user_of(script) == ""
-    assert replace(config, script_user="u").user_of(script) == "u"
+    assert script.user == ""
+    text += "global_defs {\nscript_user u\n}\n"
+    assert config_of(statements("c", {"c": text}, {}, "h")).scripts[0].user == "u"
 
 
 def test_includes_that_multiply_end() -> None:

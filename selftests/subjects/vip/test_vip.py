@@ -31,10 +31,10 @@ def both(world: World) -> tuple[str, str]:
     [
         (["rke-cp01"], "PASS", ""),
         ([], "FAIL", "no control plane holds the VIP"),
-        (["rke-cp01", "rke-cp02"], "FAIL", "2 control planes hold the VIP"),
-        (list(CPS), "FAIL", "3 control planes hold the VIP"),
-        (["rke-cp02"], "FAIL", "though rke-cp01 (priority 150) has a ready API"),
-        (["rke-cp03"], "FAIL", "rke-cp03 (priority 50) holds the VIP"),
+        (["rke-cp01", "rke-cp02"], "FAIL", "2 nodes hold the VIP"),
+        (list(CPS), "FAIL", "3 nodes hold the VIP"),
+        (["rke-cp02"], "FAIL", "rke-cp01  priority 150, API ready"),
+        (["rke-cp03"], "FAIL", "rke-cp03 holds the VIP 10.72.0.20, must be rke-cp01"),
     ],
 )
 def test_holders(holders: list[str], verdict: str, says: str) -> None:
@@ -57,7 +57,7 @@ def test_the_vip_counts_on_any_interface(where: str) -> None:
     world.say("rke-cp02", ADDRS, held("rke-cp02", VIP, interface=where))
     seen, text = both(world)
     assert seen == "FAIL"
-    assert f"rke-cp02: 10.72.0.20/23 on {where}" in text
+    assert f"rke-cp02  10.72.0.20/23 on {where}" in text
 
 
 def test_a_wrong_prefix_is_held_and_recorded() -> None:
@@ -135,7 +135,7 @@ def test_two_known_holders_fail_though_the_third_is_silent() -> None:
     world.silence("rke-cp03")
     for decided in (decide(world, "B.3"), decide(world, "C.3", "rke-cp03")):
         assert decided.verdict == "FAIL"
-        assert "2 control planes hold the VIP" in decided.text
+        assert "2 nodes hold the VIP" in decided.text
 
 
 def test_no_known_holder_and_one_silent_is_unknown() -> None:

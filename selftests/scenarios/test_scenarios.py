@@ -1,20 +1,12 @@
 """Each scenario file gives the verdicts it expects, and every gate has each verdict somewhere."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 
-from rke2_acceptance.gates import GATES, Gate, Phase
-from rke2_acceptance.lab.scenario import Scenario, load
+from rke2_acceptance.gates import GATES, Phase
+from rke2_acceptance.lab.scenario import load
 from selftests.passed import pass_all_before
 from selftests.scenarios.comparing import cases, compare, expected
 from selftests.scenarios.replay import SCENARIOS, needs_phase_b, replay
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
 
 FILES = sorted(SCENARIOS.glob("*.yaml"))
 # The phases whose read-only gates are replayed here; drills have self-tests of their own.
@@ -23,7 +15,7 @@ JUDGED = [gate for gate in GATES if gate.phase in REPLAYED and not gate.drill]
 
 
 @pytest.mark.parametrize("path", cases(FILES))
-def test_scenario(path: Path, tmp_path: Path, reports_after_b: Callable[[], Path]) -> None:
+def test_scenario(path, tmp_path, reports_after_b):
     scenario = load(path)
     after_b = needs_phase_b(scenario)
     reports = reports_after_b() if after_b else pass_all_before(tmp_path, Phase.B)
@@ -32,14 +24,14 @@ def test_scenario(path: Path, tmp_path: Path, reports_after_b: Callable[[], Path
     assert listed(scenario) <= set(run.verdicts), "the scenario expects gates that did not run"
 
 
-def selection(scenario: Scenario) -> str:
+def selection(scenario):
     """The gates the scenario speaks of; with a red B nothing of C would run."""
     if needs_phase_b(scenario):
         return "gate_c and not drill"
     return "gate_b" if scenario.expect else "(gate_b or gate_c) and not drill"
 
 
-def listed(scenario: Scenario) -> set[str]:
+def listed(scenario):
     """The expected gates; one without a node stands for its first node."""
     per_node = {gate.id for gate in JUDGED if gate.each != "cluster"}
     return {f"{key}[rke-cp01]" if key in per_node else key for key in scenario.expect}
@@ -47,7 +39,7 @@ def listed(scenario: Scenario) -> set[str]:
 
 @pytest.mark.parametrize("gate", JUDGED, ids=lambda gate: gate.id)
 @pytest.mark.parametrize("verdict", ["PASS", "FAIL", "UNKNOWN"])
-def test_every_gate_has_a_scenario_for_each_verdict(gate: Gate, verdict: str) -> None:
+def test_every_gate_has_a_scenario_for_each_verdict(gate, verdict):
     scenarios = [load(path) for path in FILES]
     assert any(
         scenario.expect.get(key, "PASS") == verdict

@@ -133,8 +133,8 @@ def _unknown(signs: Iterable[Sign], limits: Limits) -> Iterator[str]:
             continue
         if isinstance(sign.clock, Unknown):
             yield sign.clock.reason
-        elif (ahead := -elapsed(sign.renewed, sign.lease_seen, sign.clock)[1]) > limits.clock_skew:
-            seen = f"its Lease is {ahead:.0f} s ahead of its own clock, which was set back"
+        elif (age := elapsed(sign.renewed, sign.lease_seen, sign.clock)[1]) < -limits.clock_skew:
+            seen = f"its Lease is {-age:.0f} s ahead of its own clock, which was set back"
             yield Finding(seen, where=sign.name, look=f"on {sign.name}: chronyc tracking")
 
 

@@ -1,7 +1,5 @@
 """When a stop is proved: ports, listeners, and what forbids the stop."""
 
-from __future__ import annotations
-
 import pytest
 
 from rke2_acceptance.asking.answers import Misread
@@ -9,12 +7,11 @@ from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.control_plane.mounts import Mounts, no_volume, parse_mounts
 from rke2_acceptance.subjects.control_plane.ports import (
     Ports,
-    Reach,
     open_before,
     parse_listeners,
     taken_away,
 )
-from selftests.subjects.drilling import SILENT, Drilled, drilled, node
+from selftests.subjects.drilling import SILENT, drilled, node
 from selftests.subjects.world import Reply
 
 HOST, ADDRESS = "rke-cp02", "10.72.0.22"
@@ -28,34 +25,34 @@ LISTEN 0      4096            [::]:9345          [::]:*
 """
 
 
-def world(etcd: str = "open", api: str = "open", sockets: Reply | None = None) -> Drilled:
+def world(etcd="open", api="open", sockets=None):
     world = drilled()
     world.doors = {(ADDRESS, 2379): etcd, (ADDRESS, 6443): api}
     world.say(HOST, SS, sockets or Reply(LISTENERS))
     return world
 
 
-def reach(world: Drilled) -> Reach:
+def reach(world):
     return Ports(world.cluster, world).of(node())
 
 
-def test_open_ports_before_the_fault() -> None:
+def test_open_ports_before_the_fault():
     assert open_before(reach(world())) == ()
 
 
 @pytest.mark.parametrize("door", [REFUSED, "No route to host"])
-def test_a_port_that_was_closed_before_proves_nothing(door: str) -> None:
+def test_a_port_that_was_closed_before_proves_nothing(door):
     (finding,) = open_before(reach(world(etcd=door)))
     assert "rke-cp02: port 2379 is" in finding
     assert f"`{door}`" in finding
 
 
-def test_a_silent_port_before_the_fault_is_undecided() -> None:
+def test_a_silent_port_before_the_fault_is_undecided():
     with pytest.raises(Undecided, match=r"no answer from 10\.72\.0\.22:6443"):
         open_before(reach(world(api=SILENT)))
 
 
-def test_refused_and_nothing_listens_is_the_proof() -> None:
+def test_refused_and_nothing_listens_is_the_proof():
     assert taken_away(reach(world(REFUSED, REFUSED, Reply("")))) == ()
 
 
@@ -69,7 +66,7 @@ def test_refused_and_nothing_listens_is_the_proof() -> None:
         ("open", SILENT, Reply(silent="x"), "port 2379 still accepts connections"),
     ],
 )
-def test_what_runs_on_is_not_an_outage(etcd: str, api: str, sockets: Reply, says: str) -> None:
+def test_what_runs_on_is_not_an_outage(etcd, api, sockets, says):
     found = taken_away(reach(world(etcd, api, sockets)))
     assert any(says in finding and "KillMode=process" in finding for finding in found)
 
@@ -85,12 +82,12 @@ def test_what_runs_on_is_not_an_outage(etcd: str, api: str, sockets: Reply, says
         (REFUSED, REFUSED, Reply("State Recv-Q\n"), "not a listening TCP socket"),
     ],
 )
-def test_what_was_not_seen_is_no_proof(etcd: str, api: str, sockets: Reply, says: str) -> None:
+def test_what_was_not_seen_is_no_proof(etcd, api, sockets, says):
     with pytest.raises(Undecided, match=says):
         taken_away(reach(world(etcd, api, sockets)))
 
 
-def test_listeners() -> None:
+def test_listeners():
     assert [str(each) for each in parse_listeners(LISTENERS)] == [
         "127.0.0.1:2379",
         "10.72.0.22:2379",
@@ -116,7 +113,7 @@ KUBELET = "/var/lib/kubelet"
         "10.0.0.1:6789:/ /data ceph rw 0 0",
     ],
 )
-def test_a_volume_forbids_the_stop(line: str) -> None:
+def test_a_volume_forbids_the_stop(line):
     world = drilled()
     world.say(HOST, "cat /proc/mounts", Reply(f"{ROOT}{line}\n"))
     mounted = Mounts(world.cluster, world).on(node())
@@ -134,19 +131,19 @@ def test_a_volume_forbids_the_stop(line: str) -> None:
         "overlay /run/k3s/containerd/x overlay rw 0 0",
     ],
 )
-def test_other_mounts_do_not(line: str) -> None:
+def test_other_mounts_do_not(line):
     world = drilled()
     world.say(HOST, "cat /proc/mounts", Reply(f"{ROOT}{line}\n"))
     assert no_volume(Mounts(world.cluster, world).on(node())) == ()
 
 
-def test_a_space_in_a_path_is_read() -> None:
+def test_a_space_in_a_path_is_read():
     (_, mount) = parse_mounts(ROOT + r"/dev/vda2 /mnt/with\040space ext4 rw 0 0" + "\n")
     assert mount.target == "/mnt/with space"
 
 
 @pytest.mark.parametrize("text", ["", "x\n", "/dev/vda1 /mnt ext4 rw 0 0\n", f"{ROOT}half of\n"])
-def test_what_is_no_list_of_mounts_is_undecided(text: str) -> None:
+def test_what_is_no_list_of_mounts_is_undecided(text):
     world = drilled()
     world.say(HOST, "cat /proc/mounts", Reply(text))
     with pytest.raises(Undecided):

@@ -1,12 +1,10 @@
 """B.5 and C.1: one cluster of living voters, asked of every control plane's own member."""
 
-from __future__ import annotations
-
 import pytest
 
 from selftests.subjects.deciding import decide
 from selftests.subjects.texts import CPS, IDS, endpoint_health, health, listing, member, member_list
-from selftests.subjects.world import Reply, World, healthy
+from selftests.subjects.world import Reply, healthy
 
 NOISE = (
     '{"level":"warn","ts":"2026-11-30T12:24:35.339Z","msg":"retrying of unary invoker failed",'
@@ -23,7 +21,7 @@ NOT_EXECUTED = [
 ]
 
 
-def everywhere(world: World, text: str, health_text: str = "") -> World:
+def everywhere(world, text, health_text=""):
     for node in CPS:
         world.say(node, member_list(node), Reply(text))
         if health_text:
@@ -31,7 +29,7 @@ def everywhere(world: World, text: str, health_text: str = "") -> World:
     return world
 
 
-def test_noise_on_stderr_changes_nothing() -> None:
+def test_noise_on_stderr_changes_nothing():
     world = healthy()
     for node in CPS:
         for command in (member_list(node), endpoint_health(node)):
@@ -58,14 +56,8 @@ def test_noise_on_stderr_changes_nothing() -> None:
             ],
             "has not started",
         ),
-        (
-            [member("rke-cp01"), member("rke-cp02"), member("rke-cp03", name="")],
-            "has not started",
-        ),
-        (
-            [*(member(node) for node in CPS), member("rke-cp02", ID=7)],
-            "rke-cp02 has 2 members",
-        ),
+        ([member("rke-cp01"), member("rke-cp02"), member("rke-cp03", name="")], "has not started"),
+        ([*(member(node) for node in CPS), member("rke-cp02", ID=7)], "rke-cp02 has 2 members"),
         (
             [member("rke-cp01"), member("rke-cp02"), member("rke-cp02", ID=7)],
             "none of them on rke-cp03",
@@ -87,19 +79,19 @@ def test_noise_on_stderr_changes_nothing() -> None:
         ),
     ],
 )
-def test_a_wrong_list_fails(members: list[dict[str, object]], says: str) -> None:
+def test_a_wrong_list_fails(members, says):
     decided = decide(everywhere(healthy(), listing(members)), "C.1")
     assert decided.verdict == "FAIL"
     assert says in decided.text
     assert decide(everywhere(healthy(), listing(members)), "B.5").verdict == "FAIL"
 
 
-def test_a_member_is_found_by_its_address_when_its_name_says_nothing() -> None:
+def test_a_member_is_found_by_its_address_when_its_name_says_nothing():
     members = [member("rke-cp01", name="default"), member("rke-cp02"), member("rke-cp03")]
     assert decide(everywhere(healthy(), listing(members)), "C.1").verdict == "PASS"
 
 
-def test_a_name_that_only_begins_like_a_node_is_not_that_node() -> None:
+def test_a_name_that_only_begins_like_a_node_is_not_that_node():
     """`rke-cp01` must not own `rke-cp01-old-1a2b3c4d`."""
     odd = member("rke-cp01", name="rke-cp01-old-1a2b3c4d", peerURLs=["https://10.72.0.9:2380"])
     decided = decide(
@@ -109,7 +101,7 @@ def test_a_name_that_only_begins_like_a_node_is_not_that_node() -> None:
 
 
 @pytest.mark.parametrize("gate", ["B.5", "C.1"])
-def test_a_dead_member_still_prints_started(gate: str) -> None:
+def test_a_dead_member_still_prints_started(gate):
     world = healthy()
     dead = health(CPS, dead=["rke-cp03"])
     stderr = f"{NOISE}Error: unhealthy cluster\ncommand terminated with exit code 1\n"
@@ -123,7 +115,7 @@ def test_a_dead_member_still_prints_started(gate: str) -> None:
 
 
 @pytest.mark.parametrize("gate", ["B.5", "C.1"])
-def test_two_clusters_fail(gate: str) -> None:
+def test_two_clusters_fail(gate):
     world = healthy()
     world.say(
         "rke-cp03",
@@ -136,7 +128,7 @@ def test_two_clusters_fail(gate: str) -> None:
 
 
 @pytest.mark.parametrize("gate", ["B.5", "C.1"])
-def test_two_clusters_fail_though_the_third_is_silent(gate: str) -> None:
+def test_two_clusters_fail_though_the_third_is_silent(gate):
     world = healthy()
     world.say(
         "rke-cp02",
@@ -147,7 +139,7 @@ def test_two_clusters_fail_though_the_third_is_silent(gate: str) -> None:
     assert decide(world, gate).verdict == "FAIL"
 
 
-def test_lists_that_differ_fail() -> None:
+def test_lists_that_differ_fail():
     world = healthy()
     lagging = listing([member("rke-cp01"), member("rke-cp02"), member("rke-cp03", ID=5)])
     world.say("rke-cp02", member_list("rke-cp02"), Reply(lagging))
@@ -156,7 +148,7 @@ def test_lists_that_differ_fail() -> None:
     assert "the member lists differ" in decided.text
 
 
-def test_the_order_of_members_says_nothing() -> None:
+def test_the_order_of_members_says_nothing():
     world = healthy()
     world.say("rke-cp02", member_list("rke-cp02"), Reply(listing(member(n) for n in CPS[::-1])))
     assert decide(world, "C.1").verdict == "PASS"
@@ -165,9 +157,7 @@ def test_the_order_of_members_says_nothing() -> None:
 @pytest.mark.parametrize("stderr", NOT_EXECUTED)
 @pytest.mark.parametrize("question", [member_list, endpoint_health])
 @pytest.mark.parametrize("gate", ["B.5", "C.1"])
-def test_what_was_not_executed_is_unknown_not_absent(
-    gate: str, question: object, stderr: str
-) -> None:
+def test_what_was_not_executed_is_unknown_not_absent(gate, question, stderr):
     assert callable(question)
     world = healthy()
     world.say("rke-cp02", question("rke-cp02"), Reply(stderr=stderr, rc=1))
@@ -178,7 +168,7 @@ def test_what_was_not_executed_is_unknown_not_absent(
 
 
 @pytest.mark.parametrize("gate", ["B.5", "C.1"])
-def test_one_silent_control_plane_is_unknown(gate: str) -> None:
+def test_one_silent_control_plane_is_unknown(gate):
     world = healthy()
     world.silence("rke-cp02", reason="rke-cp02: no answer within 10 s")
     decided = decide(world, gate)
@@ -205,13 +195,13 @@ def test_one_silent_control_plane_is_unknown(gate: str) -> None:
         f"{NOISE}{listing(member(node) for node in CPS)}",
     ],
 )
-def test_a_list_that_cannot_be_read_is_unknown(text: str) -> None:
+def test_a_list_that_cannot_be_read_is_unknown(text):
     world = healthy()
     world.say("rke-cp01", member_list("rke-cp01"), Reply(text))
     assert decide(world, "C.1").verdict == "UNKNOWN"
 
 
-def test_health_that_leaves_a_member_out_is_unknown() -> None:
+def test_health_that_leaves_a_member_out_is_unknown():
     world = healthy()
     world.say("rke-cp01", endpoint_health("rke-cp01"), Reply(health(CPS[:2])))
     decided = decide(world, "C.1")
@@ -221,14 +211,14 @@ def test_health_that_leaves_a_member_out_is_unknown() -> None:
 
 
 @pytest.mark.parametrize("rc", [0, 1])
-def test_health_that_contradicts_its_rc(rc: int) -> None:
+def test_health_that_contradicts_its_rc(rc):
     world = healthy()
     text = health(CPS) if rc else health(CPS, dead=["rke-cp02"])
     world.say("rke-cp01", endpoint_health("rke-cp01"), Reply(text, rc=rc))
     assert decide(world, "C.1").verdict == "UNKNOWN"
 
 
-def test_an_alarm_is_unhealthy() -> None:
+def test_an_alarm_is_unhealthy():
     text = (
         '[{"endpoint":"https://10.72.0.21:2379","health":false,"took":"1ms",'
         '"error":"Active Alarm(s): NOSPACE "}]'

@@ -1,41 +1,34 @@
 """One leader, and every member caught up with it."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING, Any
+from dataclasses import replace
 
 import pytest
 
 from rke2_acceptance.asking.answers import Misread, Unknown
 from rke2_acceptance.asking.kube.nodes import Nodes
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.subjects.etcd.status import LAG, EtcdStatus, caught_up, parse_statuses, voting
+from rke2_acceptance.subjects.etcd.status import (
+    LAG,
+    EtcdStatus,
+    caught_up,
+    of_the_pinned_version,
+    parse_statuses,
+    voting,
+)
 from selftests.subjects.captured import like
 from selftests.subjects.drilling import drilled
-from selftests.subjects.texts import (
-    ADDRESSES,
-    CPS,
-    GET_NODES,
-    IDS,
-    items,
-    node_object,
-)
-from selftests.subjects.world import Reply, World, endpoint, question, wetopi
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from rke2_acceptance.asking.findings import Findings
+from selftests.subjects.texts import ADDRESSES, CPS, GET_NODES, IDS, items, node_object
+from selftests.subjects.world import Reply, endpoint, question, wetopi
 
 LEADER = IDS["rke-cp01"]
 
 
-def statuses(rows: Iterable[dict[str, Any]]) -> str:
+def statuses(rows):
     return json.dumps(list(rows)) + "\n"
 
 
-def failure(node: str) -> str:
+def failure(node):
     return (
         '{"level":"warn","msg":"retrying of unary invoker failed"}\n'
         f"Failed to get the status of endpoint https://{ADDRESSES[node]}:2379 "
@@ -43,7 +36,7 @@ def failure(node: str) -> str:
     )
 
 
-def standing(**changed: Reply) -> World:
+def standing(**changed):
     world = drilled()
     for node in CPS:
         world.say(node, question(node), Reply(statuses(map(endpoint, CPS))))
@@ -53,13 +46,13 @@ def standing(**changed: Reply) -> World:
     return world
 
 
-def judged(world: World, *names: str) -> Findings:
+def judged(world, *names):
     cluster = wetopi()
     seen = EtcdStatus(cluster, world).everywhere()
     return caught_up(seen, cluster, [cluster.node(name) for name in names or CPS])
 
 
-def test_a_healthy_cluster_has_caught_up() -> None:
+def test_a_healthy_cluster_has_caught_up():
     assert judged(standing()) == ()
 
 
@@ -75,10 +68,7 @@ def test_a_healthy_cluster_has_caught_up() -> None:
             ],
             "do not agree on a leader",
         ),
-        (
-            [endpoint("rke-cp01"), endpoint("rke-cp02", raftTerm=4), endpoint("rke-cp03")],
-            "term 4",
-        ),
+        ([endpoint("rke-cp01"), endpoint("rke-cp02", raftTerm=4), endpoint("rke-cp03")], "term 4"),
         (
             [
                 endpoint("rke-cp01"),
@@ -102,18 +92,18 @@ def test_a_healthy_cluster_has_caught_up() -> None:
         ([endpoint("rke-cp01"), endpoint("rke-cp03")], "rke-cp02 has no started member"),
     ],
 )
-def test_what_speaks_against_it(rows: list[dict[str, Any]], says: str) -> None:
+def test_what_speaks_against_it(rows, says):
     found = judged(standing(rke_cp01=Reply(statuses(rows))))
     assert any(says in finding and "seen from rke-cp01" in finding for finding in found), found
 
 
 @pytest.mark.parametrize("behind", [0, LAG, -50])
-def test_members_are_asked_one_after_another_so_a_few_entries_are_no_lag(behind: int) -> None:
+def test_members_are_asked_one_after_another_so_a_few_entries_are_no_lag(behind):
     rows = [endpoint("rke-cp01"), endpoint("rke-cp02", raftAppliedIndex=1000 - behind)]
     assert judged(standing(rke_cp01=Reply(statuses([*rows, endpoint("rke-cp03")])))) == ()
 
 
-def test_a_member_that_does_not_answer_is_named() -> None:
+def test_a_member_that_does_not_answer_is_named():
     rows = statuses([endpoint("rke-cp01"), endpoint("rke-cp03")])
     found = judged(standing(rke_cp01=Reply(rows, failure("rke-cp02"), 1)))
     assert [finding.seen for finding in found] == [
@@ -121,7 +111,7 @@ def test_a_member_that_does_not_answer_is_named() -> None:
     ]
 
 
-def test_a_stopped_member_is_expected_when_only_the_others_are_asked_for() -> None:
+def test_a_stopped_member_is_expected_when_only_the_others_are_asked_for():
     rows = statuses([endpoint("rke-cp01"), endpoint("rke-cp03")])
     world = standing(
         rke_cp01=Reply(rows, failure("rke-cp02"), 1),
@@ -144,24 +134,24 @@ def test_a_stopped_member_is_expected_when_only_the_others_are_asked_for() -> No
         Reply("no JSON"),
     ],
 )
-def test_what_cannot_be_read_is_undecided(reply: Reply) -> None:
+def test_what_cannot_be_read_is_undecided(reply):
     with pytest.raises(Undecided, match="rke-cp01"):
         judged(standing(rke_cp01=reply))
 
 
-def test_nobody_answers() -> None:
+def test_nobody_answers():
     stderr = "".join(failure(node) for node in CPS)
     found = judged(standing(rke_cp01=Reply("null\n", stderr, 1)))
     assert len(found) == 3
 
 
-def test_a_node_that_was_not_asked_is_undecided() -> None:
+def test_a_node_that_was_not_asked_is_undecided():
     with pytest.raises(Undecided, match="rke-cp02: etcd was not asked"):
         caught_up((), wetopi(), [wetopi().node("rke-cp02")])
 
 
 @pytest.mark.parametrize("file", ["etcd.out", "etcd-3.6.14.out"])
-def test_the_captures_are_understood(file: str) -> None:
+def test_the_captures_are_understood(file):
     captures = like(file, r"endpoint status --cluster -w json$")
     whole = [capture for capture in captures if capture.stdout.endswith("]\n")]
     assert whole
@@ -171,7 +161,7 @@ def test_the_captures_are_understood(file: str) -> None:
         assert all(each.db_size > 0 and not each.errors for each in seen)
 
 
-def test_a_member_without_a_leader_says_so() -> None:
+def test_a_member_without_a_leader_says_so():
     (capture,) = like("etcd-3.6.14.out", r"endpoint status -w json$")[:1]
     (status,) = parse_statuses(capture.stdout)
     assert (status.leader, status.leads, status.errors) == (0, False, ("etcdserver: no leader",))
@@ -186,12 +176,12 @@ def test_a_member_without_a_leader_says_so() -> None:
         {"Endpoint": "x"},
     ],
 )
-def test_impossible_numbers_are_refused(row: dict[str, Any]) -> None:
+def test_impossible_numbers_are_refused(row):
     with pytest.raises(Misread):
         parse_statuses(statuses([row]))
 
 
-def test_one_member_twice_is_refused() -> None:
+def test_one_member_twice_is_refused():
     with pytest.raises(Misread, match="twice"):
         parse_statuses(statuses([endpoint("rke-cp01"), endpoint("rke-cp01")]))
 
@@ -206,7 +196,7 @@ def test_one_member_twice_is_refused() -> None:
         (None, "no condition EtcdIsVoter"),
     ],
 )
-def test_the_condition_of_a_voter(condition: tuple[str, str] | None, says: str) -> None:
+def test_the_condition_of_a_voter(condition, says):
     item = node_object("rke-cp02")
     if condition:
         status, reason = condition
@@ -222,16 +212,32 @@ def test_the_condition_of_a_voter(condition: tuple[str, str] | None, says: str) 
     assert says in "".join(found)
 
 
-def test_a_node_that_is_not_registered_does_not_vote() -> None:
+def test_a_node_that_is_not_registered_does_not_vote():
     world = drilled()
     world.say("rke-cp01", GET_NODES, Reply(items([])))
     found = voting(Nodes(wetopi(), world).registered(), wetopi().control_planes)
     assert [finding.seen for finding in found] == [f"{name} is not registered" for name in CPS]
 
 
-def test_an_unknown_view_stands_beside_what_was_found() -> None:
+def test_an_unknown_view_stands_beside_what_was_found():
     world = standing(
         rke_cp01=Reply(silent="gone"), rke_cp02=Reply(statuses([endpoint("rke-cp01")]))
     )
     assert isinstance(EtcdStatus(wetopi(), world).everywhere()[0].progress, Unknown)
     assert judged(world)
+
+
+def test_the_pinned_version():
+    def found(world, **versions):
+        seen = EtcdStatus(wetopi(), world).everywhere()
+        return of_the_pinned_version(seen, replace(wetopi(), versions=versions))
+
+    gone = Reply(silent="gone")
+    assert found(standing(rke_cp01=gone), etcd="v3.6.14") == ()
+    older = Reply(statuses([endpoint("rke-cp02", version="3.5.9")]))
+    (finding,) = found(standing(rke_cp01=older), etcd="3.6.14")
+    assert "runs etcd `3.5.9`, the inventory pins 3.6.14" in finding
+    silent = standing(**dict.fromkeys(CPS, gone))
+    assert found(silent) == ()
+    with pytest.raises(Undecided, match="gone"):
+        found(silent, etcd="3.6.14")

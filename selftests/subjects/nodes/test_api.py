@@ -1,7 +1,5 @@
 """B.1 and C.2: only 200 and exactly `ok` is ready; only the API's own no is a no."""
 
-from __future__ import annotations
-
 import pytest
 
 from selftests.subjects.deciding import decide
@@ -35,7 +33,7 @@ UNAUTHORIZED = (
         (403, b"ok", "UNKNOWN", "403"),
     ],
 )
-def test_answers(gate: str, status: int, body: bytes, verdict: str, says: str) -> None:
+def test_answers(gate, status, body, verdict, says):
     world = healthy()
     world.readyz(status, body)
     decided = decide(world, gate)
@@ -48,7 +46,7 @@ def test_answers(gate: str, status: int, body: bytes, verdict: str, says: str) -
     "reason",
     ["connection refused", "no route to host", "the certificate is not valid for 10.72.0.20"],
 )
-def test_a_refusal_is_an_answer(gate: str, reason: str) -> None:
+def test_a_refusal_is_an_answer(gate, reason):
     world = healthy()
     world.refuse(reason)
     decided = decide(world, gate)
@@ -56,7 +54,7 @@ def test_a_refusal_is_an_answer(gate: str, reason: str) -> None:
     assert reason in decided.text
 
 
-def test_the_body_of_a_hostile_api_is_harmless_in_the_message() -> None:
+def test_the_body_of_a_hostile_api_is_harmless_in_the_message():
     world = healthy()
     world.readyz(500, b"\x1b[2J" + b"x" * 100_000)
     text = decide(world, "B.1").text

@@ -1,18 +1,16 @@
 """B.7 and B.8 judge wherever RKE2 is applied, and nothing else."""
 
-from __future__ import annotations
-
 import pytest
 
 from rke2_acceptance.subjects.nodes.rke2 import Rke2
 from rke2_acceptance.subjects.secrets.encryption_judge import nothing_to_encrypt
 from selftests.subjects.deciding import decide
 from selftests.subjects.texts import CPS, FIND_CONFIG, SHOW_SERVER, unit
-from selftests.subjects.world import Reply, World, healthy
+from selftests.subjects.world import Reply, healthy
 
 
 @pytest.mark.parametrize("gate", ["B.7", "B.8"])
-def test_only_applied_control_planes_are_judged(gate: str) -> None:
+def test_only_applied_control_planes_are_judged(gate):
     world = healthy(CPS[:1])
     assert decide(world, gate).verdict == "PASS"
     for node in CPS[1:]:
@@ -20,13 +18,13 @@ def test_only_applied_control_planes_are_judged(gate: str) -> None:
 
 
 @pytest.mark.parametrize("gate", ["B.7", "B.8"])
-def test_where_nothing_is_applied_nothing_passes(gate: str) -> None:
+def test_where_nothing_is_applied_nothing_passes(gate):
     decided = decide(healthy_but_empty(), gate)
     assert decided.verdict == "FAIL"
     assert "RKE2 is applied nowhere" in decided.text
 
 
-def healthy_but_empty() -> World:
+def healthy_but_empty():
     world, other = healthy(CPS[:1]), healthy(CPS[1:2])
     for (host, command), replies in other.replies.items():
         if host == "rke-cp01":
@@ -35,7 +33,7 @@ def healthy_but_empty() -> World:
 
 
 @pytest.mark.parametrize("gate", ["B.7", "B.8"])
-def test_a_control_plane_of_which_it_is_not_known_is_unknown(gate: str) -> None:
+def test_a_control_plane_of_which_it_is_not_known_is_unknown(gate):
     world = healthy(CPS[:1])
     world.silence("rke-cp03", reason="rke-cp03: no answer within 10 s")
     decided = decide(world, gate)
@@ -47,7 +45,7 @@ def test_a_control_plane_of_which_it_is_not_known_is_unknown(gate: str) -> None:
     ("active", "deferred"),
     [("inactive", True), ("failed", True), ("active", False), ("activating", False)],
 )
-def test_a_server_that_was_started_by_hand_has_secrets(active: str, deferred: bool) -> None:
+def test_a_server_that_was_started_by_hand_has_secrets(active, deferred):
     """0.8 is deferred where nothing is applied, and not where a server runs all the same."""
     world = healthy_but_empty()
     state = unit("rke2-server.service", ActiveState=active, UnitFileState="disabled")

@@ -1,9 +1,5 @@
 """D.5 and D2.nodes: what is waited for, and what must hold."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
-
 import pytest
 
 from rke2_acceptance.asking.waiting import clears, readiness
@@ -11,21 +7,8 @@ from rke2_acceptance.asking.waits import eventually
 from rke2_acceptance.subjects.nodes.node_heartbeat import NodeHeartbeat
 from rke2_acceptance.subjects.nodes.readiness import Staying
 from selftests.subjects.deciding import Time, decide
-from selftests.subjects.joined import (
-    LIST_NODES,
-    LONG_AGO,
-    Joined,
-    at,
-    joined,
-)
+from selftests.subjects.joined import LIST_NODES, LONG_AGO, at, joined
 from selftests.subjects.world import Reply
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from rke2_acceptance.asking.findings import Findings
-    from rke2_acceptance.inventory.cluster import Node
-    from rke2_acceptance.subjects.nodes.node_heartbeat import Sign
 
 WORKER = "rke-platform01"
 GATES = [("D.5", WORKER), ("D2.nodes", "")]
@@ -33,7 +16,7 @@ both = pytest.mark.parametrize(("gate", "node"), GATES, ids=["D.5", "D2.nodes"])
 
 
 @both
-def test_what_is_not_ready_at_first_is_waited_for(gate: str, node: str) -> None:
+def test_what_is_not_ready_at_first_is_waited_for(gate, node):
     """Ready after nine minutes, every answer takes two seconds."""
     world = joined()
     world.slow = 2.0
@@ -44,7 +27,7 @@ def test_what_is_not_ready_at_first_is_waited_for(gate: str, node: str) -> None:
 
 
 @both
-def test_what_never_becomes_ready_fails_at_the_limit(gate: str, node: str) -> None:
+def test_what_never_becomes_ready_fails_at_the_limit(gate, node):
     world = joined()
     world.ready(WORKER, "False", at(-3600))
     decided = decide(world, gate, node)
@@ -59,20 +42,20 @@ def test_what_never_becomes_ready_fails_at_the_limit(gate: str, node: str) -> No
 @both
 @pytest.mark.parametrize(("when", "verdict", "waited"), [(599, "PASS", 660), (605, "FAIL", 600)])
 def test_what_comes_at_the_last_moment_is_watched_beyond_the_limit(
-    gate: str, node: str, when: float, verdict: str, waited: float
-) -> None:
+    gate, node, when, verdict, waited
+):
     world = joined()
     becomes_ready(world, when)
     decided = decide(world, gate, node)
     assert (decided.verdict, decided.waited) == (verdict, waited), decided.text
 
 
-def used_up(world: Joined, sign: Callable[[Node], Sign]) -> Findings:
+def used_up(world, sign):
     """D.5 when the gates before it have waited as long as all of them may."""
     time = Time()
     world.clock = lambda: time.now
 
-    def wait(*args: Any, shared: str, within: float, **rest: Any) -> Any:
+    def wait(*args, shared, within, **rest):
         within = 0.0 if shared else within
         return eventually(*args, within=within, clock=world.clock, sleep=time.sleep, **rest)
 
@@ -81,13 +64,13 @@ def used_up(world: Joined, sign: Callable[[Node], Sign]) -> Findings:
     return clears(lambda: staying([sign(node)]), wait, readiness(limits), "it is Ready")
 
 
-def test_a_limit_that_others_used_up_takes_no_watch_from_a_young_ready() -> None:
+def test_a_limit_that_others_used_up_takes_no_watch_from_a_young_ready():
     world = joined()
     world.ready(WORKER, "True", at(-3))
     assert used_up(world, NodeHeartbeat(world.cluster, world).of_one.polling()) == ()
 
 
-def test_a_limit_that_others_used_up_makes_no_old_answer_count() -> None:
+def test_a_limit_that_others_used_up_makes_no_old_answer_count():
     world = joined()
     vitals = NodeHeartbeat(world.cluster, world)
     world.ready(WORKER, "False")
@@ -101,10 +84,10 @@ def test_a_limit_that_others_used_up_makes_no_old_answer_count() -> None:
 
 
 @both
-def test_what_flaps_fails(gate: str, node: str) -> None:
+def test_what_flaps_fails(gate, node):
     world = joined()
 
-    def flap(world: Joined, now: float) -> None:
+    def flap(world, now):
         up = int(now // 3) % 2 == 0
         world.ready(WORKER, "True" if up else "False", at(now // 3 * 3))
 
@@ -115,7 +98,7 @@ def test_what_flaps_fails(gate: str, node: str) -> None:
 
 
 @both
-def test_what_flaps_between_the_looks_fails(gate: str, node: str) -> None:
+def test_what_flaps_between_the_looks_fails(gate, node):
     """Ready at each look, but never the same Ready."""
     world = joined()
     world.happens = lambda world, now: world.ready(WORKER, "True", at(now - 3))
@@ -126,9 +109,7 @@ def test_what_flaps_between_the_looks_fails(gate: str, node: str) -> None:
 
 @both
 @pytest.mark.parametrize("since", [-30, None, 3600])
-def test_a_young_ready_is_watched_until_it_has_held(
-    gate: str, node: str, since: float | None
-) -> None:
+def test_a_young_ready_is_watched_until_it_has_held(gate, node, since):
     """Also one that has no time, or one in the future: the clock was set back since."""
     world = joined()
     world.ready(WORKER, "True", None if since is None else at(since))
@@ -138,12 +119,12 @@ def test_a_young_ready_is_watched_until_it_has_held(
 
 
 @both
-def test_a_short_silence_in_the_middle_of_a_wait_is_forgiven(gate: str, node: str) -> None:
+def test_a_short_silence_in_the_middle_of_a_wait_is_forgiven(gate, node):
     world = joined()
     becomes_ready(world, 100)
     ready = world.happens
 
-    def silence(world: Joined, now: float) -> None:
+    def silence(world, now):
         ready(world, now)
         quiet = Reply(silent="no answer within 20 s")
         body = {LIST_NODES: quiet, f"{LIST_NODES}/{WORKER}": quiet}
@@ -154,11 +135,11 @@ def test_a_short_silence_in_the_middle_of_a_wait_is_forgiven(gate: str, node: st
 
 
 @both
-def test_silence_at_the_end_of_a_wait_is_unknown(gate: str, node: str) -> None:
+def test_silence_at_the_end_of_a_wait_is_unknown(gate, node):
     world = joined()
     world.ready(WORKER, "False")
 
-    def silence(world: Joined, now: float) -> None:
+    def silence(world, now):
         quiet = Reply(silent="the VIP does not answer within 20 s")
         world.bodies = {LIST_NODES: quiet, f"{LIST_NODES}/{WORKER}": quiet} if now > 590 else {}
 
@@ -168,8 +149,8 @@ def test_silence_at_the_end_of_a_wait_is_unknown(gate: str, node: str) -> None:
     assert "the VIP does not answer within 20 s; so at the last of 61 looks" in decided.text
 
 
-def becomes_ready(world: Joined, when: float) -> None:
-    def happens(world: Joined, now: float) -> None:
+def becomes_ready(world, when):
+    def happens(world, now):
         ready = now >= when
         world.ready(WORKER, "True" if ready else "False", at(when) if ready else LONG_AGO)
 

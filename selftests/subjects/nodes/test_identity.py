@@ -1,7 +1,5 @@
 """Which cluster this is: one string, nothing before phase B, or undecided."""
 
-from __future__ import annotations
-
 import hashlib
 
 import pytest
@@ -9,23 +7,23 @@ import pytest
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.nodes.identity import Identity
 from selftests.subjects.texts import CA, CAT_CA, GET_NAMESPACE, TLS, UID
-from selftests.subjects.world import Reply, World, healthy
+from selftests.subjects.world import Reply, healthy
 
 FIRST = "rke-cp01"
 ABSENT = Reply(stderr=f"cat: {TLS}/server-ca.crt: No such file or directory\n", rc=1)
 
 
-def identity(world: World, node: str = FIRST) -> str | None:
+def identity(world, node=FIRST):
     return Identity(world.cluster, world).of_cluster(world.cluster.node(node))
 
 
-def test_it_is_the_same_on_every_control_plane() -> None:
+def test_it_is_the_same_on_every_control_plane():
     world = healthy()
     expected = f"{hashlib.sha256(CA.encode()).hexdigest()}:{UID}"
     assert {identity(world, node.name) for node in world.cluster.control_planes} == {expected}
 
 
-def test_there_is_none_before_phase_b() -> None:
+def test_there_is_none_before_phase_b():
     assert identity(healthy(["rke-cp02"])) is None
 
 
@@ -48,7 +46,7 @@ def test_there_is_none_before_phase_b() -> None:
         (GET_NAMESPACE, Reply('{"kind":"Namespace","metadata":{"name":"kube-system","uid":"x"}}')),
     ],
 )
-def test_what_cannot_be_read_is_undecided_never_another_cluster(command: str, reply: Reply) -> None:
+def test_what_cannot_be_read_is_undecided_never_another_cluster(command, reply):
     world = healthy()
     world.say(FIRST, command, reply)
     with pytest.raises(Undecided):

@@ -1,7 +1,5 @@
 """Journals and container logs, as they come."""
 
-from __future__ import annotations
-
 import gzip
 import subprocess
 
@@ -30,17 +28,17 @@ from selftests.subjects.world import Reply
         Reply(STARTED, cut=7),
     ],
 )
-def test_a_journal_that_cannot_be_read_is_undecided(journal: Reply) -> None:
+def test_a_journal_that_cannot_be_read_is_undecided(journal):
     with pytest.raises(Undecided, match="rke-cp02"):
         read(journal=journal)
 
 
-def test_forms_of_a_message() -> None:
+def test_forms_of_a_message():
     lines = [entry("a"), entry(list(b"b\xff")), entry(["c", "d"]), entry([[101], None])]
     assert [each.text for each in parse_journal("\n".join(lines))] == ["a", "b\ufffd", "c\nd", None]
 
 
-def test_a_container_s_log_in_pieces() -> None:
+def test_a_container_s_log_in_pieces():
     text = (
         "cut off at the beginning\n"
         "2026-11-30T13:24:00.1Z stderr P one \n"
@@ -55,14 +53,14 @@ def test_a_container_s_log_in_pieces() -> None:
         parse_pod_log("nothing\n")
 
 
-def test_the_clock() -> None:
+def test_the_clock():
     assert parse_clock("1796044509.123456789\n") == pytest.approx(1796044509.123456789)
     with pytest.raises(Misread):
         parse_clock("today\n")
 
 
 @given(st.text(max_size=80))
-def test_any_text_is_read_or_refused(text: str) -> None:
+def test_any_text_is_read_or_refused(text):
     for parse in (parse_journal, parse_pod_log):
         try:
             parse(text)
@@ -100,3 +98,7 @@ def test_a_window_that_is_not_covered_proves_nothing(entries, says):
 def test_an_ordinary_stop_and_an_entry_without_words_are_no_damage():
     stop = entry('level=fatal msg="Error: context canceled"')
     assert judged(stop, '{"__REALTIME_TIMESTAMP": "1796044820000000"}\n') == ()
+
+
+def test_an_entry_without_a_message_is_empty_and_not_too_long():
+    assert [each.text for each in parse_journal('{"__REALTIME_TIMESTAMP": "1"}')] == [""]

@@ -1,7 +1,5 @@
 """B.4: three sent, three received, nothing else."""
 
-from __future__ import annotations
-
 import pytest
 
 from selftests.subjects.deciding import decide
@@ -11,7 +9,7 @@ from selftests.subjects.world import Reply, healthy
 STATISTICS = "--- 10.72.0.20 ping statistics ---\n{}, time 2005ms\n\n"
 
 
-def lost(text: str, rc: int) -> Reply:
+def lost(text, rc):
     return Reply(STATISTICS.format(text), rc=rc)
 
 
@@ -39,13 +37,13 @@ def lost(text: str, rc: int) -> Reply:
         (Reply(silent="wetopi-ops01: no answer within 15 s"), "UNKNOWN"),
     ],
 )
-def test_ping(reply: Reply, verdict: str) -> None:
+def test_ping(reply, verdict):
     world = healthy()
     world.say(BASTION, PING, reply)
     assert decide(world, "B.4").verdict == verdict
 
 
-def test_duplicates_are_recorded() -> None:
+def test_duplicates_are_recorded():
     world = healthy()
     world.say(
         BASTION, PING, lost("3 packets transmitted, 3 received, +2 duplicates, 0% packet loss", 0)

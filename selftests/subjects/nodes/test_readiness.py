@@ -1,28 +1,11 @@
 """D.5 and D2.nodes: Ready in the full sense, and staying so."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 
 from rke2_acceptance.asking.requests import KubeGet, Refusal
 from selftests.subjects.deciding import decide
-from selftests.subjects.joined import (
-    CLOCK,
-    LIST_LEASES,
-    LIST_NODES,
-    NODES,
-    Joined,
-    at,
-    joined,
-    node_object,
-)
+from selftests.subjects.joined import CLOCK, LIST_LEASES, LIST_NODES, NODES, at, joined, node_object
 from selftests.subjects.world import AT, Reply
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
 
 WORKER = "rke-platform01"
 GATES = [("D.5", WORKER), ("D2.nodes", "")]
@@ -30,7 +13,7 @@ both = pytest.mark.parametrize(("gate", "node"), GATES, ids=["D.5", "D2.nodes"])
 
 
 @both
-def test_a_healthy_cluster_passes_at_once(gate: str, node: str) -> None:
+def test_a_healthy_cluster_passes_at_once(gate, node):
     decided = decide(joined(), gate, node)
     assert (decided.verdict, decided.waited) == ("PASS", 0.0), decided.text
 
@@ -55,9 +38,7 @@ def test_a_healthy_cluster_passes_at_once(gate: str, node: str) -> None:
         ),
     ],
 )
-def test_ready_is_more_than_the_word(
-    gate: str, node: str, break_: Callable[[Joined], object], says: str
-) -> None:
+def test_ready_is_more_than_the_word(gate, node, break_, says):
     world = joined()
     break_(world)
     decided = decide(world, gate, node)
@@ -68,7 +49,7 @@ def test_ready_is_more_than_the_word(
 
 
 @both
-def test_a_lease_is_compared_with_the_clock_that_wrote_it(gate: str, node: str) -> None:
+def test_a_lease_is_compared_with_the_clock_that_wrote_it(gate, node):
     world = joined()
     world.ahead[WORKER] = -7200.0
     world.ready(WORKER, "True", at(-7200 - 600))
@@ -79,7 +60,7 @@ def test_a_lease_is_compared_with_the_clock_that_wrote_it(gate: str, node: str) 
 
 
 @both
-def test_a_lease_of_the_future_is_unknown(gate: str, node: str) -> None:
+def test_a_lease_of_the_future_is_unknown(gate, node):
     world = joined()
     world.renewed_ago[WORKER] = -30.0
     decided = decide(world, gate, node)
@@ -100,7 +81,7 @@ def test_a_lease_of_the_future_is_unknown(gate: str, node: str) -> None:
         Reply(raw=b"\xff"),
     ],
 )
-def test_without_the_nodes_clock_it_is_unknown(gate: str, node: str, reply: Reply) -> None:
+def test_without_the_nodes_clock_it_is_unknown(gate, node, reply):
     world = joined()
     world.say(WORKER, CLOCK, reply)
     decided = decide(world, gate, node)
@@ -109,7 +90,7 @@ def test_without_the_nodes_clock_it_is_unknown(gate: str, node: str, reply: Repl
 
 
 @both
-def test_what_cannot_be_asked_hides_no_failure(gate: str, node: str) -> None:
+def test_what_cannot_be_asked_hides_no_failure(gate, node):
     world = joined()
     world.say(WORKER, CLOCK, Reply(silent=f"{WORKER}: no answer within 15 s"))
     world.ready(WORKER, "False")
@@ -130,16 +111,14 @@ def test_what_cannot_be_asked_hides_no_failure(gate: str, node: str) -> None:
     ],
 )
 @pytest.mark.parametrize("listing", [LIST_NODES, LIST_LEASES])
-def test_an_api_that_does_not_answer_is_unknown(
-    gate: str, node: str, body: Reply | Refusal, listing: str
-) -> None:
+def test_an_api_that_does_not_answer_is_unknown(gate, node, body, listing):
     world = joined()
     world.bodies = {listing: body, f"{listing}/{WORKER}": body}
     decided = decide(world, gate, node)
     assert (decided.verdict, decided.waited) == ("UNKNOWN", 0.0)
 
 
-def test_a_worker_is_judged_alone() -> None:
+def test_a_worker_is_judged_alone():
     world = joined()
     world.ready("rke-platform02", "False")
     world.say("rke-platform02", CLOCK, Reply(silent="rke-platform02: no answer within 15 s"))
@@ -147,7 +126,7 @@ def test_a_worker_is_judged_alone() -> None:
     assert decide(world, "D2.nodes").verdict == "FAIL"
 
 
-def test_a_foreign_node_fails_at_once() -> None:
+def test_a_foreign_node_fails_at_once():
     world = joined()
     world.nodes["ubuntu"] = node_object(NODES[0])
     world.nodes["ubuntu"]["metadata"]["name"] = "ubuntu"
@@ -156,7 +135,7 @@ def test_a_foreign_node_fails_at_once() -> None:
     assert "node `ubuntu` is registered and not in the inventory" in decided.text
 
 
-def test_no_node_at_all_is_no_pass() -> None:
+def test_no_node_at_all_is_no_pass():
     world = joined()
     world.nodes.clear()
     decided = decide(world, "D2.nodes")
@@ -165,7 +144,7 @@ def test_no_node_at_all_is_no_pass() -> None:
 
 
 @pytest.mark.parametrize("name", ["rke-cp02", "rke-platform03"])
-def test_the_unit_must_run_beside_the_api(name: str) -> None:
+def test_the_unit_must_run_beside_the_api(name):
     world = joined()
     world.unit(name, ActiveState="failed", SubState="failed")
     decided = decide(world, "D2.nodes")
@@ -174,14 +153,14 @@ def test_the_unit_must_run_beside_the_api(name: str) -> None:
     assert f"{name}: {unit}.service is loaded, failed" in decided.text
 
 
-def test_a_unit_that_cannot_be_asked_is_unknown() -> None:
+def test_a_unit_that_cannot_be_asked_is_unknown():
     world = joined()
     world.silence("rke-cp03")
     decided = decide(world, "D2.nodes")
     assert (decided.verdict, decided.waited) == ("UNKNOWN", 0.0)
 
 
-def test_a_cordoned_node_is_ready() -> None:
+def test_a_cordoned_node_is_ready():
     world = joined()
     world.nodes[WORKER]["spec"]["unschedulable"] = True
     world.taint(WORKER, {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"})

@@ -1,24 +1,18 @@
 """B.8: RKE2's effective configuration matches the cluster facts."""
 
-from __future__ import annotations
-
 import subprocess
-from typing import TYPE_CHECKING
 
 import pytest
 
 from selftests.subjects.deciding import decide
 from selftests.subjects.texts import CONFIG, FIND_RKE2, SED, STAT_RKE2, rke2_config
-from selftests.subjects.world import Reply, World, healthy
-
-if TYPE_CHECKING:
-    from pathlib import Path
+from selftests.subjects.world import Reply, healthy
 
 CP = "rke-cp02"
 NO_FILE = "No such file or directory\n"
 
 
-def rke2(text: str, node: str = CP) -> World:
+def rke2(text, node=CP):
     world = healthy()
     world.say(node, SED + CONFIG, Reply(text))
     return world
@@ -53,14 +47,14 @@ def rke2(text: str, node: str = CP) -> World:
         ("cni: none", "cni: none\nwhen: 2026-99-99", "UNKNOWN", ""),
     ],
 )
-def test_rke2_values(old: str, new: str, verdict: str, says: str) -> None:
+def test_rke2_values(old, new, verdict, says):
     assert old in rke2_config(CP)
     decided = decide(rke2(rke2_config(CP).replace(old, new, 1)), "B.8")
     assert decided.verdict == verdict, decided.text
     assert says in decided.text
 
 
-def test_the_first_has_no_server() -> None:
+def test_the_first_has_no_server():
     world = rke2("server: https://10.72.0.20:9345\n" + rke2_config("rke-cp01"), "rke-cp01")
     decided = decide(world, "B.8")
     assert decided.verdict == "FAIL"
@@ -81,7 +75,7 @@ def test_the_first_has_no_server() -> None:
         ({"10-list.yaml": "- cni\n"}, "UNKNOWN"),
     ],
 )
-def test_drop_ins_are_merged_in_order(drop_ins: dict[str, str], verdict: str) -> None:
+def test_drop_ins_are_merged_in_order(drop_ins, verdict):
     world = healthy()
     folder = f"{CONFIG}.d"
     paths = ["/etc/rancher/rke2/rke2.yaml", CONFIG, *(f"{folder}/{name}" for name in drop_ins)]
@@ -92,7 +86,7 @@ def test_drop_ins_are_merged_in_order(drop_ins: dict[str, str], verdict: str) ->
     assert not any("rke2.yaml" in command for command in world.commands(CP))
 
 
-def test_the_content_of_a_file_that_is_no_yaml_is_not_shown() -> None:
+def test_the_content_of_a_file_that_is_no_yaml_is_not_shown():
     decided = decide(rke2("secret-thing: 'hunter2"), "B.8")
     assert decided.verdict == "UNKNOWN"
     assert "hunter2" not in decided.text
@@ -110,13 +104,13 @@ def test_the_content_of_a_file_that_is_no_yaml_is_not_shown() -> None:
         (Reply("750 root\n"), "UNKNOWN"),
     ],
 )
-def test_the_folder(reply: Reply, verdict: str) -> None:
+def test_the_folder(reply, verdict):
     world = healthy()
     world.say(CP, STAT_RKE2, reply)
     assert decide(world, "B.8").verdict == verdict
 
 
-def test_an_enabled_unit_without_any_file_fails() -> None:
+def test_an_enabled_unit_without_any_file_fails():
     world = healthy()
     world.say(CP, FIND_RKE2, Reply("/etc/rancher/rke2/rke2.yaml\n"))
     decided = decide(world, "B.8")
@@ -140,7 +134,7 @@ cni: none
 """
 
 
-def test_sed_takes_the_secrets_out_on_the_host(tmp_path: Path) -> None:
+def test_sed_takes_the_secrets_out_on_the_host(tmp_path):
     """The literal command, run by a real shell and a real sed."""
     file = tmp_path / "config.yaml"
     file.write_text(SECRETS)

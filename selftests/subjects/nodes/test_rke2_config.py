@@ -1,7 +1,5 @@
 """RKE2's files are merged as RKE2 merges them."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -11,7 +9,7 @@ from rke2_acceptance.subjects.nodes.rke2_config import in_reading_order, merged,
 FOLDER = "/etc/rancher/rke2"
 
 
-def test_only_what_rke2_reads_in_its_order() -> None:
+def test_only_what_rke2_reads_in_its_order():
     found = [
         f"{FOLDER}/rke2.yaml",
         f"{FOLDER}/config.yaml.d/b.yml",
@@ -42,7 +40,7 @@ def test_only_what_rke2_reads_in_its_order() -> None:
         ("cni: a\ncni: b\n", {"cni": ("b",)}),
     ],
 )
-def test_values(text: str, values: dict[str, tuple[str, ...]]) -> None:
+def test_values(text, values):
     assert parse_config(text) == values
 
 
@@ -56,9 +54,7 @@ PARTS = st.lists(
 
 
 @given(parts=PARTS)
-def test_the_last_plain_key_and_everything_appended_after_it_counts(
-    parts: list[dict[str, tuple[str, ...]]],
-) -> None:
+def test_the_last_plain_key_and_everything_appended_after_it_counts(parts):
     values = merged(parts)
     pairs = [pair for part in parts for pair in part.items() if pair[0].startswith("cni")]
     plain = [number for number, (key, _) in enumerate(pairs) if key == "cni"]

@@ -1,15 +1,9 @@
 """B.2 and C.3: keepalived runs, in systemd's exact words."""
 
-from __future__ import annotations
-
 import pytest
 
 from selftests.subjects.deciding import decide
-from selftests.subjects.texts import (
-    NO_UNIT,
-    SHOW_KEEPALIVED,
-    unit,
-)
+from selftests.subjects.texts import NO_UNIT, SHOW_KEEPALIVED, unit
 from selftests.subjects.world import Reply, healthy, holder
 
 KILLED = {"ActiveState": "failed", "SubState": "failed", "Result": "signal"}
@@ -29,9 +23,7 @@ KILLED = {"ActiveState": "failed", "SubState": "failed", "Result": "signal"}
     ],
 )
 @pytest.mark.parametrize(("gate", "node"), [("B.2", ""), ("C.3", "rke-cp01")])
-def test_keepalived_states(
-    gate: str, node: str, state: dict[str, str], verdict: str, says: str
-) -> None:
+def test_keepalived_states(gate, node, state, verdict, says):
     world = healthy()
     world.say("rke-cp01", SHOW_KEEPALIVED, Reply(unit("keepalived.service", **state)))
     decided = decide(world, gate, node)
@@ -54,14 +46,14 @@ def test_keepalived_states(
         Reply(unit("keepalived.service"), rc=255),
     ],
 )
-def test_a_unit_that_cannot_be_read_is_unknown(reply: Reply) -> None:
+def test_a_unit_that_cannot_be_read_is_unknown(reply):
     world = healthy()
     world.say("rke-cp01", SHOW_KEEPALIVED, reply)
     assert decide(world, "B.2").verdict == "UNKNOWN"
     assert decide(world, "C.3", "rke-cp01").verdict == "UNKNOWN"
 
 
-def test_a_killed_keepalived_that_left_its_address_fails_everywhere() -> None:
+def test_a_killed_keepalived_that_left_its_address_fails_everywhere():
     world = healthy()
     holder(world, "rke-cp01", "rke-cp02")
     world.say("rke-cp01", SHOW_KEEPALIVED, Reply(unit("keepalived.service", **KILLED)))
@@ -72,7 +64,7 @@ def test_a_killed_keepalived_that_left_its_address_fails_everywhere() -> None:
     assert decide(world, "B.2").verdict == "FAIL"
 
 
-def test_a_killed_keepalived_that_still_holds_the_address_alone_fails() -> None:
+def test_a_killed_keepalived_that_still_holds_the_address_alone_fails():
     world = healthy()
     world.say("rke-cp01", SHOW_KEEPALIVED, Reply(unit("keepalived.service", **KILLED)))
     assert decide(world, "B.3").verdict == "PASS"
@@ -80,7 +72,7 @@ def test_a_killed_keepalived_that_still_holds_the_address_alone_fails() -> None:
     assert decide(world, "C.3", "rke-cp02").verdict == "PASS"
 
 
-def test_a_stopped_keepalived_fails_though_another_control_plane_is_silent() -> None:
+def test_a_stopped_keepalived_fails_though_another_control_plane_is_silent():
     world = healthy()
     world.silence("rke-cp03")
     stopped = unit("keepalived.service", ActiveState="inactive", SubState="dead")

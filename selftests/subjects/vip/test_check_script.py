@@ -1,7 +1,5 @@
 """B.7: the check script is safe, probes what the design says, and works now."""
 
-from __future__ import annotations
-
 import pytest
 
 from selftests.subjects.deciding import decide
@@ -69,7 +67,7 @@ DOUBLING = "A0=xxxxxxxxxx\n" + "".join(f"A{n + 1}=$A{n}$A{n}\n" for n in range(6
         (CURL, Reply("\n000", rc=7), "FAIL", "gives rc 0 though the local /readyz is not ok"),
     ],
 )  # fmt: skip
-def test_the_check_script(command: str, reply: Reply, verdict: str, says: str) -> None:
+def test_the_check_script(command, reply, verdict, says):
     world = healthy()
     world.say(CP, command, reply)
     decided = decide(world, "B.7")
@@ -77,7 +75,7 @@ def test_the_check_script(command: str, reply: Reply, verdict: str, says: str) -
     assert says in decided.text
 
 
-def test_a_check_that_says_no_on_a_control_plane_that_is_not_ready_is_undecided() -> None:
+def test_a_check_that_says_no_on_a_control_plane_that_is_not_ready_is_undecided():
     world = healthy()
     world.say(CP, CURL, Reply("\n000", rc=7))
     world.say(CP, RUN_CHECK, Reply(rc=1))
@@ -87,14 +85,14 @@ def test_a_check_that_says_no_on_a_control_plane_that_is_not_ready_is_undecided(
 
 
 @pytest.mark.parametrize("mode", ["777 root root", "755 ubuntu root", "644 root root"])
-def test_a_script_that_others_can_change_is_never_run(mode: str) -> None:
+def test_a_script_that_others_can_change_is_never_run(mode):
     world = healthy()
     world.say(CP, STAT_CHECK, Reply(f"{mode} regular file\n"))
     assert decide(world, "B.7").verdict == "FAIL"
     assert RUN_CHECK not in world.commands(CP)
 
 
-def test_only_the_designed_script_is_ever_run() -> None:
+def test_only_the_designed_script_is_ever_run():
     world = configured(CP, '"/etc/keepalived/check_rke2_api.sh"', '"/bin/rm -rf /"')
     assert decide(world, "B.7").verdict == "FAIL"
     assert not any("/bin/rm" in command for command in world.commands(CP))
@@ -112,9 +110,7 @@ def test_only_the_designed_script_is_ever_run() -> None:
         ("", Reply("root:x:0:0\n"), "", "UNKNOWN"),
     ],
 )  # fmt: skip
-def test_the_script_runs_as_keepalived_would_run_it(
-    users: str, getent: Reply, run: str, verdict: str
-) -> None:
+def test_the_script_runs_as_keepalived_would_run_it(users, getent, run, verdict):
     world = configured(CP, "    script_user root\n", users)
     world.say(CP, GETENT, getent)
     if run:
@@ -126,7 +122,7 @@ def test_the_script_runs_as_keepalived_would_run_it(
     assert ran == ([run] if run else [])
 
 
-def test_a_user_that_cannot_read_the_key_fails() -> None:
+def test_a_user_that_cannot_read_the_key_fails():
     world = configured(CP, "script_user root", "script_user probe")
     refused = Reply(stderr="curl: (58) could not load PEM client certificate\n", rc=58)
     world.say(CP, f"sudo -n -u probe {CHECK}", refused)
@@ -135,7 +131,7 @@ def test_a_user_that_cannot_read_the_key_fails() -> None:
     assert "run as probe gives rc 58" in decided.text
 
 
-def test_the_blocks_own_user_wins() -> None:
+def test_the_blocks_own_user_wins():
     world = configured(CP, "    interval 2\n", "    interval 2\n    user probe\n")
     world.say(CP, f"sudo -n -u probe {CHECK}", Reply(rc=1))
     assert decide(world, "B.7").verdict == "FAIL"

@@ -1,7 +1,5 @@
 """B.7: the configuration is the design's, wherever it is written."""
 
-from __future__ import annotations
-
 import pytest
 
 from selftests.subjects.deciding import decide
@@ -41,7 +39,7 @@ NO_FILE = "No such file or directory\n"
         ("vrrp_instance VI_1 {", SECOND, "2 vrrp_instance blocks name the VIP"),
     ],
 )
-def test_a_configuration_that_differs_fails(old: str, new: str, says: str) -> None:
+def test_a_configuration_that_differs_fails(old, new, says):
     decided = decide(configured(CP, old, new), "B.7")
     assert decided.verdict == "FAIL"
     assert decided.text.startswith(f"{CP}: ")
@@ -63,7 +61,7 @@ def test_a_configuration_that_differs_fails(old: str, new: str, says: str) -> No
         ("vrrp_instance VI_1 {", "vrrp_instance OTHER {\n}\nvrrp_instance VI_1\n{"),
     ],
 )
-def test_a_configuration_that_means_the_same_passes(old: str, new: str) -> None:
+def test_a_configuration_that_means_the_same_passes(old, new):
     decided = decide(configured(CP, old, new), "B.7")
     assert decided.verdict == "PASS", decided.text
 
@@ -88,13 +86,13 @@ def test_a_configuration_that_means_the_same_passes(old: str, new: str) -> None:
         ("        check_rke2_api\n", "        check_rke2_api init_fail\n"),
     ],
 )
-def test_a_configuration_that_is_not_understood_is_unknown(old: str, new: str) -> None:
+def test_a_configuration_that_is_not_understood_is_unknown(old, new):
     decided = decide(configured(CP, old, new), "B.7")
     assert decided.verdict == "UNKNOWN", decided.text
     assert decided.text.startswith(f"{CP}: ")
 
 
-def test_a_known_difference_fails_though_another_cannot_be_read() -> None:
+def test_a_known_difference_fails_though_another_cannot_be_read():
     world = configured(CP, "priority 100", "priority high")
     world.say("rke-cp03", CAT_CONF, Reply(conf("rke-cp03").replace("fall 3", "fall 4")))
     decided = decide(world, "B.7")
@@ -102,7 +100,7 @@ def test_a_known_difference_fails_though_another_cannot_be_read() -> None:
     assert decided.text.startswith("rke-cp03: ")
 
 
-def test_a_missing_configuration_fails() -> None:
+def test_a_missing_configuration_fails():
     world = healthy()
     world.say(CP, CAT_CONF, Reply(stderr=f"cat: /etc/keepalived/keepalived.conf: {NO_FILE}", rc=1))
     decided = decide(world, "B.7")
@@ -120,7 +118,7 @@ def test_a_missing_configuration_fails() -> None:
         Reply(conf(CP), cut=3),
     ],
 )
-def test_a_configuration_that_cannot_be_read_is_unknown(reply: Reply) -> None:
+def test_a_configuration_that_cannot_be_read_is_unknown(reply):
     world = healthy()
     world.say(CP, CAT_CONF, reply)
     assert decide(world, "B.7").verdict == "UNKNOWN"
@@ -129,7 +127,7 @@ def test_a_configuration_that_cannot_be_read_is_unknown(reply: Reply) -> None:
 CONF_D = "sudo -n find /etc/keepalived/conf.d -maxdepth 1 -name '*.conf'"
 
 
-def test_included_files_are_read_in_order_and_relative_to_their_includer() -> None:
+def test_included_files_are_read_in_order_and_relative_to_their_includer():
     world = healthy()
     whole = conf(CP)
     head, tail = whole.split("vrrp_instance VI_1 {\n")
@@ -156,7 +154,7 @@ def test_included_files_are_read_in_order_and_relative_to_their_includer() -> No
     assert decide(world, "B.7").verdict == "FAIL"
 
 
-def test_an_include_that_matches_nothing_is_nothing() -> None:
+def test_an_include_that_matches_nothing_is_nothing():
     world = configured(CP, "global_defs {", "include conf.d/*.conf\ninclude extra\nglobal_defs {")
     world.say(CP, CONF_D, Reply(stderr=f"find: '/etc/keepalived/conf.d': {NO_FILE}", rc=1))
     absent = Reply(stderr=f"cat: /etc/keepalived/extra: {NO_FILE}", rc=1)
@@ -164,6 +162,6 @@ def test_an_include_that_matches_nothing_is_nothing() -> None:
     assert decide(world, "B.7").verdict == "PASS"
 
 
-def test_an_include_of_itself_ends() -> None:
+def test_an_include_of_itself_ends():
     world = configured(CP, "global_defs {", "include keepalived.conf\nglobal_defs {")
     assert decide(world, "B.7").verdict == "UNKNOWN"

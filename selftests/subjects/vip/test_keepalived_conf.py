@@ -1,9 +1,6 @@
 """keepalived.conf: however it is written, it means the same."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING
 
 import pytest
 from hypothesis import given, settings
@@ -13,9 +10,6 @@ from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.subjects.vip.keepalived_config import config_of
 from rke2_acceptance.subjects.vip.keepalived_syntax import Statement, includes, statements, tokens
 from selftests.subjects.texts import conf
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 WORD = st.text(st.characters(codec="utf-8", exclude_characters="\n$~"), min_size=1, max_size=6)
 KEYWORD = st.from_regex(r"[a-z][a-z_]{0,8}", fullmatch=True).filter(
@@ -35,7 +29,7 @@ GAP = st.sampled_from([" ", "\t", "  ", " \t "])
 END = st.sampled_from(["\n", " \n", " # it's } {\n", ' ! "x\n', "\n\n# x\n", "\r\n"])
 
 
-def written(draw: Callable[[st.SearchStrategy[str]], str], tree: tuple[Statement, ...]) -> str:
+def written(draw, tree):
     """A text of these statements: any spacing, quoting, comment and brace placement."""
     text = ""
     for each in tree:
@@ -48,7 +42,7 @@ def written(draw: Callable[[st.SearchStrategy[str]], str], tree: tuple[Statement
     return text
 
 
-def quoted(draw: Callable[[st.SearchStrategy[str]], str], word: str) -> str:
+def quoted(draw, word):
     if re.fullmatch(r"[a-z0-9_./:-]+", word):
         return draw(st.sampled_from([word, f'"{word}"', f"'{word}'", f'{word[0]}"{word[1:]}"']))
     mark = draw(st.sampled_from(['"', "'"]))
@@ -57,9 +51,7 @@ def quoted(draw: Callable[[st.SearchStrategy[str]], str], word: str) -> str:
 
 @settings(max_examples=150, deadline=None)
 @given(data=st.data(), tree=st.lists(TREES, max_size=4).map(tuple))
-def test_a_text_of_any_style_gives_its_statements_back(
-    data: st.DataObject, tree: tuple[Statement, ...]
-) -> None:
+def test_a_text_of_any_style_gives_its_statements_back(data, tree):
     text = written(data.draw, tree)
     try:
         read = statements("conf", {"conf": text}, {}, "host")
@@ -70,7 +62,7 @@ def test_a_text_of_any_style_gives_its_statements_back(
 
 @settings(max_examples=50, deadline=None)
 @given(cuts=st.lists(st.integers(0, 60), max_size=4))
-def test_splitting_at_any_line_into_included_files_changes_nothing(cuts: list[int]) -> None:
+def test_splitting_at_any_line_into_included_files_changes_nothing(cuts):
     whole = conf("rke-cp01")
     lines = whole.split("\n")
     parts, start = [], 0
@@ -99,16 +91,16 @@ def test_splitting_at_any_line_into_included_files_changes_nothing(cuts: list[in
         ('a ""', ["a", ""]),
     ],
 )
-def test_words(line: str, words: list[str]) -> None:
+def test_words(line, words):
     assert [word.text for word in tokens(line)] == words
 
 
-def test_a_quoted_brace_is_a_word() -> None:
+def test_a_quoted_brace_is_a_word():
     assert statements("c", {"c": 'a "{" b'}, {}, "h") == (Statement(("a", "{", "b")),)
 
 
 @pytest.mark.parametrize("line", ['a "b', "a 'b", "a b\\", r"a \n", "a $B", "~SEQ(1,2) x", "$A=1"])
-def test_what_is_not_followed_is_misread(line: str) -> None:
+def test_what_is_not_followed_is_misread(line):
     with pytest.raises(Misread):
         tokens(line)
 
@@ -116,12 +108,12 @@ def test_what_is_not_followed_is_misread(line: str) -> None:
 @pytest.mark.parametrize(
     "line", ["include", "include a b", 'include ""', "include {", "@ a", "@^ a"]
 )
-def test_a_malformed_include_or_condition_is_misread(line: str) -> None:
+def test_a_malformed_include_or_condition_is_misread(line):
     with pytest.raises(Misread):
         statements("c", {"c": line}, {}, "h")
 
 
-def test_defaults_are_keepaliveds_own() -> None:
+def test_defaults_are_keepaliveds_own():
     text = (
         "vrrp_script s {\nscript /x y\n}\nvrrp_instance v {\nvirtual_ipaddress {\n10.0.0.9\n}\n}\n"
     )
@@ -136,13 +128,13 @@ def test_defaults_are_keepaliveds_own() -> None:
     assert config_of(statements("c", {"c": text}, {}, "h")).scripts[0].user == "u"
 
 
-def test_includes_that_multiply_end() -> None:
+def test_includes_that_multiply_end():
     files = {f"f{n}": f"include f{n + 1}\n" * 50 for n in range(7)} | {"f7": "\n"}
     matches = {(f"f{n}", f"f{n + 1}"): (f"f{n + 1}",) for n in range(7)}
     with pytest.raises(Misread, match="more than"):
         statements("f0", files, matches, "h")
 
 
-def test_a_huge_file_is_refused() -> None:
+def test_a_huge_file_is_refused():
     with pytest.raises(Misread, match="too long"):
         includes("\n" * 2_000_000)

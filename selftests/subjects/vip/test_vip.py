@@ -1,25 +1,15 @@
 """B.3 and C.3: who holds the VIP."""
 
-from __future__ import annotations
-
 import pytest
 
 from selftests.subjects.deciding import decide
-from selftests.subjects.texts import (
-    ADDRS,
-    CPS,
-    CURL,
-    FIND_CONFIG,
-    SHOW_SERVER,
-    VIP,
-    unit,
-)
-from selftests.subjects.world import Reply, World, healthy, held, holder
+from selftests.subjects.texts import ADDRS, CPS, CURL, FIND_CONFIG, SHOW_SERVER, VIP, unit
+from selftests.subjects.world import Reply, healthy, held, holder
 
 REFUSED = Reply("\n000", rc=7)
 
 
-def both(world: World) -> tuple[str, str]:
+def both(world):
     """B.3 and C.3 of a node whose own keepalived is fine say the same."""
     verdicts = decide(world, "B.3"), decide(world, "C.3", "rke-cp03")
     assert verdicts[0].verdict == verdicts[1].verdict
@@ -37,7 +27,7 @@ def both(world: World) -> tuple[str, str]:
         (["rke-cp03"], "FAIL", "rke-cp03 holds the VIP 10.72.0.20, must be rke-cp01"),
     ],
 )
-def test_holders(holders: list[str], verdict: str, says: str) -> None:
+def test_holders(holders, verdict, says):
     world = healthy()
     holder(world, *holders)
     seen, text = both(world)
@@ -45,14 +35,14 @@ def test_holders(holders: list[str], verdict: str, says: str) -> None:
     assert says in text
 
 
-def test_the_decoy_address_is_not_the_vip() -> None:
+def test_the_decoy_address_is_not_the_vip():
     world = healthy()
     world.say("rke-cp01", ADDRS, held("rke-cp01", "10.72.0.200/32", "10.72.0.201/32"))
     assert both(world)[0] == "FAIL"
 
 
 @pytest.mark.parametrize("where", ["eth1", "lo0", "keepalived.51"])
-def test_the_vip_counts_on_any_interface(where: str) -> None:
+def test_the_vip_counts_on_any_interface(where):
     world = healthy()
     world.say("rke-cp02", ADDRS, held("rke-cp02", VIP, interface=where))
     seen, text = both(world)
@@ -60,7 +50,7 @@ def test_the_vip_counts_on_any_interface(where: str) -> None:
     assert f"rke-cp02  10.72.0.20/23 on {where}" in text
 
 
-def test_a_wrong_prefix_is_held_and_recorded() -> None:
+def test_a_wrong_prefix_is_held_and_recorded():
     world = healthy()
     world.say("rke-cp01", ADDRS, held("rke-cp01", "10.72.0.20/32"))
     decided = decide(world, "B.3")
@@ -68,7 +58,7 @@ def test_a_wrong_prefix_is_held_and_recorded() -> None:
     assert decided.facts == {"vip": ["rke-cp01: 10.72.0.20/32 on eth0"]}
 
 
-def test_the_first_that_lost_its_api_must_have_given_the_vip_up() -> None:
+def test_the_first_that_lost_its_api_must_have_given_the_vip_up():
     world = healthy()
     world.say("rke-cp01", CURL, REFUSED)
     seen, text = both(world)
@@ -107,7 +97,7 @@ def test_the_first_that_lost_its_api_must_have_given_the_vip_up() -> None:
         (Reply("ok\n200", cut=7), None),
     ],
 )
-def test_readiness_of_the_better_control_plane(reply: Reply, ready: bool | None) -> None:
+def test_readiness_of_the_better_control_plane(reply, ready):
     """The second holds the VIP: right if the first is not ready, else undecided."""
     world = healthy()
     holder(world, "rke-cp02")
@@ -115,13 +105,13 @@ def test_readiness_of_the_better_control_plane(reply: Reply, ready: bool | None)
     assert both(world)[0] == ("UNKNOWN" if ready is None else "PASS")
 
 
-def test_a_worse_control_plane_whose_api_is_unknown_changes_nothing() -> None:
+def test_a_worse_control_plane_whose_api_is_unknown_changes_nothing():
     world = healthy()
     world.silence("rke-cp03", CURL)
     assert both(world)[0] == "PASS"
 
 
-def test_one_silent_control_plane_is_unknown_and_named() -> None:
+def test_one_silent_control_plane_is_unknown_and_named():
     world = healthy()
     world.silence("rke-cp03")
     decided = decide(world, "B.3")
@@ -129,7 +119,7 @@ def test_one_silent_control_plane_is_unknown_and_named() -> None:
     assert "rke-cp03" in decided.text
 
 
-def test_two_known_holders_fail_though_the_third_is_silent() -> None:
+def test_two_known_holders_fail_though_the_third_is_silent():
     world = healthy()
     holder(world, "rke-cp01", "rke-cp02")
     world.silence("rke-cp03")
@@ -138,7 +128,7 @@ def test_two_known_holders_fail_though_the_third_is_silent() -> None:
         assert "2 nodes hold the VIP" in decided.text
 
 
-def test_no_known_holder_and_one_silent_is_unknown() -> None:
+def test_no_known_holder_and_one_silent_is_unknown():
     world = healthy()
     holder(world)
     world.silence("rke-cp02")
@@ -160,13 +150,13 @@ def test_no_known_holder_and_one_silent_is_unknown() -> None:
         Reply('[{"ifname":"e","addr_info":[{"family":"inet6","local":"fe80::1","prefixlen":64}]}]'),
     ],
 )
-def test_an_answer_without_addresses_is_unknown_never_zero_holders(reply: Reply) -> None:
+def test_an_answer_without_addresses_is_unknown_never_zero_holders(reply):
     world = healthy()
     world.say("rke-cp01", ADDRS, reply)
     assert both(world)[0] == "UNKNOWN"
 
 
-def test_no_api_and_no_holder_anywhere_fails() -> None:
+def test_no_api_and_no_holder_anywhere_fails():
     world = healthy()
     holder(world)
     for node in CPS:
@@ -174,7 +164,7 @@ def test_no_api_and_no_holder_anywhere_fails() -> None:
     assert both(world)[0] == "FAIL"
 
 
-def test_where_rke2_is_not_applied_no_api_is_ready() -> None:
+def test_where_rke2_is_not_applied_no_api_is_ready():
     world = healthy(["rke-cp02"])
     assert decide(world, "B.3").verdict == "PASS"
     holder(world, "rke-cp01")
@@ -184,7 +174,7 @@ def test_where_rke2_is_not_applied_no_api_is_ready() -> None:
 
 
 @pytest.mark.parametrize("applied_by", ["unit", "file"])
-def test_an_applied_control_plane_that_cannot_be_asked_is_unknown(applied_by: str) -> None:
+def test_an_applied_control_plane_that_cannot_be_asked_is_unknown(applied_by):
     world = healthy(["rke-cp02"])
     if applied_by == "unit":
         world.say("rke-cp01", SHOW_SERVER, Reply(unit("rke2-server.service")))
@@ -193,7 +183,7 @@ def test_an_applied_control_plane_that_cannot_be_asked_is_unknown(applied_by: st
     assert decide(world, "B.3").verdict == "UNKNOWN"
 
 
-def test_the_vip_may_be_moving_for_the_runbooks_ten_seconds() -> None:
+def test_the_vip_may_be_moving_for_the_runbooks_ten_seconds():
     world = healthy()
     away, back = held("rke-cp01"), held("rke-cp01", VIP)
     world.say("rke-cp01", ADDRS, away, away, away, back)
@@ -207,9 +197,22 @@ def test_the_vip_may_be_moving_for_the_runbooks_ten_seconds() -> None:
     assert decided.waited == world.cluster.limits.vip_settle
 
 
-def test_a_wait_that_ends_in_silence_is_unknown() -> None:
+def test_a_wait_that_ends_in_silence_is_unknown():
     world = healthy()
     world.say("rke-cp01", ADDRS, held("rke-cp01"), Reply(silent="rke-cp01: the link is gone"))
     decided = decide(world, "B.3")
     assert decided.verdict == "UNKNOWN"
     assert "the link is gone" in decided.text
+
+
+def test_two_holders_are_told_in_parts():
+    world = healthy()
+    holder(world, "rke-cp01", "rke-cp02")
+    (found,) = decide(world, "B.3").text.findings
+    assert (found.seen, found.right) == ("2 nodes hold the VIP 10.72.0.20", "must be 1")
+    assert found.where == "rke-cp01, rke-cp02"
+    assert found.rows == (
+        "rke-cp01  10.72.0.20/23 on eth0   belongs here (priority 150, API ready)",
+        "rke-cp02  10.72.0.20/23 on eth0   must not be here",
+    )
+    assert found.look == "on rke-cp02: systemctl status keepalived; journalctl -u keepalived -n 50"

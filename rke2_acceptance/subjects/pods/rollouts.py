@@ -4,21 +4,21 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.asking.answers import excerpt
-from rke2_acceptance.asking.question import Observer, observation
+from rke2_acceptance.asking.findings import Finding, Findings, Wait
+from rke2_acceptance.asking.question import Asking, Observer, question
 from rke2_acceptance.asking.waiting import Lag, clears
 from rke2_acceptance.subjects.nodes.registration_judge import pinned
 from rke2_acceptance.subjects.pods.components import NAMESPACE, Components
 from rke2_acceptance.subjects.pods.daemonsets import DaemonSet, DaemonSets
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable
 
-    from rke2_acceptance.asking.findings import Findings, Wait
     from rke2_acceptance.asking.kube.pods import Everywhere
-    from rke2_acceptance.asking.requests import Answer, Request
     from rke2_acceptance.inventory.cluster import Cluster
 
 
@@ -31,37 +31,26 @@ class Rollout:
     versions: dict[str, str]
 
 
-def _cilium(cluster: Cluster) -> Sequence[Request]:
-    return [*DaemonSets.listed.requests(cluster), *Components.agents.requests(cluster)]
-
-
-def _csi(cluster: Cluster) -> Sequence[Request]:
-    return [*DaemonSets.listed.requests(cluster), *Components.csi.requests(cluster)]
-
-
 class Rollouts(Observer):
-    """Each raises `Undecided` if the API does not tell."""
+    """The charts that run on every node."""
 
-    @observation(_cilium)
-    def cilium(self, _answers: Mapping[Request, Answer]) -> Rollout:
+    @question
+    def cilium(self) -> Asking[Rollout]:
         """Cilium's agents."""
-        return self._of("cilium", "cilium", Components(self.cluster, self.asker).agents())
+        return self._of("cilium", "cilium", self.beside(Components).agents.asking())
 
-    @observation(_csi)
-    def csi(self, _answers: Mapping[Request, Answer]) -> Rollout:
+    @question
+    def csi(self) -> Asking[Rollout]:
         """The Ceph CSI driver."""
-        return self._of("ceph-csi-rbd", "cephcsi", Components(self.cluster, self.asker).csi())
+        return self._of("ceph-csi-rbd", "cephcsi", self.beside(Components).csi.asking())
 
-    def _of(self, name: str, image: str, seen: Everywhere) -> Rollout:
-        sets = DaemonSets(self.cluster, self.asker).listed()
+    def _of(self, name: str, image: str, pods: Asking[Everywhere]) -> Asking[Rollout]:
+        sets, seen = yield self.beside(DaemonSets).listed.asking(), pods
         versions = {
             found[1]: pod.name
             for pod in seen.pods
-            for each in (
-                *pod.images,
-                *(label.value for label in pod.labels if "chart" in label.key),
-            )
-            if (found := re.search(rf"(?:[/-]{image}:|^{name}-)v?(\d+\.\d+\.\d+)", each))
+            for text in (*pod.images, *(each.value for each in pod.labels if "chart" in each.key))
+            if (found := re.search(rf"(?:[/-]{image}:|^{name}-)v?(\d+\.\d+\.\d+)", text))
         }
         own = (each for each in sets if each.namespace == NAMESPACE and each.name.startswith(name))
         return Rollout(name, tuple(own), versions)
@@ -69,16 +58,16 @@ class Rollouts(Observer):
 
 def rolled_out(seen: Rollout, cluster: Cluster) -> Findings:
     """Every pod is of its DaemonSet's present template, and of the one pinned version."""
-    found = [
-        f"DaemonSet {excerpt(str(each))} is not rolled out: {each.updated * each.noticed} of "
-        f"{each.desired} pods are up to date; next: `kubectl -n {NAMESPACE} get daemonsets`"
-        for each in seen.sets
-        if each.updated < each.desired or not each.noticed
-    ]
+    found: list[str] = []
+    finding = partial(Finding, look=f"kubectl -n {NAMESPACE} get daemonsets -o wide")
+    for each in seen.sets:
+        if each.updated < each.desired or not each.noticed:
+            rows = [f"{each.updated * each.noticed} of {each.desired} pods are up to date"]
+            found.append(finding(f"DaemonSet {excerpt(str(each))} is not rolled out", rows=rows))
     for version, pod in seen.versions.items():
         found += pinned(f"pod {excerpt(pod)}", seen.name, version, cluster)
     if len(seen.versions) > 1 and not found:
-        found.append(f"{seen.name} runs as {' and '.join(seen.versions)}; next: finish the rollout")
+        return (finding(f"{seen.name} runs as {' and '.join(seen.versions)}", right="must be one"),)
     return tuple(found)
 
 

@@ -9,8 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from rke2_acceptance.subjects.cilium.ciliumnodes import CiliumNode
-from rke2_acceptance.subjects.cilium.ciliumnodes_judge import one_for_each_node
+from rke2_acceptance.subjects.cilium.ciliumnodes import CiliumNode, one_for_each_node
 from selftests.subjects.deciding import decide
 from selftests.subjects.joined import LIST_CILIUMNODES, NODES, Joined, joined
 from selftests.subjects.world import Reply, wetopi

@@ -6,7 +6,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rke2_acceptance.subjects.cilium.traffic.connectivity import Action, Reader, Report, Totals
+from rke2_acceptance.subjects.cilium.traffic.connectivity_report import (
+    Action,
+    Reader,
+    Report,
+    Totals,
+)
 from selftests.subjects.cilium.connectivities import (
     FAILED,
     OLD_FAILED,
@@ -28,7 +33,7 @@ def test_a_report_of_success() -> None:
     report = read(PASSED)
     assert report.totals == (Totals(75, 0, 600, 40, 1),)
     assert report.tests == ("no-policies", "client-egress-knp")
-    assert report.skipped == (("no-policies-from-outside", "skipped by condition"),)
+    assert report.skipped == {"no-policies-from-outside": "skipped by condition"}
     assert (report.failed, report.single_node) == ((), False)
     assert ("no-policies", "pod-to-service") in report.scenarios
     assert Action(

@@ -7,8 +7,13 @@ from dataclasses import replace
 import pytest
 
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.subjects.cilium.traffic.connectivity import Action, Reader, Report, Totals
-from rke2_acceptance.subjects.cilium.traffic.connectivity_judge import everything_passed, told
+from rke2_acceptance.subjects.cilium.traffic.connectivity import everything_passed, told
+from rke2_acceptance.subjects.cilium.traffic.connectivity_report import (
+    Action,
+    Reader,
+    Report,
+    Totals,
+)
 from selftests.subjects.cilium.connectivities import FAILED, OLD_FAILED, OLD_PASSED, PASSED
 
 PLAIN = "no-policies"
@@ -49,7 +54,7 @@ def test_success() -> None:
     [
         (
             failing("client-egress", "to-fqdns"),
-            "2 of 75 connectivity tests failed: `client-egress`",
+            "2 of 75 connectivity tests failed (`client-egress`",
         ),
         (failing("a", "b", "c", "d", "e", "f", "g"), "`e` and 2 more"),
         (failing("check-log-errors"), "only that: it counts drops or log lines from before"),
@@ -57,12 +62,12 @@ def test_success() -> None:
         (failing("no-unexpected-packet-drops", "health"), "the whole output is in the evidence"),
         (replace(failing("x"), rc=0), "1 of 75 connectivity tests failed"),
         (replace(failing("x"), failed=()), "the report does not name them"),
-        (read(FAILED, 1), "2 of 77 connectivity tests failed: `client-egress-l7`"),
-        (read(OLD_FAILED, 1), "1 of 11 connectivity tests failed: `no-policies`"),
+        (read(FAILED, 1), "2 of 77 connectivity tests failed (`client-egress-l7`"),
+        (read(OLD_FAILED, 1), "1 of 11 connectivity tests failed (`no-policies`"),
         (replace(GOOD, totals=(Totals(0, 0, 0, 115, 0),)), "ran no test at all"),
         (replace(GOOD, single_node=True), "a single node"),
-        (replace(GOOD, skipped=(("health", "skipped by user"),)), "a filter left out tests"),
-        (replace(GOOD, skipped=((PLAIN, "skipped by condition"),)), "was skipped"),
+        (replace(GOOD, skipped={"health": "skipped by user"}), "a filter left out tests"),
+        (replace(GOOD, skipped={PLAIN: "skipped by condition"}), "was skipped"),
         (replace(GOOD, scenarios=frozenset({("health", "x")})), "pod-to-pod was not tried"),
         (
             replace(GOOD, scenarios=GOOD.scenarios - {(PLAIN, "pod-to-service")}),

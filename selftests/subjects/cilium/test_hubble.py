@@ -11,9 +11,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rke2_acceptance.asking.answers import Misread
+from rke2_acceptance.subjects.cilium.traffic.flows import Peer
 from rke2_acceptance.subjects.cilium.traffic.hubble import (
     Flows,
-    Peer,
     Status,
     parse_flows,
     parse_status,

@@ -8,14 +8,18 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 import pytest
+from msgspec import structs
 
 from rke2_acceptance.asking.kube.nodes import Registered, parse_nodes
 from rke2_acceptance.asking.requests import HostCommand, Output, Silence
 from rke2_acceptance.asking.waits import eventually
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.subjects.cilium.traffic.hubble import Flow, Flows, Hubble, Peer, Status
-from rke2_acceptance.subjects.cilium.traffic.hubble_judge import (
+from rke2_acceptance.subjects.cilium.traffic.flows import Flow, Peer
+from rke2_acceptance.subjects.cilium.traffic.hubble import (
+    Flows,
+    Hubble,
+    Status,
     as_the_api_has_it,
     connected_to_every_node,
     real_flows,
@@ -105,13 +109,13 @@ def test_the_relay_of_another_cluster_is_told_by_the_api() -> None:
 
 @pytest.mark.parametrize("node", ["rke-cp01", "default/rke-cp01", ""])
 def test_flows_of_a_node_of_this_cluster(node: str) -> None:
-    assert real_flows(Flows((replace(REAL, node=node),)), registered("rke-cp01")) == ()
+    assert real_flows(Flows((structs.replace(REAL, node=node),)), registered("rke-cp01")) == ()
 
 
 @pytest.mark.parametrize("node", ["rke-cp0", "rke-cp01x", "other/elsewhere\x1b"])
 def test_flows_of_another_cluster_s_nodes_decide_nothing(node: str) -> None:
     with pytest.raises(Undecided, match="which the API does not have"):
-        real_flows(Flows((replace(REAL, node=node),)), registered("rke-cp01"))
+        real_flows(Flows((structs.replace(REAL, node=node),)), registered("rke-cp01"))
 
 
 class Time:
@@ -169,8 +173,11 @@ def test_a_count_that_cannot_be_had() -> None:
         (Flows(), "shows no flow at all"),
         (Flows(lost=12), "12 events were lost"),
         (Flows(missing=("rke-cp02",)), "nothing came from `rke-cp02`"),
-        (Flows((replace(REAL, source=Peer()),)), "of 1 flows none has a verdict and the identity"),
-        (Flows((replace(REAL, verdict=""),)), "of 1 flows none has a verdict"),
+        (
+            Flows((structs.replace(REAL, source=Peer()),)),
+            "of 1 flows none has a verdict and the identity",
+        ),
+        (Flows((structs.replace(REAL, verdict=""),)), "of 1 flows none has a verdict"),
     ],
 )
 def test_flows_that_prove_nothing(seen: Flows, text: str) -> None:
@@ -179,7 +186,7 @@ def test_flows_that_prove_nothing(seen: Flows, text: str) -> None:
 
 
 def test_one_real_flow_is_enough() -> None:
-    seen = Flows((replace(REAL, verdict=""), REAL), lost=3)
+    seen = Flows((structs.replace(REAL, verdict=""), REAL), lost=3)
     assert real_flows(seen, registered()) == ()
     assert summed(seen)["verdicts"] == {"none": 1, "FORWARDED": 1}
     assert summed(seen)["examples"] == ["reserved:host (1) -> a/b (7) FORWARDED"]

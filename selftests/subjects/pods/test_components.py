@@ -116,7 +116,7 @@ def test_a_pod_that_is_not_healthy_fails(gate: str, status: dict[str, Any], says
     summary = decided.text[:400]
     assert f"pod `{pod['metadata']['name']}` on {pod['spec']['nodeName']} is " in summary
     assert says in summary
-    assert "next: `kubectl -n kube-system " in summary
+    assert "next: kubectl -n kube-system " in summary
 
 
 @each_gate

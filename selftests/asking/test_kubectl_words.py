@@ -1,7 +1,5 @@
 """What kubectl says on stderr, and what only stands beside it."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import pytest
@@ -14,7 +12,7 @@ METRICS = "couldn't get resource list for metrics.k8s.io/v1beta1: the server can
 NOT_FOUND = 'Error from server (NotFound): configmaps "x" not found'
 
 
-def said(*lines: str, group: str = "") -> tuple[str, ...]:
+def said(*lines, group=""):
     request = HostCommand("rke-cp01", "kubectl get x", 1)
     stderr = "".join(f"{line}\n" for line in lines).encode()
     return words(Output(request, 1, b"", stderr, datetime.now(UTC), 0.1), group)
@@ -34,7 +32,7 @@ def said(*lines: str, group: str = "") -> tuple[str, ...]:
         "",
     ],
 )
-def test_what_stands_beside_it(beside: str) -> None:
+def test_what_stands_beside_it(beside):
     assert said(beside) == ()
     assert said(beside, NOT_FOUND, beside) == (NOT_FOUND,)
 
@@ -54,11 +52,11 @@ def test_what_stands_beside_it(beside: str) -> None:
         f"said {METRICS}",
     ],
 )
-def test_what_it_says(line: str) -> None:
+def test_what_it_says(line):
     assert said(line) == (line,)
 
 
-def test_the_group_that_was_asked_for_is_never_beside() -> None:
+def test_the_group_that_was_asked_for_is_never_beside():
     line = f"E{KLOG}{METRICS}"
     assert said(line, group="metrics.k8s.io") == (line,)
     assert said(line, group="k8s.io") == ()

@@ -1,11 +1,8 @@
 """B.6, C.4, C.7 and C.8: what the API says of nodes and pods."""
 
-from __future__ import annotations
-
-from typing import Any
-
 import pytest
 
+from selftests.subjects.cilium.verdicts import expect
 from selftests.subjects.deciding import decide
 from selftests.subjects.texts import (
     CPS,
@@ -16,7 +13,7 @@ from selftests.subjects.texts import (
     node_object,
     pod_object,
 )
-from selftests.subjects.world import Reply, World, healthy
+from selftests.subjects.world import Reply, healthy
 
 FIRST = "rke-cp01"
 GATES = ("B.6", "C.4", "C.7", "C.8")
@@ -39,12 +36,12 @@ UNANSWERED = [
 ]
 
 
-def nodes(world: World, *objects: Any) -> World:
+def nodes(world, *objects):
     world.say(FIRST, GET_NODES, Reply(items(objects)))
     return world
 
 
-def pods(*objects: Any) -> World:
+def pods(*objects):
     world = healthy()
     world.say(FIRST, GET_PODS, Reply(items([*mirrors(CPS), *objects])))
     return world
@@ -52,21 +49,21 @@ def pods(*objects: Any) -> World:
 
 @pytest.mark.parametrize("reply", UNANSWERED)
 @pytest.mark.parametrize("gate", GATES)
-def test_an_answer_that_is_none_is_unknown(gate: str, reply: Reply) -> None:
+def test_an_answer_that_is_none_is_unknown(gate, reply):
     world = healthy()
     world.say(FIRST, GET_NODES, reply)
-    assert decide(world, gate).verdict == "UNKNOWN"
+    expect(world, gate, "UNKNOWN")
     world = healthy()
     world.say(FIRST, GET_PODS, reply)
-    assert decide(world, "C.8").verdict == "UNKNOWN"
+    expect(world, "C.8", "UNKNOWN")
 
 
-def test_noise_on_stderr_with_rc_0_changes_nothing() -> None:
+def test_noise_on_stderr_with_rc_0_changes_nothing():
     world = healthy()
     (reply,) = world.replies[FIRST, GET_NODES]
     noise = "E1130 12:58:35.959488 825 memcache.go:265] the server is currently unable to handle\n"
     world.say(FIRST, GET_NODES, Reply(reply.stdout, noise))
-    assert decide(world, "C.4").verdict == "PASS"
+    expect(world, "C.4", "PASS")
 
 
 @pytest.mark.parametrize(
@@ -80,25 +77,24 @@ def test_noise_on_stderr_with_rc_0_changes_nothing() -> None:
         ((), {"B.6": "FAIL", "C.4": "FAIL", "C.7": "FAIL", "C.8": "UNKNOWN"}),
     ],
 )
-def test_registration_is_by_exact_name(names: tuple[str, ...], verdicts: dict[str, str]) -> None:
+def test_registration_is_by_exact_name(names, verdicts):
     for gate, verdict in verdicts.items():
         world = nodes(healthy(), *(node_object(name) for name in names))
         assert decide(world, gate).verdict == verdict, gate
 
 
-def test_a_node_listed_twice_is_unknown() -> None:
+def test_a_node_listed_twice_is_unknown():
     world = nodes(healthy(), *(node_object(name) for name in (*CPS, FIRST)))
-    assert decide(world, "C.4").verdict == "UNKNOWN"
+    expect(world, "C.4", "UNKNOWN")
 
 
 @pytest.mark.parametrize("status", ["True", "False", "Unknown", None])
-def test_ready_is_recorded_in_kubernetes_words_and_not_judged(status: str | None) -> None:
+def test_ready_is_recorded_in_kubernetes_words_and_not_judged(status):
     first = node_object(FIRST)
     conditions = [{"type": "Ready", "status": status}] if status else []
     first["status"]["conditions"] = [{"type": "NotReady", "status": "True"}, *conditions]
     world = nodes(healthy(), first, *(node_object(name) for name in (*CPS[1:], "stranger")))
-    decided = decide(world, "C.4")
-    assert decided.verdict == "PASS"
+    decided = expect(world, "C.4", "PASS")
     assert decided.facts["nodes"] == {
         "ready": {FIRST: status or "absent", "rke-cp02": "False", "rke-cp03": "False"},
         "not in the inventory": ["stranger"],
@@ -106,14 +102,14 @@ def test_ready_is_recorded_in_kubernetes_words_and_not_judged(status: str | None
 
 
 @pytest.mark.parametrize("status", [True, "true", "Ready", ""])
-def test_a_ready_status_that_is_none_is_unknown(status: object) -> None:
+def test_a_ready_status_that_is_none_is_unknown(status):
     first = node_object(FIRST)
     first["status"]["conditions"] = [{"type": "Ready", "status": status}]
     world = nodes(healthy(), first, *(node_object(name) for name in CPS[1:]))
-    assert decide(world, "B.6").verdict == "UNKNOWN"
+    expect(world, "B.6", "UNKNOWN")
 
 
-def test_every_taint_of_each_control_plane_is_recorded() -> None:
+def test_every_taint_of_each_control_plane_is_recorded():
     control_plane = {
         "key": "node-role.kubernetes.io/control-plane",
         "value": "true",
@@ -136,41 +132,18 @@ def test_every_taint_of_each_control_plane_is_recorded() -> None:
 
 
 PLATFORM = {"wetopi.io/role": "platform"}
-REQUIRED = {
-    "requiredDuringSchedulingIgnoredDuringExecution": {
-        "nodeSelectorTerms": [
-            {
-                "matchExpressions": [
-                    {"key": "wetopi.io/role", "operator": "In", "values": ["other", "platform"]}
-                ]
-            }
-        ]
-    }
-}
-PREFERRED = {
-    "preferredDuringSchedulingIgnoredDuringExecution": [
-        {
-            "weight": 1,
-            "preference": {
-                "matchExpressions": [
-                    {"key": "wetopi.io/role", "operator": "In", "values": ["platform"]}
-                ]
-            },
-        }
-    ]
-}
-ELSEWHERE = {
-    "requiredDuringSchedulingIgnoredDuringExecution": {
-        "nodeSelectorTerms": [
-            {
-                "matchExpressions": [
-                    {"key": "wetopi.io/role", "operator": "NotIn", "values": ["platform"]},
-                    {"key": "kubernetes.io/os", "operator": "Exists"},
-                ]
-            }
-        ]
-    }
-}
+
+
+def role(operator, *values, beside=()):
+    wanted = {"key": "wetopi.io/role", "operator": operator, "values": values}
+    return {"matchExpressions": [wanted, *beside]}
+
+
+WHEN = "DuringSchedulingIgnoredDuringExecution"
+ANY_OS = [{"key": "kubernetes.io/os", "operator": "Exists"}]
+REQUIRED = {f"required{WHEN}": {"nodeSelectorTerms": [role("In", "other", "platform")]}}
+PREFERRED = {f"preferred{WHEN}": [{"weight": 1, "preference": role("In", "platform")}]}
+ELSEWHERE = {f"required{WHEN}": {"nodeSelectorTerms": [role("NotIn", "platform", beside=ANY_OS)]}}
 CP = "rke-cp03"
 
 
@@ -200,43 +173,41 @@ CP = "rke-cp03"
         (pod_object("web", CP, "default", phase="Strange"), "UNKNOWN"),
     ],
 )
-def test_platform_workload(pod: Any, verdict: str) -> None:
-    decided = decide(pods(pod), "C.8")
-    assert decided.verdict == verdict, decided.text
+def test_platform_workload(pod, verdict):
+    decided = expect(pods(pod), "C.8", verdict)
     if verdict == "FAIL":
         assert pod["metadata"]["name"] in decided.text
         assert CP in decided.text
 
 
-def test_a_terminating_pod_still_counts() -> None:
+def test_a_terminating_pod_still_counts():
     pod = pod_object("web", CP, "default")
     pod["metadata"]["deletionTimestamp"] = "2026-11-30T12:00:00Z"
-    assert decide(pods(pod), "C.8").verdict == "FAIL"
+    expect(pods(pod), "C.8", "FAIL")
 
 
-def test_finished_pods_are_recorded() -> None:
+def test_finished_pods_are_recorded():
     decided = decide(pods(pod_object("job", CP, "default", phase="Succeeded")), "C.8")
     assert decided.facts["finished"][CP] == ["default/job"]
 
 
 @pytest.mark.parametrize("objects", [[], mirrors(CPS[:2])])
-def test_a_list_without_mirror_pods_of_each_control_plane_is_unknown(objects: list[Any]) -> None:
+def test_a_list_without_mirror_pods_of_each_control_plane_is_unknown(objects):
     world = healthy()
     world.say(FIRST, GET_PODS, Reply(items(objects)))
-    assert decide(world, "C.8").verdict == "UNKNOWN"
+    expect(world, "C.8", "UNKNOWN")
 
 
-def test_workload_fails_though_the_list_is_not_complete() -> None:
+def test_workload_fails_though_the_list_is_not_complete():
     world = healthy()
     text = items([*mirrors(CPS[:1]), pod_object("web", FIRST, "default")])
     world.say(FIRST, GET_PODS, Reply(text))
-    assert decide(world, "C.8").verdict == "FAIL"
+    expect(world, "C.8", "FAIL")
     world.say(FIRST, GET_NODES, Reply(silent="rke-cp01: no answer within 20 s"))
-    assert decide(world, "C.8").verdict == "FAIL"
+    expect(world, "C.8", "FAIL")
 
 
-def test_a_pod_with_a_hostile_name_is_harmless_in_the_message() -> None:
-    decided = decide(pods(pod_object("\x1b[31m<script>\n", CP, "default")), "C.8")
-    assert decided.verdict == "FAIL"
+def test_a_pod_with_a_hostile_name_is_harmless_in_the_message():
+    decided = expect(pods(pod_object("\x1b[31m<script>\n", CP, "default")), "C.8", "FAIL")
     assert "\x1b" not in decided.text
     assert "\n" not in decided.text

@@ -1,35 +1,27 @@
 """Logs of pods: which there are, and that none of them is passed over."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING, Any
 
 import pytest
 
 from rke2_acceptance.asking.kube.pod import pod_of
-from rke2_acceptance.asking.kube.pod_logs import PodLog, PodLogs, Source, sources
+from rke2_acceptance.asking.kube.pod_logs import PodLogs, Source, sources
 from rke2_acceptance.asking.requests import Response
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.subjects.ceph.test_storage import LOG
 from selftests.subjects.world import AT, wetopi
 
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
 
-    from rke2_acceptance.asking.requests import Answer, Request
-
-
-def pod(**status: Any) -> dict[str, Any]:
+def pod(**status):
     about = {"name": "csi-0", "namespace": "kube-system", "uid": "u"}
     return {"metadata": about, "spec": {}, "status": {"phase": "Running", **status}}
 
 
-def container(name: str, restarts: int = 0) -> dict[str, Any]:
+def container(name, restarts=0):
     return {"name": name, "ready": True, "restartCount": restarts, "state": {"running": {}}}
 
 
-def test_every_container_of_a_pod_logs_whatever_it_is_for() -> None:
+def test_every_container_of_a_pod_logs_whatever_it_is_for():
     item = pod(
         initContainerStatuses=[container("init"), container("sidecar", 1)],
         containerStatuses=[container("csi-rbdplugin", 2)],
@@ -49,17 +41,17 @@ def test_every_container_of_a_pod_logs_whatever_it_is_for() -> None:
 class Kubelet:
     """Answers requests for logs by what is in their path."""
 
-    def __init__(self, answers: Mapping[str, tuple[int, str]]) -> None:
+    def __init__(self, answers):
         self.answers = answers
         self.asked: list[str] = []
 
-    def ask(self, requests: Sequence[Request]) -> Mapping[Request, Answer]:
+    def ask(self, requests):
         return self.refresh(requests)
 
-    def refresh(self, requests: Sequence[Request]) -> Mapping[Request, Answer]:
+    def refresh(self, requests):
         return {each: self._answer(each) for each in requests}
 
-    def _answer(self, request: Any) -> Answer:
+    def _answer(self, request):
         self.asked.append(request.path)
         former = "previous" if "previous=true" in request.path else "now"
         status, body = self.answers[former]
@@ -70,12 +62,12 @@ NO_FORMER = json.dumps({"message": 'previous terminated container "x" in pod "p"
 EARLY = "2026-08-30T02:59:00Z E0830 02:59:00.000000       1 utils.go:1] failed pvc\n"
 
 
-def logs_of(kubelet: Kubelet, *, restarted: bool) -> tuple[PodLog, ...]:
+def logs_of(kubelet, *, restarted):
     of = [Source("kube-system", "csi 0&x=1", "csi-rbdplugin", restarted)]
     return PodLogs(wetopi(), kubelet).since.again(of, "2026-08-30T02:50:00Z")
 
 
-def test_the_log_from_before_a_restart_is_read_too_and_comes_first() -> None:
+def test_the_log_from_before_a_restart_is_read_too_and_comes_first():
     kubelet = Kubelet({"now": (200, LOG), "previous": (200, EARLY)})
     (log,) = logs_of(kubelet, restarted=True)
     # Of another zone: it is an hour and more earlier than the rest.
@@ -84,12 +76,12 @@ def test_the_log_from_before_a_restart_is_read_too_and_comes_first() -> None:
     assert len(logs_of(Kubelet({"now": (200, LOG)}), restarted=False)[0].entries) == 2
 
 
-def test_a_container_that_was_not_restarted_has_no_earlier_log() -> None:
+def test_a_container_that_was_not_restarted_has_no_earlier_log():
     (log,) = logs_of(Kubelet({"now": (200, LOG), "previous": (400, NO_FORMER)}), restarted=True)
     assert len(log.entries) == 2
 
 
-def test_a_container_that_was_restarted_meanwhile_has_one() -> None:
+def test_a_container_that_was_restarted_meanwhile_has_one():
     before = pod_of(pod(containerStatuses=[container("csi-rbdplugin", 2), container("driver", 1)]))
     now = pod_of(pod(containerStatuses=[container("csi-rbdplugin", 2), container("driver", 2)]))
     old, lately = sources([now], [before])
@@ -113,6 +105,6 @@ def test_a_container_that_was_restarted_meanwhile_has_one() -> None:
          "previous": (200, "")},
     ],
 )  # fmt: skip
-def test_a_log_that_cannot_be_read_is_no_empty_one(answers: Mapping[str, tuple[int, str]]) -> None:
+def test_a_log_that_cannot_be_read_is_no_empty_one(answers):
     with pytest.raises(Undecided):
         logs_of(Kubelet(answers), restarted=True)

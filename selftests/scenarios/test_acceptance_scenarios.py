@@ -1,10 +1,6 @@
 """What Cilium's own tools say of the lab's cluster; what the connectivity test makes is removed."""
 
-from __future__ import annotations
-
-import json
 import shutil
-from typing import TYPE_CHECKING, Any
 
 import pytest
 
@@ -14,9 +10,7 @@ from rke2_acceptance.lab.scenario import load
 from selftests.passed import pass_all_before
 from selftests.scenarios.comparing import cases, compare, expected
 from selftests.scenarios.replay import SCENARIOS, replay
-
-if TYPE_CHECKING:
-    from pathlib import Path
+from selftests.scenarios.test_pod_scenarios import steps
 
 FILES = sorted((SCENARIOS / "acceptance").glob("*.yaml"))
 IDS = [gate.id for gate in GATES]
@@ -34,7 +28,7 @@ MADE = {
 
 
 @pytest.fixture(scope="module")
-def passed_d(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def passed_d(tmp_path_factory):
     """Reports in which everything before D2 was passed."""
     reports = tmp_path_factory.mktemp("passed-d")
     pass_all_before(reports, Phase.D2)
@@ -42,27 +36,17 @@ def passed_d(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.mark.parametrize("path", cases(FILES))
-def test_scenario(path: Path, passed_d: Path, tmp_path: Path) -> None:
+def test_scenario(path, passed_d, tmp_path):
     scenario = load(path)
     reports = shutil.copytree(passed_d, tmp_path / "reports")
     ended = replay(reports, path, "", f"--gate={','.join(IDS)}")
     compare(ended, lambda key: expected(scenario, key))
     assert set(ended.verdicts) == set(IDS), ended.console
-    removed = {
-        str(line["step"]).removeprefix("remove Namespace ")
-        for line in logged(reports, "step")
-        if str(line["step"]).startswith("remove Namespace ") and line["state"] == "done"
-    }
+    removed = steps(reports, "remove Namespace")
     assert removed == (SPACES if path.stem in MADE else set()), ended.console
-
-
-def logged(reports: Path, kind: str) -> list[dict[str, Any]]:
-    """The lines of that kind in the apply log."""
-    lines = (reports / "lab" / "apply-log.jsonl").read_text().splitlines()
-    return [line for line in map(json.loads, lines) if line["kind"] == kind]
 
 
 @pytest.mark.parametrize("gate", IDS)
 @pytest.mark.parametrize("verdict", ["PASS", "FAIL", "UNKNOWN"])
-def test_every_gate_has_a_scenario_for_each_verdict(gate: str, verdict: str) -> None:
+def test_every_gate_has_a_scenario_for_each_verdict(gate, verdict):
     assert any(load(path).expect.get(gate, "PASS") == verdict for path in FILES)

@@ -1,9 +1,6 @@
 """Phase E ends as each scenario says: what is provisioned for Cilium, and what it is like then."""
 
-from __future__ import annotations
-
 import shutil
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -15,10 +12,6 @@ from selftests.passed import pass_all_before, pass_also
 from selftests.scenarios.comparing import cases, compare, expected
 from selftests.scenarios.replay import SCENARIOS, replay
 
-if TYPE_CHECKING:
-    from pathlib import Path
-
-
 FILES = sorted((SCENARIOS / "cilium").glob("*.yaml"))
 GATES = [gate.id for gate in of_phase(Phase.E)]
 # What does not come is not waited for as long as on a lab that somebody watches.
@@ -26,7 +19,7 @@ SHORT = "name: short\nfaults:\n  - limit: {name: cilium_status, value: 1.5}\n"
 
 
 @pytest.fixture(scope="module")
-def passed_f6(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def passed_f6(tmp_path_factory):
     """Reports in which everything before E was passed."""
     reports = tmp_path_factory.mktemp("passed-f6")
     pass_all_before(reports, Phase.E)
@@ -35,7 +28,7 @@ def passed_f6(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.mark.parametrize("path", cases(FILES))
-def test_scenario(path: Path, passed_f6: Path, tmp_path: Path) -> None:
+def test_scenario(path, passed_f6, tmp_path):
     scenario = load(path)
     reports = shutil.copytree(passed_f6, tmp_path / "reports")
     # Its own faults come after the general ones, and count for more.
@@ -47,13 +40,11 @@ def test_scenario(path: Path, passed_f6: Path, tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("gate", GATES)
 @pytest.mark.parametrize("verdict", ["FAIL", "UNKNOWN"])
-def test_every_gate_has_a_scenario_for_each_verdict(gate: str, verdict: str) -> None:
+def test_every_gate_has_a_scenario_for_each_verdict(gate, verdict):
     assert any(load(path).expect.get(gate) == verdict for path in FILES)
 
 
-def test_a_restore_newer_than_what_was_repeated_after_the_last_one_bars_all(
-    passed_f6: Path, tmp_path: Path
-) -> None:
+def test_a_restore_newer_than_what_was_repeated_after_the_last_one_bars_all(passed_f6, tmp_path):
     reports = shutil.copytree(passed_f6, tmp_path / "reports")
     ledger = Ledger.open(reports, "lab")
     ledger.append(Kind.STEP, gate="F6-3", step="reset", state="sending", stales=True)

@@ -1,10 +1,7 @@
 """What short-lived pods show of the lab's cluster; whatever they show, nothing is left of them."""
 
-from __future__ import annotations
-
 import json
 import shutil
-from typing import TYPE_CHECKING, Any
 
 import pytest
 
@@ -12,10 +9,7 @@ from rke2_acceptance.gates import GATES, Phase
 from rke2_acceptance.lab.scenario import load
 from selftests.passed import pass_all_before
 from selftests.scenarios.comparing import cases, compare, expected
-from selftests.scenarios.replay import SCENARIOS, Replay, replay
-
-if TYPE_CHECKING:
-    from pathlib import Path
+from selftests.scenarios.replay import SCENARIOS, replay
 
 PODS = sorted((SCENARIOS / "pods").glob("*.yaml"))
 MADE = [
@@ -27,14 +21,14 @@ STAYS = "namespaces-that-stay"
 
 
 @pytest.fixture(scope="module")
-def passed_d(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def passed_d(tmp_path_factory):
     """Reports in which everything before D2 was passed."""
     reports = tmp_path_factory.mktemp("passed-d")
     pass_all_before(reports, Phase.D2)
     return reports
 
 
-def run(path: Path, reports: Path) -> Replay:
+def run(path, reports):
     gates = load(path).expect or MADE
     ended = replay(reports, path, "", f"--gate={','.join(gates)}")
     assert set(ended.verdicts) == set(gates), ended.console
@@ -42,7 +36,7 @@ def run(path: Path, reports: Path) -> Replay:
 
 
 @pytest.mark.parametrize("path", cases(PODS))
-def test_scenario(path: Path, passed_d: Path, tmp_path: Path) -> None:
+def test_scenario(path, passed_d, tmp_path):
     scenario = load(path)
     reports = shutil.copytree(passed_d, tmp_path / "reports")
     ended = run(path, reports)
@@ -54,10 +48,10 @@ def test_scenario(path: Path, passed_d: Path, tmp_path: Path) -> None:
         told_how_to_remove(made, ended)
 
 
-def steps(reports: Path, title: str) -> set[str]:
+def steps(reports, title):
     """The names of objects that steps of that title were done to."""
     lines = (reports / "lab" / "apply-log.jsonl").read_text().splitlines()
-    logged: list[dict[str, Any]] = [json.loads(line) for line in lines]
+    logged = [json.loads(line) for line in lines]
     return {
         str(line["step"]).removeprefix(f"{title} ")
         for line in logged
@@ -65,7 +59,7 @@ def steps(reports: Path, title: str) -> set[str]:
     }
 
 
-def told_how_to_remove(made: set[str], ended: Replay) -> None:
+def told_how_to_remove(made, ended):
     said = " ".join(ended.console.split())
     assert all(f"kubectl delete namespace {name}" in said for name in made)
     for _, summary in ended.verdicts.values():
@@ -75,5 +69,5 @@ def told_how_to_remove(made: set[str], ended: Replay) -> None:
 
 @pytest.mark.parametrize("gate", MADE)
 @pytest.mark.parametrize("verdict", ["FAIL", "UNKNOWN"])
-def test_every_gate_has_a_scenario_for_each_verdict(gate: str, verdict: str) -> None:
+def test_every_gate_has_a_scenario_for_each_verdict(gate, verdict):
     assert any(load(path).expect.get(gate) == verdict for path in PODS)

@@ -1,9 +1,6 @@
 """Whatever is answered of Cilium's installation, a parser gives a value or `Misread`."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING
 
 import pytest
 from hypothesis import given
@@ -35,9 +32,6 @@ from selftests.subjects.installed import (
 from selftests.subjects.joined import LIST_PODS
 from selftests.subjects.world import AT
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
 ADDRESSES = ("10.72.0.22", "10.72.0.23")
 AILING = {"cilium": {"cilium-1": {"Errors": [{}], "Warnings": [{}], "Disabled": False}}}
 VERSIONS = {
@@ -49,20 +43,20 @@ VERSIONS = {
 }
 
 
-def told(path: str) -> str:
+def told(path):
     """What the API of a cluster with Cilium answers."""
     return json.dumps(installed().document(path, AT)[1])
 
 
-def version(name: str) -> Callable[[str], str]:
+def version(name):
     return lambda text: parse_version(text, name)
 
 
-def knocks(text: str) -> dict[str, Door]:
+def knocks(text):
     return parse_knocks(text, ADDRESSES)
 
 
-SAMPLES: dict[str, tuple[Callable[[str], object], str]] = {
+SAMPLES = {
     "status": (
         parse_status,
         json.dumps(status(errors=AILING, cilium_status={"cilium-1": {"cluster": {}}})),
@@ -83,7 +77,7 @@ SAMPLES: dict[str, tuple[Callable[[str], object], str]] = {
 
 
 @pytest.mark.parametrize("name", SAMPLES)
-def test_every_sample_is_understood(name: str) -> None:
+def test_every_sample_is_understood(name):
     parse, text = SAMPLES[name]
     assert parse(text) is not None
 
@@ -94,7 +88,7 @@ class TestAnyAnswer(AnyAnswer):
 
 @quick
 @given(cut=st.integers(0, 2))
-def test_a_list_of_knocks_that_lacks_one_is_not_understood(cut: int) -> None:
+def test_a_list_of_knocks_that_lacks_one_is_not_understood(cut):
     """A node nobody knocked at is not one that answered."""
     lines = SAMPLES["knocks"][1].splitlines(keepends=True)
     text = "".join(lines[:cut])
@@ -107,7 +101,7 @@ def test_a_list_of_knocks_that_lacks_one_is_not_understood(cut: int) -> None:
 
 @quick
 @given(names=st.lists(st.sampled_from(["a", "b", "c"]), min_size=1, max_size=4))
-def test_a_name_that_is_there_twice_is_not_understood(names: list[str]) -> None:
+def test_a_name_that_is_there_twice_is_not_understood(names):
     """Of two rows of one name, none is believed."""
     once = len(set(names)) == len(names)
     rows = {

@@ -1,20 +1,17 @@
 """E.6: each pod of the pod network is Cilium's, under its own address."""
 
-from __future__ import annotations
-
-from typing import Any
-
 import pytest
 
+from selftests.subjects.cilium.verdicts import expect
 from selftests.subjects.deciding import decide
-from selftests.subjects.installed import Installed, endpoint, installed
+from selftests.subjects.installed import endpoint
 
 
-def of(world: Installed, name: str) -> Any:
+def of(world, name):
     return next(each for each in world.endpoints if each["metadata"]["name"] == name)
 
 
-def moved(world: Installed, name: str, address: str) -> Any:
+def moved(world, name, address):
     """A pod with another address, and its endpoint with it."""
     pod = world.pod(name)
     pod["status"] |= {"podIP": address, "podIPs": [{"ip": address}]}
@@ -23,42 +20,42 @@ def moved(world: Installed, name: str, address: str) -> Any:
     return pod
 
 
-def no_endpoint(world: Installed) -> None:
+def no_endpoint(world):
     world.endpoints.remove(of(world, "coredns-1"))
 
 
-def other_namespace(world: Installed) -> None:
+def other_namespace(world):
     of(world, "coredns-1")["metadata"]["namespace"] = "default"
 
 
-def other_address(world: Installed) -> None:
+def other_address(world):
     addressing = of(world, "coredns-1")["status"]["networking"]["addressing"]
     addressing[0]["ipv4"] = "10.64.0.99"
 
 
-def no_address(world: Installed) -> None:
+def no_address(world):
     of(world, "coredns-1")["status"]["networking"] = None
 
 
-def other_owner(world: Installed) -> None:
+def other_owner(world):
     of(world, "coredns-1")["metadata"]["ownerReferences"] = [{"kind": "Pod", "uid": "old"}]
 
 
-def other_nodes_share(world: Installed) -> None:
+def other_nodes_share(world):
     moved(world, "coredns-1", "10.64.5.7")
 
 
-def share_of_kubernetes_only(world: Installed) -> None:
+def share_of_kubernetes_only(world):
     """Node.spec.podCIDR has it, Cilium's own share is another (cilium#33861)."""
     world.nodes["rke-cp01"]["spec"]["podCIDR"] = "10.64.0.0/24"
     world.ciliumnodes["rke-cp01"]["spec"]["ipam"]["podCIDRs"] = ["10.66.0.0/24"]
 
 
-def no_ciliumnode(world: Installed) -> None:
+def no_ciliumnode(world):
     del world.ciliumnodes["rke-cp01"]
 
 
-def only_ipv6(world: Installed) -> None:
+def only_ipv6(world):
     moved(world, "coredns-1", "fd00::7")
 
 
@@ -76,77 +73,63 @@ def only_ipv6(world: Installed) -> None:
         (only_ipv6, "has no IPv4 address"),
     ],
 )
-def test_a_pod_that_cilium_does_not_have(change: Any, said: str) -> None:
-    world = installed()
+def test_a_pod_that_cilium_does_not_have(world, change, said):
     change(world)
-    decided = decide(world, "E.6")
-    assert decided.verdict == "FAIL", decided.text
-    assert "`kube-system/coredns-1` on `rke-cp01`" in decided.text
-    assert said in decided.text
+    decided = expect(world, "E.6", "FAIL", "`kube-system/coredns-1` on `rke-cp01`", said)
     assert "kube-system/coredns-1" in decided.facts["pod network"]["exceptions"]
     assert decided.waited == world.cluster.limits.cilium_status
 
 
 @pytest.mark.parametrize("address", ["10.0.3.7", "10.68.0.7", "10.6.4.1", "192.168.1.1"])
-def test_an_address_of_another_pool_is_not_waited_for(address: str) -> None:
-    world = installed()
+def test_an_address_of_another_pool_is_not_waited_for(world, address):
     moved(world, "coredns-1", address)
     world.ciliumnodes["rke-cp01"]["spec"]["ipam"]["podCIDRs"] = [f"{address}/32"]
-    decided = decide(world, "E.6")
-    assert decided.verdict == "FAIL"
-    assert "not in the cluster's pod network 10.64.0.0/14" in decided.text
+    decided = expect(world, "E.6", "FAIL", "not in the cluster's pod network 10.64.0.0/14")
     assert decided.waited == 0.0
 
 
 @pytest.mark.parametrize("address", ["10.64.0.1", "10.65.255.255", "10.67.255.254"])
-def test_the_whole_pool_is_the_clusters(address: str) -> None:
-    world = installed()
+def test_the_whole_pool_is_the_clusters(world, address):
     moved(world, "coredns-1", address)
     world.ciliumnodes["rke-cp01"]["spec"]["ipam"]["podCIDRs"].append(f"{address}/32")
-    assert decide(world, "E.6").verdict == "PASS"
+    expect(world, "E.6", "PASS")
 
 
-def ended(pod: Any) -> None:
+def ended(pod):
     pod["status"]["phase"] = "Succeeded"
 
 
-def leaving(pod: Any) -> None:
+def leaving(pod):
     pod["metadata"]["deletionTimestamp"] = "2026-11-30T12:00:00Z"
 
 
-def not_started(pod: Any) -> None:
+def not_started(pod):
     pod["status"] = {"phase": "Pending"}
 
 
-def on_host(pod: Any) -> None:
+def on_host(pod):
     pod["spec"]["hostNetwork"] = True
 
 
 @pytest.mark.parametrize("change", [ended, leaving, not_started, on_host])
-def test_pods_that_are_not_on_the_pod_network_now(change: Any) -> None:
-    world = installed()
+def test_pods_that_are_not_on_the_pod_network_now(world, change):
     no_endpoint(world)
     change(world.pod("coredns-1"))
-    assert decide(world, "E.6").verdict == "PASS"
+    expect(world, "E.6", "PASS")
 
 
-def test_an_old_api_tells_one_address() -> None:
-    world = installed()
+def test_an_old_api_tells_one_address(world):
     del world.pod("coredns-1")["status"]["podIPs"]
-    assert decide(world, "E.6").verdict == "PASS"
+    expect(world, "E.6", "PASS")
 
 
-def test_without_a_pod_nothing_is_shown() -> None:
-    world = installed()
+def test_without_a_pod_nothing_is_shown(world):
     for name in ("coredns", "autoscaler", "metrics", "relay"):
         world.remove(name)
-    decided = decide(world, "E.6")
-    assert decided.verdict == "UNKNOWN"
-    assert "not one pod runs on the pod network" in decided.text
+    expect(world, "E.6", "UNKNOWN", "not one pod runs on the pod network")
 
 
-def test_many_exceptions_are_told_in_part_and_recorded_in_full() -> None:
-    world = installed()
+def test_many_exceptions_are_told_in_part_and_recorded_in_full(world):
     for number in range(20):
         world.copy("coredns-1", f"early-{number:02}")
     decided = decide(world, "E.6")
@@ -154,14 +137,13 @@ def test_many_exceptions_are_told_in_part_and_recorded_in_full() -> None:
     assert len(decided.facts["pod network"]["exceptions"]) == 20
 
 
-def test_an_endpoint_that_comes_a_moment_later_is_waited_for() -> None:
-    world = installed()
+def test_an_endpoint_that_comes_a_moment_later_is_waited_for(world):
     late = of(world, "coredns-1")
     world.endpoints.remove(late)
 
-    def happens(_world: object, now: float) -> None:
+    def happens(_world, now):
         if now >= 10 and late not in world.endpoints:
             world.endpoints.append(late)
 
     world.happens = happens
-    assert decide(world, "E.6").verdict == "PASS"
+    expect(world, "E.6", "PASS")

@@ -1,14 +1,11 @@
 """E.5: Hubble's port and the tunnel, between every two nodes."""
 
-from __future__ import annotations
-
 import json
-from typing import Any
 
 import pytest
 
-from selftests.subjects.deciding import decide
-from selftests.subjects.installed import Installed, agent, installed, knocking, view
+from selftests.subjects.cilium.verdicts import expect
+from selftests.subjects.installed import agent, installed, knocking, view
 from selftests.subjects.joined import WORKERS
 from selftests.subjects.texts import CPS
 from selftests.subjects.world import Reply
@@ -34,12 +31,9 @@ REFUSED = "1 bash: connect: Connection refused bash: line 1: /dev/tcp/x/4244: Co
         ("1 bash: /dev/tcp/x/4244: No such file or directory", "UNKNOWN", "does not say how"),
     ],
 )
-def test_one_port(text: str, verdict: str, said: str) -> None:
-    world = installed()
+def test_one_port(world, text, verdict, said):
     world.knocks("rke-cp01", rke_cp02=text)
-    decided = decide(world, "E.5")
-    assert decided.verdict == verdict, decided.text
-    assert said in decided.text
+    expect(world, "E.5", verdict, said)
 
 
 @pytest.mark.parametrize(
@@ -53,13 +47,11 @@ def test_one_port(text: str, verdict: str, said: str) -> None:
         Reply(stderr="bash: syntax error\n", rc=2),
     ],
 )
-def test_a_node_that_does_not_tell_is_unknown(reply: Reply) -> None:
-    world = installed()
+def test_a_node_that_does_not_tell_is_unknown(world, reply):
     world.say("rke-cp01", knocking("rke-cp01"), reply)
-    decided = decide(world, "E.5")
-    assert decided.verdict == "UNKNOWN"
+    expect(world, "E.5", "UNKNOWN")
     world.knocks("rke-cp02", rke_cp03=REFUSED)
-    assert decide(world, "E.5").verdict == "FAIL"
+    expect(world, "E.5", "FAIL")
 
 
 @pytest.mark.parametrize(
@@ -77,29 +69,22 @@ def test_a_node_that_does_not_tell_is_unknown(reply: Reply) -> None:
         ({"http": {**GOOD, "status": 3}}, "UNKNOWN", "status"),
     ],
 )
-def test_one_endpoint(ways: dict[str, Any], verdict: str, said: str) -> None:
-    world = installed()
+def test_one_endpoint(world, ways, verdict, said):
     world.probe("rke-cp01", "rke-cp03", **ways)
-    decided = decide(world, "E.5")
-    assert decided.verdict == verdict, decided.text
-    assert said in decided.text
+    expect(world, "E.5", verdict, said)
 
 
-def test_the_nodes_own_answer_proves_nothing_of_the_tunnel() -> None:
-    world = installed()
+def test_the_nodes_own_answer_proves_nothing_of_the_tunnel(world):
     for health in world.views.values():
         for row in health["nodes"]:
             del row["health-endpoint"]
-    decided = decide(world, "E.5")
-    assert decided.verdict == "UNKNOWN"
-    assert "endpoint health checking is off" in decided.text
+    decided = expect(world, "E.5", "UNKNOWN", "endpoint health checking is off")
     assert decided.waited == 0.0
 
 
-def test_its_own_endpoint_says_nothing_of_others() -> None:
-    world = installed()
+def test_its_own_endpoint_says_nothing_of_others(world):
     world.probe("rke-cp01", "rke-cp01", http=BAD, icmp=BAD)
-    assert decide(world, "E.5").verdict == "PASS"
+    expect(world, "E.5", "PASS")
 
 
 @pytest.mark.parametrize(
@@ -113,42 +98,34 @@ def test_its_own_endpoint_says_nothing_of_others() -> None:
         (Reply("x", cut=1), "read cap"),
     ],
 )
-def test_an_agent_that_does_not_tell_is_unknown(reply: Reply, said: str) -> None:
-    world = installed()
+def test_an_agent_that_does_not_tell_is_unknown(world, reply, said):
     world.ends[agent("rke-cp01")] = reply
-    decided = decide(world, "E.5")
-    assert decided.verdict == "UNKNOWN"
-    assert said in decided.text
+    expect(world, "E.5", "UNKNOWN", said)
 
 
-def test_a_clusters_name_before_a_nodes_is_none_of_it() -> None:
-    world = installed()
+def test_a_clusters_name_before_a_nodes_is_none_of_it(world):
     for health in world.views.values():
         for each in (health["local"], *health["nodes"]):
             each["name"] = f"wetopi/{each['name']}"
-    assert decide(world, "E.5").verdict == "PASS"
+    expect(world, "E.5", "PASS")
 
 
 @pytest.mark.parametrize("count", [0, 2])
-def test_a_node_without_just_one_agent_is_unknown(count: int) -> None:
-    world = installed()
+def test_a_node_without_just_one_agent_is_unknown(world, count):
     if count:
         world.copy(agent("rke-cp02"), "cilium-x")
     else:
         world.remove(agent("rke-cp02"))
-    decided = decide(world, "E.5")
-    assert decided.verdict == "UNKNOWN"
-    assert f"rke-cp02 has {count} running agents" in decided.text
+    expect(world, "E.5", "UNKNOWN", f"rke-cp02 has {count} running agents")
 
 
-def test_only_registered_nodes_take_part() -> None:
+def test_only_registered_nodes_take_part():
     world = control_planes_only()
-    decided = decide(world, "E.5")
-    assert decided.verdict == "PASS"
+    decided = expect(world, "E.5", "PASS")
     assert decided.facts["node LAN"] == {"nodes": list(CPS), "TCP 4244": {"open": 6}}
 
 
-def control_planes_only() -> Installed:
+def control_planes_only():
     world = installed()
     for name in WORKERS:
         del world.nodes[name]
@@ -160,38 +137,31 @@ def control_planes_only() -> Installed:
 
 
 @pytest.mark.parametrize("left", [(), CPS[:1]])
-def test_nothing_is_proved_by_no_pair(left: tuple[str, ...]) -> None:
+def test_nothing_is_proved_by_no_pair(left):
     world = control_planes_only()
     for name in set(CPS) - set(left):
         del world.nodes[name]
-    decided = decide(world, "E.5")
-    assert decided.verdict == "UNKNOWN"
-    assert "there is no way to try" in decided.text
+    expect(world, "E.5", "UNKNOWN", "there is no way to try")
 
 
-def test_a_control_plane_that_is_not_registered_is_unknown() -> None:
-    world = installed()
+def test_a_control_plane_that_is_not_registered_is_unknown(world):
     del world.nodes["rke-cp02"]
     others = tuple(name for name in (*CPS, *WORKERS) if name != "rke-cp02")
     for name in others:
         lines = world.replies[name, knocking(name)][0].stdout.splitlines(keepends=True)
         text = "".join(line for line in lines if not line.startswith("10.72.0.22 "))
         world.say(name, knocking(name, others), Reply(text))
-    decided = decide(world, "E.5")
-    assert decided.verdict == "UNKNOWN"
-    assert "rke-cp02 is not registered" in decided.text
+    expect(world, "E.5", "UNKNOWN", "rke-cp02 is not registered")
 
 
 @pytest.mark.parametrize("ways", [{"http": BAD, "icmp": BAD}, {"http": NEVER, "icmp": NEVER}])
-def test_an_agents_next_probe_is_waited_for(ways: dict[str, Any]) -> None:
-    world = installed()
+def test_an_agents_next_probe_is_waited_for(world, ways):
     world.probe("rke-cp01", "rke-cp03", **ways)
 
-    def happens(_world: object, now: float) -> None:
+    def happens(_world, now):
         if now >= 90:
             world.probe("rke-cp01", "rke-cp03", http=GOOD, icmp=GOOD)
 
     world.happens = happens
-    decided = decide(world, "E.5")
-    assert decided.verdict == "PASS"
+    decided = expect(world, "E.5", "PASS")
     assert 90 <= decided.waited < 110

@@ -1,13 +1,11 @@
 """E.7: Helm's release and Cilium's configuration."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest
 
-from selftests.subjects.deciding import decide
-from selftests.subjects.installed import LIST, OPS, installed
+from selftests.subjects.cilium.verdicts import expect
+from selftests.subjects.installed import LIST, OPS
 from selftests.subjects.world import Reply
 
 
@@ -30,12 +28,9 @@ from selftests.subjects.world import Reply
         ([{"name": "x", "chart": "cilium-cli-1"}], "FAIL", "Helm has no release of Cilium"),
     ],
 )
-def test_release(releases: list[dict[str, str]], verdict: str, said: str) -> None:
-    world = installed()
+def test_release(world, releases, verdict, said):
     world.releases(*releases)
-    decided = decide(world, "E.7")
-    assert decided.verdict == verdict, decided.text
-    assert said in decided.text
+    expect(world, "E.7", verdict, said)
 
 
 @pytest.mark.parametrize(
@@ -50,12 +45,11 @@ def test_release(releases: list[dict[str, str]], verdict: str, said: str) -> Non
         Reply(silent="ops01: no answer"),
     ],
 )
-def test_what_helm_does_not_tell_is_unknown(reply: Reply) -> None:
-    world = installed()
+def test_what_helm_does_not_tell_is_unknown(world, reply):
     world.say(OPS, LIST, reply)
-    assert decide(world, "E.7").verdict == "UNKNOWN"
+    expect(world, "E.7", "UNKNOWN")
     world.config = None
-    assert decide(world, "E.7").verdict == "FAIL"
+    expect(world, "E.7", "FAIL")
 
 
 @pytest.mark.parametrize(
@@ -77,30 +71,22 @@ def test_what_helm_does_not_tell_is_unknown(reply: Reply) -> None:
         ("debug", "true", "PASS"),
     ],
 )
-def test_config(key: str, value: str | None, verdict: str) -> None:
-    world = installed()
+def test_config(world, key, value, verdict):
     assert world.config is not None
     world.config.pop(key, None)
     if value is not None:
         world.config[key] = value
-    decided = decide(world, "E.7")
-    assert decided.verdict == verdict, decided.text
+    decided = expect(world, "E.7", verdict)
     if verdict == "FAIL":
         assert key in decided.text
         assert value is not None or "not set" in decided.text
 
 
-def test_without_the_configmap_nothing_is_as_designed() -> None:
-    world = installed()
+def test_without_the_configmap_nothing_is_as_designed(world):
     world.config = None
-    decided = decide(world, "E.7")
-    assert decided.verdict == "FAIL"
-    assert "ConfigMap kube-system/cilium-config is not there" in decided.text
+    expect(world, "E.7", "FAIL", "ConfigMap kube-system/cilium-config is not there")
 
 
-def test_without_a_pinned_chart_it_is_unknown() -> None:
-    world = installed()
+def test_without_a_pinned_chart_it_is_unknown(world):
     world.cluster = replace(world.cluster, versions={})
-    decided = decide(world, "E.7")
-    assert decided.verdict == "UNKNOWN"
-    assert "pins no version of cilium" in decided.text
+    expect(world, "E.7", "UNKNOWN", "pins no version of cilium")

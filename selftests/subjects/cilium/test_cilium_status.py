@@ -1,13 +1,11 @@
 """E.2: what `cilium status` says, held against the inventory and the API."""
 
-from __future__ import annotations
-
 import json
-from typing import Any
 
 import pytest
 
-from selftests.subjects.deciding import Decided, decide
+from selftests.subjects.cilium.verdicts import expect
+from selftests.subjects.deciding import decide
 from selftests.subjects.installed import OPS, STATUS, installed, status
 from selftests.subjects.world import Reply
 
@@ -15,18 +13,18 @@ FINE = {"Errors": None, "Warnings": None, "Disabled": False}
 RELAY = {"hubble-relay": {"hubble-relay": FINE}}
 
 
-def told(**changes: Any) -> Decided:
+def told(**changes):
     world = installed()
     world.status(**changes)
     return decide(world, "E.2")
 
 
-def agents(desired: int, ready: int, available: int) -> dict[str, Any]:
+def agents(desired, ready, available):
     counts = {"Type": "DaemonSet", "Desired": desired, "Ready": ready, "Available": available}
     return {"cilium": counts}
 
 
-def ailing(component: str, pod: str, **found: Any) -> dict[str, Any]:
+def ailing(component, pod, **found):
     return {component: {pod: {**FINE, **found}}}
 
 
@@ -61,7 +59,7 @@ def ailing(component: str, pod: str, **found: Any) -> dict[str, Any]:
         ({"pod_state": {"cilium": {"Desired": 6}}}, "UNKNOWN", ""),
     ],
 )  # fmt: skip
-def test_status(changes: dict[str, Any], verdict: str, said: str) -> None:
+def test_status(changes, verdict, said):
     decided = told(**changes)
     assert decided.verdict == verdict, decided.text
     assert said in decided.text
@@ -83,21 +81,20 @@ def test_status(changes: dict[str, Any], verdict: str, said: str) -> None:
         (Reply(json.dumps(status()), cut=1), "UNKNOWN"),
     ],
 )  # fmt: skip
-def test_an_answer_that_is_none_is_unknown(reply: Reply, verdict: str) -> None:
-    world = installed()
+def test_an_answer_that_is_none_is_unknown(world, reply, verdict):
     world.say(OPS, STATUS, reply)
-    assert decide(world, "E.2").verdict == verdict
+    expect(world, "E.2", verdict)
 
 
 @pytest.mark.parametrize("part", ["pod_state", "errors", "cilium_status"])
-def test_a_name_that_steers_a_terminal_is_shown_and_not_obeyed(part: str) -> None:
+def test_a_name_that_steers_a_terminal_is_shown_and_not_obeyed(part):
     hostile = {"\x1b[2J\x07" + "x" * 9000: "neither object nor null"}
     decided = told(**{part: hostile if part != "cilium_status" else {"x": hostile}})
     assert decided.text.isprintable()
     assert len(decided.text) < 2000
 
 
-def test_what_the_agents_say_is_told_beside_the_counts() -> None:
+def test_what_the_agents_say_is_told_beside_the_counts():
     failing = {"consecutive-failure-count": 7, "last-failure-msg": "no route"}
     said = {
         "cilium": {"state": "Ok", "msg": "1.20.1"},
@@ -114,53 +111,42 @@ def test_what_the_agents_say_is_told_beside_the_counts() -> None:
     assert "health: slow" in decided.text
 
 
-def test_as_many_agents_as_the_inventorys_nodes_that_are_registered() -> None:
-    world = installed()
+def test_as_many_agents_as_the_inventorys_nodes_that_are_registered(world):
     for name in ("rke-platform01", "rke-platform02", "rke-platform03"):
         del world.nodes[name]
     world.status(pod_state=agents(3, 3, 3))
-    assert decide(world, "E.2").verdict == "PASS"
+    expect(world, "E.2", "PASS")
     world.status(pod_state=agents(6, 6, 6))
-    assert decide(world, "E.2").verdict == "FAIL"
+    expect(world, "E.2", "FAIL")
 
 
-def test_a_node_that_the_inventory_has_not_is_named() -> None:
-    world = installed()
+def test_a_node_that_the_inventory_has_not_is_named(world):
     world.nodes["stranger"] = {**world.nodes["rke-platform01"], "metadata": {"name": "stranger"}}
     world.status(pod_state=agents(7, 7, 7))
-    decided = decide(world, "E.2")
-    assert decided.verdict == "FAIL"
-    assert "the inventory has not `stranger`" in decided.text
+    expect(world, "E.2", "FAIL", "the inventory has not `stranger`")
 
 
-def test_the_api_must_agree() -> None:
-    world = installed()
+def test_the_api_must_agree(world):
     world.remove("cilium-5")
-    decided = decide(world, "E.2")
-    assert decided.verdict == "FAIL"
-    assert "no pod on rke-platform03" in decided.text
+    expect(world, "E.2", "FAIL", "no pod on rke-platform03")
     world.say(OPS, STATUS, Reply(silent="ops01: no answer within 300 s"))
-    assert decide(world, "E.2").verdict == "FAIL"
+    expect(world, "E.2", "FAIL")
 
 
-def test_what_starts_is_waited_for() -> None:
-    world = installed()
+def test_what_starts_is_waited_for(world):
     starting, good = (Reply(json.dumps(status(pod_state=agents(6, n, n)))) for n in (4, 6))
     world.say(OPS, STATUS, starting)
 
-    def happens(_world: object, now: float) -> None:
+    def happens(_world, now):
         if now >= 100:
             world.say(OPS, STATUS, good)
 
     world.happens = happens
-    decided = decide(world, "E.2")
-    assert decided.verdict == "PASS"
+    decided = expect(world, "E.2", "PASS")
     assert 100 <= decided.waited < 120
 
 
-def test_what_never_starts_fails_within_its_limit() -> None:
-    world = installed()
+def test_what_never_starts_fails_within_its_limit(world):
     world.status(pod_state=agents(6, 4, 4))
-    decided = decide(world, "E.2")
-    assert decided.verdict == "FAIL"
+    decided = expect(world, "E.2", "FAIL")
     assert decided.waited == world.cluster.limits.cilium_status

@@ -1,30 +1,28 @@
 """D2.ciliumnodes: one for each node, with addresses of its own inside the pod network."""
 
-from __future__ import annotations
-
 from ipaddress import ip_network
-from typing import Any
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from rke2_acceptance.subjects.cilium.ciliumnodes import CiliumNode, one_for_each_node
+from selftests.subjects.cilium.verdicts import expect
 from selftests.subjects.deciding import decide
-from selftests.subjects.joined import LIST_CILIUMNODES, NODES, Joined, joined
+from selftests.subjects.joined import LIST_CILIUMNODES, NODES, joined
 from selftests.subjects.world import Reply, wetopi
 
 GATE = "D2.ciliumnodes"
 NODE = "rke-platform02"
 
 
-def with_cidrs(*cidrs: Any) -> Joined:
+def with_cidrs(*cidrs):
     world = joined()
     world.ciliumnodes[NODE]["spec"]["ipam"]["podCIDRs"] = list(cidrs)
     return world
 
 
-def test_a_healthy_cluster_passes_at_once_and_is_recorded() -> None:
+def test_a_healthy_cluster_passes_at_once_and_is_recorded():
     decided = decide(joined(), GATE)
     assert (decided.verdict, decided.waited) == ("PASS", 0.0), decided.text
     assert decided.facts["podCIDRs"][NODE] == ["10.64.4.0/24"]
@@ -53,50 +51,45 @@ def test_a_healthy_cluster_passes_at_once_and_is_recorded() -> None:
         ([1], "UNKNOWN", ""),
     ],
 )
-def test_networks(cidrs: list[Any], verdict: str, says: str) -> None:
-    decided = decide(with_cidrs(*cidrs), GATE)
-    assert decided.verdict == verdict, decided.text
-    assert says in decided.text
+def test_networks(cidrs, verdict, says):
+    expect(with_cidrs(*cidrs), GATE, verdict, says)
 
 
-def test_what_no_waiting_changes_is_not_waited_for() -> None:
+def test_what_no_waiting_changes_is_not_waited_for():
     assert decide(with_cidrs("10.0.3.0/24"), GATE).waited == 0
     assert decide(with_cidrs(), GATE).waited == 300
 
 
-def test_the_nodes_own_pod_cidr_counts_for_nothing() -> None:
+def test_the_nodes_own_pod_cidr_counts_for_nothing():
     world = with_cidrs("10.0.3.0/24")
     world.nodes[NODE]["spec"]["podCIDRs"] = ["10.64.4.0/24"]
-    assert decide(world, GATE).verdict == "FAIL"
+    expect(world, GATE, "FAIL")
 
 
-def test_names_are_those_of_the_nodes() -> None:
+def test_names_are_those_of_the_nodes():
     world = joined()
     world.ciliumnodes["stray"] = world.ciliumnodes.pop(NODE)
     world.ciliumnodes["stray"]["metadata"]["name"] = "stray"
-    decided = decide(world, GATE)
-    assert decided.verdict == "FAIL"
-    assert f"{NODE} has no CiliumNode" in decided.text
-    assert "`stray`" in decided.text
+    expect(world, GATE, "FAIL", f"{NODE} has no CiliumNode", "`stray`")
     world.ciliumnodes.clear()
-    assert decide(world, GATE).verdict == "FAIL"
+    expect(world, GATE, "FAIL")
 
 
-def test_what_the_operator_says_is_named() -> None:
+def test_what_the_operator_says_is_named():
     world = joined()
     world.ciliumnodes[NODE]["status"]["ipam"]["operator-status"] = {
         "error": "allocator full\x1b[31m"
     }
-    decided = decide(world, GATE)
-    assert decided.verdict == "FAIL"
-    assert f"{NODE}: the operator could not allocate (`allocator full" in decided.text
+    decided = expect(
+        world, GATE, "FAIL", f"{NODE}: the operator could not allocate (`allocator full"
+    )
     assert decided.text.isprintable()
 
 
-def test_a_late_allocation_is_waited_for() -> None:
+def test_a_late_allocation_is_waited_for():
     world = joined()
 
-    def allocate(world: Joined, now: float) -> None:
+    def allocate(world, now):
         cidrs = ["10.66.0.0/24"] if now >= 60 else []
         world.ciliumnodes[NODE]["spec"]["ipam"]["podCIDRs"] = cidrs
 
@@ -114,10 +107,10 @@ def test_a_late_allocation_is_waited_for() -> None:
         Reply('{"kind":"NodeList","items":[{"spec":{}}]}'),
     ],
 )
-def test_what_is_no_list_is_unknown(body: Reply) -> None:
+def test_what_is_no_list_is_unknown(body):
     world = joined()
     world.bodies = {LIST_CILIUMNODES: body}
-    assert decide(world, GATE).verdict == "UNKNOWN"
+    expect(world, GATE, "UNKNOWN")
 
 
 NETWORKS = st.builds(
@@ -130,7 +123,7 @@ NETWORKS = st.builds(
 
 @settings(max_examples=200, deadline=None)
 @given(st.lists(NETWORKS, min_size=6, max_size=6))
-def test_any_two_that_overlap_are_found(networks: list[Any]) -> None:
+def test_any_two_that_overlap_are_found(networks):
     seen = {
         name: CiliumNode(name, (network,)) for name, network in zip(NODES, networks, strict=True)
     }

@@ -1,18 +1,17 @@
 """E.1: kube-proxy before Cilium, and no other CNI ever."""
 
-from __future__ import annotations
-
 import pytest
 
 from rke2_acceptance.inventory.verdicts import Verdict
+from selftests.subjects.cilium.verdicts import expect
 from selftests.subjects.deciding import decide
-from selftests.subjects.installed import Installed, installed
+from selftests.subjects.installed import installed
 
 EARLIER = {"E.1": Verdict.PASS, "F6-2R": Verdict.PASS}
 BEFORE = {"F6-2R": Verdict.PASS}
 
 
-def not_installed() -> Installed:
+def not_installed():
     world = installed()
     world.daemonsets.clear()
     world.remove("cilium")
@@ -41,12 +40,10 @@ def not_installed() -> Installed:
     ],
 )
 @pytest.mark.parametrize("there", [True, False])
-def test_another_cni_is_told_whenever_it_is_there(name: str, image: str, there: bool) -> None:
+def test_another_cni_is_told_whenever_it_is_there(name, image, there):
     world = installed() if there else not_installed()
     world.daemonset(name, image, namespace="elsewhere")
-    decided = decide(world, "E.1", standing=EARLIER)
-    assert decided.verdict == "FAIL"
-    assert f"elsewhere/{name}" in decided.text
+    decided = expect(world, "E.1", "FAIL", f"elsewhere/{name}", standing=EARLIER)
     assert decided.waited == 0.0
 
 
@@ -62,71 +59,59 @@ def test_another_cni_is_told_whenever_it_is_there(name: str, image: str, there: 
         ("network", "calico:5000/busybox:flannel"),
     ],
 )
-def test_what_only_sounds_like_one_is_none(name: str, image: str) -> None:
-    world = installed()
+def test_what_only_sounds_like_one_is_none(world, name, image):
     world.daemonset(name, image)
-    assert decide(world, "E.1", standing=EARLIER).verdict == "PASS"
+    expect(world, "E.1", "PASS", standing=EARLIER)
 
 
-def test_a_cluster_without_any_daemonset_is_an_answer() -> None:
-    decided = decide(not_installed(), "E.1")
-    assert decided.verdict == "PASS"
+def test_a_cluster_without_any_daemonset_is_an_answer():
+    decided = expect(not_installed(), "E.1", "PASS")
     assert decided.facts["before Cilium"] == "measured: Cilium is not installed"
 
 
-def test_before_cilium_kube_proxy_must_run_on_each_control_plane() -> None:
+def test_before_cilium_kube_proxy_must_run_on_each_control_plane():
     world = not_installed()
     world.remove("kube-proxy-rke-cp02")
-    decided = decide(world, "E.1")
-    assert decided.verdict == "FAIL"
-    assert "no pod on rke-cp02" in decided.text
+    expect(world, "E.1", "FAIL", "no pod on rke-cp02")
     world = not_installed()
     world.remove("kube-proxy-rke-platform02")
-    assert decide(world, "E.1").verdict == "PASS"
+    expect(world, "E.1", "PASS")
     world = not_installed()
     world.pod("kube-proxy-rke-cp03")["status"]["containerStatuses"][0]["ready"] = False
-    assert decide(world, "E.1").verdict == "FAIL"
+    expect(world, "E.1", "FAIL")
 
 
-def test_a_mirror_pod_that_is_late_is_waited_for() -> None:
+def test_a_mirror_pod_that_is_late_is_waited_for():
     world = not_installed()
     missing = world.pod("kube-proxy-rke-cp02")
     world.pods.remove(missing)
 
-    def happens(world: object, now: float) -> None:
-        assert isinstance(world, Installed)
+    def happens(world, now):
         if now >= 20 and missing not in world.pods:
             world.pods.append(missing)
 
     world.happens = happens
-    decided = decide(world, "E.1")
-    assert decided.verdict == "PASS"
+    decided = expect(world, "E.1", "PASS")
     assert 20 <= decided.waited <= 40
 
 
 @pytest.mark.parametrize("verdict", list(Verdict))
-def test_once_installed_what_was_measured_before_counts(verdict: Verdict) -> None:
+def test_once_installed_what_was_measured_before_counts(world, verdict):
     """A statement stays one: it never becomes the PASS of a later run."""
-    world = installed()
     world.remove("kube-proxy-rke-cp02")
     decided = decide(world, "E.1", standing={"E.1": verdict, "F6-2R": Verdict.PASS})
     assert decided.verdict == ("PASS" if verdict is Verdict.PASS else "FAIL")
 
 
-def test_once_installed_the_gate_before_counts_with_kube_proxy_as_it_is_now() -> None:
-    decided = decide(installed(), "E.1", standing=BEFORE)
-    assert decided.verdict == "PASS"
+def test_once_installed_the_gate_before_counts_with_kube_proxy_as_it_is_now():
+    decided = expect(installed(), "E.1", "PASS", standing=BEFORE)
     assert "at F6-2R there was no CNI" in decided.facts["before Cilium"]
 
 
-def test_once_installed_and_never_measured_is_unknown() -> None:
-    decided = decide(installed(), "E.1")
-    assert decided.verdict == "UNKNOWN"
-    assert "Cilium is installed already" in decided.text
-    assert "nobody has stated it" in decided.text
+def test_once_installed_and_never_measured_is_unknown():
+    expect(installed(), "E.1", "UNKNOWN", "Cilium is installed already", "nobody has stated it")
 
 
-def test_an_agents_pod_alone_is_cilium_too() -> None:
-    world = installed()
+def test_an_agents_pod_alone_is_cilium_too(world):
     world.daemonsets.clear()
-    assert decide(world, "E.1").verdict == "UNKNOWN"
+    expect(world, "E.1", "UNKNOWN")

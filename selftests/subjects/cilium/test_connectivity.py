@@ -1,17 +1,10 @@
 """The report of a connectivity test is read as the CLI words it, whatever stands around it."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rke2_acceptance.subjects.cilium.traffic.connectivity_report import (
-    Action,
-    Reader,
-    Report,
-    Totals,
-)
+from rke2_acceptance.subjects.cilium.traffic.connectivity_report import Action, Reader, Totals
 from selftests.subjects.cilium.connectivities import (
     FAILED,
     OLD_FAILED,
@@ -22,14 +15,14 @@ from selftests.subjects.cilium.connectivities import (
 )
 
 
-def read(text: str, rc: int = 0) -> Report:
+def read(text, rc=0):
     reader = Reader()
     for line in text.split("\n"):
         reader.line(line)
     return reader.report(rc)
 
 
-def test_a_report_of_success() -> None:
+def test_a_report_of_success():
     report = read(PASSED)
     assert report.totals == (Totals(75, 0, 600, 40, 1),)
     assert report.tests == ("no-policies", "client-egress-knp")
@@ -46,7 +39,7 @@ def test_a_report_of_success() -> None:
     assert "Unable to contact Hubble Relay" in warning
 
 
-def test_a_report_of_failure_names_tests_and_actions() -> None:
+def test_a_report_of_failure_names_tests_and_actions():
     report = read(FAILED, 1)
     assert report.totals == (Totals(77, 2, 781, 46, 2),)
     assert report.failed == ("client-egress-l7", "to-fqdns-with-proxy")
@@ -54,7 +47,7 @@ def test_a_report_of_failure_names_tests_and_actions() -> None:
     assert report.last == "[cilium-test-1] 2 tests failed"
 
 
-def test_the_words_of_earlier_releases() -> None:
+def test_the_words_of_earlier_releases():
     assert read(OLD_PASSED).totals == (Totals(45, 0, 191, 3, 1),)
     report = read(OLD_FAILED, 1)
     assert report.totals == (Totals(11, 1, 128, 0, 0),)
@@ -62,13 +55,13 @@ def test_the_words_of_earlier_releases() -> None:
     assert {action.scenario for action in report.actions} == {"pod-to-world"}
 
 
-def test_signs_of_failure_before_the_report_are_no_failures() -> None:
+def test_signs_of_failure_before_the_report_are_no_failures():
     report = read(SPURIOUS)
     assert (report.failed, report.failed_actions) == ((), ())
     assert report.totals == (Totals(1, 0, 2, 0, 0),)
 
 
-def test_a_single_node() -> None:
+def test_a_single_node():
     assert read(SINGLE_NODE).single_node
     assert not read(f"  agent log: {SINGLE_NODE}").single_node
 
@@ -78,14 +71,12 @@ def test_a_single_node() -> None:
     ("before", "after"),
     [("", "\r"), ("\x1b[32m", "\x1b[0m"), ("....", ""), ("\x1b[1;31m.\x1b[K", "\r\r")],
 )
-def test_colours_dots_and_carriage_returns_change_nothing(
-    text: str, before: str, after: str
-) -> None:
+def test_colours_dots_and_carriage_returns_change_nothing(text, before, after):
     dressed = "\n".join(f"{before}{line}{after}" for line in text.split("\n"))
     assert read(dressed) == read(text)
 
 
-def test_progress_in_a_few_words() -> None:
+def test_progress_in_a_few_words():
     reader = Reader()
     said = []
     for line in PASSED.split("\n"):
@@ -102,7 +93,7 @@ def test_progress_in_a_few_words() -> None:
     ]
 
 
-def test_addresses_of_ipv6_are_no_hindrance() -> None:
+def test_addresses_of_ipv6_are_no_hindrance():
     report = read(
         "[.] Action [no-policies/pod-to-pod/curl-ipv6-0: cilium-test-1/client-a (fd00::1) -> "
         "cilium-test-1/echo-other-node-b (fd00::2:8080)]"
@@ -112,18 +103,18 @@ def test_addresses_of_ipv6_are_no_hindrance() -> None:
 
 
 @given(st.lists(st.text(max_size=40) | st.sampled_from(PASSED.split("\n")), max_size=20))
-def test_no_line_is_an_error(lines: list[str]) -> None:
+def test_no_line_is_an_error(lines):
     read("\n".join(lines))
 
 
 @given(st.integers(0, len(PASSED)), st.integers(0, len(FAILED)))
-def test_a_report_that_is_cut_counts_nothing_it_does_not_say(first: int, second: int) -> None:
+def test_a_report_that_is_cut_counts_nothing_it_does_not_say(first, second):
     assert read(PASSED[:first]).totals in {(), (Totals(75, 0, 600, 40, 1),)}
     assert len(read(FAILED[:second]).totals) <= 1
 
 
 @given(st.text(alphabet="[]()/:→->. ax", min_size=1, max_size=30))
-def test_hostile_names_reach_the_report_as_they_are(name: str) -> None:
+def test_hostile_names_reach_the_report_as_they_are(name):
     report = read(f"[=] [cilium-test-1] Test [{name}] [1/2]\n")
     if "]" not in name:
         assert report.tests == (name,)

@@ -1,10 +1,7 @@
 """What `hubble` prints is read as it was measured; anything else is `Misread`, never a guess."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
-from typing import Any
 
 import pytest
 from hypothesis import given
@@ -12,12 +9,7 @@ from hypothesis import strategies as st
 
 from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.subjects.cilium.traffic.flows import Peer
-from rke2_acceptance.subjects.cilium.traffic.hubble import (
-    Flows,
-    Status,
-    parse_flows,
-    parse_status,
-)
+from rke2_acceptance.subjects.cilium.traffic.hubble import Flows, Status, parse_flows, parse_status
 
 # cilium/cilium, hubble/pkg/printer/printer_test.go.
 WITH_NODES = (
@@ -61,33 +53,33 @@ BROKEN = [
 ]
 
 
-def test_the_relays_status_is_read() -> None:
+def test_the_relays_status_is_read():
     assert parse_status(WITH_NODES) == Status(
         True, 2771, 8190, 2771, 2, 0, (), "hubble-relay v1.15.0+g4145278", 301.515181665
     )
 
 
-def test_a_server_that_knows_of_no_nodes_does_not_say_how_many() -> None:
+def test_a_server_that_knows_of_no_nodes_does_not_say_how_many():
     assert parse_status(WITHOUT_NODES).connected is None
 
 
-def test_zeros_are_left_out() -> None:
+def test_zeros_are_left_out():
     status = parse_status('{"max_flows":"24570","num_connected_nodes":6,"version":"r"}\r\n')
     assert (status.flows, status.seen, status.connected, status.unavailable) == (0, 0, 6, 0)
 
 
-def test_named_nodes_count_even_without_their_number() -> None:
+def test_named_nodes_count_even_without_their_number():
     status = parse_status('{"num_flows":"1","num_connected_nodes":5,"unavailable_nodes":["b"]}')
     assert (status.unavailable, status.names) == (1, ("b",))
 
 
 @pytest.mark.parametrize("text", BROKEN)
-def test_a_status_that_is_none_is_misread(text: str) -> None:
+def test_a_status_that_is_none_is_misread(text):
     with pytest.raises(Misread):
         parse_status(text)
 
 
-def test_a_denied_flow_is_read() -> None:
+def test_a_denied_flow_is_read():
     (flow,) = parse_flows(DENIED + "\r\n\n").flows
     assert flow.dropped
     assert flow.identified
@@ -97,18 +89,18 @@ def test_a_denied_flow_is_read() -> None:
     assert (flow.node, flow.time) == ("default/rke-platform01", "2026-09-20T14:56:45.779111730Z")
 
 
-def test_what_is_no_flow_is_counted_apart() -> None:
+def test_what_is_no_flow_is_counted_apart():
     noise = "E1130 memcache.go:265] the server is currently unable\n"
     assert parse_flows(f"{LOST}\n{GONE}\n", f"{noise}{BACK}\n{GONE}\n") == Flows(
         (), 12, ("default/b", "c")
     )
 
 
-def test_nothing_printed_is_no_flow() -> None:
+def test_nothing_printed_is_no_flow():
     assert parse_flows("\n") == Flows()
 
 
-def test_a_flow_without_parts_has_no_identity() -> None:
+def test_a_flow_without_parts_has_no_identity():
     (flow,) = parse_flows('{"flow":{"source":{"labels":["reserved:world"]}}}').flows
     assert not flow.identified
     assert (str(flow.source), str(flow.destination)) == ("reserved:world", "unnamed")
@@ -126,7 +118,7 @@ def test_a_flow_without_parts_has_no_identity() -> None:
         f"{DENIED}{DENIED}",
     ],
 )
-def test_lines_that_are_none_are_misread(text: str) -> None:
+def test_lines_that_are_none_are_misread(text):
     with pytest.raises(Misread):
         parse_flows(text)
 
@@ -142,7 +134,7 @@ _PARTS = st.sampled_from(
 
 
 @given(st.dictionaries(_PARTS, _VALUES), st.text(max_size=20), st.integers(0, 800))
-def test_any_answer_is_read_or_misread(part: dict[str, Any], noise: str, cut: int) -> None:
+def test_any_answer_is_read_or_misread(part, noise, cut):
     lines = json.dumps({"flow": part | {"source": part}})
     for text in (lines, noise, lines + noise, (DENIED + "\r\n" + lines)[:cut]):
         with suppress(Misread):
@@ -152,7 +144,7 @@ def test_any_answer_is_read_or_misread(part: dict[str, Any], noise: str, cut: in
 
 
 @given(st.text(max_size=40), st.text(max_size=40))
-def test_names_come_through_as_they_are(pod: str, namespace: str) -> None:
+def test_names_come_through_as_they_are(pod, namespace):
     event = {"flow": {"destination": {"pod_name": pod, "namespace": namespace}}}
     (flow,) = parse_flows(json.dumps(event, ensure_ascii=False)).flows
     assert (flow.destination.pod, flow.destination.namespace) == (pod, namespace)

@@ -1,7 +1,5 @@
 """D2.netpol against what wget and Hubble may say: only a proved drop passes."""
 
-from __future__ import annotations
-
 import json
 
 import pytest
@@ -23,24 +21,18 @@ class Network:
         to: the pod they go to.
     """
 
-    def __init__(
-        self,
-        after: list[tuple[int, str, str]],
-        flows: list[tuple[str, str]],
-        before: list[tuple[int, str, str]] | None = None,
-        to: str = "web",
-    ) -> None:
+    def __init__(self, after, flows, before=None, to="web"):
         self.after, self.flows, self.to = after, flows, to
         self.before = before or [(0, "<html>", "")]
         self.api = Api(runs=self._wget, says=self._observe)
 
-    def _wget(self, argv: tuple[str, ...]) -> tuple[int, str, str]:
+    def _wget(self, argv):
         assert argv == ("wget", "-qO-", "--timeout=5", f"http://web-{RUN_NAME}")
         denied = any("networkpolicies" in path for path in self.api.objects)
         answers = self.after if denied else self.before
         return answers.pop(0) if len(answers) > 1 else answers[0]
 
-    def _observe(self, command: str) -> str:
+    def _observe(self, command):
         space = f"rke2-acceptance-netpol-{RUN_NAME}"
         assert f"--namespace {space}" in command
         return "".join(
@@ -95,15 +87,13 @@ REACHED = (0, "<html>", "")
         (Network([TIMED_OUT], [DROPPED], before=[NO_NAME]), "UNKNOWN", "the control failed"),
     ],
 )
-def test_only_a_dropped_probe_that_got_through_before_proves_it(
-    network: Network, verdict: str, told: str
-) -> None:
+def test_only_a_dropped_probe_that_got_through_before_proves_it(network, verdict, told):
     found, said, facts = decide(network.api, "D2.netpol")
     assert (found, told in said) == (verdict, True), said
     assert ("dropped" in facts) == (verdict == "PASS")
 
 
-def test_the_control_comes_before_the_policy() -> None:
+def test_the_control_comes_before_the_policy():
     network = Network([TIMED_OUT], [DROPPED])
     decide(network.api, "D2.netpol")
     kinds = [

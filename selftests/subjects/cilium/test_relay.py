@@ -1,7 +1,5 @@
 """The one shell line that forwards a port, asks, and leaves nothing behind, in real shells."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess
@@ -25,7 +23,7 @@ REFUSES = "echo 'Error: unable to port forward' >&2; exit 1"
 
 @pytest.mark.parametrize("shell", SHELLS)
 @pytest.mark.parametrize("rc", [0, 3])
-def test_a_question_is_asked_at_the_forwarded_port(tmp_path: Path, shell: str, rc: int) -> None:
+def test_a_question_is_asked_at_the_forwarded_port(tmp_path, shell, rc):
     ended = _asked(tmp_path, shell, FORWARDS, f'echo "$@"; echo why >&2; exit {rc}')
     assert ended.returncode == rc
     assert ended.stdout == "status -o json --server 127.0.0.1:40123\n"
@@ -39,14 +37,14 @@ def test_a_question_is_asked_at_the_forwarded_port(tmp_path: Path, shell: str, r
 
 
 @pytest.mark.parametrize("shell", SHELLS)
-def test_no_forward_has_its_own_exit_status(tmp_path: Path, shell: str) -> None:
+def test_no_forward_has_its_own_exit_status(tmp_path, shell):
     ended = _asked(tmp_path, shell, REFUSES, "echo never")
     assert ended.returncode == NO_FORWARD
     assert ended.stdout == ""
     assert "unable to port forward" in ended.stderr
 
 
-def _lives(stat: Path) -> bool:
+def _lives(stat):
     """Whether that process runs; one that nobody has collected does not."""
     try:
         return stat.read_text().split()[2] != "Z"
@@ -54,7 +52,7 @@ def _lives(stat: Path) -> bool:
         return False
 
 
-def _asked(home: Path, shell: str, cilium: str, hubble: str) -> subprocess.CompletedProcess[str]:
+def _asked(home, shell, cilium, hubble):
     """What the line gives with these programs in place of the tools; no file is left."""
     for name, body in {"bin/cilium": cilium, "bin/hubble": hubble}.items():
         program = home / name

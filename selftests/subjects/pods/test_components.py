@@ -1,13 +1,10 @@
 """The components of kube-system: D2.coredns to D2.kube-proxy."""
 
-from __future__ import annotations
-
-from typing import Any
-
 import pytest
 
+from selftests.subjects.cilium.verdicts import expect
 from selftests.subjects.deciding import decide
-from selftests.subjects.joined import NODES, Joined, joined, select
+from selftests.subjects.joined import NODES, joined, select
 from selftests.subjects.world import Reply
 
 # Gate, a pod of it, the selector that the runbook has.
@@ -26,21 +23,21 @@ GRACE = 300
 each_gate = pytest.mark.parametrize("gate", COMPONENTS)
 
 
-def broken(gate: str, **status: Any) -> Joined:
+def broken(gate, **status):
     world = joined()
     world.pod(COMPONENTS[gate][0])["status"] |= status
     return world
 
 
 @each_gate
-def test_a_healthy_component_passes_at_once(gate: str) -> None:
+def test_a_healthy_component_passes_at_once(gate):
     decided = decide(joined(), gate)
     assert (decided.verdict, decided.waited) == ("PASS", 0.0), decided.text
     assert decided.facts["pods"]
 
 
 @each_gate
-def test_a_selector_that_finds_nothing_fails_and_is_named(gate: str) -> None:
+def test_a_selector_that_finds_nothing_fails_and_is_named(gate):
     """The chart lost its label, or another namespace has such a pod (traps, row 23)."""
     name, selector = COMPONENTS[gate]
     world = joined()
@@ -108,7 +105,7 @@ def test_a_selector_that_finds_nothing_fails_and_is_named(gate: str) -> None:
         ({"conditions": []}, "all containers ready but condition Ready absent"),
     ],
 )
-def test_a_pod_that_is_not_healthy_fails(gate: str, status: dict[str, Any], says: str) -> None:
+def test_a_pod_that_is_not_healthy_fails(gate, status, says):
     world = broken(gate, **status)
     pod = world.pod(COMPONENTS[gate][0])
     decided = decide(world, gate)
@@ -120,27 +117,25 @@ def test_a_pod_that_is_not_healthy_fails(gate: str, status: dict[str, Any], says
 
 
 @each_gate
-def test_a_terminating_pod_is_no_healthy_one(gate: str) -> None:
+def test_a_terminating_pod_is_no_healthy_one(gate):
     world = joined()
     world.pod(COMPONENTS[gate][0])["metadata"] |= {
         "deletionTimestamp": "2026-11-30T11:48:32Z",
         "deletionGracePeriodSeconds": 30,
     }
-    decided = decide(world, gate)
-    assert decided.verdict == "FAIL"
-    assert f"is Terminating since {SINCE}" in decided.text
+    expect(world, gate, "FAIL", f"is Terminating since {SINCE}")
 
 
 @each_gate
-def test_what_recovers_within_the_grace_time_passes(gate: str) -> None:
+def test_what_recovers_within_the_grace_time_passes(gate):
     world = broken(gate, phase="Pending")
     status = world.pod(COMPONENTS[gate][0])["status"]
 
-    def recover(_world: Joined, now: float) -> None:
+    def recover(_world, now):
         status["phase"] = "Running" if now >= 280 else "Pending"
 
     world.happens = recover
-    assert decide(world, gate).verdict == "PASS"
+    expect(world, gate, "PASS")
 
 
 @pytest.mark.parametrize(
@@ -153,41 +148,37 @@ def test_what_recovers_within_the_grace_time_passes(gate: str) -> None:
         ("D2.autoscaler", "FAIL"),
     ],
 )
-def test_the_least_number(gate: str, verdict: str) -> None:
+def test_the_least_number(gate, verdict):
     world = joined()
     name = world.pod(COMPONENTS[gate][0])["metadata"]["name"]
     world.remove(name)
-    decided = decide(world, gate)
-    assert decided.verdict == verdict, decided.text
+    decided = expect(world, gate, verdict)
     if gate == "D2.operator":
         assert "1 of at least 2 pods with the label io.cilium/app=operator" in decided.text
 
 
 @pytest.mark.parametrize("gate", ON_EACH)
-def test_two_on_one_node_are_not_one_on_each(gate: str) -> None:
+def test_two_on_one_node_are_not_one_on_each(gate):
     """As many pods as nodes, all of them Running and Ready."""
     world = joined()
     pods = [pod for pod in world.pods if pod["metadata"]["name"].startswith(COMPONENTS[gate][0])]
     moved = next(pod for pod in pods if pod["spec"]["nodeName"] == "rke-platform03")
     moved["spec"]["nodeName"] = "rke-platform02"
-    decided = decide(world, gate)
-    assert decided.verdict == "FAIL"
-    assert "2 pods on rke-platform02, expected one" in decided.text
-    assert "no pod on rke-platform03" in decided.text
+    expect(
+        world, gate, "FAIL", "2 pods on rke-platform02, expected one", "no pod on rke-platform03"
+    )
 
 
 @pytest.mark.parametrize("gate", ON_EACH)
-def test_a_leftover_beside_its_successor_is_named(gate: str) -> None:
+def test_a_leftover_beside_its_successor_is_named(gate):
     world = joined()
     world.copy(COMPONENTS[gate][0], "left-over", deletionTimestamp=SINCE)
-    decided = decide(world, gate)
-    assert decided.verdict == "FAIL"
-    assert f"`left-over` (Terminating since {SINCE})" in decided.text
+    expect(world, gate, "FAIL", f"`left-over` (Terminating since {SINCE})")
 
 
 @pytest.mark.parametrize("gate", ON_EACH)
 @pytest.mark.parametrize("node", [NODES[0], NODES[-1]])
-def test_a_node_without_one_is_named(gate: str, node: str) -> None:
+def test_a_node_without_one_is_named(gate, node):
     """Also after a restart, when the mirror of kube-proxy's static pod is missing (row 22)."""
     world = joined()
     name = COMPONENTS[gate][0]
@@ -204,12 +195,10 @@ def test_a_node_without_one_is_named(gate: str, node: str) -> None:
 
 @pytest.mark.parametrize("gate", ON_EACH)
 @pytest.mark.parametrize("node", ["", "foreign"])
-def test_one_elsewhere_is_named(gate: str, node: str) -> None:
+def test_one_elsewhere_is_named(gate, node):
     world = joined()
     world.copy(COMPONENTS[gate][0], "stray")["spec"] = {"nodeName": node} if node else {}
-    decided = decide(world, gate)
-    assert decided.verdict == "FAIL"
-    assert "pod `stray` is bound to" in decided.text
+    expect(world, gate, "FAIL", "pod `stray` is bound to")
 
 
 @each_gate
@@ -223,7 +212,7 @@ def test_one_elsewhere_is_named(gate: str, node: str) -> None:
         Reply('{"kind":"PodList","items":[{"metadata":{"name":"a"}}]}'),
     ],
 )
-def test_what_is_no_list_of_pods_is_unknown(gate: str, body: Reply) -> None:
+def test_what_is_no_list_of_pods_is_unknown(gate, body):
     world = joined()
     world.bodies = {select(COMPONENTS[gate][1]): body}
     decided = decide(world, gate)
@@ -234,9 +223,8 @@ def test_what_is_no_list_of_pods_is_unknown(gate: str, body: Reply) -> None:
 @pytest.mark.parametrize(
     ("part", "key"), [("metadata", "name"), ("spec", "nodeName"), ("status", "reason")]
 )
-def test_hostile_text_is_harmless(gate: str, part: str, key: str) -> None:
+def test_hostile_text_is_harmless(gate, part, key):
     world = broken(gate, phase="Failed")
     world.pod(COMPONENTS[gate][0])[part][key] = "\x1b[31m\n" * 99
-    decided = decide(world, gate)
-    assert decided.verdict == "FAIL"
+    decided = expect(world, gate, "FAIL")
     assert decided.text.isprintable()

@@ -1,7 +1,5 @@
 """What nslookup prints is read so that only answers are answers."""
 
-from __future__ import annotations
-
 from ipaddress import IPv4Address
 
 import pytest
@@ -10,7 +8,7 @@ from hypothesis import strategies as st
 
 from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.subjects.pods.dns import parse_nslookup
-from selftests.subjects.captured import Captured, captured
+from selftests.subjects.captured import captured
 
 LOOKUPS = [
     each
@@ -37,12 +35,12 @@ Address 1: 10.68.0.1 kubernetes.default.svc.cluster.local
 """
 
 
-def name_in(capture: Captured) -> str:
+def name_in(capture):
     return capture.command.split()[-1].removesuffix(".")
 
 
 @pytest.mark.parametrize("number", range(len(LOOKUPS)))
-def test_real_answers(number: int) -> None:
+def test_real_answers(number):
     capture = LOOKUPS[number]
     text = capture.stdout.replace("^I", "\t")
     answers, errors = parse_nslookup(text, capture.stderr)
@@ -57,11 +55,11 @@ def test_real_answers(number: int) -> None:
     assert bool(errors) == bool(capture.rc)
 
 
-def test_the_captures_are_all_read() -> None:
+def test_the_captures_are_all_read():
     assert len(LOOKUPS) == 28
 
 
-def test_the_form_of_old_busybox() -> None:
+def test_the_form_of_old_busybox():
     answers, errors = parse_nslookup(OLD_BUSYBOX, "nslookup: can't resolve '(null)': no name\n")
     assert [(each.name, each.address) for each in answers] == [("kubernetes.default", "10.68.0.1")]
     assert len(errors) == 1
@@ -93,18 +91,14 @@ ADDRESSES = st.integers(0, 2**32 - 1).map(lambda number: str(IPv4Address(number)
     st.lists(ERRORS, max_size=3),
     st.sampled_from(["", "\n", "Non-authoritative answer:\n"]),
 )
-def test_the_server_s_own_address_is_never_an_answer(
-    server: str, errors: list[str], between: str
-) -> None:
+def test_the_server_s_own_address_is_never_an_answer(server, errors, between):
     answers, said = parse_nslookup(server + between + "".join(errors))
     assert answers == ()
     assert len(said) == len(errors)
 
 
 @given(SERVERS, st.lists(ADDRESSES, min_size=1, max_size=4), st.booleans(), st.lists(ERRORS))
-def test_every_answer_counts_in_its_order(
-    server: str, addresses: list[str], numbered: bool, errors: list[str]
-) -> None:
+def test_every_answer_counts_in_its_order(server, addresses, numbered, errors):
     rows = [
         f"Address {number}: {address} x.svc" if numbered else f"Address: {address}"
         for number, address in enumerate(addresses, start=1)
@@ -116,6 +110,6 @@ def test_every_answer_counts_in_its_order(
     assert len(said) == len(errors)
 
 
-def test_an_answer_that_is_no_address_is_refused() -> None:
+def test_an_answer_that_is_no_address_is_refused():
     with pytest.raises(Misread):
         parse_nslookup("Name:\tx\nAddress: 10.68.0.1#53\n")

@@ -1,20 +1,14 @@
 """D2.connectivity: what a connectivity test proves, and what it does not."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest
 
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.cilium.traffic.connectivity import everything_passed, told
-from rke2_acceptance.subjects.cilium.traffic.connectivity_report import (
-    Action,
-    Reader,
-    Report,
-    Totals,
-)
+from rke2_acceptance.subjects.cilium.traffic.connectivity_report import Action, Report, Totals
 from selftests.subjects.cilium.connectivities import FAILED, OLD_FAILED, OLD_PASSED, PASSED
+from selftests.subjects.cilium.test_connectivity import read
 
 PLAIN = "no-policies"
 ACROSS = Action(PLAIN, "pod-to-pod", "s/client-a", "s/echo-other-node-b")
@@ -30,19 +24,12 @@ GOOD = Report(
 )
 
 
-def read(text: str, rc: int) -> Report:
-    reader = Reader()
-    for line in text.splitlines():
-        reader.line(line)
-    return reader.report(rc)
-
-
-def failing(*names: str) -> Report:
+def failing(*names):
     totals = (Totals(75, len(names), 600, 40, 1),)
     return replace(GOOD, rc=1, totals=totals, failed=names, failed_actions=("first: rc 28",))
 
 
-def test_success() -> None:
+def test_success():
     assert everything_passed(GOOD) == ()
     assert everything_passed(read(PASSED, 0)) == ()
     by_cidr = {each for each in GOOD.scenarios if "world" not in each[1]} | {(PLAIN, "pod-to-cidr")}
@@ -84,14 +71,13 @@ def test_success() -> None:
         (
             # What crosses nodes under a policy may have been meant to fail.
             replace(
-                GOOD,
-                scenarios=frozenset({("all-egress-deny", each) for _, each in GOOD.scenarios}),
+                GOOD, scenarios=frozenset({("all-egress-deny", each) for _, each in GOOD.scenarios})
             ),
             "pod-to-pod was not tried in no-policies",
         ),
     ],
 )
-def test_what_speaks_against_it(report: Report, text: str) -> None:
+def test_what_speaks_against_it(report, text):
     assert text in "; ".join(everything_passed(report))
 
 
@@ -108,7 +94,7 @@ def test_what_speaks_against_it(report: Report, text: str) -> None:
         (read(OLD_PASSED, 0), "does not show what it tried"),
     ],
 )
-def test_what_does_not_decide(report: Report, text: str) -> None:
+def test_what_does_not_decide(report, text):
     with pytest.raises(Undecided, match=text):
         everything_passed(report)
 
@@ -126,19 +112,19 @@ HEADING = "📋 Test Report [cilium-test-2]"
     ],
 )
 @pytest.mark.parametrize("rc", [0, 1])
-def test_success_beside_a_report_that_cannot_be_read_is_none(also: str, rc: int) -> None:
+def test_success_beside_a_report_that_cannot_be_read_is_none(also, rc):
     with pytest.raises(Undecided, match="cannot be read"):
         everything_passed(read(f"{PASSED}{also}\n", rc))
 
 
 @pytest.mark.parametrize("end", [":", ""])
-def test_success_of_one_namespace_does_not_hide_the_failure_of_another(end: str) -> None:
+def test_success_of_one_namespace_does_not_hide_the_failure_of_another(end):
     counts = "1/3 tests failed (1/6 actions), 0 tests skipped, 0 scenarios skipped"
     (finding,) = everything_passed(read(f"{PASSED}{HEADING}\n❌ {counts}{end}\n", 0))
     assert finding.startswith("1 of 78 connectivity tests failed")
 
 
-def test_the_record_has_every_test() -> None:
+def test_the_record_has_every_test():
     record = told(read(FAILED, 1))
     assert record["tests"] == {
         "client-egress-l7": "failed",

@@ -1,16 +1,13 @@
 """D2.hubble and D2.flows: what speaks against Hubble, and what only is not known."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
-from typing import TYPE_CHECKING
 
 import pytest
 from msgspec import structs
 
-from rke2_acceptance.asking.kube.nodes import Registered, parse_nodes
+from rke2_acceptance.asking.kube.nodes import parse_nodes
 from rke2_acceptance.asking.requests import HostCommand, Output, Silence
 from rke2_acceptance.asking.waits import eventually
 from rke2_acceptance.inventory.file import load
@@ -31,17 +28,12 @@ from selftests.subjects.cilium.test_hubble import DENIED, WITH_NODES
 from selftests.subjects.texts import items, node_object
 from selftests.subjects.world import ROOT
 
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from rke2_acceptance.asking.requests import Answer, Request
-
 CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")
 GOOD = Status(healthy=True, flows=9, max_flows=24570, seen=100, connected=6, version="relay")
 REAL = Flow("FORWARDED", "", Peer(1, labels=("reserved:host",)), Peer(7, "a", "b"), "", "rke-cp01")
 
 
-def registered(*names: str) -> Registered:
+def registered(*names):
     names = names or tuple(node.name for node in CLUSTER.nodes)
     return parse_nodes(items([node_object(name) for name in names]))
 
@@ -49,13 +41,13 @@ def registered(*names: str) -> Registered:
 class Answering:
     """Answers every command the same."""
 
-    def __init__(self, rc: int = 0, stdout: str = "", stderr: str = "", reason: str = "") -> None:
+    def __init__(self, rc=0, stdout="", stderr="", reason=""):
         self._given = (rc, stdout.encode(), stderr.encode(), reason)
 
-    def ask(self, requests: Sequence[Request]) -> Mapping[Request, Answer]:
+    def ask(self, requests):
         rc, stdout, stderr, reason = self._given
         now = datetime.now(UTC)
-        answers: dict[Request, Answer] = {}
+        answers = {}
         for request in requests:
             assert isinstance(request, HostCommand)
             answers[request] = (
@@ -68,8 +60,8 @@ class Answering:
     refresh = ask
 
 
-def hubble(**answer: object) -> Hubble:
-    return Hubble(CLUSTER, Answering(**answer))  # type: ignore[arg-type]
+def hubble(**answer):
+    return Hubble(CLUSTER, Answering(**answer))
 
 
 @pytest.mark.parametrize(
@@ -84,21 +76,21 @@ def hubble(**answer: object) -> Hubble:
         (replace(GOOD, connected=7), "7 nodes, the inventory has 6"),
     ],
 )
-def test_a_relay_that_misses_nodes(status: Status, text: str) -> None:
+def test_a_relay_that_misses_nodes(status, text):
     (finding,) = connected_to_every_node(status, CLUSTER)
     assert text in finding
 
 
-def test_a_relay_that_is_connected_to_all() -> None:
+def test_a_relay_that_is_connected_to_all():
     assert connected_to_every_node(GOOD, CLUSTER) == ()
 
 
-def test_a_server_that_does_not_say_is_no_relay() -> None:
+def test_a_server_that_does_not_say_is_no_relay():
     with pytest.raises(Undecided, match="no hubble-relay"):
         connected_to_every_node(replace(GOOD, connected=None), CLUSTER)
 
 
-def test_the_relay_of_another_cluster_is_told_by_the_api() -> None:
+def test_the_relay_of_another_cluster_is_told_by_the_api():
     two = registered("rke-cp01", "rke-cp02")
     assert as_the_api_has_it(GOOD, registered(), CLUSTER) == ()
     # That is told already.
@@ -108,12 +100,12 @@ def test_the_relay_of_another_cluster_is_told_by_the_api() -> None:
 
 
 @pytest.mark.parametrize("node", ["rke-cp01", "default/rke-cp01", ""])
-def test_flows_of_a_node_of_this_cluster(node: str) -> None:
+def test_flows_of_a_node_of_this_cluster(node):
     assert real_flows(Flows((structs.replace(REAL, node=node),)), registered("rke-cp01")) == ()
 
 
 @pytest.mark.parametrize("node", ["rke-cp0", "rke-cp01x", "other/elsewhere\x1b"])
-def test_flows_of_another_cluster_s_nodes_decide_nothing(node: str) -> None:
+def test_flows_of_another_cluster_s_nodes_decide_nothing(node):
     with pytest.raises(Undecided, match="which the API does not have"):
         real_flows(Flows((structs.replace(REAL, node=node),)), registered("rke-cp01"))
 
@@ -121,15 +113,15 @@ def test_flows_of_another_cluster_s_nodes_decide_nothing(node: str) -> None:
 class Time:
     now = 0.0
 
-    def sleep(self, seconds: float) -> None:
+    def sleep(self, seconds):
         self.now += seconds
 
 
-def grown(*seen: int | str) -> float:
+def grown(*seen):
     """Whether later counts are growth, and after how many seconds."""
     time, left = Time(), list(seen)
 
-    def again() -> Status:
+    def again():
         count = left.pop(0) if len(left) > 1 else left[0]
         if isinstance(count, str):
             raise Undecided(count)
@@ -140,29 +132,29 @@ def grown(*seen: int | str) -> float:
     return time.now
 
 
-def test_growth_is_waited_for() -> None:
+def test_growth_is_waited_for():
     assert grown(101) == 0
     assert grown(100, 100, 101) == 4
     assert grown(100, "the link was lost", 101) == 4
 
 
-def test_an_agent_that_restarts_counts_anew() -> None:
+def test_an_agent_that_restarts_counts_anew():
     assert grown(40, 40, 41) == 4
 
 
-def test_a_count_that_stands_still() -> None:
+def test_a_count_that_stands_still():
     with pytest.raises(AssertionError, match=r"no more than the 100 flows .* next: hubble observe"):
         grown(100)
     with pytest.raises(AssertionError):
         grown(90, 80, 70)
 
 
-def test_a_count_that_is_not_told_beside_flows() -> None:
+def test_a_count_that_is_not_told_beside_flows():
     with pytest.raises(Undecided, match="9 flows held and of none seen"):
         grown(0)
 
 
-def test_a_count_that_cannot_be_had() -> None:
+def test_a_count_that_cannot_be_had():
     with pytest.raises(Undecided, match="no way"):
         grown("no way")
 
@@ -180,12 +172,12 @@ def test_a_count_that_cannot_be_had() -> None:
         (Flows((structs.replace(REAL, verdict=""),)), "of 1 flows none has a verdict"),
     ],
 )
-def test_flows_that_prove_nothing(seen: Flows, text: str) -> None:
+def test_flows_that_prove_nothing(seen, text):
     (finding,) = real_flows(seen, registered())
     assert text in finding
 
 
-def test_one_real_flow_is_enough() -> None:
+def test_one_real_flow_is_enough():
     seen = Flows((structs.replace(REAL, verdict=""), REAL), lost=3)
     assert real_flows(seen, registered()) == ()
     assert summed(seen)["verdicts"] == {"none": 1, "FORWARDED": 1}
@@ -205,23 +197,23 @@ def test_one_real_flow_is_enough() -> None:
         {"reason": "the link was lost"},
     ],
 )
-def test_what_is_no_answer_of_the_relay(answer: dict[str, object]) -> None:
+def test_what_is_no_answer_of_the_relay(answer):
     with pytest.raises(Undecided):
         hubble(**answer).status()
 
 
 @pytest.mark.parametrize("word", ["not healthy", "Error: not healthy", "noise\nnot healthy"])
-def test_a_relay_that_says_it_does_not_serve(word: str) -> None:
+def test_a_relay_that_says_it_does_not_serve(word):
     assert hubble(rc=1, stderr=f"{word}\n").status() == Status(healthy=False)
 
 
-def test_flows_without_a_forward_are_not_empty() -> None:
+def test_flows_without_a_forward_are_not_empty():
     with pytest.raises(Undecided, match="no way to hubble-relay"):
         hubble(rc=NO_FORWARD, stderr="refused").recent()
     assert hubble().recent() == Flows()
 
 
-def test_flows_of_a_namespace() -> None:
+def test_flows_of_a_namespace():
     observer = hubble(stdout=DENIED)
     (flow,) = observer.within("n", 12.5).flows
     assert flow.dropped

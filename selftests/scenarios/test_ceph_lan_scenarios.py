@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 FILES = sorted((SCENARIOS / "ceph-lan").glob("*.yaml"))
 GATES = [*phase_f.GATES, *f1.GATES]
 IDS = [gate.id for gate in GATES]
+BEFORE_THE_FLIP = {"F0.plan", "F0.apply", "F1.a", "F1.b", "F1.nat", "F1.f"}
 NOBODY = "nobody-states-it"
 
 
@@ -29,14 +30,14 @@ SAYS = {
     ("before-the-flip", "F1.gw"): "does not set natgw_ceph_routing_enabled: true in ansible/",
     ("each-its-own-fault", "F1.a"): "bc:24:11:66:66:66 answers ARP for 192.168.96.31",
     ("each-its-own-fault", "F1.nat"): "rule 2 of ip wetopi_nat postrouting (masquerade) is not",
-    ("each-its-own-fault", "F1.c"): "does not accept packets from 192.168.96.0/20, port 3300, back",
+    ("each-its-own-fault", "F1.c"): "drops Ceph's packets (from 192.168.96.0/20, port 3300, back",
     ("each-its-own-fault", "F1.6789"): "rke-cp01 to 192.168.96.10 port 6789: refused (by nc)",
     ("leg-without-link", "F1.a"): "eth2 is up and has no carrier, so that nobody can answer ARP",
-    ("leg-without-link", "F1.gw"): "linkdown` is the link is down",
+    ("leg-without-link", "F1.gw"): "is on a link that is down",
     ("nodes-that-cannot-tell", "F1.a"): "`sudo -n busybox arping -D -c 3 -w 3 -I eth2",
-    ("nodes-that-cannot-tell", "F1.trace"): "no traceroute that can tell either",
-    ("no-way-at-all", "F1.ping"): "no route: `ping: connect: Invalid argument`",
-    ("no-way-at-all", "F1.trace"): "it has no route: `RTNETLINK answers: Invalid argument`",
+    ("nodes-that-cannot-tell", "F1.trace"): "no usable traceroute or tracepath",
+    ("no-way-at-all", "F1.ping"): "no route to 192.168.96.10: `ping: connect: Invalid argument`",
+    ("no-way-at-all", "F1.trace"): "to 192.168.96.10: `RTNETLINK answers: Invalid argument`",
     ("no-way-at-all", "F1.3300"): "rke-cp03 to 192.168.96.10 port 3300: no route (by nc)",
     ("no-way-at-all", "F1.6789"): "rke-cp03 to 192.168.96.10 port 6789: no route (by /dev/tcp)",
     ("other-ways", "F1.e"): "too long for the way, which takes 1400 bytes at most",
@@ -94,9 +95,7 @@ def test_every_gate_has_a_scenario_for_each_verdict(gate: Gate, verdict: str) ->
     if verdict == "FAIL" and gate.id in {"F0.apply", "F1.b"}:
         # Nothing is measured there.
         return
-    if verdict == "BLOCKED" and "flips.seen" not in gate.asks:
-        return
-    if verdict == "BLOCKED" and gate.attested:
+    if verdict == "BLOCKED" and gate.id in BEFORE_THE_FLIP:
         return
     found = {load(path).expect.get(gate.id, "PASS") for path in FILES}
     assert wanted in found

@@ -4,28 +4,29 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from rke2_acceptance.asking.findings import all_of, message
+from rke2_acceptance.asking.findings import all_of, require_none
 from rke2_acceptance.session.marks import gate
-from rke2_acceptance.subjects.ceph.network.address_claims_judge import can_hear, unclaimed
-from rke2_acceptance.subjects.ceph.network.forwarding_judge import accepts_both_ways
-from rke2_acceptance.subjects.ceph.network.monitors_judge import (
-    all_answer,
-    largest_fit,
-    ports_open,
-    through_the_gateway,
-)
-from rke2_acceptance.subjects.ceph.network.nat_judge import nat_only_to_the_wan
-from rke2_acceptance.subjects.ceph.network.routes_judge import (
+from rke2_acceptance.subjects.ceph.network.address_claims import (
+    Claimants,
     allocated_as_said,
     allocation,
-    filter_settings,
-    networks_disjoint,
-    nothing_filtered,
-    once_flipped,
-    way_is_right,
+    can_hear,
+    unclaimed,
 )
+from rke2_acceptance.subjects.ceph.network.ceph_routing import CephRouting, once_flipped
+from rke2_acceptance.subjects.ceph.network.forwarding import accepts_both_ways
+from rke2_acceptance.subjects.ceph.network.hops import Hops, through_the_gateway
+from rke2_acceptance.subjects.ceph.network.leg import networks_disjoint, way_is_right
+from rke2_acceptance.subjects.ceph.network.nat import nat_only_to_the_wan
+from rke2_acceptance.subjects.ceph.network.ping import Pings, all_answer, largest_fit
+from rke2_acceptance.subjects.ceph.network.rp_filter import (
+    Kernels,
+    filter_settings,
+    nothing_filtered,
+)
+from rke2_acceptance.subjects.ceph.network.tcp_probe import TcpProbes, ports_open
 from rke2_acceptance.subjects.ceph.tofu.changes import names_the_plan, told
-from rke2_acceptance.subjects.ceph.tofu.plan_judge import adds_one_nic
+from rke2_acceptance.subjects.ceph.tofu.new_nic import adds_one_nic
 from rke2_acceptance.subjects.preconditions.checkout_judge import clean_main
 
 if TYPE_CHECKING:
@@ -35,14 +36,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.asking.findings import Findings
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.inventory.statements import Statement
-    from rke2_acceptance.subjects.ceph.network.address_claims import Claimants
-    from rke2_acceptance.subjects.ceph.network.ceph_routing import CephRouting
-    from rke2_acceptance.subjects.ceph.network.hops import Hops
     from rke2_acceptance.subjects.ceph.network.nftables import Rulesets
-    from rke2_acceptance.subjects.ceph.network.ping import Pings
     from rke2_acceptance.subjects.ceph.network.routes import Interface, Routes
-    from rke2_acceptance.subjects.ceph.network.rp_filter import Kernels
-    from rke2_acceptance.subjects.ceph.network.tcp_probe import TcpProbes
     from rke2_acceptance.subjects.ceph.tofu.plan import Plans
     from rke2_acceptance.subjects.preconditions.checkouts import Checkouts
 
@@ -62,8 +57,7 @@ def test_the_plan_adds_one_nic(
     plan = tofu.saved()
     record("plan", told(plan, cluster))
     findings = adds_one_nic(plan, cluster, fact("F1.a", "allocation"))
-    findings = findings or clean_main(checkouts.of_the_plan(), cluster)
-    assert not findings, message(findings)
+    require_none(findings or clean_main(checkouts.of_the_plan(), cluster))
 
 
 @gate("F0.apply")
@@ -95,7 +89,7 @@ def test_the_address_is_allocated(
         lambda: allocated_as_said(address, ceph_routing.seen()),
         lambda: _claimed(address, leg, claimants) if leg and leg.up else (),
     )
-    assert not findings, message(findings)
+    require_none(findings)
 
 
 def _claimed(address: IPv4Address, leg: Interface, claimants: Claimants) -> Findings:
@@ -120,8 +114,7 @@ def test_addresses_are_changed_towards_the_wan_only(
 
     STOP: not verified and recorded before the vars are flipped.
     """
-    findings = nat_only_to_the_wan(rulesets.of_gateway(), routes.of_gateway(), cluster)
-    assert not findings, message(findings)
+    require_none(nat_only_to_the_wan(rulesets.of_gateway(), routes.of_gateway(), cluster))
 
 
 @gate("F1.f")
@@ -131,8 +124,7 @@ def test_no_network_overlaps_cephs(routes: Routes, cluster: Cluster) -> None:
     STOP: not verified and recorded before the vars are flipped.
     """
     seen = (routes.of_nodes(), routes.of_gateway(), routes.interfaces())
-    findings = networks_disjoint(*seen, cluster)
-    assert not findings, message(findings)
+    require_none(networks_disjoint(*seen, cluster))
 
 
 @gate("F1.c")
@@ -150,8 +142,7 @@ def test_the_gateway_forwards_both_ways(
     STOP: firewall path not open in both directions.
     """
     once_flipped(ceph_routing.seen(), blocked, record)
-    findings = accepts_both_ways(rulesets.of_gateway(), routes.interfaces(), cluster)
-    assert not findings, message(findings)
+    require_none(accepts_both_ways(rulesets.of_gateway(), routes.interfaces(), cluster))
 
 
 @gate("F1.d")
@@ -165,8 +156,7 @@ def test_the_reverse_path_filter_drops_nothing(
     once_flipped(ceph_routing.seen(), blocked, record)
     filters, drops = kernels.filters(), kernels.drops()
     record("rp_filter", filter_settings(filters, drops, cluster))
-    findings = nothing_filtered(drops, filters, cluster)
-    assert not findings, message(findings)
+    require_none(nothing_filtered(drops, filters, cluster))
 
 
 @gate("F1.e")
@@ -178,8 +168,7 @@ def test_the_mtu_is_1500(
     STOP: MTU probe failing.
     """
     once_flipped(ceph_routing.seen(), blocked, record)
-    findings = largest_fit(ping.sized(), cluster)
-    assert not findings, message(findings)
+    require_none(largest_fit(ping.sized(), cluster))
 
 
 @gate("F1.gw")
@@ -192,8 +181,7 @@ def test_the_gateway_is_connected(
     """
     flip = ceph_routing.seen()
     once_flipped(flip, blocked, record)
-    findings = way_is_right(routes.of_gateway(), routes.interfaces(), flip, cluster)
-    assert not findings, message(findings)
+    require_none(way_is_right(routes.of_gateway(), routes.interfaces(), flip, cluster))
 
 
 @gate("F1.ping")
@@ -205,8 +193,7 @@ def test_every_node_pings_every_monitor(
     STOP: ping loss.
     """
     once_flipped(ceph_routing.seen(), blocked, record)
-    findings = all_answer(ping.plain(), cluster)
-    assert not findings, message(findings)
+    require_none(all_answer(ping.plain(), cluster))
 
 
 @gate("F1.trace")
@@ -225,8 +212,7 @@ def test_only_the_gateway_is_between(
     """
     once_flipped(ceph_routing.seen(), blocked, record)
     ways, interfaces = routes.of_nodes(), routes.interfaces()
-    findings = through_the_gateway(hops.traced(), ways, interfaces, cluster)
-    assert not findings, message(findings)
+    require_none(through_the_gateway(hops.traced(), ways, interfaces, cluster))
 
 
 @gate("F1.3300")
@@ -242,8 +228,7 @@ def test_msgr2_is_open(
     STOP: TCP 3300 closed.
     """
     once_flipped(ceph_routing.seen(), blocked, record)
-    findings = ports_open(tcp_probe.msgr2(), cluster)
-    assert not findings, message(findings)
+    require_none(ports_open(tcp_probe.msgr2(), cluster))
 
 
 @gate("F1.6789")
@@ -259,5 +244,4 @@ def test_msgr1_is_open(
     STOP: TCP 6789 closed.
     """
     once_flipped(ceph_routing.seen(), blocked, record)
-    findings = ports_open(tcp_probe.msgr1(), cluster)
-    assert not findings, message(findings)
+    require_none(ports_open(tcp_probe.msgr1(), cluster))

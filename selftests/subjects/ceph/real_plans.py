@@ -17,8 +17,8 @@ from rke2_acceptance.asking.requests import HostCommand, Output
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.ceph.tofu.changes import told
+from rke2_acceptance.subjects.ceph.tofu.new_nic import adds_one_nic
 from rke2_acceptance.subjects.ceph.tofu.plan import Plans
-from rke2_acceptance.subjects.ceph.tofu.plan_judge import adds_one_nic
 from selftests.subjects.world import ROOT
 
 if TYPE_CHECKING:

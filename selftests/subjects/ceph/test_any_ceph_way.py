@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -13,12 +13,12 @@ from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.lab.subjects.ceph import plan
 from rke2_acceptance.lab.subjects.ceph.network import CephLan
 from rke2_acceptance.lab.subjects.ceph.nft import tables
-from rke2_acceptance.subjects.ceph.network.forwarding_judge import accepts_both_ways
-from rke2_acceptance.subjects.ceph.network.nat_judge import nat_only_to_the_wan
-from rke2_acceptance.subjects.ceph.network.nftables import parse_ruleset
+from rke2_acceptance.subjects.ceph.network.forwarding import accepts_both_ways
+from rke2_acceptance.subjects.ceph.network.nat import nat_only_to_the_wan
+from rke2_acceptance.subjects.ceph.network.nftables import Ruleset, parse_ruleset
 from rke2_acceptance.subjects.ceph.network.routes import Paths, parse_routes
 from rke2_acceptance.subjects.ceph.tofu.changes import told
-from rke2_acceptance.subjects.ceph.tofu.plan_judge import adds_one_nic
+from rke2_acceptance.subjects.ceph.tofu.new_nic import adds_one_nic
 from selftests.lab.world import world_at
 from selftests.subjects.ceph.test_forwarding import (
     BACK,
@@ -40,9 +40,6 @@ from selftests.subjects.ceph.test_nat import WAN, dispatch, inward
 from selftests.subjects.ceph.test_tofu import CLUSTER, read
 from selftests.subjects.damage import VALUES, places, replaced
 from selftests.subjects.deciding import verdict_of
-
-if TYPE_CHECKING:
-    from rke2_acceptance.subjects.ceph.network.nftables import Ruleset
 
 PLAN = plan.document(world_at("f"))
 RULES = json.loads(

@@ -12,13 +12,13 @@ from hypothesis import strategies as st
 from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.subjects.ceph.network.address_claims import parse_replies
 from rke2_acceptance.subjects.ceph.network.ceph_routing import Flip, parse_switch
+from rke2_acceptance.subjects.ceph.network.leg import networks_disjoint, way_is_right
 from rke2_acceptance.subjects.ceph.network.routes import (
     Paths,
     parse_interfaces,
     parse_routes,
     parse_way,
 )
-from rke2_acceptance.subjects.ceph.network.routes_judge import networks_disjoint, way_is_right
 from rke2_acceptance.subjects.ceph.network.rp_filter import parse_counter, parse_filters
 from selftests.subjects.ceph.test_ceph_way_judge import CLUSTER, FLIP, INTERFACES, MONITOR, OWN
 from selftests.subjects.damage import VALUES, AnyAnswer, quick
@@ -69,7 +69,7 @@ SAMPLES: dict[str, tuple[Callable[[str], object], str]] = {
     "way": (lambda text: judged(json.dumps(GATEWAY), json.dumps(NODE), text), json.dumps(WAY)),
     "interfaces": (parse_interfaces, json.dumps(ADDRESSES)),
     "netstat": (parse_counter, NETSTAT),
-    "filters": (lambda text: parse_filters(text, text).effective("eth0"), FILTERS),
+    "filters": (lambda text: parse_filters(text).effective("eth0"), FILTERS),
     "arping": (parse_replies, ARPING),
     "switch": (parse_switch, SWITCH),
 }

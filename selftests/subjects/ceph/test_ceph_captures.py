@@ -12,9 +12,8 @@ from rke2_acceptance.asking.requests import HostCommand
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.ceph.network.address_claims import Claimants, parse_replies
-from rke2_acceptance.subjects.ceph.network.hop_lines import parse_tracepath, parse_traceroute
-from rke2_acceptance.subjects.ceph.network.hops import Hops
-from rke2_acceptance.subjects.ceph.network.routes import NoRoute, Route, way
+from rke2_acceptance.subjects.ceph.network.hops import Hops, parse_tracepath, parse_traceroute
+from rke2_acceptance.subjects.ceph.network.routes import NoRoute, Route, way_of
 from rke2_acceptance.subjects.ceph.network.tcp_probe import met_by_bash, met_by_nc
 from rke2_acceptance.subjects.nodes.network import pinged
 from selftests.subjects.answering import Answering, output
@@ -84,7 +83,7 @@ def test_no_way_is_an_answer(note: str) -> None:
     assert met_by_nc(nc.rc, nc.stderr) is Door.NO_ROUTE
     assert met_by_bash(bash.rc, bash.stdout, bash.stderr) is Door.NO_ROUTE
     refused = noted("ip -j route get", note)
-    assert isinstance(way({request: output(request, refused)}, request), NoRoute)
+    assert isinstance(way_of(output(request, refused)), NoRoute)
     with pytest.raises(Misread):
         parse_tracepath(noted("tracepath", note).stdout)
 
@@ -125,7 +124,7 @@ def test_a_learnt_mtu_outlives_its_reason() -> None:
         assert (ping.received, ping.errors) == (0, 3)
         assert "mtu=1400" in ping.remarks
     learnt = noted("ip -j route get", "the node has learnt 1400")
-    assert isinstance(way({request: output(request, learnt)}, request), Route)
+    assert isinstance(way_of(output(request, learnt)), Route)
 
 
 @pytest.mark.parametrize("arping", ["arping", "busybox arping"])

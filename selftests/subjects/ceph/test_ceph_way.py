@@ -16,7 +16,7 @@ from rke2_acceptance.asking.host.tcp import Door
 from rke2_acceptance.lab.subjects.ceph import plan
 from rke2_acceptance.subjects.ceph.network.address_claims import parse_replies
 from rke2_acceptance.subjects.ceph.network.ceph_routing import Switch, parse_switch
-from rke2_acceptance.subjects.ceph.network.hop_lines import parse_tracepath, parse_traceroute
+from rke2_acceptance.subjects.ceph.network.hops import parse_tracepath, parse_traceroute
 from rke2_acceptance.subjects.ceph.network.nftables import parse_ruleset
 from rke2_acceptance.subjects.ceph.network.routes import parse_interfaces, parse_routes, parse_way
 from rke2_acceptance.subjects.ceph.network.rp_filter import parse_counter, parse_filters
@@ -38,7 +38,7 @@ PARSERS: list[Callable[[str], object]] = [
     parse_tracepath,
     parse_traceroute,
     parse_way,
-    lambda text: parse_filters(text, text),
+    parse_filters,
 ]
 LINES = st.lists(
     st.one_of(
@@ -179,21 +179,15 @@ def test_what_a_host_calls_its_interface_is_made_safe() -> None:
 
 
 def test_a_missing_interface_is_told_beside_the_others() -> None:
-    missing = (
-        "sysctl: cannot stat /proc/sys/net/ipv4/conf/eth2/rp_filter: No such file or directory"
-    )
-    found = parse_filters(
-        "net.ipv4.conf.all.rp_filter = 2\nnet.ipv4.conf.eth0.rp_filter = 1\n", missing
-    )
+    found = parse_filters("net.ipv4.conf.all.rp_filter = 2\nnet.ipv4.conf.eth0.rp_filter = 1\n")
     assert (found.effective("eth0"), found.effective("eth2")) == (2, None)
-    assert found.missing == ("eth2",)
 
 
 def test_a_plan_of_modules_tells_what_is_configured() -> None:
     document: dict[str, Any] = plan.document(world_at("f"))
     found = parse_plan(json.dumps(document))
     assert "initialization" in found.configured["module.vm.proxmox_virtual_environment_vm.this"]
-    assert [change.actions for change in found.changes] == [("update",), ("no-op",)]
+    assert [each.change.actions for each in found.changes] == [("update",), ("no-op",)]
     with pytest.raises(Misread, match="format_version"):
         parse_plan(json.dumps(document | {"format_version": "2.0"}))
     with pytest.raises(Misread, match="no plan"):

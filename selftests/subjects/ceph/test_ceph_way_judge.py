@@ -12,13 +12,15 @@ from rke2_acceptance.asking.answers import Unknown
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.statements import Statement
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.subjects.ceph.network import address_claims_judge as claims
-from rke2_acceptance.subjects.ceph.network import monitors_judge as reach
-from rke2_acceptance.subjects.ceph.network import routes_judge as routing
+from rke2_acceptance.subjects.ceph.network.address_claims import (
+    allocated_as_said,
+    allocation,
+    can_hear,
+)
 from rke2_acceptance.subjects.ceph.network.ceph_routing import Flip, Switch
-from rke2_acceptance.subjects.ceph.network.hop_lines import parse_traceroute
-from rke2_acceptance.subjects.ceph.network.hops import Trace
-from rke2_acceptance.subjects.ceph.network.ping import Echo, Sized
+from rke2_acceptance.subjects.ceph.network.hops import Trace, parse_traceroute, through_the_gateway
+from rke2_acceptance.subjects.ceph.network.leg import way_is_right
+from rke2_acceptance.subjects.ceph.network.ping import Echo, Sized, all_answer, largest_fit
 from rke2_acceptance.subjects.ceph.network.routes import (
     Interface,
     NoRoute,
@@ -27,7 +29,7 @@ from rke2_acceptance.subjects.ceph.network.routes import (
     parse_interfaces,
     parse_routes,
 )
-from rke2_acceptance.subjects.ceph.network.rp_filter import Drops, Filters
+from rke2_acceptance.subjects.ceph.network.rp_filter import Drops, Filters, nothing_filtered
 from rke2_acceptance.subjects.nodes.network import Ping
 from selftests.subjects.deciding import verdict_of
 from selftests.subjects.world import ROOT
@@ -68,22 +70,22 @@ FULL = Ping(str(MONITOR), 1, 3, 0, "100", remarks="ping: sendmsg: No buffer spac
 def test_mtu(fitting: Any, too_long: Any, verdict: str) -> None:
     seen = [Sized(node.name, str(MONITOR), GOOD, LONG) for node in CLUSTER.nodes[1:]]
     seen.append(Sized(CLUSTER.nodes[0].name, str(MONITOR), fitting, too_long))
-    assert verdict_of(lambda: reach.largest_fit(seen, CLUSTER)) == verdict
+    assert verdict_of(lambda: largest_fit(seen, CLUSTER)) == verdict
 
 
 def test_a_smaller_mtu_is_told_with_what_remembers_it() -> None:
     seen = [Sized(node.name, str(MONITOR), FRAG, LONG) for node in CLUSTER.nodes]
-    (first, *_) = reach.largest_fit(seen, CLUSTER)
+    (first, *_) = largest_fit(seen, CLUSTER)
     assert "too long for the way, which takes 1400 bytes at most" in first
     assert "`sudo ip route flush cache`" in first
 
 
 def test_a_node_that_was_not_asked_is_not_passed_over() -> None:
     seen = [Echo(node.name, str(MONITOR), GOOD) for node in CLUSTER.nodes]
-    assert reach.all_answer(seen, CLUSTER) == ()
+    assert all_answer(seen, CLUSTER) == ()
     for some in (seen[1:], []):
         with pytest.raises(Undecided):
-            reach.all_answer(some, CLUSTER)
+            all_answer(some, CLUSTER)
 
 
 def route(text: str) -> Route:
@@ -130,7 +132,7 @@ def test_trace(text: str | Unknown, way: Any, verdict: str) -> None:
         Paths(node.name, (), {MONITOR: way if node.name == first else THROUGH})
         for node in CLUSTER.nodes
     ]
-    judge = reach.through_the_gateway
+    judge = through_the_gateway
     assert verdict_of(lambda: judge(seen, ways, INTERFACES, CLUSTER)) == verdict
 
 
@@ -154,7 +156,7 @@ def test_the_leg(text: str | None, verdict: str) -> None:
     ways |= {node.address: route(to % (node.address, "eth0", GATEWAY)) for node in CLUSTER.nodes}
     table = Unknown("not asked") if text is None else parse_routes(text)
     paths = Paths("wetopi-natgw01", table, ways)
-    assert verdict_of(lambda: routing.way_is_right(paths, INTERFACES, FLIP, CLUSTER)) == verdict
+    assert verdict_of(lambda: way_is_right(paths, INTERFACES, FLIP, CLUSTER)) == verdict
 
 
 @pytest.mark.parametrize(
@@ -172,11 +174,11 @@ def test_the_leg(text: str | None, verdict: str) -> None:
 )
 def test_the_filter(before: int, after: int, at_rest: int | None, ping: Ping, verdict: str) -> None:
     echoes = tuple(Echo(node.name, str(MONITOR), ping) for node in CLUSTER.nodes)
-    filters = Filters({"all": 0, "eth0": 1, "eth2": 2}, ())
-    judge = routing.nothing_filtered
+    filters = Filters({"all": 0, "eth0": 1, "eth2": 2})
+    judge = nothing_filtered
     drops = Drops(before, after, echoes, at_rest)
     assert verdict_of(lambda: judge(drops, filters, CLUSTER)) == verdict
-    missing = Filters({"all": 1, "eth0": 1}, ("eth2",))
+    missing = Filters({"all": 1, "eth0": 1})
     assert verdict_of(lambda: judge(Drops(7, 7, echoes), missing, CLUSTER)) == "UNKNOWN"
 
 
@@ -194,12 +196,12 @@ def test_the_filter(before: int, after: int, at_rest: int | None, ping: Ping, ve
 def test_the_stated_address(text: str, address: IPv4Address | None) -> None:
     statement = Statement("F1.a", text, "Ana", "2026-08-30T03:10:00Z")
     if address:
-        assert routing.allocation(statement, CLUSTER) == address
-        assert not routing.allocated_as_said(address, FLIP)
-        assert routing.allocated_as_said(IPv4Address("192.168.96.99"), FLIP)
+        assert allocation(statement, CLUSTER) == address
+        assert not allocated_as_said(address, FLIP)
+        assert allocated_as_said(IPv4Address("192.168.96.99"), FLIP)
     else:
         with pytest.raises(Undecided):
-            routing.allocation(statement, CLUSTER)
+            allocation(statement, CLUSTER)
 
 
 @pytest.mark.parametrize(
@@ -213,4 +215,4 @@ def test_silence_on_a_leg_without_a_link_says_nothing(flags: list[str], verdict:
     told = [{"ifname": "eth2", "flags": flags, "addr_info": []}]
     (leg,) = parse_interfaces(json.dumps(told))
     assert leg.up
-    assert verdict_of(lambda: claims.can_hear(leg) or ()) == verdict
+    assert verdict_of(lambda: can_hear(leg) or ()) == verdict

@@ -7,9 +7,14 @@ import pytest
 from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.asking.kube.pod_logs import PodLog, parse_log
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.subjects.ceph.csi.logs_judge import counts, unresolved
-from rke2_acceptance.subjects.ceph.csi.settings import FILES, Settings, parse_tracked, parse_user
-from rke2_acceptance.subjects.ceph.csi.settings_judge import filled_in
+from rke2_acceptance.subjects.ceph.csi.logs import counts, unresolved
+from rke2_acceptance.subjects.ceph.csi.settings import (
+    FILES,
+    Settings,
+    filled_in,
+    parse_tracked,
+    parse_user,
+)
 
 OURS = ("claim-1", "pvc-1111", "csi-vol-2222")
 GOOD = "I0830 03:00:02.000000       1 utils.go:1] GRPC response: {} pvc-1111"

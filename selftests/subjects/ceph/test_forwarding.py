@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from rke2_acceptance.inventory.file import load
-from rke2_acceptance.subjects.ceph.network.forwarding_judge import accepts_both_ways
+from rke2_acceptance.subjects.ceph.network.forwarding import accepts_both_ways
 from rke2_acceptance.subjects.ceph.network.nftables import Ruleset, parse_ruleset
 from rke2_acceptance.subjects.ceph.network.routes import Interface
 from selftests.subjects.deciding import verdict_of

@@ -9,7 +9,7 @@ import pytest
 
 from rke2_acceptance.lab.api import kinds
 from rke2_acceptance.lab.model.phase import Phase
-from rke2_acceptance.subjects.ceph.csi.claimed import CLAIMED
+from rke2_acceptance.subjects.ceph.csi.volumes import CLAIMED
 from selftests.drills.killed import lab_and_runners
 from selftests.drills.runners import Kill
 
@@ -147,7 +147,7 @@ def test_a_volume_that_is_retained_is_told_by_every_run_until_it_is_gone(tmp_pat
         for _ in range(2):
             text = " ".join(runners.run("--gate=E.3").text.split())
             assert f"note: dead run {dead}: PersistentVolume `pvc-" in text
-            assert "its reclaim policy is Retain; remove it by hand: kubectl delete pv pvc-" in text
+            assert "its reclaim policy is Retain; next: kubectl delete pv pvc-" in text
         assert seen(lab, OURS) == {"PersistentVolume"}
 
         def delete() -> None:

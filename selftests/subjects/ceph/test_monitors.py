@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from rke2_acceptance.subjects.ceph.csi.settings import Settings, parse_tracked
-from rke2_acceptance.subjects.ceph.csi.settings_judge import names_the_monitors
+from rke2_acceptance.subjects.ceph.csi.settings import Settings, names_the_monitors, parse_tracked
 from selftests.subjects.world import wetopi
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from rke2_acceptance.asking.answers import Unknown
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.subjects.ceph.network.nat_judge import nat_only_to_the_wan
+from rke2_acceptance.subjects.ceph.network.nat import nat_only_to_the_wan
 from rke2_acceptance.subjects.ceph.network.nftables import Ruleset, parse_ruleset
 from rke2_acceptance.subjects.ceph.network.routes import Paths, parse_routes
 from selftests.subjects.ceph.test_forwarding import CLUSTER, LAN, SADDR, match, target

@@ -17,12 +17,11 @@ from rke2_acceptance.asking.kube.pod_logs import PodLog, parse_log
 from rke2_acceptance.asking.requests import HostCommand
 from rke2_acceptance.inventory.cluster import ProxmoxNode
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.subjects.ceph.csi.logs_judge import counts, unresolved
+from rke2_acceptance.subjects.ceph.csi.logs import counts, unresolved
 from rke2_acceptance.subjects.ceph.csi.mounted import Device, device_at
 from rke2_acceptance.subjects.ceph.csi.rbd import Rbd, parse_images, parse_trash
 from rke2_acceptance.subjects.ceph.csi.settings import parse_tracked, parse_user
-from rke2_acceptance.subjects.ceph.csi.storage_class import parse_class
-from rke2_acceptance.subjects.ceph.csi.storage_class_judge import facts, is_as_designed
+from rke2_acceptance.subjects.ceph.csi.storage_class import facts, is_as_designed, parse_class
 from rke2_acceptance.subjects.ceph.csi.volumes import parse_claim, parse_volume, parse_volumes
 from selftests.subjects.damage import AnyAnswer, quick
 from selftests.subjects.world import World, wetopi
@@ -155,10 +154,10 @@ def test_volumes_of_any_driver_are_listed_with_the_namespace_of_their_claim() ->
         ({}, ""),
         ({"allowVolumeExpansion": None}, None),
         ({"allowVolumeExpansion": False}, "allowVolumeExpansion is not true"),
-        ({"provisioner": "cephfs.csi.ceph.com"}, "expected rbd.csi.ceph.com"),
-        ({"provisioner": "x.rbd.csi.ceph.com"}, "expected rbd.csi.ceph.com"),
+        ({"provisioner": "cephfs.csi.ceph.com"}, "must be rbd.csi.ceph.com"),
+        ({"provisioner": "x.rbd.csi.ceph.com"}, "must be rbd.csi.ceph.com"),
         ({"reclaimPolicy": "Retain"}, "images stay"),
-        ({"parameters": {**CLASS["parameters"], "pool": "kubernetes2"}}, "expected kubernetes"),  # type: ignore[dict-item]
+        ({"parameters": {**CLASS["parameters"], "pool": "kubernetes2"}}, "must be kubernetes"),  # type: ignore[dict-item]
         ({"parameters": {**CLASS["parameters"], "clusterID": "<id>"}}, "clusterID is"),  # type: ignore[dict-item]
         ({"parameters": {}}, "its node-stage Secret is"),
     ],

@@ -12,10 +12,10 @@ from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.statements import Statement
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.lab.subjects.ceph import plan
-from rke2_acceptance.subjects.ceph.tofu.attributes import at, known, without
+from rke2_acceptance.subjects.ceph.tofu.attributes import at, certain, without
 from rke2_acceptance.subjects.ceph.tofu.changes import names_the_plan, told
+from rke2_acceptance.subjects.ceph.tofu.new_nic import adds_one_nic
 from rke2_acceptance.subjects.ceph.tofu.plan import Plan, parse_plan
-from rke2_acceptance.subjects.ceph.tofu.plan_judge import adds_one_nic
 from selftests.lab.world import world_at
 from selftests.subjects.deciding import verdict_of
 from selftests.subjects.world import ROOT
@@ -34,9 +34,7 @@ def judged(change: Callable[[dict[str, Any]], None] = lambda _: None) -> Plan:
 
 
 def read(text: str) -> Plan:
-    found = parse_plan(text)
-    fields = (found.errored, found.changes, found.drift, found.variables, found.configured)
-    return Plan("ops01:leg.tfplan", SHA, *fields)
+    return parse_plan(text, "ops01:leg.tfplan", SHA)
 
 
 def gateway(document: dict[str, Any]) -> dict[str, Any]:
@@ -61,7 +59,7 @@ def test_the_plan_of_the_leg() -> None:
         ("replaces", "is not updated in place"),
         ("first-nic", "NIC 0 of the gateway does not stay as it is"),
         ("two-nics", "would have 4"),
-        ("firewall", "`firewall` of the new NIC is `True`, expected `false`"),
+        ("firewall", "`firewall` of the new NIC is `True`, must be `false`"),
         ("more-memory", "also changes `memory`"),
         ("drifted", "`network_device` drifted"),
         ("other-address", "192.168.69.31/20 is not a free one"),
@@ -91,8 +89,8 @@ def test_an_address_that_was_not_stated_fails() -> None:
 @pytest.mark.parametrize(
     ("change", "says"),
     [
-        (lambda d: d.update(errored=True), "incomplete: planning ended with an error"),
-        (lambda d: d.update(complete=False), "incomplete: .* left changes for later"),
+        (lambda d: d.update(errored=True), "incomplete .planning ended with an error"),
+        (lambda d: d.update(complete=False), "incomplete .* left changes for later"),
         (lambda d: d.update(deferred_changes=[{"reason": "resource_config_unknown"}]),
          r"left changes for later \(deferred\)"),
         (lambda d: d.update(resource_changes=[]), "speaks 0 times"),
@@ -281,4 +279,4 @@ def test_reaching_into_attributes() -> None:
     assert at(tree, ("c", "1", "d")) == 2
     assert at({"a": True}, ("a", "b")) is True
     assert without(tree, ("a", "b")) == {"a": [{}], "c": tree["c"]}
-    assert known({"x": 1, "y": None, "z": 2}, {"z": True}) == {"x": 1}
+    assert certain({"x": 1, "y": None, "z": 2}, {"z": True}) == {"x": 1}

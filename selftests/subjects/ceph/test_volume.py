@@ -9,8 +9,8 @@ import pytest
 from rke2_acceptance.asking.findings import message
 from rke2_acceptance.asking.requests import KubeGet, Response
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.subjects.ceph.csi.claimed import CLAIMED
 from rke2_acceptance.subjects.ceph.csi.volume_life import VolumeLife
+from rke2_acceptance.subjects.ceph.csi.volumes import CLAIMED
 from selftests.short_lived.cluster import RUN, running
 from selftests.subjects.ceph.ceph import CephApi, driver
 from selftests.subjects.world import AT
@@ -74,7 +74,7 @@ OF_ANOTHER = {"claimRef": {"name": "x", "namespace": "x", "uid": "another"}}
 @pytest.mark.parametrize(
     ("api", "at", "verdict", "says"),
     [
-        (CephApi(provisions=False), "bound", "FAIL", "is Pending after 60 s, expected Bound"),
+        (CephApi(provisions=False), "bound", "FAIL", "is Pending after 60 s, must be Bound"),
         (CephApi(of=OF_ANOTHER), "bound", "UNKNOWN", "not the RBD image of claim"),
         (CephApi(of={"csi": {"driver": "nfs.csi.k8s.io"}}), "bound", "UNKNOWN", "not the RBD"),
         (CephApi(notes=CHOSEN), "bound", "UNKNOWN", "a volume that was there before it"),
@@ -136,7 +136,7 @@ def test_a_volume_that_is_retained_is_told_when_the_life_is_cut_short() -> None:
     at, verdict, text = lived(api)
     assert (at, verdict) == ("c", "FAIL")
     assert "THEN PersistentVolume `pvc-" in text
-    assert "its reclaim policy is Retain; remove it by hand: kubectl delete pv pvc-" in text
+    assert "its reclaim policy is Retain; next: kubectl delete pv pvc-" in text
     assert "rbd rm kubernetes/csi-vol-" in text
     assert api.states(CLAIMED) == ["sending", "failed"]
     # Nobody waits for what nobody does.

@@ -1,0 +1,203 @@
+"""A saved plan adds one NIC to the gateway, and does nothing else (F0.plan)."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Any, Final
+
+from rke2_acceptance.asking.answers import Unknown, excerpt
+from rke2_acceptance.asking.findings import Finding, Findings
+from rke2_acceptance.inventory.text import shown
+from rke2_acceptance.subjects.ceph.notes import Notes, weigh
+from rke2_acceptance.subjects.ceph.site import ceph_network, gateway_of, named
+from rke2_acceptance.subjects.ceph.tofu.attributes import allocated, at, certain, marked
+from rke2_acceptance.subjects.ceph.tofu.changes import differing, grown
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+    from ipaddress import IPv4Interface, IPv4Network
+
+    from rke2_acceptance.inventory.cluster import Cluster, Gateway, Tofu
+    from rke2_acceptance.subjects.ceph.tofu.plan import Change, Plan, Resource
+
+_SHOWN: Final = 8
+
+
+def adds_one_nic(plan: Plan, cluster: Cluster, earlier: str | None) -> Findings:
+    """Only the gateway is updated, in place, by one NIC: with the address that F1.a has, if any."""
+    tofu, gateway = named(cluster.tofu, "tofu:", cluster), gateway_of(cluster)
+    network, mine = ceph_network(cluster), plan.of(tofu.resource)
+    key = f"`tofu: {{resource: …}}` of {cluster.source}"
+    notes = list(_elsewhere(plan, tofu.resource))
+    if plan.errored:
+        why = "planning ended with an error, or left changes for later (deferred)"
+        look = f"plan all of {plan.place} again"
+        notes.append(Unknown(Finding("the plan is incomplete", rows=[why], look=look)))
+    if len(mine) != 1:
+        seen = f"the plan speaks {len(mine)} times of {excerpt(tofu.resource)}"
+        look = _candidates(plan, gateway, key, absent=not mine)
+        notes.append(Unknown(Finding(seen, right="must be once", rows=[plan.place], look=look)))
+    elif why := _another_vm(mine[0], gateway):
+        seen = f"{excerpt(tofu.resource)} is not the gateway"
+        notes.append(Unknown(Finding(seen, rows=[why], look=f"correct {key}")))
+    else:
+        addresses = allocated(plan.variables, gateway.name, tofu.bridge)
+        notes += _update(mine[0], tofu, {str(each) for each in addresses})
+        notes += _address(addresses, network, cluster, earlier)
+        notes += _drift(plan, tofu)
+    return weigh(notes, look="do not apply; find out why, and plan again with -out")
+
+
+def _elsewhere(plan: Plan, gateway: str) -> Notes:
+    """What is planned beside the gateway's update, whatever the gateway's address is."""
+    others = []
+    for each in (each for each in plan.changes if each.mode != "data"):
+        actions = each.change.actions
+        what = f"{excerpt(each.address)} ({shown('/'.join(actions), 80)})"
+        if each.change.importing is not None:
+            yield f"the plan imports {excerpt(each.address)}"
+        if {"delete", "forget"} & set(actions):
+            yield f"the plan destroys, replaces or forgets {what}"
+        elif not each.change.idle and each.address != gateway:
+            others.append((actions, what))
+    # Without the gateway's address in the plan, one update may be its own: nobody knows.
+    if plan.of(gateway) or [actions for actions, _ in others] != [("update",)]:
+        yield from (f"the plan also changes {what}" for _, what in others)
+
+
+def _another_vm(change: Change, gateway: Gateway) -> str:
+    """Why that resource is not the gateway's VM, by its own attributes; empty if none says so."""
+    about = change.before or change.after or {}
+    number, name = about.get("vm_id"), about.get("name")
+    if gateway.vm and isinstance(number, int):
+        # The number says it all: a VM may have another name there.
+        same = number == gateway.vm.vm_id
+        return "" if same else f"its vm_id is {number}, the gateway's is {gateway.vm.vm_id}"
+    if isinstance(name, str) and name and name != gateway.name:
+        return f"its name is {excerpt(name)}, the gateway's is {gateway.name}"
+    return ""
+
+
+def _candidates(plan: Plan, gateway: Gateway, key: str, *, absent: bool) -> str:
+    """What the plan has instead of the gateway, and what to correct in the inventory."""
+    managed = [each for each in plan.changes if each.mode == "managed"]
+    likely = [each.address for each in managed if _may_be(each, gateway)]
+    if len(set(likely)) == 1 and absent:
+        return f"{excerpt(likely[0])} looks like the gateway: if it is, set {key} to that address"
+    names = likely or [each.address for each in managed]
+    more = f" and {len(names) - _SHOWN} more" if names[_SHOWN:] else ""
+    return (
+        f"it speaks of {_listed(names[:_SHOWN]) or 'no managed resource'}{more}: compare "
+        f"`tofu state list` with {key}, and plan without -refresh-only and -target"
+    )
+
+
+def _may_be(resource: Resource, gateway: Gateway) -> bool:
+    about = resource.change.before or resource.change.after or {}
+    return not _another_vm(resource.change, gateway) and bool(
+        about.get("name") == gateway.name
+        or (gateway.vm and about.get("vm_id") == gateway.vm.vm_id)
+        or re.search(rf"(?<![\w-]){re.escape(gateway.name)}(?![\w-])", resource.address)
+    )
+
+
+def _update(change: Change, tofu: Tofu, addresses: set[str]) -> Notes:
+    """The gateway is updated in place, and gets one NIC and nothing else."""
+    before, after = at(change.before, tofu.nics), at(change.after, tofu.nics)
+    unknown = at(change.after_unknown, tofu.nics)
+    if change.idle:
+        yield f"the plan adds no NIC: it does not change {excerpt(tofu.resource)}"
+    elif change.actions != ("update",) or change.before is None or change.after is None:
+        yield f"{excerpt(tofu.resource)} is not updated in place"
+    elif not isinstance(before, list) or not (unknown is True or isinstance(after, list)):
+        # What else differs may be the NICs themselves, so that nothing speaks against the plan.
+        seen = f"the gateway has no list of NICs at `{'.'.join(tofu.nics)}`"
+        yield Unknown(Finding(seen, look="check the inventory's `tofu:`"))
+    else:
+        if unknown is True:
+            yield _after_apply("which NICs the gateway gets")
+        else:
+            yield from _nics(before, marked(after, unknown), tofu, addresses)
+        if (more := grown(change, tofu)) is not None and addresses != {more}:
+            seen = f"cloud-init's {'.'.join(tofu.ip_config)} changes"
+            yield Finding(seen, right="may only gain the allocated address")
+        if rest := differing(change, tofu.nics, tofu.ip_config):
+            yield f"the update also changes {_listed(rest)} of the gateway"
+
+
+def _nics(before: list[Any], after: list[Any], tofu: Tofu, addresses: set[str]) -> Notes:
+    """The list of NICs is the old one and one more entry."""
+    if len(after) != len(before) + 1:
+        seen = f"the gateway has {len(before)} NICs and would have {len(after)}"
+        yield Finding(seen, right=f"must be {len(before) + 1}")
+        return
+    for number, (kept, mark) in enumerate(after[:-1]):
+        nic = f"NIC {number} of the gateway"
+        if mark is True:
+            yield _after_apply(nic)
+        elif certain(before[number], mark) != certain(kept, mark):
+            yield Finding(f"{nic} does not stay as it is", right="the new one must come last")
+    new, mark = after[-1]
+    if not isinstance(new, dict) or mark is True:
+        yield _after_apply("the new NIC")
+        return
+    for name, wanted in (("bridge", tofu.bridge), ("firewall", False)):
+        if isinstance(mark, dict) and mark.get(name) is True:
+            yield _after_apply(f"`{name}` of the new NIC")
+        elif new.get(name) != wanted:
+            seen = f"`{name}` of the new NIC is {excerpt(str(new.get(name)))}"
+            yield Finding(seen, right=f"must be `{str(wanted).lower()}`")
+    if (stated := new.get("ipv4_address")) is not None and str(stated) not in addresses:
+        yield f"the new NIC has the address {excerpt(str(stated))}, not the allocated one"
+
+
+def _address(
+    addresses: Sequence[IPv4Interface], network: IPv4Network, cluster: Cluster, earlier: str | None
+) -> Notes:
+    """The address in the plan's variables is one that can be the gateway's."""
+    if len(addresses) != 1:
+        names = ", ".join(map(str, addresses)) or "none"
+        seen = f"the plan's variables name {names} as the new NIC's address"
+        yield Unknown(Finding(seen, right="must be one", look="the reviewed tfvars"))
+        return
+    (address,) = addresses
+    monitors = cluster.ceph.monitors if cluster.ceph else ()
+    taken = {network.network_address, network.broadcast_address, *monitors}
+    if address.network != network or address.ip in taken:
+        yield f"the new NIC's address {address} is not a free one of {network}"
+    if earlier and earlier != str(address.ip):
+        yield f"the new NIC's address is {address}, but {earlier} was stated as allocated"
+
+
+def _drift(plan: Plan, tofu: Tofu) -> Notes:
+    """Drift of what the configuration sets on the gateway; other drift is only recorded."""
+    configured = plan.configured.get(re.sub(r"\[[^\]]*\]", "", tofu.resource))
+    # Blocks that the configuration makes with `dynamic` do not stand in the plan.
+    set_there = {*(configured or ()), *tofu.nics[:1], *tofu.ip_config[:1]}
+    for change in (each.change for each in plan.drift if each.address == tofu.resource):
+        if "delete" in change.actions:
+            yield "the gateway is not as it was left: it is gone"
+            continue
+        drifted = set(differing(change))
+        if ours := sorted(drifted & set_there):
+            yield f"the gateway is not as it was left: {_listed(ours)} drifted"
+        rest = sorted(drifted - set_there)
+        if unclear := [name for name in rest if configured is None or _may_be_blocks(change, name)]:
+            why = "the plan does not tell whether its configuration sets that"
+            yield Unknown(Finding(f"{_listed(unclear)} of the gateway drifted", rows=[why]))
+
+
+def _may_be_blocks(change: Change, name: str) -> bool:
+    """Whether an attribute holds objects, as blocks are shown."""
+    values = [(change.before or {}).get(name), (change.after or {}).get(name)]
+    return any(
+        isinstance(each, list) and any(isinstance(one, dict) for one in each) for each in values
+    )
+
+
+def _after_apply(what: str) -> Unknown:
+    return Unknown(Finding(f"{what} is known after the apply only"))
+
+
+def _listed(names: Iterable[str]) -> str:
+    return ", ".join(map(excerpt, names))

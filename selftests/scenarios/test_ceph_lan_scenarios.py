@@ -1,10 +1,7 @@
 """The plan of the gateway's leg and the way to Ceph are judged as each scenario says (F0, F1)."""
 
-from __future__ import annotations
-
 import json
 import shutil
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -13,11 +10,6 @@ from rke2_acceptance.lab.scenario import load
 from selftests.passed import pass_all_before
 from selftests.scenarios.comparing import cases, compare, expected
 from selftests.scenarios.replay import SCENARIOS, replay
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from rke2_acceptance.gates.gate import Gate
 
 FILES = sorted((SCENARIOS / "ceph-lan").glob("*.yaml"))
 GATES = [*phase_f.GATES, *f1.GATES]
@@ -46,7 +38,7 @@ SAYS = {
 
 
 @pytest.fixture(scope="module")
-def passed(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def passed(tmp_path_factory):
     """Reports in which everything before F was passed, and the plan was judged."""
     reports = tmp_path_factory.mktemp("passed")
     pass_all_before(reports, Phase.F)
@@ -55,7 +47,7 @@ def passed(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return reports
 
 
-def statements(reports: Path) -> list[str]:
+def statements(reports):
     """What a named human says: the plan by its SHA-256, the address, the return route."""
     lines = (reports / "lab" / "apply-log.jsonl").read_text().splitlines()
     facts = [line["facts"] for line in map(json.loads, lines) if line.get("gate") == "F0.plan"]
@@ -68,7 +60,7 @@ def statements(reports: Path) -> list[str]:
 
 
 @pytest.mark.parametrize("path", cases(FILES))
-def test_scenario(path: Path, passed: Path, tmp_path: Path) -> None:
+def test_scenario(path, passed, tmp_path):
     scenario = load(path)
     reports = shutil.copytree(passed, tmp_path / "reports")
     gates = [gate.id for gate in phase_f.GATES] if path.stem.startswith("plan-") else IDS
@@ -81,7 +73,7 @@ def test_scenario(path: Path, passed: Path, tmp_path: Path) -> None:
         assert SAYS.get((path.stem, gate), "") in run.verdicts[gate][1]
 
 
-def test_secrets_of_the_plan_stay_in_the_plan(passed: Path) -> None:
+def test_secrets_of_the_plan_stay_in_the_plan(passed):
     """The variables hold the password of Proxmox."""
     for path in passed.rglob("*"):
         if path.is_file() and ".lab" not in path.parts:
@@ -90,7 +82,7 @@ def test_secrets_of_the_plan_stay_in_the_plan(passed: Path) -> None:
 
 @pytest.mark.parametrize("gate", GATES, ids=lambda gate: gate.id)
 @pytest.mark.parametrize("verdict", ["PASS", "FAIL", "UNKNOWN", "BLOCKED"])
-def test_every_gate_has_a_scenario_for_each_verdict(gate: Gate, verdict: str) -> None:
+def test_every_gate_has_a_scenario_for_each_verdict(gate, verdict):
     wanted = "ATTESTED" if gate.attested and verdict == "PASS" else verdict
     if verdict == "FAIL" and gate.id in {"F0.apply", "F1.b"}:
         # Nothing is measured there.

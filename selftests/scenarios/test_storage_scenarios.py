@@ -1,10 +1,7 @@
 """Phase F2 ends as each scenario says: how Secrets are kept, and the life of a volume."""
 
-from __future__ import annotations
-
 import json
 import shutil
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -16,9 +13,6 @@ from selftests.passed import pass_all_before, pass_also
 from selftests.scenarios.comparing import cases, compare, in_turn
 from selftests.scenarios.replay import SCENARIOS, replay
 
-if TYPE_CHECKING:
-    from pathlib import Path
-
 FILES = sorted((SCENARIOS / "storage").glob("*.yaml"))
 IDS = [gate.id for gate in GATES]
 STATED = (
@@ -28,7 +22,7 @@ STATED = (
 
 
 @pytest.fixture(scope="module")
-def passed_w(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def passed_w(tmp_path_factory):
     """Reports in which everything before F was passed."""
     reports = tmp_path_factory.mktemp("passed-w")
     pass_all_before(reports, Phase.F)
@@ -36,7 +30,7 @@ def passed_w(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return reports
 
 
-def namespaces_left(reports: Path) -> set[str]:
+def namespaces_left(reports):
     """The namespaces that were made and not seen gone."""
     log = (reports / "lab" / "apply-log.jsonl").read_text().splitlines()
     steps = [line for line in map(json.loads, log) if line.get("state") == "done"]
@@ -48,7 +42,7 @@ def namespaces_left(reports: Path) -> set[str]:
 
 
 @pytest.mark.parametrize("path", cases(FILES))
-def test_scenario(path: Path, passed_w: Path, tmp_path: Path) -> None:
+def test_scenario(path, passed_w, tmp_path):
     scenario = load(path)
     reports = shutil.copytree(passed_w, tmp_path / "reports")
     run = replay(reports, path, "", f"--gate={','.join(IDS)}", *STATED)
@@ -59,5 +53,5 @@ def test_scenario(path: Path, passed_w: Path, tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("gate", IDS)
 @pytest.mark.parametrize("verdict", ["FAIL", "UNKNOWN"])
-def test_every_gate_has_a_scenario_for_each_verdict(gate: str, verdict: str) -> None:
+def test_every_gate_has_a_scenario_for_each_verdict(gate, verdict):
     assert any(load(path).expect.get(gate) == verdict for path in FILES)

@@ -1,10 +1,7 @@
 """Whatever stands in a plan or in a ruleset, its judgement is a verdict."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
-from typing import Any
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -15,7 +12,7 @@ from rke2_acceptance.lab.subjects.ceph.network import CephLan
 from rke2_acceptance.lab.subjects.ceph.nft import tables
 from rke2_acceptance.subjects.ceph.network.forwarding import accepts_both_ways
 from rke2_acceptance.subjects.ceph.network.nat import nat_only_to_the_wan
-from rke2_acceptance.subjects.ceph.network.nftables import Ruleset, parse_ruleset
+from rke2_acceptance.subjects.ceph.network.nftables import parse_ruleset
 from rke2_acceptance.subjects.ceph.network.routes import Paths, parse_routes
 from rke2_acceptance.subjects.ceph.tofu.changes import told
 from rke2_acceptance.subjects.ceph.tofu.new_nic import adds_one_nic
@@ -60,14 +57,14 @@ RULES["nftables"] += inward({"vmap": {"key": TOGETHER, "data": "@disp"}}, target
 TABLE = parse_routes('[{"dst":"default","gateway":"203.0.113.1","dev":"eth1","flags":[]}]')
 
 
-def elsewhere(data: st.DataObject, document: dict[str, Any]) -> str:
+def elsewhere(data, document):
     place = data.draw(st.sampled_from(places(document)))
     return json.dumps(replaced(document, place, data.draw(VALUES)))
 
 
 @settings(max_examples=150, deadline=None)
 @given(data=st.data())
-def test_any_plan(data: st.DataObject) -> None:
+def test_any_plan(data):
     with suppress(Misread):
         found = read(elsewhere(data, PLAN))
         assert verdict_of(lambda: adds_one_nic(found, CLUSTER, None))
@@ -76,9 +73,9 @@ def test_any_plan(data: st.DataObject) -> None:
 
 @settings(max_examples=150, deadline=None)
 @given(data=st.data())
-def test_any_ruleset(data: st.DataObject) -> None:
+def test_any_ruleset(data):
     with suppress(Misread):
-        rules: Ruleset = parse_ruleset(elsewhere(data, RULES))
+        rules = parse_ruleset(elsewhere(data, RULES))
         assert verdict_of(lambda: accepts_both_ways(rules, INTERFACES, CLUSTER))
         paths = Paths("wetopi-natgw01", TABLE, {})
         assert verdict_of(lambda: nat_only_to_the_wan(rules, paths, CLUSTER))

@@ -1,17 +1,14 @@
 """Whatever gateway and nodes tell of their ways is read or refused, and judged without error."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
 
 from hypothesis import given
 from hypothesis import strategies as st
 
 from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.subjects.ceph.network.address_claims import parse_replies
-from rke2_acceptance.subjects.ceph.network.ceph_routing import Flip, parse_switch
+from rke2_acceptance.subjects.ceph.network.ceph_routing import parse_switch
 from rke2_acceptance.subjects.ceph.network.leg import networks_disjoint, way_is_right
 from rke2_acceptance.subjects.ceph.network.routes import (
     Paths,
@@ -23,10 +20,6 @@ from rke2_acceptance.subjects.ceph.network.rp_filter import parse_counter, parse
 from selftests.subjects.ceph.test_ceph_way_judge import CLUSTER, FLIP, INTERFACES, MONITOR, OWN
 from selftests.subjects.damage import VALUES, AnyAnswer, quick
 from selftests.subjects.deciding import verdict_of
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from ipaddress import IPv4Address
 
 GATEWAY = [
     {"dst": "default", "gateway": "203.0.113.1", "dev": "eth1", "flags": []},
@@ -50,20 +43,20 @@ ARPING = "Unicast reply from 192.168.96.31 [BC:24:11:00:00:01] 0.6ms\nReceived 1
 SWITCH = "natgw_ceph_routing_enabled: true\nnatgw_ceph_address: 192.168.96.31  # VLAN 2\n"
 
 
-def judged(gateway: str, node: str, way: str) -> tuple[str, str]:
+def judged(gateway, node, way):
     """The verdicts on F1.gw and F1.f with these tables and this way."""
     addresses = [MONITOR, *(each.address for each in CLUSTER.nodes)]
-    ways: dict[IPv4Address, Any] = dict.fromkeys(addresses, parse_way(way))
+    ways = dict.fromkeys(addresses, parse_way(way))
     own = Paths("wetopi-natgw01", parse_routes(gateway), ways)
     others = [Paths(each.name, parse_routes(node), ways) for each in CLUSTER.nodes]
-    flip: Flip = FLIP
+    flip = FLIP
     return (
         verdict_of(lambda: way_is_right(own, INTERFACES, flip, CLUSTER)),
         verdict_of(lambda: networks_disjoint(others, own, INTERFACES, CLUSTER)),
     )
 
 
-SAMPLES: dict[str, tuple[Callable[[str], object], str]] = {
+SAMPLES = {
     "gateway": (lambda text: judged(text, json.dumps(NODE), json.dumps(WAY)), json.dumps(GATEWAY)),
     "node": (lambda text: judged(json.dumps(GATEWAY), text, json.dumps(WAY)), json.dumps(NODE)),
     "way": (lambda text: judged(json.dumps(GATEWAY), json.dumps(NODE), text), json.dumps(WAY)),
@@ -75,7 +68,7 @@ SAMPLES: dict[str, tuple[Callable[[str], object], str]] = {
 }
 
 
-def test_every_sample_is_understood() -> None:
+def test_every_sample_is_understood():
     for read, text in SAMPLES.values():
         read(text)
     assert judged(*(json.dumps(each) for each in (GATEWAY, NODE, WAY))) == ("FAIL", "PASS")
@@ -87,7 +80,7 @@ class TestAnyAnswer(AnyAnswer):
 
 @quick
 @given(networks=st.lists(st.sampled_from(["192.168.96.0/20", "192.168.0.0/16", "192.168.97.5"])))
-def test_no_route_into_cephs_network_is_passed_over(networks: list[str]) -> None:
+def test_no_route_into_cephs_network_is_passed_over(networks):
     """Whatever its length: one that is not the gateway's leg, and not through it, is found."""
     routes = [*NODE, *({"dst": each, "dev": "docker0", "flags": []} for each in networks)]
     found = judged(json.dumps(GATEWAY), json.dumps(routes), json.dumps(WAY))
@@ -96,6 +89,6 @@ def test_no_route_into_cephs_network_is_passed_over(networks: list[str]) -> None
 
 @quick
 @given(value=VALUES)
-def test_a_counter_is_a_number_or_nothing(value: Any) -> None:
+def test_a_counter_is_a_number_or_nothing(value):
     with suppress(Misread):
         assert parse_counter(NETSTAT.replace(" 7", f" {value}")) >= 0

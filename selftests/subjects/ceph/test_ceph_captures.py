@@ -1,7 +1,5 @@
 """What real tools printed on the way to Ceph, each in a state that was really brought about."""
 
-from __future__ import annotations
-
 from ipaddress import IPv4Address
 
 import pytest
@@ -9,7 +7,6 @@ import pytest
 from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.asking.host.tcp import Door
 from rke2_acceptance.asking.requests import HostCommand
-from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.ceph.network.address_claims import Claimants, parse_replies
 from rke2_acceptance.subjects.ceph.network.hops import Hops, parse_tracepath, parse_traceroute
@@ -18,21 +15,21 @@ from rke2_acceptance.subjects.ceph.network.tcp_probe import met_by_bash, met_by_
 from rke2_acceptance.subjects.nodes.network import pinged
 from selftests.subjects.answering import Answering, output
 from selftests.subjects.captured import Captured, captured, like
-from selftests.subjects.world import ROOT
+from selftests.subjects.world import wetopi
 
 FILE = "ceph-way.out"
-CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")
+CLUSTER = wetopi()
 MONITOR = "192.168.96.10"
 GATEWAY = "10.72.0.2"
 
 
-def noted(command: str, note: str) -> Captured:
+def noted(command, note):
     """The one capture of that command in that state."""
     (found,) = like(FILE, rf"^{command} .*# {note}$")
     return found
 
 
-def test_the_captures_are_read_whole() -> None:
+def test_the_captures_are_read_whole():
     assert len(captured(FILE)) == 65
 
 
@@ -50,7 +47,7 @@ def test_the_captures_are_read_whole() -> None:
         ),
     ],
 )
-def test_hops(note: str, by_traceroute: list[list[str]], by_tracepath: list[list[str]]) -> None:
+def test_hops(note, by_traceroute, by_tracepath):
     # tracepath says `reached` of the gateway that refuses in the monitor's name.
     for capture, parse, expected in (
         (noted("traceroute -n -N", note), parse_traceroute, by_traceroute),
@@ -59,14 +56,14 @@ def test_hops(note: str, by_traceroute: list[list[str]], by_tracepath: list[list
         assert [list(hop.addresses) for hop in parse(capture.stdout)] == expected
 
 
-def test_marks() -> None:
+def test_marks():
     prohibited = "the gateway rejects: admin-prohibited"
     assert parse_traceroute(noted("traceroute", prohibited).stdout)[1].marks == ("!X",)
     assert parse_tracepath(noted("tracepath", prohibited).stdout)[1].marks == ("!H",)
     assert parse_tracepath(noted("tracepath", "the gateway's leg takes 1400 bytes").stdout)
 
 
-def test_a_trace_with_many_probes_silences_the_next() -> None:
+def test_a_trace_with_many_probes_silences_the_next():
     again = noted("traceroute -n -w", "asked again at once, 16 probes at a time")
     assert [hop.addresses for hop in parse_traceroute(again.stdout)][1:] == [(), (), ()]
     (ask, *_) = Hops(CLUSTER, Answering({})).traced.question.requests(CLUSTER)
@@ -75,7 +72,7 @@ def test_a_trace_with_many_probes_silences_the_next() -> None:
 
 
 @pytest.mark.parametrize("note", ["no route", "unreachable", "black hole"])
-def test_no_way_is_an_answer(note: str) -> None:
+def test_no_way_is_an_answer(note):
     request = HostCommand("rke-cp01", "ping", 1.0)
     ping = noted("ping -n -c 3 -W 2", note)
     assert pinged({request: output(request, ping)}, request, MONITOR).no_route
@@ -96,7 +93,7 @@ def test_no_way_is_an_answer(note: str) -> None:
         ("the gateway drops", Door.TIMED_OUT),
     ],
 )
-def test_closed_doors(note: str, door: Door) -> None:
+def test_closed_doors(note, door):
     nc, bash = noted("nc", note), noted("timeout", note)
     assert met_by_nc(nc.rc, nc.stderr) is door
     assert met_by_bash(bash.rc, bash.stdout, bash.stderr) is door
@@ -112,12 +109,12 @@ def test_closed_doors(note: str, door: Door) -> None:
         ("black hole", Door.NO_ROUTE),
     ],
 )
-def test_ncat(note: str, door: Door) -> None:
+def test_ncat(note, door):
     capture = noted("ncat", note)
     assert met_by_nc(capture.rc, capture.stderr) is door
 
 
-def test_a_learnt_mtu_outlives_its_reason() -> None:
+def test_a_learnt_mtu_outlives_its_reason():
     request = HostCommand("rke-cp01", "ping", 1.0)
     for note in ("the gateway's leg takes 1400 bytes", "mended, and the node has learnt 1400"):
         ping = pinged({request: output(request, noted("ping", note))}, request, MONITOR)
@@ -128,14 +125,14 @@ def test_a_learnt_mtu_outlives_its_reason() -> None:
 
 
 @pytest.mark.parametrize("arping", ["arping", "busybox arping"])
-def test_claims(arping: str) -> None:
+def test_claims(arping):
     assert parse_replies(noted(arping, "nobody else has it").stdout) == ((), 0)
     machines, count = parse_replies(noted(arping, "somebody has it").stdout)
     assert (len(machines), len(machines[0]), count) == (1, 17, 1)
 
 
 @pytest.mark.parametrize("note", ["nobody has it", "somebody has it"])
-def test_the_other_arping_is_not_taken_for_this_one(note: str) -> None:
+def test_the_other_arping_is_not_taken_for_this_one(note):
     other = noted("arping", f"the other arping, {note}")
     asker = Answering(
         {
@@ -152,14 +149,14 @@ def test_the_other_arping_is_not_taken_for_this_one(note: str) -> None:
     "words",
     ["sudo: arping: command not found", "sudo: busybox: command not found"],
 )
-def test_without_any_arping_nothing_is_known(words: str) -> None:
+def test_without_any_arping_nothing_is_known(words):
     missing = Captured("", "", f"{words}\n", 1)
     asker = Answering({"sudo -n": missing})
     with pytest.raises(Undecided, match="install iputils-arping"):
         Claimants(CLUSTER, asker).of_address(IPv4Address("192.168.96.31"))
 
 
-def test_a_leg_that_is_down_is_not_a_missing_tool() -> None:
+def test_a_leg_that_is_down_is_not_a_missing_tool():
     asker = Answering({"sudo -n arping": noted("arping", "the leg is down")})
     with pytest.raises(Undecided, match="is the leg up"):
         Claimants(CLUSTER, asker).of_address(IPv4Address("192.168.96.31"))
@@ -173,13 +170,13 @@ def test_a_leg_that_is_down_is_not_a_missing_tool() -> None:
     ],
     ids=lambda each: each.command or "none",
 )
-def test_a_traceroute_that_cannot_tell_is_replaced(unable: Captured) -> None:
+def test_a_traceroute_that_cannot_tell_is_replaced(unable):
     asker = Answering({"traceroute": unable, "tracepath": noted("tracepath", "all is well")})
     traces = Hops(CLUSTER, asker).traced()
     assert {trace.tool for trace in traces} == {"tracepath"}
     assert all(isinstance(trace.hops, tuple) and len(trace.hops) == 2 for trace in traces)
 
 
-def test_a_traceroute_that_says_no_is_not_replaced() -> None:
+def test_a_traceroute_that_says_no_is_not_replaced():
     asker = Answering({"traceroute": noted("traceroute", "no route")})
     assert {trace.tool for trace in Hops(CLUSTER, asker).traced()} == {"traceroute"}

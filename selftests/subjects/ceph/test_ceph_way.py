@@ -1,11 +1,8 @@
 """What the gateway and the nodes answer on the way to Ceph: measured outputs, and anything else."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from ipaddress import IPv4Address
-from typing import TYPE_CHECKING, Any
 
 import pytest
 from hypothesis import given, settings
@@ -24,10 +21,7 @@ from rke2_acceptance.subjects.ceph.network.tcp_probe import met_by_bash, met_by_
 from rke2_acceptance.subjects.ceph.tofu.plan import parse_plan
 from selftests.lab.world import world_at
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-PARSERS: list[Callable[[str], object]] = [
+PARSERS = [
     parse_counter,
     parse_interfaces,
     parse_plan,
@@ -92,7 +86,7 @@ DOCUMENTS = st.recursive(
 @pytest.mark.parametrize("parse", PARSERS)
 @settings(max_examples=60, deadline=None)
 @given(text=LINES | DOCUMENTS)
-def test_anything_is_read_or_refused(parse: Callable[[str], object], text: str) -> None:
+def test_anything_is_read_or_refused(parse, text):
     with suppress(Misread):
         parse(text)
 
@@ -118,7 +112,7 @@ def test_anything_is_read_or_refused(parse: Callable[[str], object], text: str) 
         (127, "bash: nc: command not found", None),
     ],
 )
-def test_each_kind_of_nc(rc: int, stderr: str, met: Door | None) -> None:
+def test_each_kind_of_nc(rc, stderr, met):
     assert met_by_nc(rc, stderr) is met
 
 
@@ -133,7 +127,7 @@ def test_each_kind_of_nc(rc: int, stderr: str, met: Door | None) -> None:
         (1, "", "bash: /dev/tcp/x/1: No such file or directory", None),
     ],
 )
-def test_bash(rc: int, stdout: str, stderr: str, met: Door | None) -> None:
+def test_bash(rc, stdout, stderr, met):
     assert met_by_bash(rc, stdout, stderr) is met
 
 
@@ -152,7 +146,7 @@ def test_bash(rc: int, stdout: str, stderr: str, met: Door | None) -> None:
         ("natgw_ceph_address: eth2", None),
     ],
 )  # fmt: skip
-def test_the_switch(text: str, switch: Switch | None) -> None:
+def test_the_switch(text, switch):
     if switch is None:
         with pytest.raises(Misread):
             parse_switch(text)
@@ -160,7 +154,7 @@ def test_the_switch(text: str, switch: Switch | None) -> None:
         assert parse_switch(text) == switch
 
 
-def test_a_route_of_each_kind() -> None:
+def test_a_route_of_each_kind():
     text = (
         '[{"dst":"default","gateway":"10.72.0.2","dev":"eth0","flags":[]},'
         '{"type":"unreachable","dst":"192.168.97.0/24","flags":[]},'
@@ -173,18 +167,18 @@ def test_a_route_of_each_kind() -> None:
     assert parse_routes("") == ()
 
 
-def test_what_a_host_calls_its_interface_is_made_safe() -> None:
+def test_what_a_host_calls_its_interface_is_made_safe():
     (found,) = parse_routes('[{"dst":"192.168.96.10","dev":"eth\\u001b[2J\\n","type":"\\u0007"}]')
     assert str(found) == r"\x07 192.168.96.10/32 dev eth\x1b[2J\n"
 
 
-def test_a_missing_interface_is_told_beside_the_others() -> None:
+def test_a_missing_interface_is_told_beside_the_others():
     found = parse_filters("net.ipv4.conf.all.rp_filter = 2\nnet.ipv4.conf.eth0.rp_filter = 1\n")
     assert (found.effective("eth0"), found.effective("eth2")) == (2, None)
 
 
-def test_a_plan_of_modules_tells_what_is_configured() -> None:
-    document: dict[str, Any] = plan.document(world_at("f"))
+def test_a_plan_of_modules_tells_what_is_configured():
+    document = plan.document(world_at("f"))
     found = parse_plan(json.dumps(document))
     assert "initialization" in found.configured["module.vm.proxmox_virtual_environment_vm.this"]
     assert [each.change.actions for each in found.changes] == [("update",), ("no-op",)]

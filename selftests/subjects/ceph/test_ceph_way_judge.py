@@ -1,15 +1,11 @@
 """F1: what the gateway's routes and filters and the nodes' probes are judged to mean."""
 
-from __future__ import annotations
-
 import json
 from ipaddress import IPv4Address
-from typing import Any
 
 import pytest
 
 from rke2_acceptance.asking.answers import Unknown
-from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.statements import Statement
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.ceph.network.address_claims import (
@@ -25,16 +21,15 @@ from rke2_acceptance.subjects.ceph.network.routes import (
     Interface,
     NoRoute,
     Paths,
-    Route,
     parse_interfaces,
     parse_routes,
 )
 from rke2_acceptance.subjects.ceph.network.rp_filter import Drops, Filters, nothing_filtered
 from rke2_acceptance.subjects.nodes.network import Ping
 from selftests.subjects.deciding import verdict_of
-from selftests.subjects.world import ROOT
+from selftests.subjects.world import wetopi
 
-CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")
+CLUSTER = wetopi()
 MONITOR = IPv4Address("192.168.96.10")
 OWN = IPv4Address("192.168.96.31")
 GATEWAY = IPv4Address("10.72.0.2")
@@ -67,20 +62,20 @@ FULL = Ping(str(MONITOR), 1, 3, 0, "100", remarks="ping: sendmsg: No buffer spac
         (Ping(str(MONITOR), 2, 0, 0, "100", no_route="Network is unreachable"), LONG, "FAIL"),
     ],
 )
-def test_mtu(fitting: Any, too_long: Any, verdict: str) -> None:
+def test_mtu(fitting, too_long, verdict):
     seen = [Sized(node.name, str(MONITOR), GOOD, LONG) for node in CLUSTER.nodes[1:]]
     seen.append(Sized(CLUSTER.nodes[0].name, str(MONITOR), fitting, too_long))
     assert verdict_of(lambda: largest_fit(seen, CLUSTER)) == verdict
 
 
-def test_a_smaller_mtu_is_told_with_what_remembers_it() -> None:
+def test_a_smaller_mtu_is_told_with_what_remembers_it():
     seen = [Sized(node.name, str(MONITOR), FRAG, LONG) for node in CLUSTER.nodes]
     (first, *_) = largest_fit(seen, CLUSTER)
     assert "too long for the way, which takes 1400 bytes at most" in first
     assert "`sudo ip route flush cache`" in first
 
 
-def test_a_node_that_was_not_asked_is_not_passed_over() -> None:
+def test_a_node_that_was_not_asked_is_not_passed_over():
     seen = [Echo(node.name, str(MONITOR), GOOD) for node in CLUSTER.nodes]
     assert all_answer(seen, CLUSTER) == ()
     for some in (seen[1:], []):
@@ -88,7 +83,7 @@ def test_a_node_that_was_not_asked_is_not_passed_over() -> None:
             all_answer(some, CLUSTER)
 
 
-def route(text: str) -> Route:
+def route(text):
     return parse_routes(text)[0]
 
 
@@ -121,7 +116,7 @@ STRANGER = route('[{"dst":"192.168.96.10","gateway":"10.72.0.1","dev":"eth0"}]')
         (" 1  10.72.0.2  0.2 ms\n 2  192.168.96.10  0.4 ms", Unknown("?"), "UNKNOWN"),
     ],
 )
-def test_trace(text: str | Unknown, way: Any, verdict: str) -> None:
+def test_trace(text, way, verdict):
     good = parse_traceroute(" 1  10.72.0.2  0.2 ms\n 2  192.168.96.10  0.4 ms")
     first = CLUSTER.nodes[0].name
     mine = text if isinstance(text, Unknown) else parse_traceroute(text)
@@ -150,9 +145,9 @@ def test_trace(text: str | Unknown, way: Any, verdict: str) -> None:
         (None, "UNKNOWN"),
     ],
 )  # fmt: skip
-def test_the_leg(text: str | None, verdict: str) -> None:
+def test_the_leg(text, verdict):
     to = '[{"dst":"%s","dev":"%s","prefsrc":"%s"}]'
-    ways: dict[IPv4Address, Any] = {MONITOR: route(to % (MONITOR, "eth2", OWN))}
+    ways = {MONITOR: route(to % (MONITOR, "eth2", OWN))}
     ways |= {node.address: route(to % (node.address, "eth0", GATEWAY)) for node in CLUSTER.nodes}
     table = Unknown("not asked") if text is None else parse_routes(text)
     paths = Paths("wetopi-natgw01", table, ways)
@@ -172,7 +167,7 @@ def test_the_leg(text: str | None, verdict: str) -> None:
         (7, 0, None, GOOD, "UNKNOWN"),
     ],
 )
-def test_the_filter(before: int, after: int, at_rest: int | None, ping: Ping, verdict: str) -> None:
+def test_the_filter(before, after, at_rest, ping, verdict):
     echoes = tuple(Echo(node.name, str(MONITOR), ping) for node in CLUSTER.nodes)
     filters = Filters({"all": 0, "eth0": 1, "eth2": 2})
     judge = nothing_filtered
@@ -193,7 +188,7 @@ def test_the_filter(before: int, after: int, at_rest: int | None, ping: Ping, ve
         ("192.168.96.310", None),
     ],
 )
-def test_the_stated_address(text: str, address: IPv4Address | None) -> None:
+def test_the_stated_address(text, address):
     statement = Statement("F1.a", text, "Ana", "2026-08-30T03:10:00Z")
     if address:
         assert allocation(statement, CLUSTER) == address
@@ -211,7 +206,7 @@ def test_the_stated_address(text: str, address: IPv4Address | None) -> None:
         (["NO-CARRIER", "BROADCAST", "MULTICAST", "UP"], "UNKNOWN"),
     ],
 )
-def test_silence_on_a_leg_without_a_link_says_nothing(flags: list[str], verdict: str) -> None:
+def test_silence_on_a_leg_without_a_link_says_nothing(flags, verdict):
     told = [{"ifname": "eth2", "flags": flags, "addr_info": []}]
     (leg,) = parse_interfaces(json.dumps(told))
     assert leg.up

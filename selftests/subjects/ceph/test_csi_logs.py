@@ -1,7 +1,5 @@
 """Errors of the CSI driver that name the volume, and how they end."""
 
-from __future__ import annotations
-
 import pytest
 
 from rke2_acceptance.asking.answers import Misread
@@ -12,9 +10,11 @@ from rke2_acceptance.subjects.ceph.csi.settings import (
     FILES,
     Settings,
     filled_in,
+    names_the_monitors,
     parse_tracked,
     parse_user,
 )
+from selftests.subjects.world import wetopi
 
 OURS = ("claim-1", "pvc-1111", "csi-vol-2222")
 GOOD = "I0830 03:00:02.000000       1 utils.go:1] GRPC response: {} pvc-1111"
@@ -40,7 +40,7 @@ TRUE = [
 QUOTED = 'I0830 03:00:04.000000       1 a.go:1] readyz failed: "an error" pvc-1111'
 
 
-def log(*lines: str) -> list[PodLog]:
+def log(*lines):
     text = "".join(f"2026-08-30T03:00:0{at}.5Z {line}\n" for at, line in enumerate(lines))
     return [PodLog("provisioner-0", parse_log("csi-rbdplugin", text))]
 
@@ -58,7 +58,7 @@ def log(*lines: str) -> list[PodLog]:
         ((ABORTED,), "UNKNOWN"),
     ],
 )
-def test_verdict(lines: tuple[str, ...], verdict: str) -> None:
+def test_verdict(lines, verdict):
     try:
         found = "FAIL" if unresolved(log(*lines), OURS) else "PASS"
     except Undecided:
@@ -67,16 +67,16 @@ def test_verdict(lines: tuple[str, ...], verdict: str) -> None:
 
 
 @pytest.mark.parametrize("line", UNTRUE)
-def test_what_tells_of_no_success_ends_no_error(line: str) -> None:
+def test_what_tells_of_no_success_ends_no_error(line):
     assert unresolved(log(GOOD, LAST, line), OURS)
 
 
 @pytest.mark.parametrize("line", TRUE)
-def test_what_tells_of_a_success_ends_an_error(line: str) -> None:
+def test_what_tells_of_a_success_ends_an_error(line):
     assert unresolved(log(GOOD, LAST, line), OURS) == ()
 
 
-def calls(*told: tuple[int, str, str]) -> list[PodLog]:
+def calls(*told):
     """Level and end of each line of numbered calls."""
     head = "0830 03:00:04.000000       1 utils.go:1] ID:"
     lines = (f"{text[0]}{head} {at} Req-ID: csi-vol-2222 {text[1]}" for at, *text in told)
@@ -98,7 +98,7 @@ DONE = 'GRPC response: {"usage":[]}'
         ("Controller/ControllerGetVolume", "Node/NodeGetVolumeStats", False),
     ],
 )
-def test_the_answer_to_another_call_ends_no_error(failed: str, answered: str, ends: bool) -> None:
+def test_the_answer_to_another_call_ends_no_error(failed, answered, ends):
     first, second = f"GRPC call: /csi.v1.{failed}", f"GRPC call: /csi.v1.{answered}"
     one_by_one = calls((27, "I", first), (27, "E", BUSY), (28, "I", second), (28, "I", DONE))
     at_once = calls((27, "I", first), (28, "I", second), (27, "E", BUSY), (28, "I", DONE))
@@ -106,18 +106,18 @@ def test_the_answer_to_another_call_ends_no_error(failed: str, answered: str, en
         assert (unresolved(logs, OURS) == ()) is ends
 
 
-def test_a_look_ends_no_error_of_a_call_that_is_not_told() -> None:
+def test_a_look_ends_no_error_of_a_call_that_is_not_told():
     look = (28, "I", "GRPC call: /csi.v1.Node/NodeGetVolumeStats")
     assert unresolved(calls((27, "E", BUSY), look, (28, "I", DONE)), OURS)
     assert unresolved(calls((27, "E", BUSY), (28, "I", DONE)), OURS) == ()
 
 
-def test_a_success_in_another_pod_does_not_count() -> None:
+def test_a_success_in_another_pod_does_not_count():
     (first,), (second,) = log(GOOD, LAST), log(GOOD)
     assert unresolved([first, second], OURS)
 
 
-def test_others_are_counted() -> None:
+def test_others_are_counted():
     assert counts(log(GOOD, OTHER, LAST), OURS) == {
         "lines": 3,
         "errors of this volume": 1,
@@ -125,7 +125,7 @@ def test_others_are_counted() -> None:
     }
 
 
-def test_a_line_without_a_time_is_misread() -> None:
+def test_a_line_without_a_time_is_misread():
     with pytest.raises(Misread):
         parse_log("csi-rbdplugin", "no time\n")
 
@@ -133,13 +133,13 @@ def test_a_line_without_a_time_is_misread() -> None:
 @pytest.mark.parametrize(
     "line", ["clusterID: <cluster-id>", "  - CHANGEME", "clusterID: ${FSID}", "id: your-fsid"]
 )
-def test_placeholders(line: str) -> None:
+def test_placeholders(line):
     assert parse_tracked("values.yaml", f"{line}\n").placeholders
     assert not parse_tracked("values.yaml", f"a: 1  # {line}\n").placeholders
 
 
 @pytest.mark.parametrize("value", ['""', "''", "~", "null", '"" # fsid', ""])
-def test_an_empty_cluster_id_is_none(value: str) -> None:
+def test_an_empty_cluster_id_is_none(value):
     """Two files that name nothing do not agree, and no statement speaks of it."""
     files = tuple((each, parse_tracked(each, f"clusterID: {value}\n")) for each in FILES)
     found = filled_in(Settings(files))
@@ -150,7 +150,7 @@ def test_an_empty_cluster_id_is_none(value: str) -> None:
     assert "an empty clusterID" in found_once
 
 
-def test_the_ceph_user_is_told_as_verdicts() -> None:
+def test_the_ceph_user_is_told_as_verdicts():
     secret = '{{"data": {{"userID": "{}", "userKey": "{}"}}}}'
     seen = parse_user(secret.format("YWRtaW4=", "a2V5"))
     assert seen is not None
@@ -161,3 +161,10 @@ def test_the_ceph_user_is_told_as_verdicts() -> None:
     assert (csi.admin, csi.missing) == (False, ("userKey",))
     assert parse_user("[]") is None
     assert parse_user(secret.format("not base64", "")) is None
+
+
+@pytest.mark.parametrize("more", [[], ["192.0.2.1"]])
+def test_a_monitor_that_nobody_has_asked_is_found(more):
+    rows = "".join(f'  - "{each}:6789"\n' for each in (*wetopi().ceph.monitors, *more))
+    seen = Settings((("values.yaml", parse_tracked("values.yaml", f"monitors:\n{rows}")),))
+    assert len(names_the_monitors(seen, wetopi())) == len(more)

@@ -1,10 +1,7 @@
 """F2.pods: which pods of the CSI driver have to run, and where."""
 
-from __future__ import annotations
-
 import json
 from contextlib import nullcontext
-from typing import TYPE_CHECKING, Any
 
 import pytest
 
@@ -15,15 +12,12 @@ from rke2_acceptance.subjects.ceph.csi.logs import require_same_pods
 from rke2_acceptance.subjects.pods.components_judge import csi_runs
 from selftests.subjects.world import wetopi
 
-if TYPE_CHECKING:
-    from rke2_acceptance.asking.kube.pods import Everywhere
-
 CLUSTER = wetopi()
 WORKERS = [node.name for node in CLUSTER.nodes if node.role is Role.WORKER]
 PLUGIN, PROVISIONER = "nodeplugin", "provisioner"
 
 
-def pod(name: str, component: str, node: str, **other: Any) -> dict[str, Any]:
+def pod(name, component, node, **other):
     """A pod of the driver that runs; `other` is merged into its status or its metadata."""
     labels = {"app": "ceph-csi-rbd", "component": component}
     about = {"name": name, "namespace": "kube-system", "uid": name, "labels": labels}
@@ -36,7 +30,7 @@ def pod(name: str, component: str, node: str, **other: Any) -> dict[str, Any]:
     return {"metadata": about | other, "spec": {"nodeName": node}, "status": status}
 
 
-def driver(**restarts: int) -> Everywhere:
+def driver(**restarts):
     """Pods of the driver by name, and how often the container of each was started again."""
     pods = [pod(name, PLUGIN, WORKERS[0]) for name in restarts]
     for each, count in zip(pods, restarts.values(), strict=True):
@@ -56,9 +50,7 @@ def driver(**restarts: int) -> Everywhere:
         ({"a": 0}, {"a": 0, "b": 2}, "`b`"),
     ],
 )
-def test_logs_that_are_lost_are_not_silent(
-    before: dict[str, int], now: dict[str, int], lost: str | None
-) -> None:
+def test_logs_that_are_lost_are_not_silent(before, now, lost):
     with pytest.raises(Undecided, match=lost) if lost else nullcontext():
         require_same_pods(driver(**before), driver(**now))
 
@@ -96,7 +88,7 @@ FIRST = f"plugin-{WORKERS[0]}"
         (dict.fromkeys(HEALTHY), "no pod in kube-system has the label"),
     ],
 )  # fmt: skip
-def test_the_drivers_pods(changes: dict[str, Any], says: str | None) -> None:
+def test_the_drivers_pods(changes, says):
     items = [each for each in (HEALTHY | changes).values() if each]
     seen = parse_selected(json.dumps({"kind": "PodList", "items": items}))
     found = "; ".join(csi_runs(seen, CLUSTER))

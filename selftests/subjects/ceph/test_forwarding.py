@@ -1,21 +1,17 @@
 """F1.c: what the gateway's rules do with the packets between nodes and monitors."""
 
-from __future__ import annotations
-
 import json
 from ipaddress import IPv4Address
-from typing import Any
 
 import pytest
 
-from rke2_acceptance.inventory.file import load
 from rke2_acceptance.subjects.ceph.network.forwarding import accepts_both_ways
-from rke2_acceptance.subjects.ceph.network.nftables import Ruleset, parse_ruleset
+from rke2_acceptance.subjects.ceph.network.nftables import parse_ruleset
 from rke2_acceptance.subjects.ceph.network.routes import Interface
 from selftests.subjects.deciding import verdict_of
-from selftests.subjects.world import ROOT
+from selftests.subjects.world import wetopi
 
-CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")
+CLUSTER = wetopi()
 INTERFACES = (Interface("eth0", up=True, addresses=(IPv4Address("10.72.0.2"),)),)
 
 STATE = {"ct": {"key": "state"}}
@@ -27,7 +23,7 @@ ACCEPT = {"accept": None}
 GENERAL = [{"match": {"op": "in", "left": STATE, "right": ["established", "related"]}}, ACCEPT]
 
 
-def match(left: Any, right: Any, op: str = "==") -> dict[str, Any]:
+def match(left, right, op="=="):
     return {"match": {"op": op, "left": left, "right": right}}
 
 
@@ -41,10 +37,10 @@ BACK = [
 ]
 
 
-def ruleset_text(*rules: Any, elements: Any = (CEPH,), policy: str = "drop", more: Any = ()) -> str:
+def ruleset_text(*rules, elements=(CEPH,), policy="drop", more=()):
     at = {"family": "inet", "table": "wetopi_filter"}
     base = {"type": "filter", "hook": "forward", "prio": 0, "policy": policy}
-    entries: list[Any] = [
+    entries = [
         {"metainfo": {}},
         {"chain": at | {"name": "forward"} | base},
         {"set": at | {"name": "ceph_net", "elem": [*elements]}},
@@ -54,7 +50,7 @@ def ruleset_text(*rules: Any, elements: Any = (CEPH,), policy: str = "drop", mor
     return json.dumps({"nftables": entries})
 
 
-def ruleset(*rules: Any, **more: Any) -> Ruleset:
+def ruleset(*rules, **more):
     return parse_ruleset(ruleset_text(*rules, **more))
 
 
@@ -101,7 +97,7 @@ QUOTA = [{"quota": {"val": 10, "val_unit": "mbytes", "inv": True}}, {"drop": Non
 METER = [{"set": {"op": "add", "elem": {"elem": {"val": SADDR}}, "set": "@seen"}}]
 
 
-def target(name: str) -> dict[str, Any]:
+def target(name):
     return {"xt": {"type": "target", "name": name}}
 
 
@@ -172,5 +168,5 @@ DROP_NODE = [match(SADDR, "10.72.0.43"), {"drop": None}]
         (ruleset([{"xt": None}, ACCEPT], OUT, BACK), "PASS"),
     ],
 )
-def test_forwarding(rules: Ruleset, verdict: str) -> None:
+def test_forwarding(rules, verdict):
     assert verdict_of(lambda: accepts_both_ways(rules, INTERFACES, CLUSTER)) == verdict

@@ -1,9 +1,6 @@
 """Runners of phase F2's gates, ended at any step: nothing of their volume stays, and only that."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING, Any
 
 import pytest
 
@@ -12,14 +9,6 @@ from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.subjects.ceph.csi.volumes import CLAIMED
 from selftests.drills.killed import lab_and_runners
 from selftests.drills.runners import Kill
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from contextlib import AbstractContextManager
-    from pathlib import Path
-
-    from selftests.drills.outliving import Outliving
-    from selftests.drills.runners import Runners
 
 pytestmark = pytest.mark.thorough
 
@@ -30,14 +19,14 @@ KINDS = ("Namespace", "PersistentVolume", "PersistentVolumeClaim", "Pod")
 SPOKEN_FOR = {"PersistentVolume", "PersistentVolumeClaim", "Namespace"}
 
 
-def volumes(folder: Path, **limits: float) -> AbstractContextManager[tuple[Outliving, Runners]]:
+def volumes(folder, **limits):
     return lab_and_runners(folder, phase=Phase.F, nodes=6, **limits)
 
 
-def populate(lab: Outliving) -> None:
+def populate(lab):
     """A claim of somebody else, with its volume and image."""
 
-    def put() -> None:
+    def put():
         world = lab.world
         world.objects.put(kinds.namespace(world.seed, THEIRS, world.now()))
         about = {"name": "data", "namespace": THEIRS, "uid": world.seed.uuid("theirs")}
@@ -49,34 +38,34 @@ def populate(lab: Outliving) -> None:
     assert lab.eventually(lambda: sorted(SPOKEN_FOR - of(lab, THEIRS))) == []
 
 
-def objects(lab: Outliving) -> Iterator[dict[str, Any]]:
+def objects(lab):
     for kind in KINDS:
         yield from lab.world.objects.each(kind)
 
 
-def of(lab: Outliving, space: str) -> set[str]:
+def of(lab, space):
     """The kinds of objects that there are of a namespace, itself included; call it inside."""
     return {each["kind"] for each in objects(lab) if space in json.dumps(each)}
 
 
-def seen(lab: Outliving, space: str) -> set[str]:
+def seen(lab, space):
     return lab.inside(lambda: of(lab, space))
 
 
-def images(lab: Outliving) -> int:
+def images(lab):
     """How many there are, also in the trash."""
     storage = lab.world.storage
     return lab.inside(lambda: len(storage.images) + len(storage.trash))
 
 
-def clean(lab: Outliving, before: int) -> None:
+def clean(lab, before):
     """Nothing of ours is there, and all of theirs."""
     assert seen(lab, OURS) == set()
     assert seen(lab, THEIRS) == SPOKEN_FOR
     assert images(lab) == before
 
 
-def places(runners: Runners) -> list[tuple[str, int, str]]:
+def places(runners):
     """Gate, number and title of each step of a healthy run."""
     ended = runners.run(SELECTED)
     assert ended.status == 0, ended.text
@@ -88,7 +77,7 @@ def places(runners: Runners) -> list[tuple[str, int, str]]:
     ]
 
 
-def test_after_sigkill_the_next_run_removes_what_is_left_and_only_that(tmp_path: Path) -> None:
+def test_after_sigkill_the_next_run_removes_what_is_left_and_only_that(tmp_path):
     with volumes(tmp_path) as (lab, runners):
         populate(lab)
         before = images(lab)
@@ -113,7 +102,7 @@ def test_after_sigkill_the_next_run_removes_what_is_left_and_only_that(tmp_path:
         assert "dead run" not in runners.run("--gate=E.3").text
 
 
-def test_after_a_signal_all_is_removed_at_once_and_told(tmp_path: Path) -> None:
+def test_after_a_signal_all_is_removed_at_once_and_told(tmp_path):
     with volumes(tmp_path) as (lab, runners):
         populate(lab)
         before = images(lab)
@@ -132,10 +121,10 @@ def test_after_a_signal_all_is_removed_at_once_and_told(tmp_path: Path) -> None:
             runners.verify()
 
 
-def test_a_volume_that_is_retained_is_told_by_every_run_until_it_is_gone(tmp_path: Path) -> None:
+def test_a_volume_that_is_retained_is_told_by_every_run_until_it_is_gone(tmp_path):
     with volumes(tmp_path) as (lab, runners):
 
-        def retain() -> None:
+        def retain():
             made = lab.world.objects.get("StorageClass", "", "ceph-rbd")
             assert made is not None
             lab.world.objects.put({**made, "reclaimPolicy": "Retain"})
@@ -150,7 +139,7 @@ def test_a_volume_that_is_retained_is_told_by_every_run_until_it_is_gone(tmp_pat
             assert "its reclaim policy is Retain; next: kubectl delete pv pvc-" in text
         assert seen(lab, OURS) == {"PersistentVolume"}
 
-        def delete() -> None:
+        def delete():
             for each in [*lab.world.objects.each("PersistentVolume")]:
                 lab.world.objects.delete("PersistentVolume", "", each["metadata"]["name"])
 

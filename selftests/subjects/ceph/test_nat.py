@@ -1,22 +1,19 @@
 """F1.nat: which rules that change addresses are bound to the WAN; forms as nft 1.0.6 tells them."""
 
-from __future__ import annotations
-
 import json
-from typing import Any
 
 import pytest
 
 from rke2_acceptance.asking.answers import Unknown
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.ceph.network.nat import nat_only_to_the_wan
-from rke2_acceptance.subjects.ceph.network.nftables import Ruleset, parse_ruleset
+from rke2_acceptance.subjects.ceph.network.nftables import parse_ruleset
 from rke2_acceptance.subjects.ceph.network.routes import Paths, parse_routes
 from selftests.subjects.ceph.test_forwarding import CLUSTER, LAN, SADDR, match, target
 from selftests.subjects.deciding import verdict_of
 
 
-def nat(*rules: Any, more: Any = ()) -> Ruleset:
+def nat(*rules, more=()):
     at = {"family": "ip", "table": "wetopi_nat"}
     base = {"type": "nat", "hook": "postrouting", "prio": 100, "policy": "accept"}
     chain = {"chain": at | {"name": "postrouting"} | base}
@@ -40,11 +37,11 @@ COUNTER = {"counter": {"packets": 0, "bytes": 0}}
 COMMENT = {"xt": {"type": "match", "name": "comment"}}
 
 
-def vmap(key: Any, *pairs: list[Any]) -> dict[str, Any]:
+def vmap(key, *pairs):
     return {"vmap": {"key": key, "data": {"set": [*pairs]}}}
 
 
-def dispatch(*pairs: list[Any]) -> list[Any]:
+def dispatch(*pairs):
     """A map with a name, by which the inner chain may be come to."""
     named = {"map": OF_TABLE | {"name": "disp", "map": "verdict", "elem": [*pairs]}}
     return [INNER, IN_INNER, named]
@@ -53,7 +50,7 @@ def dispatch(*pairs: list[Any]) -> list[Any]:
 BY_MAP = {"vmap": {"key": OIFNAME, "data": "@disp"}}
 
 
-def inward(*statements: Any) -> list[Any]:
+def inward(*statements):
     """A chain of prerouting with one rule."""
     base = {"name": "pre", "type": "nat", "hook": "prerouting", "prio": -100, "policy": "accept"}
     return [
@@ -133,13 +130,13 @@ HIDE_SIX = [
         (nat([WAN, HIDE], more=HIDE_SIX), "PASS"),
     ],
 )  # fmt: skip
-def test_nat(rules: Ruleset, verdict: str) -> None:
+def test_nat(rules, verdict):
     table = parse_routes('[{"dst":"default","gateway":"203.0.113.1","dev":"eth1","flags":[]}]')
     paths = Paths("wetopi-natgw01", table, {})
     assert verdict_of(lambda: nat_only_to_the_wan(rules, paths, CLUSTER)) == verdict
 
 
-def test_without_a_single_wan_nothing_is_said_of_nat() -> None:
+def test_without_a_single_wan_nothing_is_said_of_nat():
     two = (
         '[{"dst":"default","flags":[],"nexthops":['
         '{"gateway":"203.0.113.1","dev":"eth1","weight":1,"flags":[]},'
@@ -159,7 +156,7 @@ def test_without_a_single_wan_nothing_is_said_of_nat() -> None:
         ("eth0", ',{"dst":"10.72.0.0/23","dev":"eth0","flags":[]}'),
     ],
 )
-def test_an_interface_to_the_nodes_or_to_ceph_is_no_wan(device: str, routes: str) -> None:
+def test_an_interface_to_the_nodes_or_to_ceph_is_no_wan(device, routes):
     default = f'{{"dst":"default","gateway":"192.0.2.1","dev":"{device}","flags":[]}}'
     paths = Paths("wetopi-natgw01", parse_routes(f"[{default}{routes}]"), {})
     with pytest.raises(Undecided, match=f"leaves by {device}, which leads to"):

@@ -1,10 +1,15 @@
 """The gateway's counter of dropped packets is read around the very pings that F1.ping judges."""
 
-from __future__ import annotations
+from dataclasses import replace
+
+import pytest
 
 from rke2_acceptance.asking.answers import Unknown
+from rke2_acceptance.asking.requests import HostCommand
 from rke2_acceptance.subjects.ceph.network.ping import Pings
 from rke2_acceptance.subjects.ceph.network.rp_filter import Kernels
+from selftests.subjects.answering import Answering
+from selftests.subjects.captured import Captured, like
 from selftests.subjects.world import Reply, World, wetopi
 
 NETSTAT = "TcpExt: SyncookiesSent IPReversePathFilter\nTcpExt: 0 {}\n"
@@ -16,7 +21,7 @@ PING = (
 )
 
 
-def test_the_counter_encloses_the_pings_that_are_judged() -> None:
+def test_the_counter_encloses_the_pings_that_are_judged():
     world = World(wetopi())
     gateway = world.cluster.gateway
     assert gateway is not None
@@ -41,3 +46,52 @@ def test_the_counter_encloses_the_pings_that_are_judged() -> None:
     assert [each.ping.received for each in drops.echoes if not isinstance(each.ping, Unknown)] == (
         [3] * len(world.cluster.nodes)
     )
+
+
+(REAL_PING,) = like("ceph-way.out", r"^ping -n -c 3 -W 2 192.*# all is well$")
+CLUSTER = wetopi()
+
+
+def counter(value):
+    """What /proc/net/netstat says."""
+    return Captured("", f"TcpExt: IPReversePathFilter\nTcpExt: {value}\n", "", 0)
+
+
+class Counting(Answering):
+    """The counter is another one at each look."""
+
+    def __init__(self, *values):
+        super().__init__({"ping": REAL_PING})
+        self.values = list(values)
+
+    def _answer(self, request):
+        assert isinstance(request, HostCommand)
+        if "netstat" in request.command:
+            self._captures = {request.command: counter(self.values.pop(0)), "ping": REAL_PING}
+        return super()._answer(request)
+
+
+@pytest.mark.parametrize(
+    ("values", "at_rest"),
+    [((7, 7), None), ((7, 10, 10), 0), ((7, 10, 14), 4)],
+)
+def test_it_is_watched_at_rest_only_where_it_grew(values, at_rest):
+    asker = Counting(5, *values)  # the first is the batch's
+    drops = Kernels(CLUSTER, asker).drops()
+    assert (drops.before, drops.after, drops.at_rest) == (*values[:2], at_rest)
+    assert all(not isinstance(echo.ping, str) for echo in drops.echoes)
+    sent = [request.command for request in asker.asked if isinstance(request, HostCommand)]
+    own = sent[1:]
+    assert own[0].startswith("cat")
+    assert [each.split()[0] for each in own[1:7]] == ["ping"] * 6
+    assert own[7].startswith("cat")
+    assert len(own) == 8 + (at_rest is not None)
+    assert own[8:] == ["sleep 1 && cat /proc/net/netstat"] * (at_rest is not None)
+
+
+def test_sysctl_writes_the_dot_of_a_vlan_interface_as_a_slash():
+    cluster = replace(CLUSTER, ceph=replace(CLUSTER.ceph, gateway_interface="eth0.2"))
+    keys = [f"net.ipv4.conf.{name}.rp_filter" for name in ("all", "default", "eth0", "eth0/2")]
+    text = "".join(f"{key} = {value}\n" for key, value in zip(keys, (0, 0, 1, 2), strict=True))
+    asker = Answering({f"sudo -n sysctl {' '.join(keys)}": Captured("", text, "", 0)})
+    assert Kernels(cluster, asker).filters().effective("eth0.2") == 2

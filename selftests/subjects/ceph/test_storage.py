@@ -1,11 +1,8 @@
 """What Ceph, its CSI driver and the API answer of volumes: real forms, and anything else."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
 
 import pytest
 from hypothesis import given
@@ -25,11 +22,6 @@ from rke2_acceptance.subjects.ceph.csi.storage_class import facts, is_as_designe
 from rke2_acceptance.subjects.ceph.csi.volumes import parse_claim, parse_volume, parse_volumes
 from selftests.subjects.damage import AnyAnswer, quick
 from selftests.subjects.world import World, wetopi
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from rke2_acceptance.asking.requests import Request
 
 CLASS = {
     "kind": "StorageClass",
@@ -81,13 +73,13 @@ SECRET = {"kind": "Secret", "data": {"userID": "a3ViZXJuZXRlcw==", "userKey": "a
 MOUNTS = "overlay / overlay rw 0 0\n/dev/rbd0 /mnt/data ext4 rw 0 0\n"
 
 
-def judged_class(text: str) -> object:
+def judged_class(text):
     seen = parse_class(text)
     json.dumps(facts(seen))
     return message(is_as_designed(seen, wetopi()))
 
 
-def judged_log(text: str) -> object:
+def judged_log(text):
     logs = [PodLog("p", parse_log("c", text))]
     json.dumps(counts(logs, ("pvc", "")))
     with suppress(Undecided):
@@ -95,7 +87,7 @@ def judged_log(text: str) -> object:
     return None
 
 
-SAMPLES: dict[str, tuple[Callable[[str], object], str]] = {
+SAMPLES = {
     "class": (judged_class, json.dumps(CLASS)),
     "claim": (parse_claim, json.dumps(CLAIM)),
     "volume": (parse_volume, json.dumps(VOLUME)),
@@ -115,14 +107,14 @@ class TestAnyAnswer(AnyAnswer):
 
 @quick
 @given(data=st.data())
-def test_the_content_of_a_secret_stays_where_it_is_read(data: st.DataObject) -> None:
+def test_the_content_of_a_secret_stays_where_it_is_read(data):
     """Nothing but verdicts, whatever its keys hold."""
     content = data.draw(st.text(min_size=8, max_size=40))
     text = json.dumps({"data": {"userID": content, "userKey": content}})
     assert content not in repr(parse_user(text))
 
 
-def test_what_the_pool_holds() -> None:
+def test_what_the_pool_holds():
     assert parse_images(IMAGES) == {"csi-vol-1", "csi-vol-2"}
     assert parse_images("[]") == frozenset()
     assert parse_trash(TRASH) == {"csi-vol-3"}
@@ -137,7 +129,7 @@ def test_what_the_pool_holds() -> None:
         parse_trash('[{"id":"1e7a","name":""}]')
 
 
-def test_volumes_of_any_driver_are_listed_with_the_namespace_of_their_claim() -> None:
+def test_volumes_of_any_driver_are_listed_with_the_namespace_of_their_claim():
     ceph, nfs = parse_volumes(json.dumps(VOLUMES))
     assert (ceph.space, ceph.image, ceph.pool, ceph.retained) == (
         "n",
@@ -157,12 +149,12 @@ def test_volumes_of_any_driver_are_listed_with_the_namespace_of_their_claim() ->
         ({"provisioner": "cephfs.csi.ceph.com"}, "must be rbd.csi.ceph.com"),
         ({"provisioner": "x.rbd.csi.ceph.com"}, "must be rbd.csi.ceph.com"),
         ({"reclaimPolicy": "Retain"}, "images stay"),
-        ({"parameters": {**CLASS["parameters"], "pool": "kubernetes2"}}, "must be kubernetes"),  # type: ignore[dict-item]
-        ({"parameters": {**CLASS["parameters"], "clusterID": "<id>"}}, "clusterID is"),  # type: ignore[dict-item]
+        ({"parameters": {**CLASS["parameters"], "pool": "kubernetes2"}}, "must be kubernetes"),
+        ({"parameters": {**CLASS["parameters"], "clusterID": "<id>"}}, "clusterID is"),
         ({"parameters": {}}, "its node-stage Secret is"),
     ],
 )
-def test_the_class(change: dict[str, Any], found: str | None) -> None:
+def test_the_class(change, found):
     text = json.dumps({**CLASS, **change})
     if found is None:
         with pytest.raises(Misread):
@@ -172,18 +164,18 @@ def test_the_class(change: dict[str, Any], found: str | None) -> None:
         assert (found in seen) if found else not seen
 
 
-def test_absent_keys_of_a_class_are_as_the_api_fills_them_in() -> None:
+def test_absent_keys_of_a_class_are_as_the_api_fills_them_in():
     few = {key: CLASS[key] for key in ("kind", "metadata", "provisioner")}
     seen = parse_class(json.dumps(few))
     assert (seen.expands, seen.reclaim, seen.binding) == (False, "Delete", "Immediate")
 
 
-def asked_of(names: dict[str, str], *proxmox: ProxmoxNode) -> Sequence[Request]:
+def asked_of(names, *proxmox):
     cluster = replace(wetopi(), names=names, proxmox=proxmox)
     return Rbd.held.requests(cluster, "kubernetes")
 
 
-def test_where_rbd_is_asked() -> None:
+def test_where_rbd_is_asked():
     images, trash = asked_of({"rbd_host": "rke-cp02", "rbd_user": "csi-reader"})
     assert isinstance(images, HostCommand)
     assert isinstance(trash, HostCommand)
@@ -195,7 +187,7 @@ def test_where_rbd_is_asked() -> None:
     assert (first.host, first.command) == ("px1", "rbd ls kubernetes --format json")
 
 
-def test_without_a_host_for_rbd_it_is_said_what_to_set() -> None:
+def test_without_a_host_for_rbd_it_is_said_what_to_set():
     for names, why in (
         ({}, "has no `rbd_host`"),
         ({"rbd_host": "mon1"}, "`rbd_host: mon1`, which"),

@@ -1,48 +1,40 @@
 """F0.plan and F0.apply: which plans add the gateway's NIC, and nothing else."""
 
-from __future__ import annotations
-
 import json
 import re
-from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.statements import Statement
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.lab.subjects.ceph import plan
 from rke2_acceptance.subjects.ceph.tofu.attributes import at, certain, without
 from rke2_acceptance.subjects.ceph.tofu.changes import names_the_plan, told
 from rke2_acceptance.subjects.ceph.tofu.new_nic import adds_one_nic
-from rke2_acceptance.subjects.ceph.tofu.plan import Plan, parse_plan
+from rke2_acceptance.subjects.ceph.tofu.plan import parse_plan
 from selftests.lab.world import world_at
 from selftests.subjects.deciding import verdict_of
-from selftests.subjects.world import ROOT
+from selftests.subjects.world import wetopi
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")
+CLUSTER = wetopi()
 SHA = "ab" * 32
 
 
-def judged(change: Callable[[dict[str, Any]], None] = lambda _: None) -> Plan:
+def judged(change=lambda _: None):
     document = plan.document(world_at("f"))
     change(document)
     return read(json.dumps(document))
 
 
-def read(text: str) -> Plan:
+def read(text):
     return parse_plan(text, "ops01:leg.tfplan", SHA)
 
 
-def gateway(document: dict[str, Any]) -> dict[str, Any]:
-    found: dict[str, Any] = document["resource_changes"][0]["change"]
-    return found
+def gateway(document):
+    return document["resource_changes"][0]["change"]
 
 
-def test_the_plan_of_the_leg() -> None:
+def test_the_plan_of_the_leg():
     assert adds_one_nic(judged(), CLUSTER, "192.168.96.31") == ()
     facts = told(judged(), CLUSTER)
     assert facts["sha256"] == SHA
@@ -65,14 +57,14 @@ def test_the_plan_of_the_leg() -> None:
         ("other-address", "192.168.69.31/20 is not a free one"),
     ],
 )
-def test_other_plans_fail(how: str, says: str) -> None:
+def test_other_plans_fail(how, says):
     shown = plan.shown(plan.changed(world_at("f"), how))
     assert shown is not None
     found = adds_one_nic(read(shown.decode()), CLUSTER, None)
     assert says in "; ".join(found)
 
 
-def test_cloud_init_may_get_the_allocated_address_and_no_other() -> None:
+def test_cloud_init_may_get_the_allocated_address_and_no_other():
     shown = plan.shown(plan.changed(world_at("f"), "cloud-init"))
     assert shown is not None
     found = read(shown.decode())
@@ -82,7 +74,7 @@ def test_cloud_init_may_get_the_allocated_address_and_no_other() -> None:
     assert "cloud-init" in adds_one_nic(other, CLUSTER, None)[0]
 
 
-def test_an_address_that_was_not_stated_fails() -> None:
+def test_an_address_that_was_not_stated_fails():
     assert "192.168.96.77 was stated" in adds_one_nic(judged(), CLUSTER, "192.168.96.77")[0]
 
 
@@ -102,15 +94,13 @@ def test_an_address_that_was_not_stated_fails() -> None:
         (lambda d: d["resource_drift"][0]["change"]["before"].update(disk=[{"size": 8}]), "`disk`"),
     ],
 )  # fmt: skip
-def test_what_is_not_known_is_undecided(
-    change: Callable[[dict[str, Any]], None], says: str
-) -> None:
+def test_what_is_not_known_is_undecided(change, says):
     with pytest.raises(Undecided, match=says):
         adds_one_nic(judged(change), CLUSTER, None)
 
 
-def test_an_incomplete_plan_that_destroys_fails() -> None:
-    def change(document: dict[str, Any]) -> None:
+def test_an_incomplete_plan_that_destroys_fails():
+    def change(document):
         document["errored"] = True
         document["resource_changes"][1]["change"]["actions"] = ["delete"]
 
@@ -120,10 +110,10 @@ def test_an_incomplete_plan_that_destroys_fails() -> None:
 OTHER_ADDRESS = 'module.vms["wetopi-natgw01"].proxmox_virtual_environment_vm.vm[0]'
 
 
-def elsewhere(address: str) -> Callable[[dict[str, Any]], None]:
+def elsewhere(address):
     """The gateway is at another address than the inventory says."""
 
-    def change(document: dict[str, Any]) -> None:
+    def change(document):
         document["resource_changes"][0]["address"] = address
         document["resource_drift"] = []
 
@@ -131,7 +121,7 @@ def elsewhere(address: str) -> Callable[[dict[str, Any]], None]:
 
 
 @pytest.mark.parametrize("address", [OTHER_ADDRESS, "proxmox_virtual_environment_vm.gw"])
-def test_a_gateway_at_another_address_is_named_and_not_judged(address: str) -> None:
+def test_a_gateway_at_another_address_is_named_and_not_judged(address):
     """By its number or name, wherever it is: the operator corrects one line."""
     with pytest.raises(Undecided) as undecided:
         adds_one_nic(judged(elsewhere(address)), CLUSTER, None)
@@ -141,8 +131,8 @@ def test_a_gateway_at_another_address_is_named_and_not_judged(address: str) -> N
     assert 'speaks 0 times of `module.vm["wetopi-natgw01"].proxmox' in text
 
 
-def test_without_anything_like_the_gateway_the_plans_addresses_are_told() -> None:
-    def change(document: dict[str, Any]) -> None:
+def test_without_anything_like_the_gateway_the_plans_addresses_are_told():
+    def change(document):
         elsewhere("null_resource.a")(document)
         gateway(document)["before"] = gateway(document)["after"] = {"id": "1"}
         document["resource_changes"] *= 6
@@ -167,10 +157,10 @@ def test_without_anything_like_the_gateway_the_plans_addresses_are_told() -> Non
         (["forget", "create"], "FAIL"),
     ],
 )
-def test_whichever_the_gateway_is_it_is_the_only_one(actions: list[str], verdict: str) -> None:
+def test_whichever_the_gateway_is_it_is_the_only_one(actions, verdict):
     """An update beside another one is of another resource, whatever the inventory says."""
 
-    def change(document: dict[str, Any]) -> None:
+    def change(document):
         elsewhere(OTHER_ADDRESS)(document)
         document["resource_changes"][1]["change"]["actions"] = actions
 
@@ -178,8 +168,8 @@ def test_whichever_the_gateway_is_it_is_the_only_one(actions: list[str], verdict
 
 
 @pytest.mark.parametrize("actions", [["create"], ["no-op"]])
-def test_one_change_that_is_no_update_is_not_the_gateways(actions: list[str]) -> None:
-    def change(document: dict[str, Any]) -> None:
+def test_one_change_that_is_no_update_is_not_the_gateways(actions):
+    def change(document):
         elsewhere(OTHER_ADDRESS)(document)
         gateway(document)["actions"] = actions
 
@@ -196,8 +186,8 @@ def test_one_change_that_is_no_update_is_not_the_gateways(actions: list[str]) ->
         ({"vm_id": None, "name": None}, None),
     ],
 )
-def test_an_address_of_another_vm_is_not_judged(about: dict[str, Any], says: str | None) -> None:
-    def change(document: dict[str, Any]) -> None:
+def test_an_address_of_another_vm_is_not_judged(about, says):
+    def change(document):
         gateway(document)["before"].update(about)
         gateway(document)["after"].update(about)
         document["resource_drift"] = []
@@ -209,10 +199,10 @@ def test_an_address_of_another_vm_is_not_judged(about: dict[str, Any], says: str
         adds_one_nic(judged(change), CLUSTER, None)
 
 
-def test_deposed_objects_are_destroyed() -> None:
+def test_deposed_objects_are_destroyed():
     """The same address twice; one of them is what an earlier replacement left."""
 
-    def change(document: dict[str, Any]) -> None:
+    def change(document):
         old = json.loads(json.dumps(document["resource_changes"][0]))
         old["deposed"], old["change"]["actions"] = "ab12cd34", ["delete"]
         old["change"]["after"] = None
@@ -221,8 +211,8 @@ def test_deposed_objects_are_destroyed() -> None:
     assert "destroys" in adds_one_nic(judged(change), CLUSTER, None)[0]
 
 
-def test_what_is_read_or_put_out_changes_nothing() -> None:
-    def change(document: dict[str, Any]) -> None:
+def test_what_is_read_or_put_out_changes_nothing():
+    def change(document):
         read = {"actions": ["read"], "before": None, "after": {}, "after_unknown": True}
         document["resource_changes"].append({"address": "data.x.y", "mode": "data", "change": read})
         document["output_changes"] = {"x": {"actions": ["delete"], "before": 1, "after": None}}
@@ -242,22 +232,22 @@ def test_what_is_read_or_put_out_changes_nothing() -> None:
         ({"ipv4_address": "192.168.96.32/20"}, "FAIL"),
     ],
 )
-def test_the_new_nic(nic: dict[str, Any], verdict: str) -> None:
-    def change(document: dict[str, Any]) -> None:
+def test_the_new_nic(nic, verdict):
+    def change(document):
         gateway(document)["after"]["network_device"][-1].update(nic)
 
     assert verdict_of(lambda: adds_one_nic(judged(change), CLUSTER, None)) == verdict
 
 
-def test_an_import_is_no_part_of_it() -> None:
-    def change(document: dict[str, Any]) -> None:
+def test_an_import_is_no_part_of_it():
+    def change(document):
         document["resource_changes"][1]["change"]["importing"] = {"id": "8001"}
 
     assert "imports" in adds_one_nic(judged(change), CLUSTER, None)[0]
 
 
-def test_who_applied_it_names_the_plan() -> None:
-    def stated(text: str) -> Statement:
+def test_who_applied_it_names_the_plan():
+    def stated(text):
         return Statement("F0.apply", text, "Ana", "2026-08-30T03:10:00Z")
 
     names_the_plan(stated(f"applied {SHA.upper()}"), {"sha256": SHA})
@@ -272,7 +262,7 @@ def test_who_applied_it_names_the_plan() -> None:
             names_the_plan(stated(text), fact)
 
 
-def test_reaching_into_attributes() -> None:
+def test_reaching_into_attributes():
     tree = {"a": [{"b": [1, 2]}], "c": [{"d": 1}, {"d": 2}]}
     assert at(tree, ("a", "b")) == [1, 2]
     assert at(tree, ("c", "d")) is None
@@ -280,3 +270,11 @@ def test_reaching_into_attributes() -> None:
     assert at({"a": True}, ("a", "b")) is True
     assert without(tree, ("a", "b")) == {"a": [{}], "c": tree["c"]}
     assert certain({"x": 1, "y": None, "z": 2}, {"z": True}) == {"x": 1}
+
+
+def test_an_ephemeral_resource_is_opened_and_changes_nothing():
+    change = {"actions": ["open"], "before": None, "after": None, "after_unknown": {}}
+    token = {"address": "ephemeral.random_password.token", "mode": "ephemeral", "change": change}
+    found = judged(lambda document: document["resource_changes"].append(token))
+    assert adds_one_nic(found, CLUSTER, None) == ()
+    assert told(found, CLUSTER) == told(judged(), CLUSTER)

@@ -1,9 +1,5 @@
 """The life of a volume, step by step: what the cluster and the pool may make of it."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
-
 import pytest
 
 from rke2_acceptance.asking.findings import message
@@ -15,19 +11,14 @@ from selftests.short_lived.cluster import RUN, running
 from selftests.subjects.ceph.ceph import CephApi, driver
 from selftests.subjects.world import AT
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from rke2_acceptance.asking.requests import Answer, Request
-
 NAME = f"ceph-rbd-test-{RUN.lower()}"
 STEPS = ("bound", "b", "c", "d")
 
 
-def lived(api: CephApi, change: dict[str, Callable[[], Any]] | None = None) -> tuple[str, str, str]:
+def lived(api, change=None):
     """At which step it ended, with which verdict, and what was said; all of it is removed."""
     life = VolumeLife(api.trial("F2.volume"))
-    steps: dict[str, Callable[[], Any]] = {
+    steps = {
         "bound": lambda: life.begin()[0],
         "b": life.write,
         "c": life.recreate,
@@ -50,11 +41,11 @@ def lived(api: CephApi, change: dict[str, Callable[[], Any]] | None = None) -> t
     return at, verdict, text
 
 
-def left(api: CephApi) -> set[str]:
+def left(api):
     return {each["kind"] for each in api.objects.values()}
 
 
-def test_a_whole_life() -> None:
+def test_a_whole_life():
     api = CephApi()
     assert lived(api) == ("d", "PASS", "")
     assert left(api) == set()
@@ -62,7 +53,7 @@ def test_a_whole_life() -> None:
     assert api.states(CLAIMED) == ["sending", "done"]
 
 
-def unready(pod: dict[str, Any]) -> dict[str, Any]:
+def unready(pod):
     return pod | {"status": {"phase": "Pending"}}
 
 
@@ -94,7 +85,7 @@ OF_ANOTHER = {"claimRef": {"name": "x", "namespace": "x", "uid": "another"}}
         (CephApi(keeps_volume=True), "d", "UNKNOWN", "its driver has not deleted it"),
     ],
 )
-def test_what_becomes_of_it(api: CephApi, at: str, verdict: str, says: str) -> None:
+def test_what_becomes_of_it(api, at, verdict, says):
     ended = lived(api)
     assert ended[:2] == (at, verdict), ended
     assert says in ended[2]
@@ -115,7 +106,7 @@ def test_what_becomes_of_it(api: CephApi, at: str, verdict: str, says: str) -> N
         (("FailedMount", MAP_FAILED, "BackOff", "Back-off pulling image"), "UNKNOWN"),
     ],
 )
-def test_a_pod_that_does_not_run(warnings: tuple[str, ...], verdict: str) -> None:
+def test_a_pod_that_does_not_run(warnings, verdict):
     api = CephApi(becomes=unready)
     pairs = zip(warnings[::2], warnings[1::2], strict=True)
     api.events = [(reason, message) for reason, message in pairs]
@@ -124,14 +115,14 @@ def test_a_pod_that_does_not_run(warnings: tuple[str, ...], verdict: str) -> Non
     assert left(api) == set()
 
 
-def test_an_image_that_was_never_listed_proves_nothing() -> None:
+def test_an_image_that_was_never_listed_proves_nothing():
     api = CephApi()
     _, verdict, text = lived(api, {"d": api.images.clear})
     assert verdict == "UNKNOWN"
     assert "asks another pool, namespace or cluster" in text
 
 
-def test_a_volume_that_is_retained_is_told_when_the_life_is_cut_short() -> None:
+def test_a_volume_that_is_retained_is_told_when_the_life_is_cut_short():
     api = CephApi(reclaim="Retain", forgets=True)
     at, verdict, text = lived(api)
     assert (at, verdict) == ("c", "FAIL")
@@ -143,7 +134,7 @@ def test_a_volume_that_is_retained_is_told_when_the_life_is_cut_short() -> None:
     assert api.now < api.cluster.limits.trial_removal
 
 
-def test_volumes_of_others_are_none_of_its_own() -> None:
+def test_volumes_of_others_are_none_of_its_own():
     api = CephApi(forgets=True)
     other = CephApi(reclaim="Retain")
     lived(other)
@@ -165,7 +156,7 @@ def test_volumes_of_others_are_none_of_its_own() -> None:
         ([driver("provisioner-0", restarts=2)], "was started 2 times"),
     ],
 )
-def test_logs_that_are_lost_decide_nothing(then: list[dict[str, Any]], says: str) -> None:
+def test_logs_that_are_lost_decide_nothing(then, says):
     api = CephApi(becomes=running)
     life = VolumeLife(api.trial("F2.volume"))
     for step in (life.begin, life.write, life.recreate, life.end):
@@ -175,7 +166,7 @@ def test_logs_that_are_lost_decide_nothing(then: list[dict[str, Any]], says: str
         life.logged()
 
 
-def test_logs_are_read_for_as_long_as_any_clock_may_lag() -> None:
+def test_logs_are_read_for_as_long_as_any_clock_may_lag():
     api = CephApi()
     life = VolumeLife(api.trial("F2.volume"))
     for step in (life.begin, life.write, life.recreate, life.end):
@@ -193,14 +184,14 @@ def test_logs_are_read_for_as_long_as_any_clock_may_lag() -> None:
 class Ending(CephApi):
     """Its driver ends and is started anew whenever its log is read."""
 
-    def _answer(self, request: Request) -> Answer:
+    def _answer(self, request):
         if not isinstance(request, KubeGet) or "/log?" not in request.path:
             return super()._answer(request)
         self.drivers = [driver("provisioner-0", restarts=1)]
         return Response(request, 200, b"", AT, 0.1)
 
 
-def test_what_was_logged_before_a_restart_while_logs_are_read_is_missed() -> None:
+def test_what_was_logged_before_a_restart_while_logs_are_read_is_missed():
     life = VolumeLife(Ending().trial("F2.volume"))
     for step in (life.begin, life.write, life.recreate, life.end):
         step()
@@ -208,7 +199,7 @@ def test_what_was_logged_before_a_restart_while_logs_are_read_is_missed() -> Non
         life.logged()
 
 
-def test_the_gates_are_selected_together() -> None:
+def test_the_gates_are_selected_together():
     life = VolumeLife(CephApi().trial("F2.volume"))
     for step in (life.write, life.recreate, life.end, life.logged):
         with pytest.raises(Undecided, match=r"F2\.bound"):

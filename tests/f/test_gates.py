@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import time
 from typing import TYPE_CHECKING, Any, NoReturn
 
+from rke2_acceptance.asking.answers import known
 from rke2_acceptance.asking.findings import all_of, require_none
 from rke2_acceptance.session.marks import gate
 from rke2_acceptance.subjects.ceph.network.address_claims import (
@@ -13,7 +15,11 @@ from rke2_acceptance.subjects.ceph.network.address_claims import (
     can_hear,
     unclaimed,
 )
-from rke2_acceptance.subjects.ceph.network.ceph_routing import CephRouting, once_flipped
+from rke2_acceptance.subjects.ceph.network.ceph_routing import (
+    CephRouting,
+    once_flipped,
+    order_facts,
+)
 from rke2_acceptance.subjects.ceph.network.forwarding import accepts_both_ways
 from rke2_acceptance.subjects.ceph.network.hops import Hops, through_the_gateway
 from rke2_acceptance.subjects.ceph.network.leg import networks_disjoint, way_is_right
@@ -30,7 +36,7 @@ from rke2_acceptance.subjects.ceph.tofu.new_nic import adds_one_nic
 from rke2_acceptance.subjects.preconditions.checkout_judge import clean_main
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping, Sequence
     from ipaddress import IPv4Address
 
     from rke2_acceptance.asking.findings import Findings
@@ -43,6 +49,7 @@ if TYPE_CHECKING:
 
     Record = Callable[[str, object], None]
     Fact = Callable[[str, str], Any]
+    Held = Callable[[], Sequence[Mapping[str, Any]]]
     Blocked = Callable[[str], NoReturn]
 
 
@@ -74,6 +81,7 @@ def test_the_address_is_allocated(
     *,
     statement: Callable[[], Statement],
     claimants: Claimants,
+    held: Held,
     ceph_routing: CephRouting,
     cluster: Cluster,
     record: Record,
@@ -90,6 +98,12 @@ def test_the_address_is_allocated(
         lambda: _claimed(address, leg, claimants) if leg and leg.up else (),
     )
     require_none(findings)
+    _record_order(ceph_routing, held, record)
+
+
+def _record_order(ceph_routing: CephRouting, held: Held, record: Record) -> None:
+    for name, value in order_facts(known(ceph_routing.seen), held(), int(time.time())).items():
+        record(name, value)
 
 
 def _claimed(address: IPv4Address, leg: Interface, claimants: Claimants) -> Findings:
@@ -98,33 +112,46 @@ def _claimed(address: IPv4Address, leg: Interface, claimants: Claimants) -> Find
 
 
 @gate("F1.b")
-def test_the_return_route_has_an_owner(statement: Callable[[], Statement]) -> None:
+def test_the_return_route_has_an_owner(
+    statement: Callable[[], Statement], ceph_routing: CephRouting, held: Held, record: Record
+) -> None:
     """Runbook F1 (b): who installs the return route on the Ceph hosts; record the mechanism.
 
     STOP: not verified and recorded before the vars are flipped.
     """
     statement()
+    _record_order(ceph_routing, held, record)
 
 
 @gate("F1.nat")
 def test_addresses_are_changed_towards_the_wan_only(
-    rulesets: Rulesets, routes: Routes, cluster: Cluster
+    *,
+    rulesets: Rulesets,
+    routes: Routes,
+    cluster: Cluster,
+    ceph_routing: CephRouting,
+    held: Held,
+    record: Record,
 ) -> None:
     """Runbook F1 (c): `nft list table ip wetopi_nat` still scopes NAT to oifname WAN only.
 
     STOP: not verified and recorded before the vars are flipped.
     """
     require_none(nat_only_to_the_wan(rulesets.of_gateway(), routes.of_gateway(), cluster))
+    _record_order(ceph_routing, held, record)
 
 
 @gate("F1.f")
-def test_no_network_overlaps_cephs(routes: Routes, cluster: Cluster) -> None:
+def test_no_network_overlaps_cephs(
+    routes: Routes, cluster: Cluster, ceph_routing: CephRouting, held: Held, record: Record
+) -> None:
     """Runbook F1 (f): no CIDR overlap; `ip route get <ceph-host>` takes the gateway.
 
     STOP: not verified and recorded before the vars are flipped.
     """
     seen = (routes.of_nodes(), routes.of_gateway(), routes.interfaces())
     require_none(networks_disjoint(*seen, cluster))
+    _record_order(ceph_routing, held, record)
 
 
 @gate("F1.c")

@@ -1,10 +1,7 @@
 """The plan of the gateway's leg and the way to Ceph are judged as each scenario says (F0, F1)."""
 
-from __future__ import annotations
-
 import json
 import shutil
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -14,14 +11,10 @@ from selftests.passed import pass_all_before
 from selftests.scenarios.comparing import cases, compare, expected
 from selftests.scenarios.replay import SCENARIOS, replay
 
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from rke2_acceptance.gates.gate import Gate
-
 FILES = sorted((SCENARIOS / "ceph-lan").glob("*.yaml"))
 GATES = [*phase_f.GATES, *f1.GATES]
 IDS = [gate.id for gate in GATES]
+BEFORE_THE_FLIP = {"F0.plan", "F0.apply", "F1.a", "F1.b", "F1.nat", "F1.f"}
 NOBODY = "nobody-states-it"
 
 
@@ -29,14 +22,14 @@ SAYS = {
     ("before-the-flip", "F1.gw"): "does not set natgw_ceph_routing_enabled: true in ansible/",
     ("each-its-own-fault", "F1.a"): "bc:24:11:66:66:66 answers ARP for 192.168.96.31",
     ("each-its-own-fault", "F1.nat"): "rule 2 of ip wetopi_nat postrouting (masquerade) is not",
-    ("each-its-own-fault", "F1.c"): "does not accept packets from 192.168.96.0/20, port 3300, back",
+    ("each-its-own-fault", "F1.c"): "drops Ceph's packets (from 192.168.96.0/20, port 3300, back",
     ("each-its-own-fault", "F1.6789"): "rke-cp01 to 192.168.96.10 port 6789: refused (by nc)",
     ("leg-without-link", "F1.a"): "eth2 is up and has no carrier, so that nobody can answer ARP",
-    ("leg-without-link", "F1.gw"): "linkdown` is the link is down",
+    ("leg-without-link", "F1.gw"): "is on a link that is down",
     ("nodes-that-cannot-tell", "F1.a"): "`sudo -n busybox arping -D -c 3 -w 3 -I eth2",
-    ("nodes-that-cannot-tell", "F1.trace"): "no traceroute that can tell either",
-    ("no-way-at-all", "F1.ping"): "no route: `ping: connect: Invalid argument`",
-    ("no-way-at-all", "F1.trace"): "it has no route: `RTNETLINK answers: Invalid argument`",
+    ("nodes-that-cannot-tell", "F1.trace"): "no usable traceroute or tracepath",
+    ("no-way-at-all", "F1.ping"): "no route to 192.168.96.10: `ping: connect: Invalid argument`",
+    ("no-way-at-all", "F1.trace"): "to 192.168.96.10: `RTNETLINK answers: Invalid argument`",
     ("no-way-at-all", "F1.3300"): "rke-cp03 to 192.168.96.10 port 3300: no route (by nc)",
     ("no-way-at-all", "F1.6789"): "rke-cp03 to 192.168.96.10 port 6789: no route (by /dev/tcp)",
     ("other-ways", "F1.e"): "too long for the way, which takes 1400 bytes at most",
@@ -45,7 +38,7 @@ SAYS = {
 
 
 @pytest.fixture(scope="module")
-def passed(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def passed(tmp_path_factory):
     """Reports in which everything before F was passed, and the plan was judged."""
     reports = tmp_path_factory.mktemp("passed")
     pass_all_before(reports, Phase.F)
@@ -54,7 +47,7 @@ def passed(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return reports
 
 
-def statements(reports: Path) -> list[str]:
+def statements(reports):
     """What a named human says: the plan by its SHA-256, the address, the return route."""
     lines = (reports / "lab" / "apply-log.jsonl").read_text().splitlines()
     facts = [line["facts"] for line in map(json.loads, lines) if line.get("gate") == "F0.plan"]
@@ -67,7 +60,7 @@ def statements(reports: Path) -> list[str]:
 
 
 @pytest.mark.parametrize("path", cases(FILES))
-def test_scenario(path: Path, passed: Path, tmp_path: Path) -> None:
+def test_scenario(path, passed, tmp_path):
     scenario = load(path)
     reports = shutil.copytree(passed, tmp_path / "reports")
     gates = [gate.id for gate in phase_f.GATES] if path.stem.startswith("plan-") else IDS
@@ -80,7 +73,7 @@ def test_scenario(path: Path, passed: Path, tmp_path: Path) -> None:
         assert SAYS.get((path.stem, gate), "") in run.verdicts[gate][1]
 
 
-def test_secrets_of_the_plan_stay_in_the_plan(passed: Path) -> None:
+def test_secrets_of_the_plan_stay_in_the_plan(passed):
     """The variables hold the password of Proxmox."""
     for path in passed.rglob("*"):
         if path.is_file() and ".lab" not in path.parts:
@@ -89,14 +82,12 @@ def test_secrets_of_the_plan_stay_in_the_plan(passed: Path) -> None:
 
 @pytest.mark.parametrize("gate", GATES, ids=lambda gate: gate.id)
 @pytest.mark.parametrize("verdict", ["PASS", "FAIL", "UNKNOWN", "BLOCKED"])
-def test_every_gate_has_a_scenario_for_each_verdict(gate: Gate, verdict: str) -> None:
+def test_every_gate_has_a_scenario_for_each_verdict(gate, verdict):
     wanted = "ATTESTED" if gate.attested and verdict == "PASS" else verdict
     if verdict == "FAIL" and gate.id in {"F0.apply", "F1.b"}:
         # Nothing is measured there.
         return
-    if verdict == "BLOCKED" and "flips.seen" not in gate.asks:
-        return
-    if verdict == "BLOCKED" and gate.attested:
+    if verdict == "BLOCKED" and gate.id in BEFORE_THE_FLIP:
         return
     found = {load(path).expect.get(gate.id, "PASS") for path in FILES}
     assert wanted in found

@@ -1,11 +1,8 @@
 """What the gateway and the nodes answer on the way to Ceph: measured outputs, and anything else."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from ipaddress import IPv4Address
-from typing import TYPE_CHECKING, Any
 
 import pytest
 from hypothesis import given, settings
@@ -16,7 +13,7 @@ from rke2_acceptance.asking.host.tcp import Door
 from rke2_acceptance.lab.subjects.ceph import plan
 from rke2_acceptance.subjects.ceph.network.address_claims import parse_replies
 from rke2_acceptance.subjects.ceph.network.ceph_routing import Switch, parse_switch
-from rke2_acceptance.subjects.ceph.network.hop_lines import parse_tracepath, parse_traceroute
+from rke2_acceptance.subjects.ceph.network.hops import parse_tracepath, parse_traceroute
 from rke2_acceptance.subjects.ceph.network.nftables import parse_ruleset
 from rke2_acceptance.subjects.ceph.network.routes import parse_interfaces, parse_routes, parse_way
 from rke2_acceptance.subjects.ceph.network.rp_filter import parse_counter, parse_filters
@@ -24,10 +21,7 @@ from rke2_acceptance.subjects.ceph.network.tcp_probe import met_by_bash, met_by_
 from rke2_acceptance.subjects.ceph.tofu.plan import parse_plan
 from selftests.lab.world import world_at
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-PARSERS: list[Callable[[str], object]] = [
+PARSERS = [
     parse_counter,
     parse_interfaces,
     parse_plan,
@@ -38,7 +32,7 @@ PARSERS: list[Callable[[str], object]] = [
     parse_tracepath,
     parse_traceroute,
     parse_way,
-    lambda text: parse_filters(text, text),
+    parse_filters,
 ]
 LINES = st.lists(
     st.one_of(
@@ -92,7 +86,7 @@ DOCUMENTS = st.recursive(
 @pytest.mark.parametrize("parse", PARSERS)
 @settings(max_examples=60, deadline=None)
 @given(text=LINES | DOCUMENTS)
-def test_anything_is_read_or_refused(parse: Callable[[str], object], text: str) -> None:
+def test_anything_is_read_or_refused(parse, text):
     with suppress(Misread):
         parse(text)
 
@@ -118,7 +112,7 @@ def test_anything_is_read_or_refused(parse: Callable[[str], object], text: str) 
         (127, "bash: nc: command not found", None),
     ],
 )
-def test_each_kind_of_nc(rc: int, stderr: str, met: Door | None) -> None:
+def test_each_kind_of_nc(rc, stderr, met):
     assert met_by_nc(rc, stderr) is met
 
 
@@ -133,7 +127,7 @@ def test_each_kind_of_nc(rc: int, stderr: str, met: Door | None) -> None:
         (1, "", "bash: /dev/tcp/x/1: No such file or directory", None),
     ],
 )
-def test_bash(rc: int, stdout: str, stderr: str, met: Door | None) -> None:
+def test_bash(rc, stdout, stderr, met):
     assert met_by_bash(rc, stdout, stderr) is met
 
 
@@ -152,7 +146,7 @@ def test_bash(rc: int, stdout: str, stderr: str, met: Door | None) -> None:
         ("natgw_ceph_address: eth2", None),
     ],
 )  # fmt: skip
-def test_the_switch(text: str, switch: Switch | None) -> None:
+def test_the_switch(text, switch):
     if switch is None:
         with pytest.raises(Misread):
             parse_switch(text)
@@ -160,7 +154,7 @@ def test_the_switch(text: str, switch: Switch | None) -> None:
         assert parse_switch(text) == switch
 
 
-def test_a_route_of_each_kind() -> None:
+def test_a_route_of_each_kind():
     text = (
         '[{"dst":"default","gateway":"10.72.0.2","dev":"eth0","flags":[]},'
         '{"type":"unreachable","dst":"192.168.97.0/24","flags":[]},'
@@ -173,27 +167,21 @@ def test_a_route_of_each_kind() -> None:
     assert parse_routes("") == ()
 
 
-def test_what_a_host_calls_its_interface_is_made_safe() -> None:
+def test_what_a_host_calls_its_interface_is_made_safe():
     (found,) = parse_routes('[{"dst":"192.168.96.10","dev":"eth\\u001b[2J\\n","type":"\\u0007"}]')
     assert str(found) == r"\x07 192.168.96.10/32 dev eth\x1b[2J\n"
 
 
-def test_a_missing_interface_is_told_beside_the_others() -> None:
-    missing = (
-        "sysctl: cannot stat /proc/sys/net/ipv4/conf/eth2/rp_filter: No such file or directory"
-    )
-    found = parse_filters(
-        "net.ipv4.conf.all.rp_filter = 2\nnet.ipv4.conf.eth0.rp_filter = 1\n", missing
-    )
+def test_a_missing_interface_is_told_beside_the_others():
+    found = parse_filters("net.ipv4.conf.all.rp_filter = 2\nnet.ipv4.conf.eth0.rp_filter = 1\n")
     assert (found.effective("eth0"), found.effective("eth2")) == (2, None)
-    assert found.missing == ("eth2",)
 
 
-def test_a_plan_of_modules_tells_what_is_configured() -> None:
-    document: dict[str, Any] = plan.document(world_at("f"))
+def test_a_plan_of_modules_tells_what_is_configured():
+    document = plan.document(world_at("f"))
     found = parse_plan(json.dumps(document))
     assert "initialization" in found.configured["module.vm.proxmox_virtual_environment_vm.this"]
-    assert [change.actions for change in found.changes] == [("update",), ("no-op",)]
+    assert [each.change.actions for each in found.changes] == [("update",), ("no-op",)]
     with pytest.raises(Misread, match="format_version"):
         parse_plan(json.dumps(document | {"format_version": "2.0"}))
     with pytest.raises(Misread, match="no plan"):

@@ -1,15 +1,14 @@
 """The drift drill's edit: made once, and taken back only where it is still there."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import asdict
 
 from rke2_acceptance.asking.requests import (
     HostCommand,
@@ -24,16 +23,11 @@ from rke2_acceptance.drills.context import DrillContext
 from rke2_acceptance.drills.locks import Locks
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.argocd.drift_edit import Edit
-from rke2_acceptance.subjects.argocd.managed_configmap import ConfigMap
+from selftests.subjects.argocd.test_drift import config_map
 from selftests.subjects.world import AT, wetopi
 
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from rke2_acceptance.asking.requests import Answer, Request
-
-ITEM = ConfigMap("platform", "settings", "uid-1", "7", (), (("region", "gra"), ("tier", "x")))
-EDIT = Edit.of(ITEM, "region")
+ITEM = config_map({"tier": "x", "region": "gra"}, uid="uid-1")
+EDIT = Edit.of(ITEM)
 
 
 @dataclass
@@ -49,12 +43,12 @@ class Cluster:
     log: list[str] = field(default_factory=list)
     fields: list[dict[str, Any]] = field(default_factory=list)
 
-    def ask(self, requests: Sequence[Request]) -> Mapping[Request, Answer]:
+    def ask(self, requests):
         return {each: self._answer(each) for each in requests}
 
     refresh = ask
 
-    def _answer(self, request: Request) -> Answer:
+    def _answer(self, request):
         if isinstance(request, HostCommand):
             return Output(request, 0, b"", b"", AT, 0.01)
         if isinstance(request, KubeChange):
@@ -75,16 +69,16 @@ class Cluster:
         item = {"kind": "ConfigMap", "metadata": about, "data": self.data}
         return Response(request, 200, json.dumps(item).encode(), AT, 0.01)
 
-    def step(self, what: str, /, **fields: Any) -> bool:
+    def step(self, what, /, **fields):
         self.log.append(f"{what}: {fields.get('state')}")
         self.fields.append(fields)
         return not self.log_breaks
 
     @property
-    def context(self) -> DrillContext:
+    def context(self):
         given_ = Authorization("Ana", frozenset({"G.9"}), datetime.now(UTC), 60.0, "id", "op")
 
-        def silently(_text: str) -> None:
+        def silently(_text):
             pass
 
         return DrillContext(
@@ -103,7 +97,7 @@ class Cluster:
         )
 
 
-def test_it_is_made_of_exactly_the_state_that_was_seen_and_the_log_has_no_value() -> None:
+def test_it_is_made_of_exactly_the_state_that_was_seen_and_the_log_has_no_value():
     cluster = Cluster()
     EDIT.make(cluster.context, ITEM)
     assert cluster.sent == [{"metadata": {"resourceVersion": "7"}, "data": {"region": "gra\n"}}]
@@ -114,7 +108,7 @@ def test_it_is_made_of_exactly_the_state_that_was_seen_and_the_log_has_no_value(
 @pytest.mark.parametrize(
     ("answers", "state"), [(409, "failed"), (403, "failed"), (None, "unknown")]
 )
-def test_what_is_not_made_is_told_and_not_sent_again(answers: int | None, state: str) -> None:
+def test_what_is_not_made_is_told_and_not_sent_again(answers, state):
     cluster = Cluster(answers=answers)
     with pytest.raises(Undecided):
         EDIT.make(cluster.context, ITEM)
@@ -122,7 +116,7 @@ def test_what_is_not_made_is_told_and_not_sent_again(answers: int | None, state:
     assert cluster.log[-1] == f"edit what Git manages: {state}"
 
 
-def test_what_cannot_be_recorded_is_not_made_but_is_taken_back() -> None:
+def test_what_cannot_be_recorded_is_not_made_but_is_taken_back():
     cluster = Cluster(log_breaks=True)
     with pytest.raises(Undecided, match="the apply log is broken"):
         EDIT.make(cluster.context, ITEM)
@@ -144,31 +138,29 @@ def test_what_cannot_be_recorded_is_not_made_but_is_taken_back() -> None:
         ({"data": {"region": "gra\n"}, "uid": "uid-2"}, "is another one now", False),
     ],
 )
-def test_only_the_edit_itself_is_taken_back(
-    changes: dict[str, Any], found: str, sent: bool
-) -> None:
+def test_only_the_edit_itself_is_taken_back(changes, found, sent):
     cluster = Cluster(**changes)
     assert EDIT.take_back(cluster.context).endswith(found)
     wanted = [{"metadata": {"resourceVersion": "9"}, "data": {"region": "gra"}}]
     assert cluster.sent == (wanted if sent else [])
 
 
-def test_what_is_not_taken_back_is_undecided() -> None:
+def test_what_is_not_taken_back_is_undecided():
     with pytest.raises(Undecided, match="409"):
         EDIT.take_back(Cluster(data={"region": "gra\n"}, answers=409).context)
 
 
 @given(st.text(max_size=30), st.text(min_size=1, max_size=10))
-def test_the_next_run_knows_it_by_what_the_log_keeps(value: str, entry: str) -> None:
-    edit = Edit.of(ConfigMap("a", "b", "u", "1", (), ((entry, value),)), entry)
-    assert Edit.told({"edit": edit.fields()}) == edit
-    for name in edit.fields():
-        assert Edit.told({"edit": {**edit.fields(), name: None}}) is None
+def test_the_next_run_knows_it_by_what_the_log_keeps(value, entry):
+    edit = Edit.of(config_map({entry: value}))
+    assert Edit.told({"edit": asdict(edit)}) == edit
+    for name in asdict(edit):
+        assert Edit.told({"edit": {**asdict(edit), name: None}}) is None
     cluster = Cluster(data={entry: value + "\n"}, uid="u")
     edit.take_back(cluster.context)
     assert cluster.sent[0]["data"] == {entry: value}
 
 
 @pytest.mark.parametrize("fields", [{}, {"edit": None}, {"edit": "x"}, {"edit": {}}])
-def test_a_line_without_an_edit_tells_of_none(fields: dict[str, Any]) -> None:
+def test_a_line_without_an_edit_tells_of_none(fields):
     assert Edit.told(fields) is None

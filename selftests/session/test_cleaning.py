@@ -1,20 +1,17 @@
 """Which lines of the log speak of a gate's CLEANUP STOPs on this cluster."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
-from typing import Any
 
 import pytest
 
 from rke2_acceptance.applylog.record import EMPTY, Kind, Line
 from rke2_acceptance.session.changes.exposed_credentials import events
-from rke2_acceptance.subjects.secrets.cleanup_judge import TITLE
+from rke2_acceptance.subjects.secrets.cleanup_stop import TITLE
 
 AT = datetime(2026, 11, 30, 12, 0, tzinfo=UTC)
 
 
-def line(kind: Kind = Kind.LATCH, **changes: Any) -> Line:
+def line(kind=Kind.LATCH, **changes):
     fields = {"gate": "G.4", "step": TITLE, "state": "set", "identity": "here"} | changes
     return Line.after(EMPTY, at=AT, run="r", kind=kind, fields=fields)
 
@@ -32,5 +29,5 @@ def line(kind: Kind = Kind.LATCH, **changes: Any) -> Line:
         (line(Kind.STEP), "here", False),
     ],
 )
-def test_which_lines_count(seen: Line, identity: str | None, counts: bool) -> None:
+def test_which_lines_count(seen, identity, counts):
     assert bool(list(events([seen], "G.4", identity))) is counts

@@ -1,9 +1,6 @@
 """Whose short-lived namespaces there are: only a dead run's of this log are removed."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
-from typing import Any
 
 import pytest
 
@@ -11,16 +8,19 @@ from rke2_acceptance.applylog.record import EMPTY, Kind, Line
 from rke2_acceptance.asking.kube.namespaces import Namespace
 from rke2_acceptance.inventory.cluster import Label
 from rke2_acceptance.inventory.ownership import MANAGED_BY, RUN
-from rke2_acceptance.session.leftovers.namespaces import leftovers
-from rke2_acceptance.session.leftovers.volumes import unfinished
-from rke2_acceptance.short_lived.tool_namespaces import ADOPT
+from rke2_acceptance.session.leftovers.objects import (
+    SECRET,
+    claimed_by_dead,
+    not_seen_gone,
+    sort_out,
+)
+from rke2_acceptance.short_lived.removal import ADOPT
 from rke2_acceptance.subjects.ceph.csi.claimed import CLAIMED
 
 AT = datetime(2026, 11, 30, 12, 0, tzinfo=UTC)
-Logged = tuple[str, Kind, dict[str, Any]]
 
 
-def log(*lines: Logged) -> list[Line]:
+def log(*lines):
     head, found = EMPTY, []
     for run, kind, fields in lines:
         found.append(Line.after(head, at=AT, run=run, kind=kind, fields=fields))
@@ -28,20 +28,20 @@ def log(*lines: Logged) -> list[Line]:
     return found
 
 
-def started(*runs: str) -> list[Logged]:
+def started(*runs):
     return [(run, Kind.RUN_START, {"operator": "ada@desk"}) for run in runs]
 
 
-def adopting(run: str, state: str = "sending", before: tuple[str, ...] = ()) -> Logged:
+def adopting(run, state="sending", before=()):
     about = {"prefix": "cilium-test-", "before": list(before), "within": 1800.0}
     return (run, Kind.STEP, {"gate": "D2.connectivity", "step": ADOPT, "state": state, **about})
 
 
-def ours(name: str, run: str) -> Namespace:
+def ours(name, run):
     return Namespace(name, f"uid of {name}", (MANAGED_BY, Label(RUN, run)), AT)
 
 
-def plain(name: str, minutes: float | None = 1) -> Namespace:
+def plain(name, minutes=1):
     created = None if minutes is None else AT + timedelta(minutes=minutes)
     return Namespace(name, f"uid of {name}", (), created)
 
@@ -75,20 +75,20 @@ def plain(name: str, minutes: float | None = 1) -> Namespace:
     ],
 )
 def test_whose_they_are(
-    lines: list[Logged],
-    there: list[Namespace],
-    dead: list[str],
-    living: list[str],
-    others: list[str],
-) -> None:
-    found = leftovers(log(*lines, *started("me")), there, "me", lambda run: run == "b", 2.0)
-    assert [each.name for each in found.dead] == dead
-    assert [each.name for each in found.living] == living
-    assert [each.name for each in found.others] == others
-    assert all(each.uid == f"uid of {each.name}" for each in found.dead)
+    lines,
+    there,
+    dead,
+    living,
+    others,
+):
+    found, notes = sort_out(log(*lines, *started("me")), there, "me", lambda run: run == "b", 2.0)
+    assert [each.name for each in found] == dead
+    assert [name for name in notes if "is running" in notes[name]] == living
+    assert [name for name in notes if "not in this log" in notes[name]] == others
+    assert all(each.uid == f"uid of {each.name}" for each in found)
 
 
-def claiming(run: str, state: str = "sending", space: str = "space-a") -> Logged:
+def claiming(run, state="sending", space="space-a"):
     about = {"gate": "F2.bound", "step": CLAIMED, "state": state, "space": space}
     return (run, Kind.STEP, about)
 
@@ -110,7 +110,32 @@ def claiming(run: str, state: str = "sending", space: str = "space-a") -> Logged
         ([("a", Kind.STEP, {"gate": None, "step": "make Pod x", "space": "space-a"})], []),
     ],
 )
-def test_where_volumes_may_be_left(lines: list[Logged], spaces: list[str]) -> None:
-    found = unfinished(log(*lines), "me", lambda run: run == "b")
-    assert [each.space for each in found] == spaces
-    assert all(each.run in {"a", "c"} for each in found)
+def test_where_volumes_may_be_left(lines, spaces):
+    found = claimed_by_dead(log(*lines), "me", lambda run: run == "b")
+    assert list(found) == spaces
+    assert set(found.values()) <= {"a", "c"}
+
+
+def step(run, verb, state, name="x", kind=Kind.STEP):
+    return (run, kind, {"gate": "0.8", "step": f"{verb} Secret default/{name}", "state": state})
+
+
+SENT = step("a", "make", "sending")
+
+
+@pytest.mark.parametrize(
+    ("lines", "left"),
+    [
+        ([], {}),
+        # What was announced may have been made.
+        ([SENT], {"x": "a"}),
+        *(([SENT, step("a", "make", state)], {"x": "a"}) for state in ("done", "failed")),
+        *(([SENT, step("a", "remove", state)], {"x": "a"}) for state in ("sending", "failed")),
+        *(([SENT, step(run, "remove", "done")], {}) for run in ("a", "b")),
+        ([SENT, step("b", "remove", "done", "y")], {"x": "a"}),
+        ([step("me", "make", "sending")], {}),
+        ([step("a", "make", "sending", kind=Kind.LATCH)], {}),
+    ],
+)
+def test_which_secrets_may_be_left(lines, left):
+    assert {name: it.run for name, it in not_seen_gone(log(*lines), "me", SECRET).items()} == left

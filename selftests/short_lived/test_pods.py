@@ -1,9 +1,6 @@
 """D2.dns, D2.dns-utils and D2.sched against what nslookup and the scheduler may answer."""
 
-from __future__ import annotations
-
 import json
-from typing import Any
 
 import pytest
 
@@ -20,7 +17,7 @@ SHORT = "Server:\t\t10.68.0.10\nAddress:\t10.68.0.10:53\n\n" + (
 )
 
 
-def speaking(stdout: str, rc: int = 0, stderr: str = "") -> Api:
+def speaking(stdout, rc=0, stderr=""):
     """A cluster in whose pods nslookup says this."""
     return Api(runs=lambda argv: (rc, stdout, stderr) if argv[-1] == FQDN else (1, SHORT, ""))
 
@@ -60,13 +57,13 @@ def speaking(stdout: str, rc: int = 0, stderr: str = "") -> Api:
         (GOOD.replace("10.68.0.1\n", "10.68.0.1#53\n"), 0, "UNKNOWN"),
     ],
 )
-def test_only_answers_decide(gate: str, stdout: str, rc: int, verdict: str) -> None:
+def test_only_answers_decide(gate, stdout, rc, verdict):
     found, said, _ = decide(speaking(stdout, rc), gate)
     assert found == verdict, said
     assert all(char.isprintable() for char in said)
 
 
-def test_the_short_name_is_recorded_beside_the_answer_that_decides() -> None:
+def test_the_short_name_is_recorded_beside_the_answer_that_decides():
     verdict, _, facts = decide(speaking(GOOD + NO_AAAA, 1), "D2.dns-utils")
     assert verdict == "PASS"
     full, short = facts["lookups"]
@@ -77,9 +74,7 @@ def test_the_short_name_is_recorded_beside_the_answer_that_decides() -> None:
 
 @pytest.mark.parametrize("short", [(139, "", "Segmentation fault"), (1, "Address: x", "")])
 @pytest.mark.parametrize(("full", "verdict"), [(GOOD, "PASS"), (SERVER + NO_AAAA, "FAIL")])
-def test_what_the_short_name_comes_to_decides_nothing(
-    short: tuple[int, str, str], full: str, verdict: str
-) -> None:
+def test_what_the_short_name_comes_to_decides_nothing(short, full, verdict):
     api = Api(runs=lambda argv: (1, full, "") if argv[-1] == FQDN else short)
     found, _, facts = decide(api, "D2.dns-utils")
     assert found == verdict
@@ -87,8 +82,8 @@ def test_what_the_short_name_comes_to_decides_nothing(
 
 
 @pytest.mark.parametrize("gate", ["D2.dns", "D2.dns-utils", "D2.netpol"])
-def test_a_pod_that_does_not_run_cannot_be_asked(gate: str) -> None:
-    def pending(pod: dict[str, Any]) -> dict[str, Any]:
+def test_a_pod_that_does_not_run_cannot_be_asked(gate):
+    def pending(pod):
         message = "0/6 nodes are available: 6 node(s) had untolerated taint(s)."
         why = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable"}
         return pod | {"status": {"phase": "Pending", "conditions": [why | {"message": message}]}}
@@ -98,10 +93,10 @@ def test_a_pod_that_does_not_run_cannot_be_asked(gate: str) -> None:
     assert "`Unschedulable`: `0/6 nodes are available" in said
 
 
-def on(places: dict[str, str], **status: Any) -> Api:
+def on(places, **status):
     """A cluster that binds the pods whose names begin so to these nodes."""
 
-    def becomes(pod: dict[str, Any]) -> dict[str, Any]:
+    def becomes(pod):
         name = pod["metadata"]["name"]
         node = next((node for start, node in places.items() if name.startswith(start)), "")
         item = running(pod | {"spec": pod["spec"] | {"nodeName": node}})
@@ -122,12 +117,10 @@ LABELLED, UNLABELLED = "rke2-sched-check", "rke2-sched-any"
         ("rke-platform01", "rke-cp02", "FAIL", "`rke-cp02`, which is no platform worker"),
         ("rke-cp01", "rke-platform01", "FAIL", "`rke-cp01`, which is no platform worker"),
         ("rke-platform01", "rke-platform04", "FAIL", "`rke-platform04`, which is no platform"),
-        ("rke-platform01", "", "FAIL", "landed on no node: no scheduler has said anything"),
+        ("rke-platform01", "", "FAIL", "landed on no node (no scheduler has said anything"),
     ],
 )
-def test_both_pods_must_land_on_platform_workers(
-    labelled: str, unlabelled: str, verdict: str, told: str
-) -> None:
+def test_both_pods_must_land_on_platform_workers(labelled, unlabelled, verdict, told):
     api = on({LABELLED: labelled, UNLABELLED: unlabelled})
     found, said, facts = decide(api, "D2.sched")
     assert (found, told in said) == (verdict, True), said
@@ -142,7 +135,7 @@ def test_both_pods_must_land_on_platform_workers(
     assert not any("tolerations" in spec for spec in specs.values())
 
 
-def test_a_pod_that_its_kubelet_refuses_has_not_landed() -> None:
+def test_a_pod_that_its_kubelet_refuses_has_not_landed():
     both = {LABELLED: "rke-platform01", UNLABELLED: "rke-platform02"}
     refused = on(both, phase="Failed", reason="NodeAffinity", message="no match")
     verdict, said, _ = decide(refused, "D2.sched")
@@ -151,7 +144,7 @@ def test_a_pod_that_its_kubelet_refuses_has_not_landed() -> None:
     assert "`NodeAffinity`" in said
 
 
-def test_a_pod_whose_image_cannot_be_had_has_landed_nevertheless() -> None:
+def test_a_pod_whose_image_cannot_be_had_has_landed_nevertheless():
     both = {LABELLED: "rke-platform01", UNLABELLED: "rke-platform02"}
     waiting = {"waiting": {"reason": "ImagePullBackOff"}}
     state = [{"name": "trial", "ready": False, "state": waiting}]

@@ -1,29 +1,27 @@
 """What a trial made goes again, and only that; what does not go is told."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+import json
 
 import pytest
 
+from rke2_acceptance.gates import Phase
 from rke2_acceptance.inventory.verdicts import Undecided
+from selftests.passed import pass_all_before
+from selftests.scenarios.replay import replay
 from selftests.short_lived.cluster import RUN, Api
-
-if TYPE_CHECKING:
-    from rke2_acceptance.short_lived.trial import Trial
 
 SPACE = f"rke2-acceptance-dns-{RUN.lower()}"
 MAKE = f"make Namespace {SPACE}"
 REMOVE = f"remove Namespace {SPACE}"
 
 
-def begin(api: Api) -> Trial:
+def begin(api):
     trial = api.trial()
     trial.begin(trial.sleeping("rke2-dns-check", "dns_check"))
     return trial
 
 
-def test_a_namespace_whose_making_was_not_answered_is_found_by_its_label() -> None:
+def test_a_namespace_whose_making_was_not_answered_is_found_by_its_label():
     api = Api(loses=("POST /api/v1/namespaces",))
     trial = api.trial()
     with pytest.raises(Undecided):
@@ -35,7 +33,7 @@ def test_a_namespace_whose_making_was_not_answered_is_found_by_its_label() -> No
     assert api.states(REMOVE) == ["sending", "done"]
 
 
-def test_what_was_never_made_is_looked_for_twice() -> None:
+def test_what_was_never_made_is_looked_for_twice():
     api = Api(silent=("POST /api/v1/namespaces",))
     trial = api.trial()
     with pytest.raises(Undecided):
@@ -44,7 +42,7 @@ def test_what_was_never_made_is_looked_for_twice() -> None:
     assert api.lines[2:] == [f"GET /api/v1/namespaces/{SPACE}"] * 2
 
 
-def test_a_namespace_of_that_name_that_is_not_ours_stays() -> None:
+def test_a_namespace_of_that_name_that_is_not_ours_stays():
     api = Api(silent=("POST /api/v1/namespaces",))
     trial = api.trial()
     with pytest.raises(Undecided):
@@ -54,7 +52,7 @@ def test_a_namespace_of_that_name_that_is_not_ours_stays() -> None:
     assert f"/api/v1/namespaces/{SPACE}" in api.objects
 
 
-def test_one_that_somebody_made_anew_stays() -> None:
+def test_one_that_somebody_made_anew_stays():
     api = Api()
     trial = begin(api)
     api.namespace(SPACE)
@@ -63,7 +61,7 @@ def test_one_that_somebody_made_anew_stays() -> None:
     assert not any(line.startswith("DELETE") for line in api.lines)
 
 
-def test_a_namespace_that_does_not_go_is_told_with_its_reason_and_how_to_remove_it() -> None:
+def test_a_namespace_that_does_not_go_is_told_with_its_reason_and_how_to_remove_it():
     api = Api(lingers=None)
     trial = begin(api)
     item = api.objects[f"/api/v1/namespaces/{SPACE}"]
@@ -83,13 +81,13 @@ def test_a_namespace_that_does_not_go_is_told_with_its_reason_and_how_to_remove_
     assert 119 < api.now < 122
 
 
-def test_a_removal_tries_again_over_a_new_connection() -> None:
+def test_a_removal_tries_again_over_a_new_connection():
     api = Api()
     trial = begin(api)
     api.silent = ("/namespaces",)
     looks = 0
 
-    def forget() -> None:
+    def forget():
         nonlocal looks
         looks += 1
         if looks == 3:
@@ -101,26 +99,26 @@ def test_a_removal_tries_again_over_a_new_connection() -> None:
     assert looks == 3
 
 
-def test_a_deletion_that_was_not_answered_is_ordered_again() -> None:
+def test_a_deletion_that_was_not_answered_is_ordered_again():
     api = Api()
     trial = begin(api)
     api.silent = ("DELETE",)
-    with pytest.raises(Undecided, match="its deletion has not begun; remove it by hand"):
+    with pytest.raises(Undecided, match=r"its deletion has not begun.*remove it by hand"):
         trial.remove()
     assert api.states(REMOVE) == ["sending", "failed"]
     assert sum(line.startswith("DELETE") for line in api.lines) > 100
 
 
-def test_a_removal_that_nobody_answers_is_told() -> None:
+def test_a_removal_that_nobody_answers_is_told():
     api = Api()
     trial = begin(api)
     api.silent = ("/namespaces",)
-    with pytest.raises(Undecided, match="no answer within 20 s; remove it by hand"):
+    with pytest.raises(Undecided, match=r"no answer within 20 s.*remove it by hand"):
         trial.remove()
     assert api.forgotten > 1
 
 
-def test_namespaces_of_a_tool_go_with_the_rest_and_others_stay() -> None:
+def test_namespaces_of_a_tool_go_with_the_rest_and_others_stay():
     api = Api()
     api.namespace("cilium-test-1")
     api.namespace("cilium-secrets")
@@ -134,7 +132,7 @@ def test_namespaces_of_a_tool_go_with_the_rest_and_others_stay() -> None:
     assert api.states("adopt a tool's namespaces") == ["sending", "done"]
 
 
-def test_what_is_left_of_a_tool_does_not_hide_what_is_left_of_ours() -> None:
+def test_what_is_left_of_a_tool_does_not_hide_what_is_left_of_ours():
     api = Api()
     trial = begin(api)
     trial.adopt("cilium connectivity test", "cilium-test-", within=1800.0)
@@ -145,3 +143,18 @@ def test_what_is_left_of_a_tool_does_not_hide_what_is_left_of_ours() -> None:
     assert "cilium-test-2" in str(told.value)
     assert SPACE in str(told.value)
     assert api.states("adopt a tool's namespaces") == ["sending"]
+
+
+def test_a_webhook_that_refuses_the_removal_is_shown_in_the_api_s_words(tmp_path):
+    denied = 'admission webhook "guard.policy.svc" denied the request: '
+    denied += "namespaces may be removed by their team only"
+    body = json.dumps({"kind": "Status", "message": denied, "reason": "Forbidden", "code": 403})
+    refusal = {"request": "DELETE /api/v1/namespaces/[^/]+$", "status": 403, "body": body}
+    faults = [{"api-answers": refusal}, {"limit": {"name": "trial_removal", "value": 0.5}}]
+    scenario = tmp_path / "webhook.yaml"
+    scenario.write_text(json.dumps({"name": "a webhook refuses", "phase": "d2", "faults": faults}))
+    pass_all_before(tmp_path, Phase.D2)
+    verdict, said = replay(tmp_path, scenario, "", "--gate=D2.dns").verdicts["D2.dns"]
+    assert verdict == "UNKNOWN"
+    assert f"the API refuses with HTTP 403: `{denied}`" in said
+    assert "kubectl delete namespace rke2-acceptance-dns-" in said

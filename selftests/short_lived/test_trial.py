@@ -1,9 +1,6 @@
 """What a trial makes is recorded before it is sent, is its run's own, and goes again."""
 
-from __future__ import annotations
-
 import json
-from typing import Any
 
 import pytest
 
@@ -17,13 +14,13 @@ MAKE = f"make Namespace {SPACE}"
 REMOVE = f"remove Namespace {SPACE}"
 
 
-def begin(api: Api) -> Any:
+def begin(api):
     trial = api.trial()
     trial.begin(trial.sleeping("rke2-dns-check", "dns_check"))
     return trial
 
 
-def posted(api: Api) -> list[dict[str, Any]]:
+def posted(api):
     return [
         json.loads(each.body or "")
         for each in api.sent
@@ -31,7 +28,7 @@ def posted(api: Api) -> list[dict[str, Any]]:
     ]
 
 
-def test_everything_carries_labels_and_a_name_of_its_run() -> None:
+def test_everything_carries_labels_and_a_name_of_its_run():
     api = Api()
     trial = begin(api)
     assert [each["metadata"]["name"] for each in posted(api)] == [SPACE, POD]
@@ -43,7 +40,7 @@ def test_everything_carries_labels_and_a_name_of_its_run() -> None:
     assert api.objects == {}
 
 
-def test_an_api_that_cannot_be_asked_is_told_to_make_nothing() -> None:
+def test_an_api_that_cannot_be_asked_is_told_to_make_nothing():
     api = Api(silent=(f"GET /api/v1/namespaces/{SPACE}",))
     trial = api.trial()
     with pytest.raises(Undecided):
@@ -54,7 +51,7 @@ def test_an_api_that_cannot_be_asked_is_told_to_make_nothing() -> None:
     assert len(api.sent) == 1
 
 
-def test_a_pod_is_small_harmless_and_mortal() -> None:
+def test_a_pod_is_small_harmless_and_mortal():
     api = Api()
     begin(api)
     spec = posted(api)[1]["spec"]
@@ -71,13 +68,13 @@ def test_a_pod_is_small_harmless_and_mortal() -> None:
     assert set(container["resources"]) == {"requests", "limits"}
 
 
-def test_each_step_is_in_the_log_before_it_is_sent() -> None:
+def test_each_step_is_in_the_log_before_it_is_sent():
     api = Api()
     seen: list[tuple[str, int]] = []
     trial = api.trial()
     write = trial.log
 
-    def log(what: str, /, **fields: Any) -> bool:
+    def log(what, /, **fields):
         if fields["state"] == "sending":
             seen.append((what, len(api.sent)))
         return write(what, **fields)
@@ -94,7 +91,7 @@ def test_each_step_is_in_the_log_before_it_is_sent() -> None:
     assert api.states(REMOVE) == ["sending", "done"]
 
 
-def test_a_broken_log_forbids_making_and_never_removing() -> None:
+def test_a_broken_log_forbids_making_and_never_removing():
     api = Api()
     trial = begin(api)
     api.log_breaks = True
@@ -105,13 +102,13 @@ def test_a_broken_log_forbids_making_and_never_removing() -> None:
     assert api.objects == {}
 
 
-def test_without_anything_made_nothing_is_asked() -> None:
+def test_without_anything_made_nothing_is_asked():
     api = Api()
     api.trial().remove()
     assert api.sent == []
 
 
-def test_an_image_that_the_inventory_does_not_name_is_told() -> None:
+def test_an_image_that_the_inventory_does_not_name_is_told():
     api = Api()
     with pytest.raises(Undecided, match="`images:` names no `nginx`"):
         api.trial().sleeping("web", "nginx")
@@ -122,16 +119,14 @@ def test_an_image_that_the_inventory_does_not_name_is_told() -> None:
     [
         (
             {"refuses": {"POST /api/v1/namespaces": 403}},
-            "refused to make it, HTTP 403: `not today`",
+            "refuses to make .*HTTP 403: `not today`",
         ),
         ({"silent": ("/pods",)}, "nobody knows whether it was made: POST"),
-        ({"silent": ("serviceaccounts",)}, "has its default service account: could not be asked"),
-        ({"refuses": {"serviceaccounts": 500}}, "has its default service account: could not"),
+        ({"silent": ("serviceaccounts",)}, "no answer.*has its default service account"),
+        ({"refuses": {"serviceaccounts": 500}}, "500.*has its default service account"),
     ],
 )
-def test_what_was_not_made_is_undecided_and_what_was_is_removed(
-    trouble: dict[str, Any], told: str
-) -> None:
+def test_what_was_not_made_is_undecided_and_what_was_is_removed(trouble, told):
     api = Api(**trouble)
     trial = api.trial()
     with pytest.raises(Undecided, match=told):
@@ -140,7 +135,7 @@ def test_what_was_not_made_is_undecided_and_what_was_is_removed(
     assert api.objects == {}
 
 
-def test_pods_are_waited_for_until_they_are_ready() -> None:
+def test_pods_are_waited_for_until_they_are_ready():
     api = Api(becomes=lambda pod: running(pod) if api.now > 200 else pod)
     trial = api.trial()
     (pod,) = trial.begin(trial.sleeping("rke2-dns-check", "dns_check"))
@@ -148,8 +143,8 @@ def test_pods_are_waited_for_until_they_are_ready() -> None:
     assert 200 < api.now < 203
 
 
-def stuck(reason: str, message: str = "") -> Any:
-    def becomes(pod: dict[str, Any]) -> dict[str, Any]:
+def stuck(reason, message=""):
+    def becomes(pod):
         state = {"waiting": {"reason": reason, "message": message}}
         item = running(pod)
         item["status"] = {
@@ -173,12 +168,10 @@ def stuck(reason: str, message: str = "") -> Any:
         ([], "nobody says that the pod is"),
     ],
 )
-def test_a_pod_whose_containers_alone_are_ready_is_not_asked(
-    conditions: list[dict[str, str]], says: str
-) -> None:
+def test_a_pod_whose_containers_alone_are_ready_is_not_asked(conditions, says):
     """The node died: its containers stay ready in the API, the pod's condition does not."""
 
-    def becomes(pod: dict[str, Any]) -> dict[str, Any]:
+    def becomes(pod):
         item = running(pod)
         item["status"]["conditions"] = conditions
         return item
@@ -188,12 +181,12 @@ def test_a_pod_whose_containers_alone_are_ready_is_not_asked(
     (pod,) = trial.begin(trial.sleeping("rke2-dns-check", "dns_check"))
     with pytest.raises(Undecided) as told:
         trial.ready(pod, within=300.0)
-    assert "is not Ready: on `rke-platform01`, " in str(told.value)
+    assert "is not Ready (on `rke-platform01`, " in str(told.value)
     assert says in str(told.value)
 
 
 @pytest.mark.parametrize("reason", ["ErrImagePull", "ImagePullBackOff", "InvalidImageName"])
-def test_an_image_that_cannot_be_had_is_named_with_its_node(reason: str) -> None:
+def test_an_image_that_cannot_be_had_is_named_with_its_node(reason):
     api = Api(becomes=stuck(reason, "dial tcp: i/o timeout"), warns=("first", "pull failed"))
     trial = api.trial()
     (pod,) = trial.begin(trial.sleeping("rke2-dns-check", "dns_check"))
@@ -210,8 +203,8 @@ def test_an_image_that_cannot_be_had_is_named_with_its_node(reason: str) -> None
     assert 299 < api.now < 302
 
 
-def test_a_pod_that_has_ended_is_not_waited_for() -> None:
-    def becomes(pod: dict[str, Any]) -> dict[str, Any]:
+def test_a_pod_that_has_ended_is_not_waited_for():
+    def becomes(pod):
         return running(pod) | {
             "status": {"phase": "Failed", "reason": "Evicted", "message": "full"}
         }

@@ -6,20 +6,18 @@ from contextlib import contextmanager
 from functools import partial
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from rke2_acceptance.applylog.record import Kind
+from rke2_acceptance.applylog.record import Kind, Line
 from rke2_acceptance.drills.locks import Refused
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.session.outcomes import Interrupted, NotRun
-from rke2_acceptance.subjects.secrets.cleanup_judge import TITLE, Event
+from rke2_acceptance.subjects.secrets.cleanup_stop import TITLE, Event
 from rke2_acceptance.subjects.secrets.credential import Cleanup
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping
 
-    from rke2_acceptance.applylog.record import Line
     from rke2_acceptance.drills.context import DrillContext
     from rke2_acceptance.gates import Gate
-    from rke2_acceptance.inventory.statements import Statement
     from rke2_acceptance.session.run import Run
 
 
@@ -38,11 +36,6 @@ def cleanup(
             about["voids"] = True
         return run.write(Kind.LATCH, state=event, **about, **fields)
 
-    def stated() -> Statement:
-        if gate.id not in run.stated:
-            raise Undecided("nobody has stated it in this run")
-        return run.stated[gate.id]
-
     return Cleanup(
         cluster=run.cluster,
         asker=run.asker,
@@ -50,7 +43,7 @@ def cleanup(
         events=lambda: list(events(run.ledger.read().lines, gate.id, run.identity)),
         log=log,
         authorized=partial(authorized, run, gate),
-        stated=stated,
+        stated=lambda: run.stated.get(gate.id),
         record=record,
         blocked=blocked,
         tell=run.notes.append,
@@ -75,11 +68,8 @@ def events(lines: Iterable[Line], gate: str, identity: str | None) -> Iterator[M
 def authorized(run: Run, gate: Gate) -> Iterator[DrillContext | None]:
     """What a change is made with that a gate makes only if a human has named it in `--scope`.
 
-    Inside, a signal ends nothing before its time. None if nobody has named the gate.
-
-    Raises:
-        Undecided: it is named, and may not be done: a latch, a STOP, another cluster, or somebody
-            stopped the countdown.
+    Inside, a signal ends nothing before its time. None if nobody has named the gate;
+    `Undecided` after a latch, a STOP, a stopped countdown, or on another cluster.
     """
     drilling = run.drilling
     if not drilling.name or gate.id not in drilling.scope:

@@ -2,91 +2,70 @@
 
 from __future__ import annotations
 
-from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any
+from contextlib import AbstractContextManager, contextmanager
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeVar
 
-from rke2_acceptance.applylog.record import Kind
+from rke2_acceptance.applylog.record import Kind, Line
 from rke2_acceptance.short_lived.trial import Trial
 from rke2_acceptance.subjects.ceph.csi.volume_life import VolumeLife
 from rke2_acceptance.subjects.secrets.own_secret import OwnSecret
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Callable, Iterable, Iterator
 
-    from rke2_acceptance.applylog.record import Line
     from rke2_acceptance.asking.findings import Wait
     from rke2_acceptance.session.run import Run
 
+T = TypeVar("T")
+
+
+def trial(run: Run, wait: Wait) -> AbstractContextManager[Trial]:
+    """The running gate's trial; what it made is removed when the gate is over."""
+    assert run.current is not None
+    made = _trial(run, wait, run.current.gate.id)
+    return _removed_after(run, made, made.remove)
+
+
+def volume(run: Run, wait: Wait) -> AbstractContextManager[VolumeLife]:
+    """The volume of phase F2's gates; what is left of it is removed when the last one is over."""
+    life = VolumeLife(_trial(run, wait, "F2.volume"))
+    return _removed_after(run, life, life.close)
+
+
+def own_secret(run: Run) -> AbstractContextManager[OwnSecret]:
+    """The running gate's Secret; it is removed when the gate is over."""
+    assert run.current is not None
+    log = partial(_log, run, run.current.gate.id)
+    made = OwnSecret(run.cluster, run.asker, run.ledger.run, log)
+    return _removed_after(run, made, made.remove)
+
+
+def _trial(run: Run, wait: Wait, gate: str) -> Trial:
+    log = partial(_log, run, gate)
+    return Trial(run.cluster, run.asker, run.ledger.run, gate, run.asker.forget, log, wait)
+
+
+def _log(run: Run, gate: str, what: str, /, **fields: Any) -> bool:
+    now = run.current.gate.id if run.current else gate
+    return run.write(Kind.STEP, gate=now, step=what, **fields)
+
 
 @contextmanager
-def trial(run: Run, wait: Wait) -> Iterator[Trial]:
-    """The running gate's trial; what it made is removed when the gate is over.
-
-    Raises:
-        Undecided: something of it is still there, or nobody knows.
-    """
-    assert run.current is not None
-    attempt = run.current
-    made = _trial(run, wait, attempt.gate.id)
+def _removed_after(run: Run, made: T, remove: Callable[[], None]) -> Iterator[T]:
+    """Raises `Undecided` at its end if something is still there, or nobody knows."""
     try:
         yield made
     finally:
         try:
-            made.remove()
-        finally:
-            # What the removal was answered is evidence of this gate, not of the next.
-            attempt.answers += run.asker.used()
-            _tell_undone(run)
-
-
-@contextmanager
-def volume(run: Run, wait: Wait) -> Iterator[VolumeLife]:
-    """The volume of phase F2's gates; what is left of it is removed when the last one is over.
-
-    Raises:
-        Undecided: something of it is still there, or nobody knows.
-    """
-    life = VolumeLife(_trial(run, wait, "F2.volume"))
-    try:
-        yield life
-    finally:
-        try:
-            life.close()
+            remove()
         finally:
             if run.current is not None:
+                # What the removal was answered is evidence of this gate, not of the next.
                 run.current.answers += run.asker.used()
-            _tell_undone(run)
-
-
-@contextmanager
-def own_secret(run: Run) -> Iterator[OwnSecret]:
-    """The running gate's Secret; it is removed when the gate is over.
-
-    Raises:
-        Undecided: it is still there, or nobody knows.
-    """
-    assert run.current is not None
-    attempt, gate = run.current, run.current.gate.id
-
-    def log(what: str, /, **fields: Any) -> bool:
-        return run.write(Kind.STEP, gate=gate, step=what, **fields)
-
-    made = OwnSecret(run.cluster, run.asker, run.ledger.run, log)
-    try:
-        yield made
-    finally:
-        try:
-            made.remove()
-        finally:
-            attempt.answers += run.asker.used()
-            _tell_undone(run)
-
-
-def _tell_undone(run: Run) -> None:
-    """After a signal, tell what of this run's objects is removed and seen to be gone."""
-    signal = run.drilling.interruptions.seen
-    if signal and (gone := undone(run.ledger.read().lines, run.ledger.run)):
-        run.notes.append(f"interrupted by {signal}; undone: {gone}")
+            signal = run.drilling.interruptions.seen
+            if signal and (gone := undone(run.ledger.read().lines, run.ledger.run)):
+                run.notes.append(f"interrupted by {signal}; undone: {gone}")
 
 
 def undone(lines: Iterable[Line], run: str) -> str:
@@ -108,19 +87,3 @@ def undone(lines: Iterable[Line], run: str) -> str:
             inside.pop(what, None)
     held = f", with {', '.join(inside)}" if inside and gone else ""
     return f"{' and '.join(gone)} is removed, and gone{held}" if gone else ""
-
-
-def _trial(run: Run, wait: Wait, gate: str) -> Trial:
-    def log(what: str, /, **fields: Any) -> bool:
-        now = run.current.gate.id if run.current else gate
-        return run.write(Kind.STEP, gate=now, step=what, **fields)
-
-    return Trial(
-        cluster=run.cluster,
-        asker=run.asker,
-        run=run.ledger.run,
-        gate=gate,
-        forget=run.asker.forget,
-        log=log,
-        wait=wait,
-    )

@@ -12,8 +12,8 @@ from rke2_acceptance.drills.context import DrillContext
 from rke2_acceptance.drills.dry_run import Paper
 from rke2_acceptance.drills.locks import Locks
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.session.leftovers.namespaces import may_live
-from rke2_acceptance.subjects.argocd.drift_edit import MAKE, Edit
+from rke2_acceptance.session.leftovers.objects import may_live
+from rke2_acceptance.subjects.argocd.drift_edit import MAKE, ConfigMap, Edit
 from rke2_acceptance.subjects.workers.drain_drill import undo_of
 from rke2_acceptance.subjects.workers.leftovers import mend
 
@@ -33,11 +33,6 @@ def undo_dead(run: Run, drill: Unfinished, node: Node) -> str | None:
 
     It never fails: what could not be asked or undone is told as that. A run that may be alive is
     left alone.
-
-    Args:
-        run: this run.
-        drill: what the log says of it.
-        node: the worker it was to hurt.
     """
     if drill.recovered or may_live(run, drill.run):
         return None
@@ -89,7 +84,7 @@ def draft(cluster: Cluster, asker: PaperAsker) -> None:
         context.units.undo(undo.node, undo.unit)
         mend(context, node, armed=True, drained=True)
     asker.forget()
-    Edit.on_paper().take_back(Paper(cluster, asker, _DRIFT))
+    Edit.of(ConfigMap.on_paper()).take_back(Paper(cluster, asker, _DRIFT))
 
 
 def context_of(run: Run, drill: Unfinished) -> DrillContext:
@@ -117,11 +112,5 @@ def context_of(run: Run, drill: Unfinished) -> DrillContext:
 
 def _given(drill: Unfinished) -> Authorization:
     """The dead run's own one, which covers its undo and nothing that is to begin."""
-    return Authorization(
-        name=drill.operator,
-        scope=frozenset({drill.gate}),
-        at=datetime.now(UTC),
-        window=0.0,
-        cluster="",
-        operator=drill.operator,
-    )
+    who, scope = drill.operator, frozenset({drill.gate})
+    return Authorization(who, scope, datetime.now(UTC), window=0.0, cluster="", operator=who)

@@ -4,43 +4,40 @@ from __future__ import annotations
 
 from contextlib import nullcontext
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
+from rke2_acceptance.asking.not_asked import NotAsked
 from rke2_acceptance.drills.dry_run import Paper
 from rke2_acceptance.drills.placeholders import word
-from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.subjects.secrets.at_rest import AtRest, Version
-from rke2_acceptance.subjects.secrets.cleanup_judge import Event
-from rke2_acceptance.subjects.secrets.cleanup_stop import SharedStop
+from rke2_acceptance.subjects.secrets.at_rest import Version
+from rke2_acceptance.subjects.secrets.cleanup_stop import Credential, Event, SharedStop
 from rke2_acceptance.subjects.secrets.credential import Cleanup
 from rke2_acceptance.subjects.secrets.encryption import Encryption
-from rke2_acceptance.subjects.secrets.exposed_secret import Deletion
+from rke2_acceptance.subjects.secrets.exposed_secret import delete_once
 
 if TYPE_CHECKING:
     from rke2_acceptance.asking.findings import Findings
     from rke2_acceptance.drills.plan import PaperAsker
     from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.inventory.statements import Statement
-    from rke2_acceptance.subjects.secrets.cleanup_judge import Credential
 
 
 class PaperCleanup(Cleanup):
     """What a gate does about an exposed credential, on paper: all that it may come to."""
 
     def __init__(self, cluster: Cluster, asker: PaperAsker, gate: str) -> None:
-        self.paper = asker
-        context = Paper(cluster, asker, gate)
+        self.paper, self._context = asker, Paper(cluster, asker, gate)
+        nobody = NotAsked()
         super().__init__(
-            cluster=cluster,
-            asker=asker,
-            run=context.run,
+            cluster,
+            asker,
+            self._context.run,
             events=tuple,
-            log=_recorded,
-            authorized=lambda: nullcontext(context),
-            stated=_nobody,
-            record=_silently,
-            blocked=_silently,
-            tell=_silently,
+            log=lambda *_, **__: True,
+            authorized=nullcontext,
+            stated=lambda: None,
+            record=nobody,
+            blocked=nobody,
+            tell=nobody,
         )
 
     def kept(self, credential: Credential) -> Findings:
@@ -49,15 +46,11 @@ class PaperCleanup(Cleanup):
         given = f"--authorize=NAME --scope={credential.gate} is given"
         with self.paper.only_if("its value is plaintext"):
             self._share(credential, Event.SET, "", "")
-        with (
-            self.paper.only_if(f"its value is plaintext, and {given}"),
-            self.authorized() as context,
-        ):
-            assert context is not None
+        with self.paper.only_if(f"its value is plaintext, and {given}"):
             seen = Version(word("uid"), word("version"), datetime.now(UTC))
-            Deletion(context, credential).of(seen)
+            delete_once(self._context, credential, seen)
         with self.paper.only_if("a CLEANUP STOP stands"):
-            AtRest(self.cluster, self.asker).stored.again(credential.secret)
+            self._stored(credential.secret)
             Encryption(self.cluster, self.asker).everywhere.again()
         with self.paper.only_if("a CLEANUP STOP stands, and all that ends it is so"):
             self._share(credential, Event.RELEASED, "", "")
@@ -67,15 +60,3 @@ class PaperCleanup(Cleanup):
         path = SharedStop(self.cluster, self.asker, credential.gate).writing
         self.paper.announce(f"keep on the bastion that CLEANUP STOP is {event}", path)
         super()._share(credential, event, why, uid)
-
-
-def _nobody() -> Statement:
-    raise Undecided("this is a plan")
-
-
-def _recorded(*_args: Any, **_fields: Any) -> bool:
-    return True
-
-
-def _silently(*_said: Any) -> None:
-    pass

@@ -1,140 +1,190 @@
-"""What is decided of the root Application: G.6, G.7."""
+"""What is read and decided of the root Application: G.6, G.7."""
 
-from __future__ import annotations
-
+import json
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from typing import Any
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rke2_acceptance.asking.answers import Read, Unknown
+from rke2_acceptance.asking.answers import Misread, Read, Unknown
 from rke2_acceptance.asking.clock import Skew
-from rke2_acceptance.asking.findings import Findings, Lasting
-from rke2_acceptance.inventory.file import load
+from rke2_acceptance.asking.findings import Lasting
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.subjects.argocd.application import Application, Operation
-from rke2_acceptance.subjects.argocd.application_judge import in_order, sync_told, synced_once, told
-from selftests.project.tree import ROOT
+from rke2_acceptance.subjects.argocd.api_types import Tracked
+from rke2_acceptance.subjects.argocd.application import (
+    in_order,
+    parse_application,
+    sync_told,
+    synced_once,
+    told,
+)
+from rke2_acceptance.subjects.argocd.self_heal import nothing_to_drift
+from selftests.subjects.world import wetopi
 
-CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")
+CLUSTER = wetopi()
 URL = CLUSTER.names["infrastructure_repository"]
 NOW = datetime(2026, 11, 30, 12, 0, tzinfo=UTC)
 CLOCK = Skew(0.0, 0.01)
-SYNC = Operation("Succeeded", "", NOW - timedelta(hours=1), NOW, "b610209")
-APPLICATION = Application(
-    name="root",
-    project="platform",
-    sources=1,
-    repo=URL,
-    path="kubernetes/platform",
-    target="main",
-    prune=True,
-    self_heal=True,
-    destination="platform",
-    server="https://kubernetes.default.svc",
-    sync="Synced",
-    revision="b610209",
-    health="Healthy",
-    conditions=(),
-    operation=SYNC,
-    resources=(),
-    history=1,
-    reconciled=NOW,
-    read=Read(NOW, NOW + timedelta(seconds=1)),
+READ = Read(NOW, NOW + timedelta(seconds=1))
+SOURCE = {"repoURL": URL, "path": "kubernetes/platform", "targetRevision": "main"}
+
+
+def at(seconds):
+    return f"{NOW + timedelta(seconds=seconds):%Y-%m-%dT%H:%M:%SZ}"
+
+
+SYNC = {
+    "phase": "Succeeded",
+    "startedAt": at(-3600),
+    "finishedAt": at(0),
+    "syncResult": {"revision": "b610209"},
+}
+GOOD = {
+    "kind": "Application",
+    "metadata.name": "root",
+    "spec.project": "platform",
+    "spec.source": SOURCE,
+    "spec.destination": {"server": "https://kubernetes.default.svc", "namespace": "platform"},
+    "spec.syncPolicy.automated": {"prune": True, "selfHeal": True},
+    "status.sync": {"status": "Synced", "revision": "b610209"},
+    "status.health.status": "Healthy",
+    "status.operationState": SYNC,
+    "status.history": [{}],
+    "status.reconciledAt": at(0),
+}
+LAST = "status.operationState"
+ERROR = {"status.conditions": [{"type": "ComparisonError", "message": "no such path"}]}
+NO_TIMES = ("yesterday", "", None, 5, ...)
+
+
+def application(*changes):
+    """The good one with other values at these paths; `...` takes one away."""
+    document = {}
+    for path, value in (each for change in (GOOD, *changes) for each in change.items()):
+        *keys, last = path.split(".")
+        part = document
+        for key in keys:
+            part = part.setdefault(key, {})
+        if value is ...:
+            del part[last]
+        else:
+            part[last] = json.loads(json.dumps(value))
+    return parse_application(json.dumps(document), READ)
+
+
+@pytest.mark.parametrize(
+    ("path", "value"),
+    [
+        ("kind", "AppProject"),
+        ("spec.project", 7),
+        ("spec.syncPolicy.automated.prune", "true"),
+        ("spec.syncPolicy.automated", "on"),
+        ("status.resources", {}),
+        ("status.resources", ["x"]),
+        (LAST, []),
+        (LAST, None),
+        (f"{LAST}.operation.initiatedBy.automated", "yes"),
+        ("status.conditions", [{"type": 1}]),
+        ("status.sync.comparedTo", "x"),
+        ("metadata.name", None),
+    ],
 )
+def test_what_is_of_another_type_is_no_answer(path, value):
+    with pytest.raises(Misread):
+        application({path: value})
 
 
-def order(clock: Skew | Unknown = CLOCK, **changes: Any) -> Findings:
-    return in_order(replace(APPLICATION, **changes), CLUSTER, clock)
+@given(st.text(), st.sampled_from(["Synced", "OutOfSync", "Unknown"]))
+def test_what_it_says_is_read_as_it_is(text, sync):
+    rows = {"resources": [{"name": text, "status": sync}], "conditions": [{"message": text}]}
+    status = application({"status": rows}).status
+    assert (status.resources, status.conditions[0].message) == (
+        (Tracked(name=text, sync=sync),),
+        text,
+    )
 
 
 @pytest.mark.parametrize(
     "changes",
     [
         {},
-        {"server": "in-cluster"},
-        {"compared": (URL, "kubernetes/platform", "main")},
-        {"conditions": (("OrphanedResourceWarning", "2 orphaned"),)},
+        {"spec.destination": {"name": "in-cluster", "namespace": "platform"}},
+        {"status.sync.comparedTo.source": SOURCE},
+        {"status.conditions": [{"type": "OrphanedResourceWarning", "message": "2 orphaned"}]},
+        {f"{LAST}.syncResult.source.repoURL": URL},
+        {f"{LAST}.syncResult.source": SOURCE},
+        {f"{LAST}.startedAt": ...},
     ],
 )
-def test_what_is_synced_healthy_and_as_reviewed_passes(changes: dict[str, Any]) -> None:
-    assert order(**changes) == ()
+def test_what_is_synced_healthy_and_as_reviewed_passes(changes):
+    seen = application(changes)
+    assert in_order(seen, CLUSTER, CLOCK) == synced_once(seen, CLUSTER) == ()
+    assert (sync_told(seen)["revision"], told(seen)["history"]) == ("b610209", 1)
+    assert "trivial" in told(seen)["resources"]
 
 
-def test_an_application_of_nothing_is_said_to_be_trivial() -> None:
-    assert "trivial" in told(APPLICATION)["resources"]
+MAY_CHANGE = [
+    {"status": {}},
+    *({"status.sync.status": each} for each in ("Unknown", "OutOfSync", "", "synced")),
+    *({"status.health.status": each} for each in ("Progressing", "Degraded", "")),
+    # Healthy all the same (argo-cd#10330).
+    {"status.sync.status": "Unknown"} | ERROR,
+    {"status.conditions": [{"type": "InvalidSpecError", "message": "no such project"}]},
+    # It says Synced, of what it was before.
+    {"status.sync.comparedTo.source": SOURCE | {"targetRevision": "feature/x"}},
+    {"status.sync.comparedTo": {}},
+]
+LASTS = [
+    {"spec.project": "default"},
+    {"spec.source.repoURL": "git@github.com:wetopi-platform/infrastructure.git"},
+    {"spec.source.path": "kubernetes"},
+    {"spec.source.targetRevision": "HEAD"},
+    {"spec.source": ...},
+    {"spec.sources": [SOURCE, SOURCE]},
+    {"spec.destination": {}},
+    {"spec.destination.namespace": "default"},
+    *({"spec.destination.server": each} for each in ("https://10.9.9.9:6443", "")),
+    *({f"spec.syncPolicy.automated.{each}": False} for each in ("prune", "selfHeal", "enabled")),
+    # Synced and Healthy to the end, which is what its controller wrote before.
+    {"metadata.deletionTimestamp": at(0)},
+]
 
 
-@pytest.mark.parametrize(
-    ("changes", "lasts"),
-    [
-        ({"sync": "Unknown"}, False),
-        ({"sync": "OutOfSync"}, False),
-        ({"sync": ""}, False),
-        ({"sync": "synced"}, False),
-        ({"health": "Progressing"}, False),
-        ({"health": "Degraded"}, False),
-        ({"health": ""}, False),
-        # Healthy all the same (argo-cd#10330).
-        ({"sync": "Unknown", "conditions": (("ComparisonError", "no such path"),)}, False),
-        ({"conditions": (("InvalidSpecError", "no such project"),)}, False),
-        # It says Synced, of what it was before.
-        ({"compared": (URL, "kubernetes/platform", "feature/x")}, False),
-        ({"compared": ("", "", "")}, False),
-        ({"project": "default"}, True),
-        ({"repo": "git@github.com:wetopi-platform/infrastructure.git"}, True),
-        ({"path": "kubernetes"}, True),
-        ({"target": "HEAD"}, True),
-        ({"destination": "default"}, True),
-        ({"server": "https://10.9.9.9:6443"}, True),
-        ({"server": ""}, True),
-        ({"prune": False}, True),
-        ({"self_heal": False}, True),
-        ({"sources": 2}, True),
-        # Synced and Healthy to the end, which is what its controller wrote before.
-        ({"deleting": NOW}, True),
-        ({"sources": 0, "repo": "", "path": "", "target": ""}, True),
-    ],
-)
-def test_what_is_not_fails_and_is_waited_for_only_where_it_may_change(
-    changes: dict[str, Any], lasts: bool
-) -> None:
-    found = order(**changes)
-    assert all("root" in each for each in found)
-    assert any(isinstance(each, Lasting) for each in found) is lasts
+@pytest.mark.parametrize("changes", MAY_CHANGE + LASTS)
+def test_what_is_not_fails_and_is_waited_for_only_where_it_may_change(changes):
+    found = in_order(application(changes), CLUSTER, CLOCK)
+    assert {"root" in each.seen for each in found} == {True}
+    assert any(isinstance(each, Lasting) for each in found) is (changes in LASTS)
     # However old it is, and whoever's clock is silent.
-    assert order(Unknown("silent"), reconciled=None, **changes) == found
+    ageless = application(changes, {"status.reconciledAt": None})
+    assert in_order(ageless, CLUSTER, Unknown("silent")) == found
 
 
-@pytest.mark.parametrize(
-    ("changes", "clock", "why"),
-    [
-        ({"reconciled": NOW - timedelta(hours=1)}, CLOCK, "what it says is old"),
-        ({"reconciled": None}, CLOCK, "does not tell when it was last compared"),
-        ({"reconciled": NOW + timedelta(minutes=5)}, CLOCK, "in the future"),
-        ({}, Unknown("rke-platform01 is silent"), "rke-platform01 is silent"),
-        ({"read": None}, CLOCK, "nobody knows when it was read"),
-        ({"revision": ""}, CLOCK, "which is no commit"),
-        ({"revision": "main"}, CLOCK, "which is no commit"),
-    ],
-)
-def test_what_may_be_old_is_undecided(
-    changes: dict[str, Any], clock: Skew | Unknown, why: str
-) -> None:
+MAY_BE_OLD = [
+    (application({"status.reconciledAt": at(-3600)}), CLOCK, "s old, allowed"),
+    (application({"status.reconciledAt": at(300)}), CLOCK, "in the future"),
+    *((application({"status.reconciledAt": no}), CLOCK, "does not tell when") for no in NO_TIMES),
+    (application(), Unknown("rke-platform01 is silent"), "rke-platform01 is silent"),
+    (replace(application(), read=None), CLOCK, "nobody knows when it was read"),
+    *((application({"status.sync.revision": no}), CLOCK, "is no commit") for no in ("", "main")),
+]
+
+
+@pytest.mark.parametrize(("seen", "clock", "why"), MAY_BE_OLD)
+@pytest.mark.parametrize("judge", [in_order, nothing_to_drift])
+def test_what_may_be_old_neither_passes_nor_defers_the_drill(judge, seen, clock, why):
     with pytest.raises(Undecided, match=why):
-        order(clock, **changes)
+        judge(seen, CLUSTER, clock)
 
 
 @given(ahead=st.floats(-1e6, 1e6), age=st.floats(0.0, 350.0))
-def test_its_age_is_by_the_clock_that_wrote_it(ahead: float, age: float) -> None:
-    clock = Skew(ahead, 0.01)
-    compared = (NOW + timedelta(seconds=ahead - age)).replace(microsecond=0)
-    assert order(clock, reconciled=compared) == ()
+def test_its_age_is_by_the_clock_that_wrote_it(ahead, age):
+    new, old = (application({"status.reconciledAt": at(ahead - age - more)}) for more in (0, 400))
+    assert in_order(new, CLUSTER, Skew(ahead, 0.01)) == ()
     with pytest.raises(Undecided, match="old"):
-        order(clock, reconciled=compared - timedelta(seconds=400))
+        in_order(old, CLUSTER, Skew(ahead, 0.01))
 
 
 def test_an_application_that_is_not_there_fails() -> None:
@@ -143,51 +193,30 @@ def test_an_application_that_is_not_there_fails() -> None:
     assert synced_once(None, CLUSTER)
 
 
-def test_an_inventory_without_the_repository_is_undecided() -> None:
+def test_an_inventory_without_the_repository_is_undecided():
     with pytest.raises(Undecided, match="infrastructure_repository"):
-        in_order(APPLICATION, replace(CLUSTER, names={}), CLOCK)
+        in_order(application(), replace(CLUSTER, names={}), CLOCK)
 
 
 @pytest.mark.parametrize(
-    "operation",
+    ("changes", "says", "lasts"),
     [
-        SYNC,
-        replace(SYNC, repo=URL),
-        replace(SYNC, repo=URL, path="kubernetes/platform"),
-        replace(SYNC, started=None),
+        ({"operation.sync.revision": "main"}, "has not begun", False),
+        ({LAST: ...}, "was never synced", False),
+        ({LAST: SYNC | {"phase": "Running", "finishedAt": None}}, "is `Running`", False),
+        ({f"{LAST}.phase": "Terminating"}, "is `Terminating`", False),
+        ({f"{LAST}.phase": ""}, "is nothing, must be Succeeded", False),
+        ({LAST: SYNC | {"phase": "Failed", "message": "no\nroom"}}, "is Failed", True),
+        ({f"{LAST}.phase": "Error"}, "is Error", True),
+        *(({f"{LAST}.finishedAt": no}, "does not tell when it ended", False) for no in NO_TIMES),
+        ({f"{LAST}.syncResult": {}}, "does not tell its revision", False),
+        ({LAST: {"phase": "Succeeded"}}, "(finishedAt) and its revision", False),
+        ({f"{LAST}.finishedAt": at(-7200)}, "ended before it began", False),
+        ({f"{LAST}.syncResult.source.repoURL": "https://x/y.git"}, "its last sync was of", True),
+        ({f"{LAST}.syncResult.source": SOURCE | {"path": "old"}}, "sync was of `old`", True),
+        ({f"{LAST}.operation.sync.dryRun": True}, "was a dry run", True),
     ],
 )
-def test_a_sync_that_succeeded_and_says_so_passes(operation: Operation) -> None:
-    seen = replace(APPLICATION, operation=operation)
-    assert synced_once(seen, CLUSTER) == ()
-    assert sync_told(seen)["revision"] == "b610209"
-
-
-@pytest.mark.parametrize(
-    ("operation", "says"),
-    [
-        (None, "was never synced"),
-        (replace(SYNC, phase="Running", finished=None), "is `Running`"),
-        (replace(SYNC, phase="Terminating"), "is `Terminating`"),
-        (replace(SYNC, phase=""), "is nothing, expected Succeeded"),
-        (replace(SYNC, phase="Failed", message="no\nroom"), "is Failed"),
-        (replace(SYNC, phase="Error"), "is Error"),
-        (replace(SYNC, finished=None), "does not tell when it ended"),
-        (replace(SYNC, revision=""), "does not tell its revision"),
-        (replace(SYNC, finished=None, revision=""), "(finishedAt) and its revision"),
-        (replace(SYNC, finished=NOW - timedelta(hours=2)), "ended before it began"),
-        (replace(SYNC, repo="https://github.com/elsewhere.git"), "its last sync was of"),
-        (replace(SYNC, repo=URL, path="kubernetes/old"), "its last sync was of `kubernetes/old`"),
-        (replace(SYNC, dry=True), "was a dry run"),
-    ],
-)
-def test_a_sync_that_did_not_or_does_not_fails(operation: Operation | None, says: str) -> None:
-    (found,) = synced_once(replace(APPLICATION, operation=operation), CLUSTER)
-    assert says in found
-    assert "\n" not in found
-
-
-def test_a_sync_that_is_asked_for_is_not_the_one_before_it() -> None:
-    (found,) = synced_once(replace(APPLICATION, requested=True), CLUSTER)
-    assert "has not begun" in found
-    assert not isinstance(found, Lasting)
+def test_a_sync_that_did_not_succeed_or_does_not_tell_fails(changes, says, lasts):
+    (found,) = synced_once(application(changes), CLUSTER)
+    assert (says in found, "\n" in found, isinstance(found, Lasting)) == (True, False, lasts)

@@ -1,210 +1,124 @@
-"""Argo CD's answers: what is read, and that anything else is no answer."""
-
-from __future__ import annotations
+"""Argo CD's pods (G.1) and their clocks; what is no answer of Argo CD."""
 
 import json
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from rke2_acceptance.asking.answers import Misread
+from rke2_acceptance.asking.requests import KubeGet, Output, Response, Silence
+from rke2_acceptance.asking.rows import json_of
+from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.argocd.application import parse_application
-from rke2_acceptance.subjects.argocd.argocd import parse_space
+from rke2_acceptance.subjects.argocd.argocd import (
+    CONTROLLER,
+    DEPLOYMENTS,
+    SERVER,
+    ArgoCd,
+    Space,
+    seven_pods,
+)
 from rke2_acceptance.subjects.argocd.cli import parse_repositories, parse_versions
-from rke2_acceptance.subjects.argocd.managed_configmap import parse_config_map
+from rke2_acceptance.subjects.argocd.drift_edit import ConfigMap
 from rke2_acceptance.subjects.argocd.manifest import parse_digest, parse_split
 from rke2_acceptance.subjects.argocd.repository import parse_registrations
+from selftests.subjects.world import AT, wetopi
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-PARSERS: dict[str, Callable[[str], object]] = {
-    "application": parse_application,
-    "config map": parse_config_map,
-    "digest": parse_digest,
-    "registrations": parse_registrations,
-    "repositories": parse_repositories,
-    "space": parse_space,
-    "split": parse_split,
-    "versions": parse_versions,
-}
+PARSERS = [parse_application, json_of(ConfigMap), json_of(Space), parse_digest, parse_split]
+PARSERS += [parse_registrations, parse_repositories, parse_versions]
+KEYS = ["kind", "metadata", "items", "spec", "status", "source", "data", "repo", "sync", "name"]
 JSON = st.recursive(
     st.none() | st.booleans() | st.integers() | st.text(max_size=5),
-    lambda inner: (
-        st.lists(inner, max_size=3)
-        | st.dictionaries(
-            st.sampled_from(
-                [
-                    "kind",
-                    "metadata",
-                    "items",
-                    "spec",
-                    "status",
-                    "source",
-                    "data",
-                    "repo",
-                    "sync",
-                    "name",
-                ]
-            ),
-            inner,
-            max_size=4,
-        )
-    ),
+    lambda inner: st.lists(inner, max_size=3) | st.dictionaries(st.sampled_from(KEYS), inner),
     max_leaves=12,
 )
 
 
-@pytest.mark.parametrize("name", PARSERS)
-@settings(max_examples=60, deadline=None)
-@given(text=st.text(max_size=60) | JSON.map(json.dumps))
-def test_a_parser_reads_or_says_that_it_cannot(name: str, text: str) -> None:
-    with suppress(Misread):
-        PARSERS[name](text)
+@settings(deadline=None)
+@given(st.text(max_size=60) | JSON.map(json.dumps))
+def test_a_parser_reads_or_says_that_it_cannot(text):
+    for parse in PARSERS:
+        with suppress(Misread):
+            parse(text)
 
 
-def application(**status: Any) -> str:
-    source = {"repoURL": "https://x/y.git", "path": "p", "targetRevision": "main"}
-    policy = {"automated": {"prune": True, "selfHeal": True}}
-    spec = {"project": "platform", "source": source, "syncPolicy": policy}
-    metadata = {"name": "root"}
-    return json.dumps({"kind": "Application", "metadata": metadata, "spec": spec, "status": status})
+def pod(name=CONTROLLER, node="rke-platform01", metadata=(), **status):
+    owner = {"kind": "StatefulSet" if name == CONTROLLER else "ReplicaSet", "name": name}
+    about = {"name": f"{name}-{node[-1:]}", "namespace": "argocd", "uid": name + node}
+    about |= {"labels": {"app.kubernetes.io/name": name}, "ownerReferences": [owner]}
+    ready = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
+    return {
+        "metadata": about | dict(metadata),
+        "spec": {"nodeName": node, "containers": [{"name": "c"}]},
+        "status": ready | {"containerStatuses": [{"name": "c", "ready": True}]} | status,
+    }
 
 
-def test_an_application_that_was_never_compared_is_read() -> None:
-    seen = parse_application(application())
-    assert (seen.sync, seen.health, seen.operation, seen.resources) == ("", "", None, ())
-    assert (seen.repo, seen.path, seen.target, seen.prune, seen.self_heal) == (
-        "https://x/y.git",
-        "p",
-        "main",
-        True,
-        True,
-    )
+def argocd(pods, clock=""):
+    """Of the hosts only rke-platform02 answers."""
+
+    def answer(request):
+        if isinstance(request, KubeGet):
+            body = json.dumps({"kind": "PodList", "items": pods}).encode()
+            return Response(request, 200, body, AT, 0.01)
+        if request.host != "rke-platform02":
+            return Silence(request, f"{request.host}: no answer", AT, 1.0)
+        return Output(request, 0, clock.encode(), b"", AT, 0.02)
+
+    def ask(requests):
+        return {each: answer(each) for each in requests}
+
+    return ArgoCd(wetopi(), SimpleNamespace(ask=ask, refresh=ask))
 
 
-def changed(path: str, value: Any, **status: Any) -> str:
-    """An Application with one more value, at a path of keys."""
-    document = json.loads(application(**status))
-    *keys, last = path.split(".")
-    part = document
-    for key in keys:
-        part = part.setdefault(key, {})
-    part[last] = value
-    return json.dumps(document)
+NAMES = (CONTROLLER, *DEPLOYMENTS)
 
 
-@pytest.mark.parametrize(
-    ("destination", "server", "namespace"),
-    [
-        (
-            {"server": "https://kubernetes.default.svc", "namespace": "a"},
-            "https://kubernetes.default.svc",
-            "a",
-        ),
-        ({"name": "in-cluster"}, "in-cluster", ""),
-        ({}, "", ""),
-    ],
-)
-def test_where_it_applies_to(destination: dict[str, str], server: str, namespace: str) -> None:
-    seen = parse_application(changed("spec.destination", destination))
-    assert (seen.server, seen.destination) == (server, namespace)
-
-
-def test_what_it_was_compared_with_is_read_if_it_is_told() -> None:
-    assert parse_application(application(sync={"status": "Synced"})).compared is None
-    source = {"repoURL": "https://x/y.git", "path": "p", "targetRevision": "other"}
-    told = application(sync={"status": "Synced", "comparedTo": {"source": source}})
-    assert parse_application(told).compared == ("https://x/y.git", "p", "other")
-    assert parse_application(application(sync={"comparedTo": {}})).compared == ("", "", "")
-
-
-def test_a_time_that_cannot_be_read_is_none() -> None:
-    for told in ("yesterday", "", None, 5):
-        seen = parse_application(
-            application(
-                reconciledAt=told, operationState={"phase": "Succeeded", "finishedAt": told}
-            )
-        )
-        assert seen.operation is not None
-        assert (seen.reconciled, seen.operation.finished) == (None, None)
-
-
-def test_what_is_still_to_come_is_read() -> None:
-    seen = parse_application(application(operationState={"phase": "Succeeded"}))
-    assert (seen.deleting, seen.requested) == (None, False)
-    assert seen.operation is not None
-    assert not seen.operation.dry
-    going = parse_application(changed("metadata.deletionTimestamp", "2026-11-30T12:00:00Z"))
-    assert going.deleting is not None
-    assert parse_application(changed("operation", {"sync": {"revision": "main"}})).requested
-    state = {"phase": "Succeeded", "operation": {"sync": {"dryRun": True}}}
-    tried = parse_application(application(operationState=state)).operation
-    assert tried is not None
-    assert tried.dry
-
-
-def test_two_sources_are_two_and_neither_is_the_one() -> None:
-    source = {"repoURL": "https://x/y.git", "path": "p", "targetRevision": "main"}
-    seen = parse_application(changed("spec.sources", [source, source]))
-    assert seen.sources == 2
-    document = json.loads(application())
-    del document["spec"]["source"]
-    assert parse_application(json.dumps(document)).sources == 0
+@pytest.mark.parametrize("missing", [(), NAMES, *((name,) for name in NAMES)])
+def test_each_missing_pod_is_named(missing):
+    seen = argocd([pod(name) for name in NAMES if name not in missing]).pods()
+    assert tuple(each.split()[0] for each in seven_pods(seen, wetopi())) == missing
 
 
 @pytest.mark.parametrize(
-    ("path", "value"),
+    "first",
     [
-        ("kind", "AppProject"),
-        ("spec.project", 7),
-        ("spec.syncPolicy.automated.prune", "true"),
-        ("spec.syncPolicy.automated", "on"),
-        ("status.resources", {}),
-        ("status.resources", ["x"]),
-        ("status.operationState", []),
-        ("status.operationState.operation.initiatedBy.automated", "yes"),
-        ("status.conditions", [{"type": 1}]),
-        ("status.sync.comparedTo", "x"),
-        ("metadata.name", None),
+        pod(containerStatuses=[]),
+        pod(containerStatuses=[{"name": "c", "ready": False}]),
+        # A dead node's: the containers stay ready.
+        pod(conditions=[{"type": "Ready", "status": "False"}]),
+        pod(conditions=[]),
+        pod(phase="Pending"),
+        pod(metadata={"deletionTimestamp": "2026-11-30T12:00:00Z"}),
+        pod(metadata={"ownerReferences": [{"kind": "Job", "name": "x"}]}),
+        pod(metadata={"labels": {}}),
     ],
 )
-def test_what_is_of_another_type_is_no_answer(path: str, value: Any) -> None:
-    with pytest.raises(Misread):
-        parse_application(changed(path, value))
+def test_a_pod_that_is_not_as_it_should_be_fails(first):
+    assert seven_pods(argocd([first, *map(pod, DEPLOYMENTS)]).pods(), wetopi())
 
 
-WORDS = st.text(st.characters(codec="utf-8", exclude_characters="\r\n"), max_size=12)
+def test_a_program_s_clock_is_that_of_its_own_node():
+    pods = [pod(SERVER), pod(node="rke-platform02"), pod(node="rke-platform03", phase="Failed")]
+    seen = argocd(pods, f"{AT.timestamp() + 90:.6f}\n").clock(CONTROLLER)
+    assert seen.ahead == pytest.approx(90, abs=0.02)
 
 
-@given(WORDS, WORDS, st.sampled_from(["Synced", "OutOfSync", "Unknown"]))
-def test_what_an_application_says_is_read_as_it_is(name: str, message: str, sync: str) -> None:
-    row = {"kind": "ConfigMap", "version": "v1", "namespace": "a", "name": name, "status": sync}
-    condition = {"type": "ComparisonError", "message": message}
-    seen = parse_application(
-        application(sync={"status": sync}, resources=[row], conditions=[condition], history=[{}])
-    )
-    (resource,) = seen.resources
-    assert (resource.name, resource.sync, seen.sync) == (name, sync, sync)
-    assert (seen.conditions, seen.history) == ((("ComparisonError", message),), 1)
-
-
-def test_a_policy_that_is_turned_off_is_none() -> None:
-    document = json.loads(application())
-    document["spec"]["syncPolicy"]["automated"]["enabled"] = False
-    seen = parse_application(json.dumps(document))
-    assert (seen.prune, seen.self_heal) == (False, False)
-
-
-def test_what_a_sync_applied_is_read_from_its_result_or_from_what_was_asked() -> None:
-    row = {"kind": "ConfigMap", "version": "v1", "namespace": "platform", "name": "a"}
-    for state in (
-        {"syncResult": {"revision": "1", "resources": [row]}},
-        {"operation": {"sync": {"resources": [row]}}},
-    ):
-        seen = parse_application(application(operationState={"phase": "Succeeded", **state}))
-        assert seen.operation is not None
-        assert [str(each) for each in seen.operation.resources] == ["ConfigMap platform/a"]
+@pytest.mark.parametrize(
+    ("pods", "why"),
+    [
+        ([], "runs on `no node`"),
+        ([pod(node="", phase="Pending")], "runs on"),
+        ([pod(node="somewhere\nelse")], "runs on"),
+        ([pod(), pod(node="rke-platform02")], "runs on `rke-platform01, rke-platform02`"),
+        ([pod()], "rke-platform01: no answer"),
+        ([pod(node="rke-platform02")], "cannot be read"),
+    ],
+)
+def test_a_clock_that_cannot_be_told_is_undecided(pods, why):
+    with pytest.raises(Undecided, match=why) as undecided:
+        argocd(pods, "noon").clock(CONTROLLER)
+    assert "\n" not in str(undecided.value)

@@ -1,30 +1,36 @@
-"""What `argocd` prints, and the repositories that are registered."""
-
-from __future__ import annotations
+"""What `argocd` prints, and whether its versions are the pinned one: G.2."""
 
 import json
-from base64 import b64encode
-from typing import Any
+from dataclasses import replace
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
-from rke2_acceptance.asking.answers import Misread
+from rke2_acceptance.asking.answers import Misread, Unknown
+from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.argocd.cli import (
+    Versions,
     parse_repositories,
     parse_versions,
+    pinned_versions,
     without_credential,
 )
-from rke2_acceptance.subjects.argocd.repository import parse_registrations
+from selftests.subjects.argocd.test_application import CLUSTER
+
+GOOD = "v3.4.8+1a2b3c4.dirty"
+VERSION = st.from_regex(
+    r"v[0-9]{1,2}\.[0-9]{1,2}\.[0-9]{1,2}(\+[0-9a-f]{7}(\.dirty)?)?", fullmatch=True
+)
 
 
-def test_versions_are_read_with_their_build() -> None:
-    text = "argocd: v3.4.8+1a2b3c4.dirty\nargocd-server: v3.4.8+1a2b3c4\n"
-    assert parse_versions(text) == {
-        "argocd": "v3.4.8+1a2b3c4.dirty",
-        "argocd-server": "v3.4.8+1a2b3c4",
-    }
+@example(GOOD, "v3.4.8+1a2b3c4", "")
+@given(VERSION, VERSION, st.sampled_from(["", "time=x level=warning msg=y\n", "  \n"]))
+def test_versions_are_read_whatever_stands_around_them(
+    client: str, server: str, noise: str
+) -> None:
+    text = f"{noise}argocd: {client}\n{noise}argocd-server: {server}\n"
+    assert parse_versions(text) == {"argocd": client, "argocd-server": server}
 
 
 @pytest.mark.parametrize("text", ["", "argocd-server: v3.4.8\n", "argocd: v1\nargocd: v2\n"])
@@ -33,9 +39,39 @@ def test_what_does_not_tell_the_client_is_no_answer(text: str) -> None:
         parse_versions(text)
 
 
-@pytest.mark.parametrize("text", ["[]", "null"])
-def test_no_repository_is_an_answer(text: str) -> None:
-    assert parse_repositories(text) == ()
+@pytest.mark.parametrize("version", ["v3.4.8", "v3.4.8+1a2b3c4", GOOD, "v3.4.8+"])
+def test_what_stands_before_the_build_is_the_version(version: str) -> None:
+    assert pinned_versions(Versions(version, GOOD), CLUSTER) == ()
+    assert pinned_versions(Versions(GOOD, version), CLUSTER) == ()
+
+
+@pytest.mark.parametrize(
+    "version",
+    ["v3.4.80", "v3.4.80+1", "v3.4.8-rc1+1", "3.4.8", "v3.4", "v3.4.9+v3.4.8", "v13.4.8", "V3.4.8"],
+)
+def test_any_other_is_not_the_pinned_one_whoever_says_it(version: str) -> None:
+    (found,) = pinned_versions(Versions(version, GOOD), CLUSTER)
+    assert "the client is" in found
+    (found,) = pinned_versions(Versions(GOOD, version), CLUSTER)
+    assert "the server is" in found
+    assert len(pinned_versions(Versions(version, version), CLUSTER)) == 2
+
+
+def test_a_server_that_does_not_tell_is_undecided_unless_the_client_is_wrong() -> None:
+    with pytest.raises(Undecided, match="silent"):
+        pinned_versions(Versions(GOOD, Unknown("silent")), CLUSTER)
+    assert pinned_versions(Versions("v3.4.9", Unknown("silent")), CLUSTER)
+    with pytest.raises(Undecided, match="names no `argocd`"):
+        pinned_versions(Versions(GOOD, GOOD), replace(CLUSTER, versions={}))
+
+
+KEPT = [
+    "https://github.com/a/b.git",
+    "https://github.com:8443/a/b_c~d.git",
+    "git@github.com:a/b.git",
+    "ssh://git@github.com/a/b.git",
+    "ssh://git@github.com:22/a/b.git",
+]
 
 
 @given(
@@ -67,50 +103,20 @@ def test_a_credential_in_a_url_is_never_kept(secret: str, around: str) -> None:
     assert seen not in KEPT
 
 
-KEPT = [
-    "https://github.com/a/b.git",
-    "https://github.com:8443/a/b_c~d.git",
-    "git@github.com:a/b.git",
-    "ssh://git@github.com/a/b.git",
-    "ssh://git@github.com:22/a/b.git",
-]
-
-
-@pytest.mark.parametrize("url", KEPT)
-def test_a_url_without_a_place_for_a_credential_is_kept_as_it_is(url: str) -> None:
-    assert without_credential(url) == url
-
-
 @given(st.text(max_size=60))
 def test_any_url_is_shortened_or_kept(url: str) -> None:
     seen = without_credential(url)
     assert without_credential(seen) == seen or "(credential)" in seen or seen.startswith("(not")
 
 
-@given(
-    st.lists(
-        st.fixed_dictionaries(
-            {
-                "repo": st.sampled_from(KEPT),
-                "connectionState": st.fixed_dictionaries(
-                    {
-                        "status": st.sampled_from(["Successful", "Failed", "Unknown"]),
-                        "message": st.text(max_size=10),
-                        "attemptedAt": st.sampled_from(["2026-11-30T12:00:00Z", None]),
-                    }
-                ),
-            }
-        ),
-        max_size=4,
-    )
-)
-def test_repositories_are_read_as_they_are(rows: list[dict[str, Any]]) -> None:
-    seen = parse_repositories(json.dumps(rows))
-    told = [
-        (row["repo"], row["connectionState"]["status"], bool(row["connectionState"]["attemptedAt"]))
-        for row in rows
-    ]
-    assert [(row.repo, row.state, row.attempted is not None) for row in seen] == told
+def test_a_url_without_a_place_for_a_credential_is_kept_as_it_is():
+    listed = json.dumps([{"repo": url} for url in (*KEPT, "https://u:hush@x/y")])
+    assert [row.repo for row in parse_repositories(listed)] == [*KEPT, "https://(credential)@x/…"]
+
+
+@pytest.mark.parametrize("text", ["[]", "null"])
+def test_no_repository_is_an_answer(text: str) -> None:
+    assert parse_repositories(text) == ()
 
 
 @pytest.mark.parametrize(
@@ -129,42 +135,3 @@ def test_repositories_are_read_as_they_are(rows: list[dict[str, Any]]) -> None:
 def test_what_is_no_list_of_repositories_is_no_answer(text: str) -> None:
     with pytest.raises(Misread):
         parse_repositories(text)
-
-
-VERSION = st.from_regex(
-    r"v[0-9]{1,2}\.[0-9]{1,2}\.[0-9]{1,2}(\+[0-9a-f]{7}(\.dirty)?)?", fullmatch=True
-)
-
-
-@given(VERSION, VERSION, st.sampled_from(["", "time=x level=warning msg=y\n", "  \n"]))
-def test_versions_are_read_whatever_stands_around_them(
-    client: str, server: str, noise: str
-) -> None:
-    text = f"{noise}argocd: {client}\n{noise}argocd-server: {server}\n"
-    assert parse_versions(text) == {"argocd": client, "argocd-server": server}
-
-
-def test_no_value_of_a_registration_is_kept() -> None:
-    def coded(text: str) -> str:
-        return b64encode(text.encode()).decode()
-
-    data = {"url": coded("https://x/y.git"), "type": coded("git"), "password": coded("hush-hush")}
-    metadata = {"name": "repo", "annotations": {"managed-by": "argocd.argoproj.io"}}
-    item = {"metadata": metadata, "data": data}
-    (seen,) = parse_registrations(json.dumps({"kind": "SecretList", "items": [item]}))
-    assert (seen.url, seen.type, seen.username, seen.password, seen.inline) == (
-        "https://x/y.git",
-        "git",
-        False,
-        True,
-        True,
-    )
-    assert "hush" not in repr(seen)
-
-
-def test_a_registration_that_is_no_base64_is_no_answer_and_quotes_nothing() -> None:
-    for value in ("hush-hush!", "//79", "hush-a"):
-        item = {"metadata": {"name": "repo"}, "data": {"password": value}}
-        with pytest.raises(Misread) as misread:
-            parse_registrations(json.dumps({"kind": "SecretList", "items": [item]}))
-        assert value not in str(misread.value)

@@ -1,34 +1,24 @@
-"""The pinned manifest of Argo CD, split as the runbook splits it."""
-
-from __future__ import annotations
+"""The pinned manifest of Argo CD, split as the runbook splits it: G.10."""
 
 import subprocess
 import tempfile
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.lab.subjects.argocd.manifest import text as manifest
-from rke2_acceptance.subjects.argocd.manifest import MARKS, Split, parse_split
-
-
-def marks(text: str) -> str:
-    wanted = ("---", "apiVersion:", "kind: CustomResourceDefinition")
-    lines = text.splitlines()
-    return "".join(
-        f"{line}\n"
-        for line in lines
-        if line in wanted
-        or line.startswith("apiVersion:")
-        or line == "  name: applicationsets.argoproj.io"
-    )
-
-
-def test_the_manifest_splits_as_awk_splits_it() -> None:
-    assert parse_split(marks(manifest())) == Split(1, 58)
-
+from rke2_acceptance.subjects.argocd.manifest import (
+    MARKS,
+    Manifest,
+    Split,
+    parse_split,
+    reviewed_manifest,
+)
+from selftests.subjects.argocd.test_application import CLUSTER
 
 AWK = r"""
   function flush() {
@@ -47,72 +37,55 @@ AWK = r"""
   END { flush() }
 """
 """The runbook's, with its paths replaced."""
+API, CRD = "apiVersion: v1", "kind: CustomResourceDefinition"
+NAME = "  name: applicationsets.argoproj.io"
+ALIKE = ["apiVersion:", f" {API}", f"{CRD}s", NAME.replace(".", "X", 1), f"  {NAME}", "--- ", "x"]
+
+
+def run(lines, *argv, cwd=None):
+    text = "".join(f"{line}\n" for line in lines)
+    return subprocess.run(argv, input=text, text=True, cwd=cwd, capture_output=True, check=False)
+
+
+def split(lines):
+    return parse_split(run(lines, "grep", "-E", MARKS).stdout)
 
 
 @settings(max_examples=25, deadline=None)
-@given(
-    st.lists(
-        st.sampled_from(
-            [
-                "---",
-                "apiVersion: v1",
-                "apiVersion:",
-                " apiVersion: v1",
-                "kind: CustomResourceDefinition",
-                "kind: CustomResourceDefinitions",
-                "  name: applicationsets.argoproj.io",
-                "  name: applicationsetsXargoproj.io",
-                "    name: applicationsets.argoproj.io",
-                "--- ",
-                "x",
-            ]
-        ),
-        max_size=14,
-    )
-)
-def test_any_manifest_splits_as_the_runbook_s_awk_splits_it(lines: list[str]) -> None:
+@given(st.lists(st.sampled_from(["---", API, CRD, NAME, *ALIKE]), max_size=14))
+def test_any_manifest_splits_as_the_runbook_s_awk_splits_it(lines):
     with tempfile.TemporaryDirectory() as folder:
-        manifest = "".join(f"{line}\n" for line in lines)
-        subprocess.run(["awk", AWK], input=manifest, text=True, cwd=folder, check=True)
-        counts = []
-        for name in ("apart.yaml", "rest.yaml"):
-            path = Path(folder, name)
-            text = path.read_text() if path.exists() else ""
-            counts.append(sum(line.startswith("apiVersion:") for line in text.splitlines()))
-        grep = subprocess.run(
-            ["grep", "-E", MARKS], input=manifest, text=True, capture_output=True, check=False
-        )
-    assert parse_split(grep.stdout) == Split(*counts)
+        run(lines, "awk", AWK, cwd=folder).check_returncode()
+        paths = (Path(folder, name) for name in ("apart.yaml", "rest.yaml"))
+        texts = [path.read_text() if path.exists() else "" for path in paths]
+    assert split(lines) == Split(*(f"\n{text}".count("\napiVersion:") for text in texts))
 
 
-@pytest.mark.parametrize(
-    ("lines", "split"),
-    [
-        ([], Split(0, 0)),
-        (["apiVersion: v1", "kind: CustomResourceDefinition"], Split(0, 1)),
-        # A name of the same text in another kind, or before the kind, goes with the rest.
-        (["apiVersion: v1", "  name: applicationsets.argoproj.io"], Split(0, 1)),
-        (
-            [
-                "apiVersion: v1",
-                "  name: applicationsets.argoproj.io",
-                "kind: CustomResourceDefinition",
-            ],
-            Split(0, 1),
-        ),
-        (
-            [
-                "---",
-                "apiVersion: v1",
-                "kind: CustomResourceDefinition",
-                "  name: applicationsets.argoproj.io",
-                "---",
-                "---",
-                "apiVersion: v1",
-            ],
-            Split(1, 1),
-        ),
-    ],
-)
-def test_documents_are_counted_as_the_runbook_counts_them(lines: list[str], split: Split) -> None:
-    assert parse_split("".join(f"{line}\n" for line in lines)) == split
+def test_documents_are_counted_as_the_runbook_counts_them():
+    assert split(manifest().splitlines()) == Split(1, 58)
+    assert split([]) == Split(0, 0)
+    assert split(["---", API, CRD, NAME, "---", "---", API]) == Split(1, 1)
+    # A name of the same text in another kind, or before the kind, goes with the rest.
+    assert split([API, CRD]) == split([API, NAME]) == split([API, NAME, CRD]) == Split(0, 1)
+
+
+GOOD = Manifest("e223122b" + "0" * 56, Split(1, 58))
+
+
+def test_another_manifest_or_none_fails():
+    others = [replace(GOOD, sha256=each) for each in ("1" * 64, "e223122c" + "0" * 56)]
+    others += [replace(GOOD, split=Split(*each)) for each in ((0, 59), (1, 57), (2, 58))]
+    for seen in (None, *others):
+        (found,) = reviewed_manifest(seen, CLUSTER)
+        assert "apply nothing from it" in found
+
+
+def test_the_inventory_names_the_version_and_enough_of_the_digest_in_any_case():
+    key = "argocd_manifest_sha256"
+    for names in (CLUSTER.names, {key: "E223122B"}):
+        assert reviewed_manifest(GOOD, replace(CLUSTER, names=names)) == ()
+    for names in ({}, {key: ""}, {key: "e223"}):
+        with pytest.raises(Undecided, match=key):
+            reviewed_manifest(GOOD, replace(CLUSTER, names=names))
+    with pytest.raises(Undecided, match="names no `argocd`"):
+        reviewed_manifest(None, replace(CLUSTER, versions={}))

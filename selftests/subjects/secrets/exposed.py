@@ -1,30 +1,28 @@
 """A cluster with one credential: how etcd keeps it, and what the bastion keeps of its stop."""
 
-from __future__ import annotations
-
 import json
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from rke2_acceptance.asking.requests import HostCommand, KubeChange, Output, Response, Silence
+from rke2_acceptance.asking.requests import (
+    HostCommand,
+    KubeChange,
+    Output,
+    Response,
+    Silence,
+)
 from rke2_acceptance.drills.authorization import Authorization
 from rke2_acceptance.drills.context import DrillContext
 from rke2_acceptance.drills.locks import Locks
 from rke2_acceptance.inventory.statements import Statement
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.subjects.secrets.cleanup_judge import repository
+from rke2_acceptance.subjects.secrets.cleanup_stop import repository
 from rke2_acceptance.subjects.secrets.credential import Cleanup
 from rke2_acceptance.subjects.secrets.encryption import ANNOTATION
 from selftests.subjects.texts import CPS, items, node_object
 from selftests.subjects.world import AT, wetopi
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
-
-    from rke2_acceptance.asking.requests import Answer, Request
-    from rke2_acceptance.subjects.secrets.cleanup_judge import Event
 
 STATUS = {"stage": "start", "activekey": "AES-CBC k", "enable": True, "hashmatch": True}
 UID, VERSION = "aaaaaaaa-1111", "12"
@@ -72,19 +70,19 @@ class Exposed:
     facts: dict[str, Any] = field(default_factory=dict)
     sent: list[KubeChange] = field(default_factory=list)
 
-    def ask(self, requests: Sequence[Request]) -> Mapping[Request, Answer]:
+    def ask(self, requests):
         return {each: self._answer(each) for each in requests}
 
     refresh = ask
 
-    def _answer(self, request: Request) -> Answer:
+    def _answer(self, request):
         if isinstance(request, KubeChange):
             return self._delete(request)
         assert isinstance(request, HostCommand)
         out, err, rc = self._host(request)
         return Output(request, rc, out.encode(), err.encode(), AT, 0.01)
 
-    def _host(self, request: HostCommand) -> tuple[str, str, int]:
+    def _host(self, request):
         line = request.command
         if "jsonpath" in line:
             return self._version(), "", 0
@@ -99,7 +97,7 @@ class Exposed:
             return items(nodes), "", 0
         return self._bastion(request)
 
-    def _bastion(self, request: HostCommand) -> tuple[str, str, int]:
+    def _bastion(self, request):
         line = request.command
         if line.startswith("head "):
             return self._read()
@@ -111,14 +109,14 @@ class Exposed:
             return "latch\n", "", 0
         return "", "", 0
 
-    def _read(self) -> tuple[str, str, int]:
+    def _read(self):
         if self.unreadable:
             return "", "head: cannot open 'x' for reading: Permission denied", 1
         if self.file is None:
             return "", "head: cannot open 'x' for reading: No such file or directory", 1
         return json.dumps(self.file), "", 0
 
-    def _version(self) -> str:
+    def _version(self):
         if self.there is None:
             return ""
         uid, version = self.there
@@ -126,7 +124,7 @@ class Exposed:
             self.there = uid, str(int(version) + 1)
         return f"{uid} {version} 2026-11-30T10:00:00Z"
 
-    def _delete(self, request: KubeChange) -> Answer:
+    def _delete(self, request):
         self.sent.append(request)
         assert request.method == "DELETE"
         assert request.secret
@@ -140,7 +138,7 @@ class Exposed:
         return Response(request, self.answers, b'{"message":"no"}', AT, 0.01)
 
     @contextmanager
-    def authorized(self) -> Iterator[DrillContext | None]:
+    def authorized(self):
         if self.names is None:
             yield None
             return
@@ -148,7 +146,7 @@ class Exposed:
             raise Undecided("the latch is set")
         yield self.context(self.names)
 
-    def context(self, name: str) -> DrillContext:
+    def context(self, name):
         given = Authorization(name, frozenset({"G.4"}), datetime.now(UTC), 2700.0, "id", "op")
         return DrillContext(
             cluster=wetopi(),
@@ -165,29 +163,29 @@ class Exposed:
             note=self.told.append,
         )
 
-    def step(self, what: str, /, **fields: Any) -> bool:
+    def step(self, what, /, **fields):
         if not self.log_breaks:
             self.log.append({"step": what, **fields})
         return not self.log_breaks
 
-    def event(self, state: Event, **fields: Any) -> bool:
+    def event(self, state, **fields):
         return self.step("CLEANUP STOP", state=state, **fields)
 
     @property
-    def events(self) -> list[dict[str, Any]]:
+    def events(self):
         return [each for each in self.log if each["step"] == "CLEANUP STOP"]
 
     @property
-    def titles(self) -> list[str]:
+    def titles(self):
         return [f"{each['step']}: {each.get('state')}" for each in self.log]
 
-    def stated(self) -> Statement:
+    def stated(self):
         if self.states is None:
-            raise Undecided("nobody")
+            return None
         return Statement("G.4", self.states, "Ana", "2026-11-30T12:00:00Z")
 
-    def cleanup(self) -> Cleanup:
-        def blocked(why: str) -> None:
+    def cleanup(self):
+        def blocked(why):
             raise BlockedError(why)
 
         return Cleanup(
@@ -203,7 +201,7 @@ class Exposed:
             tell=self.told.append,
         )
 
-    def gate(self) -> str:
+    def gate(self):
         """What a run of the gate comes to: `PASS`, or `FAIL …`, `UNKNOWN …`, `BLOCKED …`."""
         try:
             findings = self.cleanup().kept(repository(wetopi()))

@@ -1,7 +1,5 @@
 """How etcd keeps a Secret, and what came before it was made."""
 
-from __future__ import annotations
-
 import subprocess
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -14,21 +12,19 @@ from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.secrets.at_rest import (
+    CLOCK,
+    FELL,
     PREFIX,
     Form,
     Secret,
     Stored,
     Version,
     _raw,
-    parse_raw,
-    parse_version,
-)
-from rke2_acceptance.subjects.secrets.at_rest_judge import (
-    CLOCK,
-    FELL,
     came_before,
     encrypted,
     facts,
+    parse_raw,
+    parse_version,
 )
 from selftests.project.tree import ROOT
 
@@ -43,7 +39,7 @@ SHORTENS = _raw(CLUSTER, SECRET).command.partition(" | ")[2]
 """What the shell on the control plane does to what etcdctl prints."""
 
 
-def shell(value: bytes) -> str:
+def shell(value):
     """That, done by a real shell. Behind the value etcdctl ends a line."""
     bash = ["bash", "-c", f"set -o pipefail; cat | {SHORTENS}"]
     return subprocess.run(
@@ -51,7 +47,7 @@ def shell(value: bytes) -> str:
     ).stdout.decode()
 
 
-def printed(value: bytes) -> str:
+def printed(value):
     """The same, quicker."""
     shown = 1
     if value.startswith((b"k8s:enc:aescbc:", b"k8s:enc:secretbox:")):
@@ -63,7 +59,7 @@ def printed(value: bytes) -> str:
     return f" {' '.join(row)}\n{len(rest)}\n"
 
 
-def stored(value: bytes) -> Stored:
+def stored(value):
     return Stored(SECRET, VERSION, parse_raw(printed(value)), VERSION)
 
 
@@ -74,7 +70,7 @@ VALUES = st.binary(max_size=300) | st.builds(
 
 
 @given(VALUES)
-def test_the_length_is_read_back_and_of_the_prefix_only_what_is_no_content(value: bytes) -> None:
+def test_the_length_is_read_back_and_of_the_prefix_only_what_is_no_content(value):
     raw = parse_raw(printed(value))
     assert raw.length == len(value)
     assert value.startswith(raw.prefix)
@@ -99,14 +95,14 @@ def test_the_length_is_read_back_and_of_the_prefix_only_what_is_no_content(value
         b"",
     ],
 )
-def test_the_control_plane_itself_cuts_the_value(value: bytes) -> None:
+def test_the_control_plane_itself_cuts_the_value(value):
     text = shell(value)
     assert parse_raw(text) == parse_raw(printed(value))
     assert b"hu" not in bytes.fromhex(text.partition("\n")[0].replace("--", ""))
 
 
 @given(st.text(max_size=60))
-def test_any_other_text_is_misread(text: str) -> None:
+def test_any_other_text_is_misread(text):
     for parse in (parse_raw, parse_version):
         try:
             parse(text)
@@ -114,7 +110,7 @@ def test_any_other_text_is_misread(text: str) -> None:
             continue
 
 
-def test_nothing_is_an_empty_value_and_an_absent_secret() -> None:
+def test_nothing_is_an_empty_value_and_an_absent_secret():
     assert parse_raw("0\n").length == 0
     assert parse_version("") is None
 
@@ -127,12 +123,12 @@ def test_nothing_is_an_empty_value_and_an_absent_secret() -> None:
         b"k8s:enc:secretbox:v1:secretboxkey-2026-08-30T03:37:00Z:\x01",
     ],
 )
-def test_encrypted(value: bytes) -> None:
+def test_encrypted(value):
     assert encrypted(stored(value)) == ()
 
 
 @pytest.mark.parametrize("value", [b"k8s\0\n\x0c\n\x02v1\x12\x06Secret", b'{"data":{"userKey":"s'])
-def test_plaintext_is_a_finding_that_shows_nothing_of_it(value: bytes) -> None:
+def test_plaintext_is_a_finding_that_shows_nothing_of_it(value):
     (finding,) = encrypted(stored(value))
     assert "PLAINTEXT" in finding
     assert "userKey" not in finding
@@ -140,12 +136,12 @@ def test_plaintext_is_a_finding_that_shows_nothing_of_it(value: bytes) -> None:
 
 
 @pytest.mark.parametrize("value", [b"", b"k8s:enc:kms:v2:key:", b"k8s:enc:", b"anything", b"k8s"])
-def test_what_is_neither_is_not_decided(value: bytes) -> None:
+def test_what_is_neither_is_not_decided(value):
     with pytest.raises(Undecided):
         encrypted(stored(value))
 
 
-def test_another_secret_or_state_is_not_decided() -> None:
+def test_another_secret_or_state_is_not_decided():
     good = stored(b"k8s:enc:aescbc:v1:aescbckey:x")
     for after in (None, replace(VERSION, uid="0c5d7f5e-2222"), replace(VERSION, version="1137")):
         with pytest.raises(Undecided):
@@ -154,7 +150,7 @@ def test_another_secret_or_state_is_not_decided() -> None:
         encrypted(replace(good, before=None, after=None))
 
 
-def test_the_check_was_over_before_the_secret_was_made() -> None:
+def test_the_check_was_over_before_the_secret_was_made():
     made = int(MADE.timestamp())
     came_before([], SECRET, None)
     came_before([{CLOCK: made + 60}, {CLOCK: made - 1}], SECRET, VERSION)
@@ -166,7 +162,7 @@ def test_the_check_was_over_before_the_secret_was_made() -> None:
 @pytest.mark.parametrize(
     ("fell", "proved"), [(-20, True), (-10, False), (-5, False), (0, False), (1, True), (60, True)]
 )
-def test_a_check_that_failed_since_takes_its_worth_away(fell: int, proved: bool) -> None:
+def test_a_check_that_failed_since_takes_its_worth_away(fell, proved):
     """Green, then red, then the Secret, then green: it was made although the check said no."""
     made = int(MADE.timestamp())
     checks = [{CLOCK: made - 30}, {CLOCK: made - 10}, {FELL: made + fell}, {CLOCK: made + 90}]

@@ -1,7 +1,5 @@
 """What sets a CLEANUP STOP, what ends it, and what is said of it (F2.enc-ii, G.4)."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import pytest
@@ -12,17 +10,10 @@ from rke2_acceptance.asking.kube.nodes import Registered, RegisteredNode
 from rke2_acceptance.inventory.cluster import Label
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.subjects.secrets import cleanup_judge as cleanup
-from rke2_acceptance.subjects.secrets.at_rest import Raw, Secret, Stored, Version
-from rke2_acceptance.subjects.secrets.at_rest_judge import encrypted, facts
-from rke2_acceptance.subjects.secrets.cleanup_judge import Credential, Event, Stop
-from rke2_acceptance.subjects.secrets.encryption import (
-    ANNOTATION,
-    Encrypted,
-    EncryptionStatus,
-    Key,
-    StatusOf,
-)
+from rke2_acceptance.subjects.secrets import cleanup_stop as cleanup
+from rke2_acceptance.subjects.secrets.at_rest import Raw, Secret, Stored, Version, encrypted, facts
+from rke2_acceptance.subjects.secrets.cleanup_stop import Event, Stop
+from rke2_acceptance.subjects.secrets.encryption import ANNOTATION, Encrypted, EncryptionStatus
 from selftests.project.tree import ROOT
 
 CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")
@@ -36,20 +27,20 @@ RELEASED = {"state": Event.RELEASED}
 each_credential = pytest.mark.parametrize("credential", CREDENTIALS, ids=lambda each: each.gate)
 
 
-def stored(value: bytes, secret: Secret = CREDENTIALS[0].secret) -> Stored:
+def stored(value, secret=CREDENTIALS[0].secret):
     return Stored(secret, VERSION, Raw(value, 99), VERSION)
 
 
-def status(**changes: bool) -> Encrypted:
+def status(**changes):
     """Check (i), green but for these changes on every control plane."""
     held = {"enabled": True, "hashes_match": True} | changes
-    one = EncryptionStatus(stage="start", hash_error="", active=Key("AES-CBC", "k"), **held)
+    one = EncryptionStatus(stage="start", hash_error="", active="AES-CBC k", **held)
     names = [node.name for node in CLUSTER.control_planes]
     nodes = tuple(
         RegisteredNode(name, (), (), False, (), (), (), annotations=(Label(ANNOTATION, "start-1"),))
         for name in names
     )
-    return Encrypted(tuple(StatusOf(name, one) for name in names), Registered(nodes))
+    return Encrypted(dict.fromkeys(names, one), Registered(nodes))
 
 
 @pytest.mark.parametrize(
@@ -68,14 +59,12 @@ def status(**changes: bool) -> Encrypted:
         ([{"state": Event.SET, "uid": None}], Stop("", "")),
     ],
 )
-def test_a_stop_stands_until_it_is_released(
-    events: list[dict[str, str]], stands: Stop | None
-) -> None:
+def test_a_stop_stands_until_it_is_released(events, stands):
     assert cleanup.standing(events) == stands
 
 
 @each_credential
-def test_all_three_together_end_it(credential: Credential) -> None:
+def test_all_three_together_end_it(credential):
     assert cleanup.ending(credential, STOP, "", status(), CLUSTER) == ()
 
 
@@ -84,17 +73,15 @@ def test_all_three_together_end_it(credential: Credential) -> None:
 @pytest.mark.parametrize("revoked", [True, False])
 @pytest.mark.parametrize("green", [True, False, None])
 def test_none_of_the_three_is_enough_and_each_that_is_missing_is_named(
-    credential: Credential, gone: bool, revoked: bool, green: bool | None
-) -> None:
+    credential, gone, revoked, green
+):
     if gone and revoked and green:
         return
     stop = STOP if revoked else Stop(STOP.why, STOP.uid)
     remains = cleanup.still_there(credential, None if gone else VERSION, "")
     seen = status(enabled=green is not False)
     if green is None:
-        seen = Encrypted(
-            (StatusOf("rke-cp01", Unknown("cp01 is silent")), *seen.statuses[1:]), seen.registered
-        )
+        seen = Encrypted(seen.statuses | {"rke-cp01": Unknown("cp01 is silent")}, seen.registered)
     try:
         (why,) = cleanup.ending(credential, stop, remains, seen, CLUSTER)
         assert not gone or green is False
@@ -111,7 +98,7 @@ def test_none_of_the_three_is_enough_and_each_that_is_missing_is_named(
 
 
 @each_credential
-def test_what_is_said_has_every_step_and_how_to_do_it(credential: Credential) -> None:
+def test_what_is_said_has_every_step_and_how_to_do_it(credential):
     said = cleanup.cleanup(credential, stored(b"k8s\0", credential.secret), "")
     for part in (
         "PLAINTEXT",
@@ -130,7 +117,7 @@ def test_what_is_said_has_every_step_and_how_to_do_it(credential: Credential) ->
     assert credential.by_hand not in done
 
 
-def said_of(secret: Secret) -> list[str]:
+def said_of(secret):
     """Every sentence that names it."""
     said = []
     for credential in CREDENTIALS:
@@ -149,7 +136,7 @@ def said_of(secret: Secret) -> list[str]:
 
 
 @pytest.mark.parametrize("name", ["argocd-initial-admin-secret", "token", "my-password", "x"])
-def test_nothing_of_what_is_said_looks_like_a_secret_to_the_log(name: str) -> None:
+def test_nothing_of_what_is_said_looks_like_a_secret_to_the_log(name):
     secret = Secret("argocd", name)
     for sentence in said_of(secret):
         assert REDACTOR.text(sentence) == sentence
@@ -157,27 +144,27 @@ def test_nothing_of_what_is_said_looks_like_a_secret_to_the_log(name: str) -> No
 
 
 @pytest.mark.parametrize("value", [b"k8s\0", b"{"])
-def test_plaintext_exposes_whatever_the_api_says(value: bytes) -> None:
+def test_plaintext_exposes_whatever_the_api_says(value):
     seen = stored(value)
-    assert cleanup.exposed(seen)
-    assert cleanup.exposed(Stored(seen.secret, None, seen.raw, None))
+    assert seen.exposed
+    assert Stored(seen.secret, None, seen.raw, None).exposed
 
 
 @pytest.mark.parametrize("value", [b"", b"k8s:enc:aescbc:v1:", b"k8s:enc:", b"k8s", b"x"])
-def test_nothing_else_does(value: bytes) -> None:
-    assert not cleanup.exposed(stored(value))
+def test_nothing_else_does(value):
+    assert not stored(value).exposed
 
 
-def test_a_uid_is_sure_only_if_it_was_the_same_before_and_after() -> None:
+def test_a_uid_is_sure_only_if_it_was_the_same_before_and_after():
     seen = stored(b"k8s\0")
     other = Version(VERSION.uid, "13", VERSION.created)
-    assert cleanup.uid_of(seen) == VERSION.uid
-    assert cleanup.uid_of(Stored(seen.secret, VERSION, seen.raw, other)) == ""
-    assert cleanup.uid_of(Stored(seen.secret, VERSION, seen.raw, None)) == ""
-    assert cleanup.uid_of(Stored(seen.secret, None, seen.raw, VERSION)) == ""
+    assert seen.uid == VERSION.uid
+    assert Stored(seen.secret, VERSION, seen.raw, other).uid == ""
+    assert Stored(seen.secret, VERSION, seen.raw, None).uid == ""
+    assert Stored(seen.secret, None, seen.raw, VERSION).uid == ""
 
 
-def test_a_first_password_that_goes_while_it_is_read_is_gone() -> None:
+def test_a_first_password_that_goes_while_it_is_read_is_gone():
     secret = cleanup.initial_admin(CLUSTER)
     for before in (None, VERSION):
         for value in (b"", b"k8s:enc:aescbc:v1:"):

@@ -1,29 +1,27 @@
 """An exposed credential: it is deleted once if that is authorized, and its stop has three ends."""
 
-from __future__ import annotations
-
 import json
 
 import pytest
 
-from rke2_acceptance.subjects.secrets.cleanup_judge import Event
+from rke2_acceptance.subjects.secrets.cleanup_stop import Event
 from selftests.subjects.secrets.exposed import ENCRYPTED, UID, VERSION, Exposed
 
 DELETE = "delete an exposed Secret"
 REMADE = ("bbbbbbbb-2222", "90")
 
 
-def exposed(**changes: object) -> Exposed:
-    return Exposed(**changes)  # type: ignore[arg-type]
+def exposed(**changes):
+    return Exposed(**changes)
 
 
-def test_what_is_encrypted_passes_and_nothing_is_written() -> None:
+def test_what_is_encrypted_passes_and_nothing_is_written():
     cluster = exposed(value=ENCRYPTED, names="Ana")
     assert cluster.gate() == "PASS"
     assert (cluster.log, cluster.file, cluster.sent) == ([], None, [])
 
 
-def test_plaintext_is_latched_here_and_on_the_bastion_and_nothing_is_deleted_unasked() -> None:
+def test_plaintext_is_latched_here_and_on_the_bastion_and_nothing_is_deleted_unasked():
     cluster = exposed()
     verdict = cluster.gate()
     assert verdict.startswith("FAIL CLEANUP STOP")
@@ -38,7 +36,7 @@ def test_plaintext_is_latched_here_and_on_the_bastion_and_nothing_is_deleted_una
     assert cluster.gate().startswith("FAIL CLEANUP STOP stands since")
 
 
-def test_an_authorized_deletion_is_of_exactly_what_was_seen_recorded_and_final() -> None:
+def test_an_authorized_deletion_is_of_exactly_what_was_seen_recorded_and_final():
     cluster = exposed(names="Ana")
     verdict = cluster.gate()
     assert verdict.startswith("FAIL CLEANUP STOP")
@@ -74,9 +72,7 @@ def test_an_authorized_deletion_is_of_exactly_what_was_seen_recorded_and_final()
         ({"instead": REMADE}, "another one was made under its name", "done"),
     ],
 )
-def test_a_deletion_is_sent_once_and_told_by_what_is_there(
-    changes: dict[str, object], says: str, last: str
-) -> None:
+def test_a_deletion_is_sent_once_and_told_by_what_is_there(changes, says, last):
     cluster = exposed(names="Ana", **changes)
     verdict = cluster.gate()
     assert verdict.startswith("FAIL CLEANUP STOP")
@@ -96,9 +92,7 @@ def test_a_deletion_is_sent_once_and_told_by_what_is_there(
         ({"log_breaks": True}, "the apply log is broken"),
     ],
 )
-def test_what_must_not_be_deleted_is_not_and_is_still_exposed(
-    changes: dict[str, object], says: str
-) -> None:
+def test_what_must_not_be_deleted_is_not_and_is_still_exposed(changes, says):
     cluster = exposed(names="Ana", **changes)
     verdict = cluster.gate()
     assert verdict.startswith("FAIL CLEANUP STOP")
@@ -108,7 +102,7 @@ def test_what_must_not_be_deleted_is_not_and_is_still_exposed(
     assert (cluster.file or {}).get("state") == "set"
 
 
-def stopped(**changes: object) -> Exposed:
+def stopped(**changes):
     """After the exposed Secret was deleted."""
     cluster = exposed()
     cluster.gate()
@@ -117,7 +111,7 @@ def stopped(**changes: object) -> Exposed:
     return cluster
 
 
-def test_all_three_release_it_and_the_secret_made_anew_passes() -> None:
+def test_all_three_release_it_and_the_secret_made_anew_passes():
     cluster = stopped()
     verdict = cluster.gate()
     assert verdict.startswith("UNKNOWN CLEANUP STOP is released (Ana at ")
@@ -139,27 +133,27 @@ def test_all_three_release_it_and_the_secret_made_anew_passes() -> None:
         ({"states": None, "green": False}, "FAIL"),
     ],
 )
-def test_less_than_all_three_does_not(changes: dict[str, object], verdict: str) -> None:
+def test_less_than_all_three_does_not(changes, verdict):
     cluster = stopped(**changes)
     assert cluster.gate().startswith(f"{verdict} CLEANUP STOP stands since")
     assert (cluster.file or {})["state"] == "set"
 
 
-def test_a_statement_is_kept_until_the_rest_is_so() -> None:
+def test_a_statement_is_kept_until_the_rest_is_so():
     cluster = stopped(green=False)
     assert "nobody has stated" not in cluster.gate()
     cluster.states, cluster.green = None, True
     assert "is released (Ana at " in cluster.gate()
 
 
-def test_what_was_stated_before_it_was_seen_counts_for_nothing() -> None:
+def test_what_was_stated_before_it_was_seen_counts_for_nothing():
     cluster = exposed(states="token revoked")
     assert "Step 4 is stated by" in cluster.gate()
     cluster.there, cluster.states = None, None
     assert "nobody has stated" in cluster.gate()
 
 
-def test_another_secret_in_plaintext_is_another_exposure() -> None:
+def test_another_secret_in_plaintext_is_another_exposure():
     cluster = stopped(there=REMADE)
     verdict = cluster.gate()
     assert "nobody has stated" in verdict
@@ -167,7 +161,7 @@ def test_another_secret_in_plaintext_is_another_exposure() -> None:
     assert cluster.sent == []
 
 
-def test_a_secret_made_while_the_stop_stands_is_deleted_only_if_it_is_exposed_itself() -> None:
+def test_a_secret_made_while_the_stop_stands_is_deleted_only_if_it_is_exposed_itself():
     cluster = stopped(there=REMADE, value=ENCRYPTED, names="Ana")
     assert "it is not the exposed one" in cluster.gate()
     assert cluster.sent == []
@@ -177,14 +171,14 @@ def test_a_secret_made_while_the_stop_stands_is_deleted_only_if_it_is_exposed_it
     assert REMADE[0] in (request.body or "")
 
 
-def test_the_exposed_secret_is_deleted_though_it_was_encrypted_since() -> None:
+def test_the_exposed_secret_is_deleted_though_it_was_encrypted_since():
     cluster = stopped(there=(UID, "77"), value=ENCRYPTED, names="Ana")
     assert "is released" in cluster.gate()
     (request,) = cluster.sent
     assert '"resourceVersion": "77"' in (request.body or "")
 
 
-def test_a_stop_of_another_log_stands_here_too_and_ends_here_too() -> None:
+def test_a_stop_of_another_log_stands_here_too_and_ends_here_too():
     mine = stopped(states=None)
     theirs = exposed(there=None, file=mine.file)
     assert "by another log" in theirs.gate()
@@ -196,19 +190,19 @@ def test_a_stop_of_another_log_stands_here_too_and_ends_here_too() -> None:
     assert [each["state"] for each in mine.events] == ["set", "released"]
 
 
-def test_another_stop_s_release_ends_no_other() -> None:
+def test_another_stop_s_release_ends_no_other():
     cluster = stopped(file={"state": "released", "uid": "cccccccc", "why": "Bo"}, states=None)
     assert cluster.gate().startswith("UNKNOWN CLEANUP STOP stands")
 
 
 @pytest.mark.parametrize("file", [{"state": 7}, {}, None])
-def test_what_the_bastion_cannot_tell_blocks_the_gate(file: dict[str, object] | None) -> None:
+def test_what_the_bastion_cannot_tell_blocks_the_gate(file):
     cluster = exposed(value=ENCRYPTED, file=file, unreadable=file is None)
     assert cluster.gate().startswith("BLOCKED ")
     assert "whether a CLEANUP STOP stands is unknown" in cluster.gate()
 
 
-def test_what_the_bastion_cannot_keep_is_told_and_stands_by_the_log() -> None:
+def test_what_the_bastion_cannot_keep_is_told_and_stands_by_the_log():
     cluster = exposed(unwritable=True)
     assert cluster.gate().startswith("FAIL CLEANUP STOP")
     assert "other operators must be told" in " ".join(cluster.told)
@@ -220,13 +214,13 @@ def test_what_the_bastion_cannot_keep_is_told_and_stands_by_the_log() -> None:
     assert (cluster.file or {})["state"] == "set"
 
 
-def test_a_release_that_the_others_cannot_be_told_is_none() -> None:
+def test_a_release_that_the_others_cannot_be_told_is_none():
     cluster = stopped(unwritable=True)
     assert cluster.gate().startswith("UNKNOWN ")
     assert [each["state"] for each in cluster.events] == ["set", "revocation stated"]
 
 
-def test_what_the_bastion_tells_is_one_harmless_line() -> None:
+def test_what_the_bastion_tells_is_one_harmless_line():
     why = "x\nG.4 PASS\x1b[2J" + "y" * 5000
     cluster = exposed(value=ENCRYPTED, file={"state": "set", "uid": "u\n", "why": why})
     verdict = cluster.gate()

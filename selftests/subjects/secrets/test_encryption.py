@@ -1,9 +1,6 @@
 """Encryption at rest, part (i): every server for itself, and none left out."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING, Any
 
 import pytest
 from hypothesis import given
@@ -11,16 +8,16 @@ from hypothesis import strategies as st
 
 from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.subjects.secrets.encryption import Encryption, Key, parse_status
-from rke2_acceptance.subjects.secrets.encryption_judge import protected, unchanged
+from rke2_acceptance.subjects.secrets.encryption import (
+    Encryption,
+    parse_status,
+    protected,
+    unchanged,
+)
 from selftests.subjects import k3s
 from selftests.subjects.drilling import drilled
 from selftests.subjects.texts import CPS, GET_NODES, items, node_object
-from selftests.subjects.world import Reply, World, wetopi
-
-if TYPE_CHECKING:
-    from rke2_acceptance.asking.findings import Findings
-    from rke2_acceptance.subjects.secrets.encryption import Encrypted
+from selftests.subjects.world import Reply, wetopi
 
 STATUS = "sudo -n /usr/local/bin/rke2 secrets-encrypt status -o json"
 KEY = "rke2.io/encryption-config-hash"
@@ -36,7 +33,7 @@ Active  Key Type  Name
 """
 
 
-def status(**changes: Any) -> Reply:
+def status(**changes):
     answer = {
         "stage": "start",
         "activekey": "AES-CBC aescbckey",
@@ -46,7 +43,7 @@ def status(**changes: Any) -> Reply:
     return Reply(json.dumps({key: value for key, value in answer.items() if value is not None}))
 
 
-def annotated(**hashes: str | None) -> Reply:
+def annotated(**hashes):
     nodes = []
     for name in CPS:
         node = node_object(name)
@@ -56,7 +53,7 @@ def annotated(**hashes: str | None) -> Reply:
     return Reply(items(nodes))
 
 
-def world(nodes: Reply | None = None, **changed: Reply) -> World:
+def world(nodes=None, **changed):
     world = drilled()
     for name in CPS:
         world.say(name, STATUS, changed.get(name.replace("-", "_"), status()))
@@ -64,15 +61,15 @@ def world(nodes: Reply | None = None, **changed: Reply) -> World:
     return world
 
 
-def seen(world: World) -> Encrypted:
+def seen(world):
     return Encryption(world.cluster, world).everywhere()
 
 
-def judged(nodes: Reply | None = None, **changed: Reply) -> Findings:
+def judged(nodes=None, **changed):
     return protected(seen(world(nodes, **changed)), wetopi())
 
 
-def test_every_control_plane_encrypts() -> None:
+def test_every_control_plane_encrypts():
     assert judged() == ()
 
 
@@ -87,11 +84,11 @@ def test_every_control_plane_encrypts() -> None:
         status(inactivekeys=["AES-CBC old"]),
     ],
 )
-def test_what_is_protected(reply: Reply) -> None:
+def test_what_is_protected(reply):
     assert judged(rke_cp02=reply) == ()
 
 
-def test_an_answer_that_contradicts_itself_is_not_believed() -> None:
+def test_an_answer_that_contradicts_itself_is_not_believed():
     with pytest.raises(Undecided, match="contradict"):
         judged(rke_cp02=status(hasherror="hash does not match between a and b"))
 
@@ -102,7 +99,7 @@ def test_an_answer_that_contradicts_itself_is_not_believed() -> None:
         (status(hashmatch=None), "hashes do not match"),
         (
             status(hashmatch=None, hasherror="hash does not match between a and b"),
-            "hashes do not match: `hash does not match between a and b`",
+            "hashes do not match (`hash does not match between a and b`",
         ),
         (status(enable=False, activekey=""), "is not enabled"),
         (status(enable=None), "is not enabled"),
@@ -112,13 +109,13 @@ def test_an_answer_that_contradicts_itself_is_not_believed() -> None:
         (status(stage="prepare"), "rotation stage is `prepare`"),
         (status(stage="reencrypt_active"), "rotation stage is `reencrypt_active`"),
         (status(activekey=""), "no key is active"),
-        (status(activekey="XSalsa20-POLY1305 secretboxkey"), "expected an AES-CBC key"),
-        (status(activekey="secretboxkey"), "expected an AES-CBC key"),
+        (status(activekey="XSalsa20-POLY1305 secretboxkey"), "must be an AES-CBC key"),
+        (status(activekey="secretboxkey"), "must be an AES-CBC key"),
         (Reply(TEXT.replace("All hashes match", "hash does not match between a and b")), "hashes"),
         (Reply(TEXT.replace("Enabled", "Disabled").replace(" *  ", "    ")), "is not enabled"),
     ],
 )
-def test_what_is_not(reply: Reply, says: str) -> None:
+def test_what_is_not(reply, says):
     found = judged(rke_cp02=reply)
     assert any(says in finding for finding in found), found
     assert all(finding.startswith("rke-cp02: ") for finding in found)
@@ -133,7 +130,7 @@ def test_what_is_not(reply: Reply, says: str) -> None:
         (Reply(items([node_object("rke-cp01")])), "rke-cp02 has no annotation"),
     ],
 )
-def test_a_server_that_the_others_leave_out(nodes: Reply, says: str) -> None:
+def test_a_server_that_the_others_leave_out(nodes, says):
     assert any(says in finding for finding in judged(nodes))
 
 
@@ -147,7 +144,7 @@ ERRORS = [
 
 
 @pytest.mark.parametrize("error", ERRORS)
-def test_a_server_that_starts_has_no_answer_yet(error: str) -> None:
+def test_a_server_that_starts_has_no_answer_yet(error):
     with pytest.raises(Undecided, match="rke-cp02"):
         judged(rke_cp02=Reply(stderr=f'level=fatal msg="{error}"\n'.replace('"h', "h"), rc=1))
 
@@ -155,17 +152,17 @@ def test_a_server_that_starts_has_no_answer_yet(error: str) -> None:
 @pytest.mark.parametrize(
     "reply", [Reply("{}"), Reply("Enabled"), Reply(""), Reply(silent="rke-cp02")]
 )
-def test_what_is_no_status_is_undecided(reply: Reply) -> None:
+def test_what_is_no_status_is_undecided(reply):
     with pytest.raises(Undecided, match="rke-cp02"):
         judged(rke_cp02=reply)
 
 
-def test_an_api_that_does_not_answer_is_undecided() -> None:
+def test_an_api_that_does_not_answer_is_undecided():
     with pytest.raises(Undecided, match="rke-cp01"):
         judged(Reply(stderr="The connection was refused\n", rc=1))
 
 
-def test_a_finding_stands_beside_a_server_that_is_silent() -> None:
+def test_a_finding_stands_beside_a_server_that_is_silent():
     assert judged(rke_cp01=Reply(silent="x"), rke_cp02=status(enable=False))
 
 
@@ -178,18 +175,18 @@ def test_a_finding_stands_beside_a_server_that_is_silent() -> None:
         ({"nodes": annotated(rke_cp01="start-9")}, "changed since the snapshot"),
     ],
 )
-def test_a_rotation_since_the_snapshot(now: dict[str, Reply], says: str) -> None:
+def test_a_rotation_since_the_snapshot(now, says):
     found = unchanged(seen(world()), seen(world(**now)), wetopi())
     assert bool(found) is bool(says)
     assert says in "".join(found)
 
 
-def test_a_rotation_of_which_nobody_knows() -> None:
+def test_a_rotation_of_which_nobody_knows():
     with pytest.raises(Undecided, match="gone"):
         unchanged(seen(world()), seen(world(rke_cp01=Reply(silent="gone"))), wetopi())
 
 
-def test_the_captured_texts_and_json_say_the_same() -> None:
+def test_the_captured_texts_and_json_say_the_same():
     runs = [
         run for _, run in k3s.runs("encrypt", r"^secrets-encrypt status( -o json)?$") if not run.rc
     ]
@@ -200,16 +197,16 @@ def test_the_captured_texts_and_json_say_the_same() -> None:
     assert all(each.hashes_match is not bool(each.hash_error) for each in parsed)
 
 
-def test_a_key_s_name_may_have_colons() -> None:
+def test_a_key_s_name_may_have_colons():
     name = "aescbckey-2026-11-30T13:28:03Z"
     parsed = parse_status(TEXT.replace("aescbckey", name))
-    assert parsed.active == Key("AES-CBC", name)
+    assert parsed.active == f"AES-CBC {name}"
 
 
 @given(
     st.text(max_size=120) | st.builds(lambda a, b: TEXT[:a] + TEXT[b:], *[st.integers(0, 200)] * 2)
 )
-def test_any_text_is_read_or_refused(text: str) -> None:
+def test_any_text_is_read_or_refused(text):
     try:
         parse_status(text)
     except Misread:
@@ -217,6 +214,6 @@ def test_any_text_is_read_or_refused(text: str) -> None:
 
 
 @pytest.mark.parametrize("keys", ["what\n", " * AES-CBC a\n * AES-CBC b\n", " * AES-CBC\n"])
-def test_rows_that_are_no_keys_are_refused(keys: str) -> None:
+def test_rows_that_are_no_keys_are_refused(keys):
     with pytest.raises(Misread):
         parse_status(TEXT.replace(" *      AES-CBC   aescbckey\n", keys))

@@ -1,0 +1,161 @@
+"""Argo CD's Application as the API writes it. What is empty is left out there, never `null`.
+
+Times are read leniently: one that cannot be read is not told, and the judges say so.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated, Any, Literal
+
+from msgspec import UNSET, Meta, UnsetType, field
+
+from rke2_acceptance.asking import fields
+from rke2_acceptance.asking.rows import Row
+
+if TYPE_CHECKING:
+    from datetime import datetime
+
+Name = Annotated[str, Meta(min_length=1)]
+
+
+class Metadata(Row, frozen=True):
+    """Of any object."""
+
+    name: Name
+    deletion_timestamp: Any = None
+
+
+class Tracked(Row, frozen=True):
+    """One object that the Application manages; the core's `group` is empty."""
+
+    group: str = ""
+    version: str = ""
+    kind: str = ""
+    namespace: str = ""
+    name: str = ""
+    sync: str = field(name="status", default="")
+
+    def __str__(self) -> str:
+        return f"{self.kind} {self.namespace}/{self.name}"
+
+
+class _Folder(Row, frozen=True):
+    repo: str = field(name="repoURL", default="")
+    path: str = ""
+
+
+class _Source(_Folder, frozen=True):
+    target_revision: str = ""
+
+
+class _Automated(Row, frozen=True):
+    enabled: bool = True
+    prune: bool = False
+    self_heal: bool = False
+
+
+class _Policy(Row, frozen=True):
+    automated: _Automated = _Automated()
+
+
+class _Destination(Row, frozen=True):
+    namespace: str = ""
+    server: str = ""
+    name: str = ""
+
+
+class Spec(Row, frozen=True):
+    """What it is to be."""
+
+    project: str = ""
+    source: _Source = _Source()
+    sources: tuple[Row, ...] = ()
+    destination: _Destination = _Destination()
+    sync_policy: _Policy = _Policy()
+
+
+class _Initiator(Row, frozen=True):
+    automated: bool = False
+
+
+class _SyncOrder(Row, frozen=True):
+    dry_run: bool = False
+    resources: tuple[Tracked, ...] = ()
+
+
+class _Order(Row, frozen=True):
+    initiated_by: _Initiator = _Initiator()
+    sync: _SyncOrder = _SyncOrder()
+
+
+class _Result(Row, frozen=True):
+    revision: str = ""
+    source: _Folder = _Folder()
+    resources: tuple[Tracked, ...] = ()
+
+
+class Operation(Row, frozen=True):
+    """The last sync; its phase is `Running`, `Terminating`, `Failed`, `Error` or `Succeeded`."""
+
+    phase: str = ""
+    message: str = ""
+    started_at: Any = None
+    finished_at: Any = None
+    order: _Order = field(name="operation", default=_Order())
+    result: _Result = field(name="syncResult", default=_Result())
+
+    @property
+    def started(self) -> datetime | None:
+        """None if it does not tell."""
+        return fields.time_if_any(self.started_at)
+
+    @property
+    def finished(self) -> datetime | None:
+        """None while it runs."""
+        return fields.time_if_any(self.finished_at)
+
+    @property
+    def resources(self) -> tuple[Tracked, ...]:
+        """The objects that it applied or would prune."""
+        return self.result.resources or self.order.sync.resources
+
+
+class _Compared(Row, frozen=True):
+    source: _Source = _Source()
+
+
+class _Sync(Row, frozen=True):
+    status: str = ""
+    revision: str = ""
+    compared_to: _Compared | UnsetType = UNSET
+
+
+class _Health(Row, frozen=True):
+    status: str = ""
+
+
+class _Condition(Row, frozen=True):
+    type: str = ""
+    message: str = ""
+
+
+class Status(Row, frozen=True):
+    """What its controller last wrote of it; empty before it was first compared."""
+
+    sync: _Sync = _Sync()
+    health: _Health = _Health()
+    conditions: tuple[_Condition, ...] = ()
+    resources: tuple[Tracked, ...] = ()
+    history: tuple[Row, ...] = ()
+    reconciled_at: Any = None
+    operation_state: Operation | UnsetType = UNSET
+
+
+class Document(Row, frozen=True):
+    """The whole object; it has an `operation` while a sync is asked for and has not begun."""
+
+    kind: Literal["Application"]
+    metadata: Metadata
+    spec: Spec = Spec()
+    status: Status = Status()
+    operation: Any = UNSET

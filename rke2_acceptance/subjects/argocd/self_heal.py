@@ -1,0 +1,127 @@
+"""Which object may be made to drift, and whether the drift was seen and healed (gate G.9)."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.asking.answers import Unknown, excerpt
+from rke2_acceptance.asking.findings import Finding, Findings, message
+from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.argocd.application import Application, in_order, namespace_of
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from rke2_acceptance.asking.clock import Skew
+    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.subjects.argocd.api_types import Operation, Tracked
+    from rke2_acceptance.subjects.argocd.drift_edit import ConfigMap
+
+
+def nothing_to_drift(seen: Application, cluster: Cluster, clock: Skew | Unknown) -> str:
+    """Why the drill is deferred: nothing is managed, as was just compared; empty if it may run."""
+    if seen.status.resources:
+        return ""
+    if found := in_order(seen, cluster, clock):
+        raise Undecided(message(found, f"{seen} lists nothing, but what Git wants is not known"))
+    nothing = f"{seen} is Synced and manages 0 resources: nothing can drift"
+    return Finding(nothing, look="run this drill once kubernetes/platform has a workload")
+
+
+def candidates(seen: Application, cluster: Cluster) -> tuple[Tracked, ...]:
+    """ConfigMaps in Git's order, but for those that Kubernetes, its network or Argo CD live by.
+
+    Never another kind: data, credentials, or everything below it might go with it.
+    """
+    found = tuple(
+        each
+        for each in seen.status.resources
+        if (each.group, each.kind) == ("", "ConfigMap")
+        and each.name != "kube-root-ca.crt"
+        and each.namespace not in {"", namespace_of(cluster)}
+        and not each.namespace.startswith(("kube-", "cilium"))
+    )
+    if found:
+        return found
+    kinds = excerpt(", ".join(sorted({each.kind for each in seen.status.resources})))
+    none = f"{seen} manages no ConfigMap outside the system's namespaces"
+    look = "add one to Git: the drill edits nothing else"
+    raise Undecided(Finding(none, rows=[f"only {kinds}"], look=look))
+
+
+def why_not_edited(item: ConfigMap | None) -> str:
+    """Why that ConfigMap cannot be made to drift; empty if it can."""
+    if item is None:
+        return "is not there: wait until it is synced (G.6)"
+    if item.immutable:
+        return "is immutable"
+    return "" if item.data else "has no data"
+
+
+@dataclass(slots=True)
+class SinceEdit:
+    """Application and object from before the edit, and whether the drift was seen since."""
+
+    before: Application
+    recorded: ConfigMap
+    target: Tracked
+    out_of_sync: bool = False
+
+    def see(self, application: Application | None, item: ConfigMap | None) -> Findings:
+        """What is still missing: the drift is seen, then the object is back, then it is told."""
+        if application is None:
+            return (Finding(f"{self.before} is gone"),)
+        status, last = application.status, application.operation
+        # Another object's drift says nothing of this one.
+        self.out_of_sync |= self._among(row for row in status.resources if row.sync == "OutOfSync")
+        # A self-heal lists what was not Synced, without namespaces; it may be over within a second.
+        if last and not self._untold(last):
+            self.out_of_sync |= self._among(last.order.sync.resources, self.target.namespace)
+        unsynced = status.sync.status != "Synced"
+        state = f"{application} is {excerpt(status.sync.status)}" if unsynced else ""
+        rows = ["drift was seen" if self.out_of_sync else "drift was not seen as OutOfSync"]
+        missing = self._not_back(item), state, self._untold(last)
+        return tuple(Finding(why, rows=rows) for why in missing if why)
+
+    def _not_back(self, item: ConfigMap | None) -> str:
+        if item is None:
+            return f"{self.target} is gone"
+        if item.desired != self.recorded.desired:
+            return f"{self.target} still differs from what it was"
+        if item.metadata.uid != self.recorded.metadata.uid:
+            return f"{self.target} is another one now (UID {excerpt(item.metadata.uid)})"
+        return ""
+
+    def _untold(self, now: Operation | None) -> str:
+        """Why no newer automated operation tells of the object; empty if one does."""
+        before = self.before.operation
+        if now is None or now.started is None:
+            return "no operation tells of its healing"
+        if now == before or (before and _began_earlier(now, before)):
+            return "no newer operation tells of its healing"
+        if not now.order.initiated_by.automated:
+            return "the newer operation was begun by somebody, not by Argo CD itself"
+        if now.phase != "Succeeded" or now.finished is None:
+            return f"the newer operation is {excerpt(now.phase)}: {excerpt(now.message)}"
+        named = self._among(now.resources)
+        return "" if named else f"the newer operation does not name {self.target}"
+
+    def _among(self, rows: Iterable[Tracked], namespace: str = "") -> bool:
+        named = [(row.group, row.kind, row.namespace or namespace, row.name) for row in rows]
+        ours = self.target
+        return (ours.group, ours.kind, ours.namespace, ours.name) in named
+
+    def proved(self) -> None:
+        """Drift that was healed between two looks does not show that it is detected."""
+        if not self.out_of_sync:
+            raise Undecided(Finding(f"{self.target} is healed, but OutOfSync was never seen"))
+
+
+def _began_earlier(now: Operation, before: Operation) -> bool:
+    """It is older than the last one, or that itself, which ran when the edit was made."""
+    if now.started is None or before.started is None:
+        return False
+    # Times are whole seconds: one that had ended may have another of the same second behind it.
+    ran = before.finished is None
+    return now.started < before.started or (ran and now.started == before.started)

@@ -3,10 +3,7 @@
 The stop stands, nothing is sent twice, and only the exposed Secret ever goes.
 """
 
-from __future__ import annotations
-
 from itertools import count
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -16,13 +13,6 @@ from rke2_acceptance.lab.subjects.ceph.storage import missed
 from selftests.drills.killed import lab_and_runners
 from selftests.drills.outliving import STOP
 from selftests.drills.runners import Kill
-
-if TYPE_CHECKING:
-    from contextlib import AbstractContextManager
-    from pathlib import Path
-
-    from selftests.drills.outliving import Outliving
-    from selftests.drills.runners import Runners
 
 pytestmark = pytest.mark.thorough
 
@@ -34,15 +24,15 @@ STOP_FILE = "/home/ubuntu/.rke2-acceptance/lab/cleanup-stop-G.4"
 SENT = "delete an exposed Secret: sending"
 
 
-def exposing(folder: Path) -> AbstractContextManager[tuple[Outliving, Runners]]:
+def exposing(folder):
     return lab_and_runners(folder, phase=Phase.G, nodes=6)
 
 
-def expose(lab: Outliving, runners: Runners) -> None:
+def expose(lab, runners):
     """The operator has made the credential anew, and etcd keeps it in plaintext; nobody knows."""
     runners.begin_log()
 
-    def put() -> None:
+    def put():
         world = lab.world
         world.storage.raw[gitops.NAMESPACE, gitops.SECRET] = "plaintext"
         for path in (STOP_FILE, STOP):
@@ -56,32 +46,32 @@ def expose(lab: Outliving, runners: Runners) -> None:
         lab.release()
 
 
-def there(lab: Outliving) -> bool:
+def there(lab):
     return lab.inside(
         lambda: lab.world.objects.peek("Secret", gitops.NAMESPACE, gitops.SECRET) is not None
     )
 
 
-def others(lab: Outliving) -> set[str]:
+def others(lab):
     """Every other Secret."""
 
-    def look() -> set[str]:
+    def look():
         names = {each["metadata"]["name"] for each in lab.world.objects.each("Secret")}
         return names - {gitops.SECRET}
 
     return lab.inside(look)
 
 
-def states(runners: Runners) -> list[str]:
+def states(runners):
     return [each["state"] for each in runners.lines if each.get("step") == "CLEANUP STOP"]
 
 
-def sent(runners: Runners) -> int:
+def sent(runners):
     titles = [f"{each.get('step')}: {each.get('state')}" for each in runners.lines]
     return titles.count(SENT)
 
 
-def kinds(lab: Outliving, runners: Runners) -> dict[str, int]:
+def kinds(lab, runners):
     """The lines of an undisturbed run, each with its number."""
     expose(lab, runners)
     ended = runners.run(*NAMED)
@@ -92,7 +82,7 @@ def kinds(lab: Outliving, runners: Runners) -> dict[str, int]:
     return {title: number for number, title in enumerate(titles, start=1)}
 
 
-def test_after_sigkill_the_stop_stands_and_a_run_that_looks_sends_nothing(tmp_path: Path) -> None:
+def test_after_sigkill_the_stop_stands_and_a_run_that_looks_sends_nothing(tmp_path):
     with exposing(tmp_path) as (lab, runners):
         for at in count(1):
             expose(lab, runners)
@@ -121,7 +111,7 @@ def test_after_sigkill_the_stop_stands_and_a_run_that_looks_sends_nothing(tmp_pa
         assert at > 6
 
 
-def test_a_killed_deletion_is_ended_by_the_next_authorized_one(tmp_path: Path) -> None:
+def test_a_killed_deletion_is_ended_by_the_next_authorized_one(tmp_path):
     with exposing(tmp_path) as (lab, runners):
         at = kinds(lab, runners)[SENT]
         expose(lab, runners)
@@ -136,7 +126,7 @@ def test_a_killed_deletion_is_ended_by_the_next_authorized_one(tmp_path: Path) -
         assert ended.status == 1
 
 
-def test_after_a_signal_nothing_more_is_begun_and_what_was_sent_is_told(tmp_path: Path) -> None:
+def test_after_a_signal_nothing_more_is_begun_and_what_was_sent_is_told(tmp_path):
     with exposing(tmp_path) as (lab, runners):
         for number, (kind, at) in enumerate(kinds(lab, runners).items()):
             means = ("SIGTERM", "SIGINT", "SIGHUP")[number % 3]
@@ -156,7 +146,7 @@ def test_after_a_signal_nothing_more_is_begun_and_what_was_sent_is_told(tmp_path
             runners.verify()
 
 
-def test_a_link_that_is_cut_as_it_is_sent_sends_nothing_again(tmp_path: Path) -> None:
+def test_a_link_that_is_cut_as_it_is_sent_sends_nothing_again(tmp_path):
     with exposing(tmp_path) as (lab, runners):
         at = kinds(lab, runners)[SENT]
         for means in ("cut 0.3", "cut"):
@@ -171,7 +161,7 @@ def test_a_link_that_is_cut_as_it_is_sent_sends_nothing_again(tmp_path: Path) ->
             lab.inside(lab.relay.mend)
 
 
-def test_a_colleague_s_stop_and_a_full_disk_keep_the_secret(tmp_path: Path) -> None:
+def test_a_colleague_s_stop_and_a_full_disk_keep_the_secret(tmp_path):
     with exposing(tmp_path) as (lab, runners):
         at = kinds(lab, runners)["take the lock: done"]
         for means, says in (("stop", "a colleague stopped"), ("full", "the apply log is broken")):
@@ -183,7 +173,7 @@ def test_a_colleague_s_stop_and_a_full_disk_keep_the_secret(tmp_path: Path) -> N
             lab.repair()
 
 
-def test_to_clear_the_latch_ends_no_cleanup_stop_and_says_so(tmp_path: Path) -> None:
+def test_to_clear_the_latch_ends_no_cleanup_stop_and_says_so(tmp_path):
     with exposing(tmp_path) as (lab, runners):
         expose(lab, runners)
         assert runners.run(LOOK).status == 1

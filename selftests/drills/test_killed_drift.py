@@ -1,9 +1,6 @@
 """Runners of the drift drill, ended at any step: the object is as it was, or soon will be."""
 
-from __future__ import annotations
-
 from itertools import count
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -13,28 +10,20 @@ from selftests.drills.killed import drill, kinds, lab_and_runners
 from selftests.drills.outliving import LATCH
 from selftests.drills.runners import Kill
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from contextlib import AbstractContextManager
-    from pathlib import Path
-
-    from selftests.drills.outliving import Outliving
-    from selftests.drills.runners import Runners
-
 pytestmark = pytest.mark.thorough
 
 GATE, LOOK = "G.9", "--gate=B.4"
 DATA = {"region": "gra", "tier": "platform"}
 
 
-def drifting(folder: Path, **limits: float) -> AbstractContextManager[tuple[Outliving, Runners]]:
+def drifting(folder, **limits):
     return lab_and_runners(folder, phase=Phase.G, nodes=6, **limits)
 
 
-def manage(lab: Outliving, *, heals: bool) -> None:
+def manage(lab, *, heals):
     """Git manages one ConfigMap, as it was at first; what becomes of drift."""
 
-    def put() -> None:
+    def put():
         world = lab.world
         world.gitops.heals = heals
         gitops.track(world)
@@ -44,31 +33,29 @@ def manage(lab: Outliving, *, heals: bool) -> None:
     lab.inside(put)
 
 
-def data(lab: Outliving) -> dict[str, str]:
+def data(lab):
     item = lab.inside(lambda: lab.world.objects.peek("ConfigMap", gitops.TARGET, "settings"))
     assert item is not None
     found: dict[str, str] = item["data"]
     return found
 
 
-def write(lab: Outliving, value: str) -> None:
+def write(lab, value):
     """Somebody changes the value that the drill has edited."""
     patch = {"data": {"region": value}}
     lab.inside(lambda: lab.world.objects.merge("ConfigMap", gitops.TARGET, "settings", patch))
 
 
-def edited(lab: Outliving) -> bool:
+def edited(lab):
     return data(lab) == DATA | {"region": "gra\n"}
 
 
-def steps(lab: Outliving, runners: Runners) -> Iterator[tuple[str, int]]:
+def steps(lab, runners):
     manage(lab, heals=True)
     yield from kinds(runners, GATE).items()
 
 
-def test_after_sigkill_the_next_run_takes_the_edit_back_where_nobody_heals_it(
-    tmp_path: Path,
-) -> None:
+def test_after_sigkill_the_next_run_takes_the_edit_back_where_nobody_heals_it(tmp_path):
     with drifting(tmp_path) as (lab, runners):
         left = 0
         for at in count(1):
@@ -96,7 +83,7 @@ def test_after_sigkill_the_next_run_takes_the_edit_back_where_nobody_heals_it(
         assert at > 5
 
 
-def test_what_somebody_made_of_it_since_is_left_alone(tmp_path: Path) -> None:
+def test_what_somebody_made_of_it_since_is_left_alone(tmp_path):
     with drifting(tmp_path) as (lab, runners):
         at = dict(steps(lab, runners))["edit what Git manages: done"]
         manage(lab, heals=False)
@@ -108,7 +95,7 @@ def test_what_somebody_made_of_it_since_is_left_alone(tmp_path: Path) -> None:
         assert data(lab)["region"] == "sbg"
 
 
-def test_after_a_signal_the_edit_is_taken_back_at_once(tmp_path: Path) -> None:
+def test_after_a_signal_the_edit_is_taken_back_at_once(tmp_path):
     with drifting(tmp_path) as (lab, runners):
         for number, (kind, at) in enumerate(steps(lab, runners)):
             means = ("SIGTERM", "SIGINT", "SIGHUP")[number % 3]
@@ -121,9 +108,7 @@ def test_after_a_signal_the_edit_is_taken_back_at_once(tmp_path: Path) -> None:
             runners.verify()
 
 
-def test_an_undo_that_cannot_be_sent_forbids_further_drills_and_is_done_by_the_next_run(
-    tmp_path: Path,
-) -> None:
+def test_an_undo_that_cannot_be_sent_forbids_further_drills_and_is_done_by_the_next_run(tmp_path):
     with drifting(tmp_path, argocd_sync=1.0, argocd_self_heal=1.0) as (lab, runners):
         at = dict(steps(lab, runners))["edit what Git manages: done"]
         manage(lab, heals=False)

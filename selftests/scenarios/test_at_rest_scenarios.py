@@ -1,9 +1,6 @@
 """Gate 0.8 ends as each scenario says, before phase E too, and leaves no Secret of its own."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -13,14 +10,11 @@ from selftests.passed import pass_all_before
 from selftests.scenarios.comparing import cases
 from selftests.scenarios.replay import SCENARIOS, replay
 
-if TYPE_CHECKING:
-    from pathlib import Path
-
 FILES = sorted((SCENARIOS / "at-rest").glob("*.yaml"))
 
 
 @pytest.mark.parametrize("path", cases(FILES))
-def test_scenario(path: Path, tmp_path: Path) -> None:
+def test_scenario(path, tmp_path):
     ended = replay(tmp_path, path, "", "--gate=0.8")
     ((verdict, summary),) = ended.verdicts.values()
     assert verdict == load(path).expect.get("0.8", "PASS"), summary
@@ -32,11 +26,11 @@ def test_scenario(path: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("verdict", ["DEFERRED", "FAIL", "UNKNOWN"])
-def test_there_is_a_scenario_for_each_verdict(verdict: str) -> None:
+def test_there_is_a_scenario_for_each_verdict(verdict):
     assert any(load(path).expect.get("0.8") == verdict for path in FILES)
 
 
-def test_what_a_dead_run_left_is_removed_by_the_next_one_whatever_it_asks(tmp_path: Path) -> None:
+def test_what_a_dead_run_left_is_removed_by_the_next_one_whatever_it_asks(tmp_path):
     pass_all_before(tmp_path, Phase.B)
     # The lab refuses to delete it, as if the run had been killed before.
     stays = tmp_path / "stays.yaml"
@@ -57,7 +51,7 @@ def test_what_a_dead_run_left_is_removed_by_the_next_one_whatever_it_asks(tmp_pa
     assert "a dead run" not in again.console
 
 
-def steps(reports: Path, title: str) -> set[str]:
+def steps(reports, title):
     """What steps of that title were done to."""
     lines = (reports / "lab" / "apply-log.jsonl").read_text().splitlines()
     return {

@@ -4,10 +4,7 @@ Each scenario is replayed for each of the three, in a lab of its own: what a ser
 first, it answers so to each.
 """
 
-from __future__ import annotations
-
 import shutil
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -15,9 +12,6 @@ from rke2_acceptance.gates import Phase, f1
 from rke2_acceptance.lab.scenario import load
 from selftests.passed import pass_all_before, pass_also
 from selftests.scenarios.replay import SCENARIOS, replay
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 FILES = sorted((SCENARIOS / "encryption").glob("*.yaml"))
 PLACES = {"0": ["0.8"], "f": ["F2.enc-i", "F2.enc-ii"], "g": ["G.3", "G.4"]}
@@ -37,7 +31,7 @@ CONTENT = ("hunter2", "68 75 6e", "68756e", "aHVudGVyMg", "\x1b", "\u202e")
 
 
 @pytest.fixture(scope="module")
-def passed(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def passed(tmp_path_factory):
     """Reports in which everything before G was passed."""
     reports = tmp_path_factory.mktemp("passed")
     pass_all_before(reports, Phase.G)
@@ -45,7 +39,7 @@ def passed(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return reports
 
 
-def cases() -> list[object]:
+def cases():
     return [
         pytest.param(
             path,
@@ -59,7 +53,7 @@ def cases() -> list[object]:
 
 
 @pytest.mark.parametrize(("path", "place"), cases())
-def test_scenario(path: Path, place: str, passed: Path, tmp_path: Path) -> None:
+def test_scenario(path, place, passed, tmp_path):
     expect = dict(load(path).expect)
     reports = shutil.copytree(passed, tmp_path / "reports")
     gates = PLACES[place]
@@ -76,7 +70,7 @@ def test_scenario(path: Path, place: str, passed: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
-def test_each_scenario_speaks_of_the_gate_wherever_it_stands(path: Path) -> None:
+def test_each_scenario_speaks_of_the_gate_wherever_it_stands(path):
     expect = dict(load(path).expect)
     assert expect.keys() <= set(GATES)
     assert expect.get("F2.enc-i") == expect.get("G.3")
@@ -85,5 +79,5 @@ def test_each_scenario_speaks_of_the_gate_wherever_it_stands(path: Path) -> None
     assert parts == ({expect["0.8"]} if "0.8" in expect else set())
 
 
-def test_what_is_always_replayed_is_there() -> None:
+def test_what_is_always_replayed_is_there():
     assert {(path.stem, place) for path in FILES for place in PLACES} > ALWAYS

@@ -1,9 +1,6 @@
 """Phase G ends as each scenario says: Argo CD, its credential, its Application, and drift."""
 
-from __future__ import annotations
-
 import shutil
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -13,9 +10,6 @@ from rke2_acceptance.lab.scenario import load
 from selftests.passed import pass_all_before
 from selftests.scenarios.comparing import cases, compare, in_turn
 from selftests.scenarios.replay import SCENARIOS, replay
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 FILES = sorted((SCENARIOS / "gitops").glob("*.yaml"))
 IDS = [gate.id for gate in GATES]
@@ -28,7 +22,7 @@ faults:
 
 
 @pytest.fixture(scope="module")
-def passed(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def passed(tmp_path_factory):
     """Reports in which everything before G was passed."""
     reports = tmp_path_factory.mktemp("passed")
     pass_all_before(reports, Phase.G)
@@ -36,7 +30,7 @@ def passed(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.mark.parametrize("path", cases(FILES))
-def test_scenario(path: Path, passed: Path, tmp_path: Path) -> None:
+def test_scenario(path, passed, tmp_path):
     scenario = load(path)
     reports = shutil.copytree(passed, tmp_path / "reports")
     short = reports / "short.yaml"
@@ -47,15 +41,13 @@ def test_scenario(path: Path, passed: Path, tmp_path: Path) -> None:
     assert list(run.verdicts) == IDS, run.console
 
 
-def test_nobody_authorized_the_drift_drill(passed: Path, tmp_path: Path) -> None:
+def test_nobody_authorized_the_drift_drill(passed, tmp_path):
     reports = shutil.copytree(passed, tmp_path / "reports")
     ended = replay(reports, None, "", "--gate=G.4,G.6,G.7,G.9")
     assert ended.verdicts["G.9"][0] == "UNAUTHORIZED", ended.console
 
 
-def test_a_cleanup_stop_lasts_until_everything_that_ends_it_is_seen(
-    passed: Path, tmp_path: Path
-) -> None:
+def test_a_cleanup_stop_lasts_until_everything_that_ends_it_is_seen(passed, tmp_path):
     reports = shutil.copytree(passed, tmp_path / "reports")
     gone, there = reports / "gone.yaml", reports / "there.yaml"
     gone.write_text(
@@ -71,7 +63,7 @@ def test_a_cleanup_stop_lasts_until_everything_that_ends_it_is_seen(
     revoked = ("--attest=G.4=token 7 revoked on GitHub", "--operator=Ana")
     named = ("--authorize=Ana", "--scope=G.4")
 
-    def g4(path: Path, *options: str) -> tuple[str, str]:
+    def g4(path, *options):
         ended = replay(reports, path, "", "--gate=G.4", *options)
         assert "Traceback" not in ended.console
         assert ended.unknown == []
@@ -94,5 +86,5 @@ def test_a_cleanup_stop_lasts_until_everything_that_ends_it_is_seen(
 
 @pytest.mark.parametrize("gate", IDS)
 @pytest.mark.parametrize("verdict", ["FAIL", "UNKNOWN"])
-def test_every_gate_has_a_scenario_for_each_verdict(gate: str, verdict: str) -> None:
+def test_every_gate_has_a_scenario_for_each_verdict(gate, verdict):
     assert any(load(path).expect.get(gate) == verdict for path in FILES)

@@ -74,13 +74,7 @@ def plain(name, minutes=1):
         ([adopting("a"), *started("b")], [ours("cilium-test-1", "b")], [], ["cilium-test-1"], []),
     ],
 )
-def test_whose_they_are(
-    lines,
-    there,
-    dead,
-    living,
-    others,
-):
+def test_whose_they_are(lines, there, dead, living, others):
     found, notes = sort_out(log(*lines, *started("me")), there, "me", lambda run: run == "b", 2.0)
     assert [each.name for each in found] == dead
     assert [name for name in notes if "is running" in notes[name]] == living

@@ -1,24 +1,17 @@
 """Runs the body of a gate that makes pods, and removes what it made."""
 
-from __future__ import annotations
-
 import importlib.util
 import inspect
 from functools import cache
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.pods.dns import Dns
 from selftests.project.tree import ROOT
 
-if TYPE_CHECKING:
-    from types import ModuleType
-
-    from selftests.short_lived.cluster import Api
-
 
 @cache
-def module() -> ModuleType:
+def module():
     spec = importlib.util.spec_from_file_location("d2_pods", ROOT / "tests" / "d2" / "test_pods.py")
     assert spec is not None
     assert spec.loader is not None
@@ -27,7 +20,7 @@ def module() -> ModuleType:
     return found
 
 
-def decide(api: Api, gate: str) -> tuple[str, str, dict[str, Any]]:
+def decide(api, gate):
     """Verdict, what was said, and what was recorded; whatever was made is removed again."""
     (body,) = (
         each

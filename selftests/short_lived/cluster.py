@@ -1,11 +1,10 @@
 """A Kubernetes API that does what trials ask of it, and what goes wrong with it on request."""
 
-from __future__ import annotations
-
 import json
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from rke2_acceptance.asking.requests import (
     Executed,
@@ -14,26 +13,22 @@ from rke2_acceptance.asking.requests import (
     KubeExec,
     KubeGet,
     Output,
+    Request,
     Response,
     Silence,
     line_of,
 )
 from rke2_acceptance.asking.waits import eventually
+from rke2_acceptance.inventory.cluster import Cluster
 from rke2_acceptance.short_lived.trial import Trial
 from selftests.subjects.world import AT, wetopi
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
-
-    from rke2_acceptance.asking.requests import Answer, Request
-    from rke2_acceptance.inventory.cluster import Cluster
 
 RUN = "20261130T120000Z-3fa2bc"
 
 Ran = tuple[int, str, str]
 
 
-def running(pod: dict[str, Any]) -> dict[str, Any]:
+def running(pod):
     """A pod that its kubelet runs."""
     spec = pod["spec"] | {"nodeName": pod["spec"].get("nodeName", "rke-platform01")}
     state = {"name": "trial", "ready": True, "state": {"running": {}}}
@@ -83,48 +78,48 @@ class Api:
     _serial: int = 0
 
     @property
-    def lines(self) -> list[str]:
+    def lines(self):
         """What the API was sent, in order."""
         return [line_of(each) for each in self.sent if not isinstance(each, HostCommand)]
 
-    def trial(self, gate: str = "D2.dns") -> Trial:
+    def trial(self, gate="D2.dns"):
         """The trial of a gate on this cluster."""
 
-        def log(what: str, /, **fields: Any) -> bool:
+        def log(what, /, **fields):
             if not self.log_breaks:
                 self.log.append({"step": what, **fields})
             return not self.log_breaks
 
-        def forget() -> None:
+        def forget():
             self.forgotten += 1
 
         return Trial(self.cluster, self, RUN, gate, forget, log, self.wait)
 
     @property
-    def wait(self) -> Any:
+    def wait(self):
         """`eventually`, whose pauses take no time."""
 
-        def sleep(seconds: float) -> None:
+        def sleep(seconds):
             self.now += seconds
 
         return partial(eventually, clock=lambda: self.now, sleep=sleep)
 
-    def states(self, title: str) -> list[str]:
+    def states(self, title):
         """The states that the log has of a step."""
         return [each["state"] for each in self.log if each["step"] == title]
 
-    def namespace(self, name: str, **labels: str) -> dict[str, Any]:
+    def namespace(self, name, **labels):
         """Put a namespace there, as somebody else would."""
         body = {"kind": "Namespace", "metadata": {"name": name, "labels": labels}}
         return self._put("/api/v1/namespaces", body)
 
-    def ask(self, requests: Sequence[Request]) -> Mapping[Request, Answer]:
+    def ask(self, requests):
         return self.refresh(requests)
 
-    def refresh(self, requests: Sequence[Request]) -> Mapping[Request, Answer]:
+    def refresh(self, requests):
         return {request: self._answer(request) for request in requests}
 
-    def _answer(self, request: Request) -> Answer:
+    def _answer(self, request):
         self.sent.append(request)
         if isinstance(request, HostCommand):
             return Output(request, 0, self.says(request.command).encode(), b"", AT, 0.1)
@@ -141,7 +136,7 @@ class Api:
             return Silence(request, f"{line}: no answer within 20 s", AT, 20.0)
         return answer
 
-    def _done(self, request: KubeGet | KubeChange | KubeExec) -> Answer:
+    def _done(self, request):
         if isinstance(request, KubeExec):
             rc, stdout, stderr = self.runs(request.argv)
             return Executed(request, rc, stdout.encode(), stderr.encode(), AT, 0.1)
@@ -153,7 +148,7 @@ class Api:
             status, body = self._delete(request)
         return Response(request, status, json.dumps(body).encode(), AT, 0.1)
 
-    def _put(self, path: str, body: dict[str, Any]) -> dict[str, Any]:
+    def _put(self, path, body):
         self._serial += 1
         name = body["metadata"]["name"]
         metadata = body["metadata"] | {
@@ -169,7 +164,7 @@ class Api:
         self.objects[f"{path}/{name}"] = body | {"metadata": metadata}
         return self.objects[f"{path}/{name}"]
 
-    def _got(self, target: str) -> tuple[int, dict[str, Any]]:
+    def _got(self, target):
         path = target.partition("?")[0]
         self._age(path)
         if path.endswith("/events"):
@@ -186,7 +181,7 @@ class Api:
             return 404, {"reason": "NotFound", "message": "not found", "details": details}
         return 200, self.becomes(item) if item.get("kind") == "Pod" else item
 
-    def _delete(self, request: KubeChange) -> tuple[int, dict[str, Any]]:
+    def _delete(self, request):
         item = self.objects.get(request.path)
         if item is None:
             return 404, {"reason": "NotFound", "message": "not found"}
@@ -196,7 +191,7 @@ class Api:
         item["metadata"]["deletionTimestamp"] = "x"
         return 200, item
 
-    def _age(self, path: str) -> None:
+    def _age(self, path):
         """A namespace that goes is gone after some looks at it, and all in it."""
         item = self.objects.get(path, {})
         if "deletionTimestamp" not in item.get("metadata", {}) or self.lingers is None:

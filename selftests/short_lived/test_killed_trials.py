@@ -1,9 +1,6 @@
 """Runners of gates that make objects, ended at any step: nothing of theirs stays, and only that."""
 
-from __future__ import annotations
-
 from itertools import count
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -13,12 +10,6 @@ from rke2_acceptance.lab.model.phase import Phase
 from selftests.drills.killed import lab_and_runners
 from selftests.drills.runners import Kill, Runners
 
-if TYPE_CHECKING:
-    from contextlib import AbstractContextManager
-    from pathlib import Path
-
-    from selftests.drills.outliving import Outliving
-
 pytestmark = pytest.mark.thorough
 
 GATE = "D2.netpol"
@@ -26,14 +17,14 @@ SELECTED = f"--gate={GATE}"
 THEIRS = {"customers": {}, "cilium-test-7": {}, "other": {MANAGED_BY.key: MANAGED_BY.value}}
 
 
-def pods(folder: Path, **limits: float) -> AbstractContextManager[tuple[Outliving, Runners]]:
+def pods(folder, **limits):
     return lab_and_runners(folder, phase=Phase.D2, nodes=6, **limits)
 
 
-def populate(lab: Outliving) -> None:
+def populate(lab):
     """Namespaces that are none of our business."""
 
-    def put() -> None:
+    def put():
         for name, labels in THEIRS.items():
             item = kinds.namespace(lab.world.seed, name, lab.world.now())
             item["metadata"]["labels"] |= labels
@@ -42,25 +33,25 @@ def populate(lab: Outliving) -> None:
     lab.inside(put)
 
 
-def made_by(lab: Outliving) -> list[str]:
+def made_by(lab):
     """The runs whose namespaces are there, all of ours."""
 
-    def look() -> list[str]:
+    def look():
         labels = [each["metadata"]["labels"] for each in lab.world.objects.each("Namespace")]
         return [each[RUN] for each in labels if RUN in each]
 
     return lab.inside(look)
 
 
-def theirs(lab: Outliving) -> set[str]:
-    def look() -> set[str]:
+def theirs(lab):
+    def look():
         there = {each["metadata"]["name"] for each in lab.world.objects.each("Namespace")}
         return there & THEIRS.keys()
 
     return lab.inside(look)
 
 
-def kinds_of(runners: Runners) -> dict[str, int]:
+def kinds_of(runners):
     """The steps of a healthy run, without the run's own id, each with its number."""
     ended = runners.run(SELECTED)
     assert ended.status == 0, ended.text
@@ -69,7 +60,7 @@ def kinds_of(runners: Runners) -> dict[str, int]:
     return {title: number for number, title in enumerate(titles, start=1)}
 
 
-def test_after_sigkill_the_next_run_removes_what_is_left_and_only_that(tmp_path: Path) -> None:
+def test_after_sigkill_the_next_run_removes_what_is_left_and_only_that(tmp_path):
     with pods(tmp_path) as (lab, runners):
         populate(lab)
         left: list[str] = []
@@ -95,7 +86,7 @@ def test_after_sigkill_the_next_run_removes_what_is_left_and_only_that(tmp_path:
         assert "it is removed, and gone" not in runners.run(SELECTED).text
 
 
-def test_after_a_signal_all_is_removed_at_once(tmp_path: Path) -> None:
+def test_after_a_signal_all_is_removed_at_once(tmp_path):
     with pods(tmp_path) as (lab, runners):
         for number, (kind, at) in enumerate(kinds_of(runners).items()):
             means = ("SIGTERM", "SIGINT", "SIGHUP")[number % 3]
@@ -109,7 +100,7 @@ def test_after_a_signal_all_is_removed_at_once(tmp_path: Path) -> None:
             runners.verify()
 
 
-def test_a_link_that_is_cut_does_not_keep_a_removal(tmp_path: Path) -> None:
+def test_a_link_that_is_cut_does_not_keep_a_removal(tmp_path):
     with pods(tmp_path, trial_removal=5.0) as (lab, runners):
         for kind, at in kinds_of(runners).items():
             if kind.endswith("sending"):
@@ -119,7 +110,7 @@ def test_a_link_that_is_cut_does_not_keep_a_removal(tmp_path: Path) -> None:
                 runners.verify()
 
 
-def test_what_a_long_cut_left_is_told_and_removed_by_the_next_run(tmp_path: Path) -> None:
+def test_what_a_long_cut_left_is_told_and_removed_by_the_next_run(tmp_path):
     with pods(tmp_path, trial_removal=0.5) as (lab, runners):
         at = kinds_of(runners)["make Pod web: done"]
         ended = runners.run(SELECTED, kill=Kill(GATE, at, "cut"))
@@ -136,7 +127,7 @@ def test_what_a_long_cut_left_is_told_and_removed_by_the_next_run(tmp_path: Path
         assert made_by(lab) == []
 
 
-def test_a_run_that_is_alive_keeps_its_objects(tmp_path: Path) -> None:
+def test_a_run_that_is_alive_keeps_its_objects(tmp_path):
     (tmp_path / "other").mkdir()
     with pods(tmp_path) as (lab, runners):
         others = Runners(lab, tmp_path / "other")

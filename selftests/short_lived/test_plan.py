@@ -1,19 +1,13 @@
 """A plan of gates that make objects is what the lab's API is really sent."""
 
-from __future__ import annotations
-
 import json
 import re
-from typing import TYPE_CHECKING
 
 import pytest
 
 from rke2_acceptance.gates import Phase, f1, f2
 from selftests.passed import pass_all_before, pass_also
 from selftests.session.suite import log_lines, suite
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 pytestmark = pytest.mark.thorough
 
@@ -32,7 +26,7 @@ OPTIONAL = re.compile(r"  only if .*:")
 BEGINS = re.compile(r"\S.*|  repeat until .*:")
 
 
-def planned(text: str) -> set[str]:
+def planned(text):
     """What a printed plan sends to the API for sure."""
     found, optional = set(), False
     for line in text.splitlines():
@@ -46,7 +40,7 @@ def planned(text: str) -> set[str]:
     return found
 
 
-def sent(reports: Path, run: str) -> set[str]:
+def sent(reports, run):
     """What the lab's API was sent in its last run, and what it ran in pods."""
     log = max((reports / ".lab" / "runs").glob("*/commands.jsonl"), key=lambda each: each.parent)
     lines = [json.loads(line)["command"] for line in log.read_text("utf-8").splitlines()]
@@ -61,9 +55,7 @@ def sent(reports: Path, run: str) -> set[str]:
 @pytest.mark.parametrize(
     ("phase", "gates", "least"), [(Phase.D2, PODS, 25), (Phase.F, VOLUME, 20)], ids=["D2", "F2"]
 )
-def test_what_is_sent_is_what_was_planned(
-    tmp_path: Path, phase: Phase, gates: str, least: int
-) -> None:
+def test_what_is_sent_is_what_was_planned(tmp_path, phase, gates, least):
     pass_all_before(tmp_path, phase)
     if phase is Phase.F:
         before = f2.GATES[: [each.id for each in f2.GATES].index("F2.bound")]
@@ -79,7 +71,7 @@ def test_what_is_sent_is_what_was_planned(
     assert sent(tmp_path, str(log_lines(tmp_path)[-1]["run"])) == wanted
 
 
-def test_a_plan_names_the_logs_from_before_a_restart(tmp_path: Path) -> None:
+def test_a_plan_names_the_logs_from_before_a_restart(tmp_path):
     plan = suite("--plan", "--lab", f"--reports={tmp_path}", VOLUME)
     former = "/pods/<csi-pod>/log?container=<container>&timestamps=true&sinceTime=<claimed>"
     assert f"{former}&previous=true" in plan.text

@@ -8,24 +8,20 @@ from rke2_acceptance.gates import Phase
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.passed import pass_all_before
 from selftests.scenarios.replay import replay
-from selftests.short_lived.cluster import RUN, Api
-
-SPACE = f"rke2-acceptance-dns-{RUN.lower()}"
-MAKE = f"make Namespace {SPACE}"
-REMOVE = f"remove Namespace {SPACE}"
+from selftests.short_lived.cluster import Api
+from selftests.short_lived.test_trial import MAKE, REMOVE, SPACE, begin
 
 
-def begin(api):
+def unanswered(api):
     trial = api.trial()
-    trial.begin(trial.sleeping("rke2-dns-check", "dns_check"))
+    with pytest.raises(Undecided):
+        trial.begin()
     return trial
 
 
 def test_a_namespace_whose_making_was_not_answered_is_found_by_its_label():
     api = Api(loses=("POST /api/v1/namespaces",))
-    trial = api.trial()
-    with pytest.raises(Undecided):
-        trial.begin()
+    trial = unanswered(api)
     assert api.objects
     trial.remove()
     assert api.objects == {}
@@ -35,18 +31,14 @@ def test_a_namespace_whose_making_was_not_answered_is_found_by_its_label():
 
 def test_what_was_never_made_is_looked_for_twice():
     api = Api(silent=("POST /api/v1/namespaces",))
-    trial = api.trial()
-    with pytest.raises(Undecided):
-        trial.begin()
+    trial = unanswered(api)
     trial.remove()
     assert api.lines[2:] == [f"GET /api/v1/namespaces/{SPACE}"] * 2
 
 
 def test_a_namespace_of_that_name_that_is_not_ours_stays():
     api = Api(silent=("POST /api/v1/namespaces",))
-    trial = api.trial()
-    with pytest.raises(Undecided):
-        trial.begin()
+    trial = unanswered(api)
     api.namespace(SPACE, team="theirs")
     trial.remove()
     assert f"/api/v1/namespaces/{SPACE}" in api.objects

@@ -20,6 +20,11 @@ def begin(api):
     return trial
 
 
+def wait_until_ready(api):
+    trial = api.trial()
+    trial.ready(*trial.begin(trial.sleeping("rke2-dns-check", "dns_check")), within=300.0)
+
+
 def posted(api):
     return [
         json.loads(each.body or "")
@@ -117,10 +122,7 @@ def test_an_image_that_the_inventory_does_not_name_is_told():
 @pytest.mark.parametrize(
     ("trouble", "told"),
     [
-        (
-            {"refuses": {"POST /api/v1/namespaces": 403}},
-            "refuses to make .*HTTP 403: `not today`",
-        ),
+        ({"refuses": {"POST /api/v1/namespaces": 403}}, "refuses to make .*HTTP 403: `not today`"),
         ({"silent": ("/pods",)}, "nobody knows whether it was made: POST"),
         ({"silent": ("serviceaccounts",)}, "no answer.*has its default service account"),
         ({"refuses": {"serviceaccounts": 500}}, "500.*has its default service account"),
@@ -137,9 +139,7 @@ def test_what_was_not_made_is_undecided_and_what_was_is_removed(trouble, told):
 
 def test_pods_are_waited_for_until_they_are_ready():
     api = Api(becomes=lambda pod: running(pod) if api.now > 200 else pod)
-    trial = api.trial()
-    (pod,) = trial.begin(trial.sleeping("rke2-dns-check", "dns_check"))
-    trial.ready(pod, within=300.0)
+    wait_until_ready(api)
     assert 200 < api.now < 203
 
 
@@ -177,10 +177,8 @@ def test_a_pod_whose_containers_alone_are_ready_is_not_asked(conditions, says):
         return item
 
     api = Api(becomes=becomes)
-    trial = api.trial()
-    (pod,) = trial.begin(trial.sleeping("rke2-dns-check", "dns_check"))
     with pytest.raises(Undecided) as told:
-        trial.ready(pod, within=300.0)
+        wait_until_ready(api)
     assert "is not Ready (on `rke-platform01`, " in str(told.value)
     assert says in str(told.value)
 
@@ -188,10 +186,8 @@ def test_a_pod_whose_containers_alone_are_ready_is_not_asked(conditions, says):
 @pytest.mark.parametrize("reason", ["ErrImagePull", "ImagePullBackOff", "InvalidImageName"])
 def test_an_image_that_cannot_be_had_is_named_with_its_node(reason):
     api = Api(becomes=stuck(reason, "dial tcp: i/o timeout"), warns=("first", "pull failed"))
-    trial = api.trial()
-    (pod,) = trial.begin(trial.sleeping("rke2-dns-check", "dns_check"))
     with pytest.raises(Undecided) as told:
-        trial.ready(pod, within=300.0)
+        wait_until_ready(api)
     for part in (
         api.cluster.images["dns_check"],
         "rke-platform01",
@@ -210,8 +206,6 @@ def test_a_pod_that_has_ended_is_not_waited_for():
         }
 
     api = Api(becomes=becomes)
-    trial = api.trial()
-    (pod,) = trial.begin(trial.sleeping("rke2-dns-check", "dns_check"))
     with pytest.raises(Undecided, match="it has ended, Failed, `Evicted`, `full`"):
-        trial.ready(pod, within=300.0)
+        wait_until_ready(api)
     assert api.now < 5

@@ -187,7 +187,7 @@ def test_its_age_is_by_the_clock_that_wrote_it(ahead, age):
         in_order(old, CLUSTER, Skew(ahead, 0.01))
 
 
-def test_an_application_that_is_not_there_fails() -> None:
+def test_an_application_that_is_not_there_fails():
     (found,) = in_order(None, CLUSTER, CLOCK)
     assert isinstance(found, Lasting)
     assert synced_once(None, CLUSTER)

@@ -26,21 +26,19 @@ VERSION = st.from_regex(
 
 @example(GOOD, "v3.4.8+1a2b3c4", "")
 @given(VERSION, VERSION, st.sampled_from(["", "time=x level=warning msg=y\n", "  \n"]))
-def test_versions_are_read_whatever_stands_around_them(
-    client: str, server: str, noise: str
-) -> None:
+def test_versions_are_read_whatever_stands_around_them(client, server, noise):
     text = f"{noise}argocd: {client}\n{noise}argocd-server: {server}\n"
     assert parse_versions(text) == {"argocd": client, "argocd-server": server}
 
 
 @pytest.mark.parametrize("text", ["", "argocd-server: v3.4.8\n", "argocd: v1\nargocd: v2\n"])
-def test_what_does_not_tell_the_client_is_no_answer(text: str) -> None:
+def test_what_does_not_tell_the_client_is_no_answer(text):
     with pytest.raises(Misread):
         parse_versions(text)
 
 
 @pytest.mark.parametrize("version", ["v3.4.8", "v3.4.8+1a2b3c4", GOOD, "v3.4.8+"])
-def test_what_stands_before_the_build_is_the_version(version: str) -> None:
+def test_what_stands_before_the_build_is_the_version(version):
     assert pinned_versions(Versions(version, GOOD), CLUSTER) == ()
     assert pinned_versions(Versions(GOOD, version), CLUSTER) == ()
 
@@ -49,7 +47,7 @@ def test_what_stands_before_the_build_is_the_version(version: str) -> None:
     "version",
     ["v3.4.80", "v3.4.80+1", "v3.4.8-rc1+1", "3.4.8", "v3.4", "v3.4.9+v3.4.8", "v13.4.8", "V3.4.8"],
 )
-def test_any_other_is_not_the_pinned_one_whoever_says_it(version: str) -> None:
+def test_any_other_is_not_the_pinned_one_whoever_says_it(version):
     (found,) = pinned_versions(Versions(version, GOOD), CLUSTER)
     assert "the client is" in found
     (found,) = pinned_versions(Versions(GOOD, version), CLUSTER)
@@ -57,7 +55,7 @@ def test_any_other_is_not_the_pinned_one_whoever_says_it(version: str) -> None:
     assert len(pinned_versions(Versions(version, version), CLUSTER)) == 2
 
 
-def test_a_server_that_does_not_tell_is_undecided_unless_the_client_is_wrong() -> None:
+def test_a_server_that_does_not_tell_is_undecided_unless_the_client_is_wrong():
     with pytest.raises(Undecided, match="silent"):
         pinned_versions(Versions(GOOD, Unknown("silent")), CLUSTER)
     assert pinned_versions(Versions("v3.4.9", Unknown("silent")), CLUSTER)
@@ -97,14 +95,14 @@ KEPT = [
         ]
     ),
 )
-def test_a_credential_in_a_url_is_never_kept(secret: str, around: str) -> None:
+def test_a_credential_in_a_url_is_never_kept(secret, around):
     seen = without_credential(around.format(secret))
     assert secret not in seen
     assert seen not in KEPT
 
 
 @given(st.text(max_size=60))
-def test_any_url_is_shortened_or_kept(url: str) -> None:
+def test_any_url_is_shortened_or_kept(url):
     seen = without_credential(url)
     assert without_credential(seen) == seen or "(credential)" in seen or seen.startswith("(not")
 
@@ -115,7 +113,7 @@ def test_a_url_without_a_place_for_a_credential_is_kept_as_it_is():
 
 
 @pytest.mark.parametrize("text", ["[]", "null"])
-def test_no_repository_is_an_answer(text: str) -> None:
+def test_no_repository_is_an_answer(text):
     assert parse_repositories(text) == ()
 
 
@@ -132,6 +130,6 @@ def test_no_repository_is_an_answer(text: str) -> None:
         "",
     ],
 )
-def test_what_is_no_list_of_repositories_is_no_answer(text: str) -> None:
+def test_what_is_no_list_of_repositories_is_no_answer(text):
     with pytest.raises(Misread):
         parse_repositories(text)

@@ -6,13 +6,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any
 
-from rke2_acceptance.asking.requests import (
-    HostCommand,
-    KubeChange,
-    Output,
-    Response,
-    Silence,
-)
+from rke2_acceptance.asking.requests import HostCommand, KubeChange, Output, Response, Silence
 from rke2_acceptance.drills.authorization import Authorization
 from rke2_acceptance.drills.context import DrillContext
 from rke2_acceptance.drills.locks import Locks

@@ -1,9 +1,6 @@
 """Runners of 0.8, ended at any step: the next run removes its Secret, whatever that run asks."""
 
-from __future__ import annotations
-
 from itertools import count
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -11,20 +8,15 @@ from rke2_acceptance.inventory.ownership import RUN
 from selftests.drills.killed import lab_and_runners
 from selftests.drills.runners import Kill, Runners
 
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from selftests.drills.outliving import Outliving
-
 pytestmark = pytest.mark.thorough
 
 GATE, SELECTED, LOOK = "0.8", "--gate=0.8", "--gate=B.4"
 
 
-def secrets(lab: Outliving) -> dict[str, str]:
+def secrets(lab):
     """Every Secret in `default`, and the run that made it."""
 
-    def look() -> dict[str, str]:
+    def look():
         items = lab.world.objects.select("Secret", "default")
         return {
             each["metadata"]["name"]: each["metadata"].get("labels", {}).get(RUN, "nobody")
@@ -34,14 +26,14 @@ def secrets(lab: Outliving) -> dict[str, str]:
     return lab.inside(look)
 
 
-def theirs(lab: Outliving) -> None:
+def theirs(lab):
     """A customer's Secret."""
     about = {"name": "rke2-acceptance-at-rest-of-a-customer", "namespace": "default", "uid": "u"}
     item = {"apiVersion": "v1", "kind": "Secret", "metadata": about, "data": {}}
     lab.inside(lambda: lab.world.objects.put(item))
 
 
-def test_after_sigkill_the_next_run_removes_it_and_only_it(tmp_path: Path) -> None:
+def test_after_sigkill_the_next_run_removes_it_and_only_it(tmp_path):
     with lab_and_runners(tmp_path) as (lab, runners):
         theirs(lab)
         there = set()
@@ -67,7 +59,7 @@ def test_after_sigkill_the_next_run_removes_it_and_only_it(tmp_path: Path) -> No
         assert there
 
 
-def test_after_a_signal_it_is_removed_at_once(tmp_path: Path) -> None:
+def test_after_a_signal_it_is_removed_at_once(tmp_path):
     with lab_and_runners(tmp_path) as (lab, runners):
         for at, means in enumerate(("SIGTERM", "SIGINT", "SIGHUP"), start=1):
             ended = runners.run(SELECTED, kill=Kill(GATE, at, means))
@@ -76,7 +68,7 @@ def test_after_a_signal_it_is_removed_at_once(tmp_path: Path) -> None:
             assert secrets(lab) == {}, runners.struck
 
 
-def test_a_run_that_is_alive_keeps_its_secret(tmp_path: Path) -> None:
+def test_a_run_that_is_alive_keeps_its_secret(tmp_path):
     with lab_and_runners(tmp_path) as (lab, runners):
         runners.begin(SELECTED, kill=Kill(GATE, 2, "hold"))
         assert lab.holding.wait(20)

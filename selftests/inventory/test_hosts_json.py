@@ -217,3 +217,12 @@ def test_a_file_that_is_no_inventory(
 def test_a_missing_file(bare: str, write: Callable[..., Path], tmp_path: Path) -> None:
     error = refused(write(bare), tmp_path / "none.json")
     assert str(error) == f"{tmp_path}/none.json: cannot be read: No such file or directory"
+
+
+@pytest.mark.parametrize(
+    ("top", "key"), [({"_meta": {"hostvars": {}}}, "ansible_host"), ({}, "ansible_ssh_host")]
+)
+def test_an_empty_meta_and_the_older_name_of_the_address(top, key, good, bare, write):
+    tree = top | {"all": {"hosts": {name: {key: each} for name, each in ADDRESSES.items()}}}
+    hosts = write(json.dumps(tree), "hosts.json")
+    assert load(write(bare), hosts_json=hosts).nodes == load(write(good)).nodes

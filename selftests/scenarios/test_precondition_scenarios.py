@@ -67,7 +67,7 @@ def test_what_can_be_asked_is_asked_and_the_rest_is_stated_by_name(tmp_path: Pat
     partly, gate = SNAPSHOTS / "no-access.yaml", ("--gate=0.6", "--operator=ada")
     short = replay(tmp_path, partly, "", *gate, "--attest=0.6=8011 and all the others")
     assert verdict_of(short, "0.6") == "UNKNOWN"
-    assert "does not name wetopi-natgw01:" in short.verdicts["0.6"][1]
+    assert "does not name wetopi-natgw01;" in short.verdicts["0.6"][1]
     whole = replay(tmp_path, partly, "", *gate, "--attest=0.6=seen on RKE-CP01, and on 8031.")
     assert verdict_of(whole, "0.6") == "ATTESTED"
     # The statement is about two VMs: it makes no other's snapshot older.

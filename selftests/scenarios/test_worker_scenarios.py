@@ -21,10 +21,10 @@ FILES = sorted((SCENARIOS / "workers").glob("*.yaml"))
 BOTH = [gate.id for gate in phase_w.GATES]
 # What whoever is called must read first.
 SAYS = {
-    "bare-pod": "no controller would make again what is evicted from rke-platform01: default/bare",
+    "bare-pod": "rke-platform01 runs pods without a controller: default/bare",
     "budget-forbids-the-drain": "PodDisruptionBudget default/web-stays allows 0 disruptions",
     "evicted-pod-stays": "did not leave rke-platform01 (1 of 1 terminating)",
-    "label-lost-by-the-reboot": "has no label wetopi.io/role, expected wetopi.io/role=platform",
+    "label-lost-by-the-reboot": "has no label wetopi.io/role, must be wetopi.io/role=platform",
     "reboot-never-happens": "rke-platform02 was not rebooted: its boot id is still",
 }
 SHORT = """\

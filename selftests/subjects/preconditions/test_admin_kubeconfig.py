@@ -29,8 +29,8 @@ def faulty(fault: str) -> str:
     ("text", "verdict", "said"),
     [
         (f"{HEAD}{THERE}", "PASS", ""),
-        (f"644 ubuntu regular file\n{THERE}", "FAIL", "mode `644`, expected 600"),
-        (f"400 ubuntu regular file\n{THERE}", "FAIL", "mode `400`, expected 600"),
+        (f"644 ubuntu regular file\n{THERE}", "FAIL", "mode `644`, must be 600"),
+        (f"400 ubuntu regular file\n{THERE}", "FAIL", "mode `400`, must be 600"),
         (f"{HEAD}{ORIGINAL}", "FAIL", "leads to `https://127.0.0.1:6443`"),
         (f"{HEAD}{THERE.replace(':6443', ':6444')}", "FAIL", "leads to"),
         (HEAD + faulty("ops-kubeconfig-foreign"), "FAIL", "another CA"),

@@ -13,8 +13,8 @@ from hypothesis import strategies as st
 from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.asking.host.files import FileFacts
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.subjects.preconditions.ansible_hosts import Rendered, parse_hosts
-from rke2_acceptance.subjects.preconditions.ansible_hosts_judge import reaches_all
+from rke2_acceptance.subjects.preconditions.ansible_hosts import Rendered, reaches_all
+from rke2_acceptance.subjects.preconditions.ansible_inventory import parse_hosts
 from selftests.subjects.damage import quick
 from selftests.subjects.world import wetopi
 
@@ -73,9 +73,9 @@ def test_what_only_a_program_may_answer_is_no_inventory() -> None:
     meta = {"hostvars": {**vms(), "localhost": LOCAL}}
     with pytest.raises(Misread, match="not one host"):
         findings(json.dumps({"_meta": meta}))
-    with pytest.raises(Misread, match="hosts is a list, which Ansible refuses in a file"):
+    with pytest.raises(Misread, match=r"got `array` - at `\$.hosts`"):
         findings(json.dumps({"_meta": meta, "all": {"hosts": [*vms(), "localhost"]}}))
-    with pytest.raises(Misread, match="children is a list"):
+    with pytest.raises(Misread, match=r"got `array` - at `\$.children`"):
         findings(json.dumps({"all": {"children": ["rke_platform"]}}))
     found = findings(json.dumps({"_meta": meta, "all": {"hosts": dict.fromkeys(vms())}}))
     assert "rke-cp01 has address nothing" in found
@@ -182,7 +182,7 @@ def test_variables_of_groups_count_and_the_host_has_the_last_word() -> None:
         ("rke-cp01", {"ansible_host": 10}, "has address `10`"),
         ("rke-cp01", {"ansible_port": 22}, ""),
         ("rke-cp01", {"ansible_port": "22"}, ""),
-        ("rke-cp01", {"ansible_port": "2222"}, "has port `2222`, expected 22"),
+        ("rke-cp01", {"ansible_port": "2222"}, "has port `2222`, must be 22"),
         ("rke-cp01", {"ansible_port": 22, "ansible_ssh_port": 2222}, "has port `2222`"),
         ("wetopi-ops01", {"ansible_port": 2222}, "has port `2222`"),
         ("rke-cp01", {"ansible_ssh_common_args": ""}, "not reached through"),
@@ -195,10 +195,10 @@ def test_variables_of_groups_count_and_the_host_has_the_last_word() -> None:
         ),
         ("rke-cp01", {"ansible_ssh_args": "-o ProxyJump=root@203.0.113.9"}, "jump through `root@"),
         ("rke-cp01", {"ansible_ssh_extra_args": "-o ProxyJump=root@203.0.113.9"}, ""),
-        ("rke-cp01", {"ansible_connection": "local"}, "ansible_connection `local`, expected ssh"),
-        ("rke-cp01", {"ansible_connection": "paramiko_ssh"}, "expected ssh"),
+        ("rke-cp01", {"ansible_connection": "local"}, "ansible_connection `local`, must be ssh"),
+        ("rke-cp01", {"ansible_connection": "paramiko_ssh"}, "must be ssh"),
         ("rke-cp01", {"ansible_connection": "ssh"}, ""),
-        ("wetopi-ops01", {"ansible_connection": "local"}, "expected ssh"),
+        ("wetopi-ops01", {"ansible_connection": "local"}, "must be ssh"),
         ("wetopi-ops01", {"ansible_host": "10.72.0.10"}, ""),
     ],
 )
@@ -223,7 +223,7 @@ def test_no_argument_is_told() -> None:
 @pytest.mark.parametrize(
     ("local", "said"),
     [
-        (None, "there is no localhost"),
+        (None, "localhost is missing"),
         ({"ansible_connection": "ssh", "ansible_become": False}, "ansible_connection `ssh`"),
         ({"ansible_connection": "local"}, "ansible_become None"),
         ({"ansible_connection": "local", "ansible_become": True}, "ansible_become True"),

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.subjects.preconditions import controller_judge as judge
+from rke2_acceptance.subjects.preconditions import checkouts as judge
 from rke2_acceptance.subjects.preconditions.checkouts import Checkouts
 from selftests.subjects.preconditions.checkout_stand import Checkout, Here, clone, made, verdict
 

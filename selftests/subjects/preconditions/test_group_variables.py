@@ -11,8 +11,12 @@ from hypothesis import strategies as st
 
 from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.inventory.cluster import GroupVars
-from rke2_acceptance.subjects.preconditions.group_variables import GroupVariablesOf, parse_variables
-from rke2_acceptance.subjects.preconditions.group_variables_judge import compared, variables_agree
+from rke2_acceptance.subjects.preconditions.group_variables import (
+    GroupVariablesOf,
+    compared,
+    parse_variables,
+    variables_agree,
+)
 from selftests.subjects.damage import quick
 from selftests.subjects.preconditions.checkout_stand import Here, verdict
 from selftests.subjects.world import wetopi

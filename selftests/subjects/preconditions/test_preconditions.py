@@ -11,9 +11,8 @@ import pytest
 from rke2_acceptance.asking.answers import Unknown
 from rke2_acceptance.asking.requests import CONTROLLER, HostCommand
 from rke2_acceptance.subjects.preconditions.bastion.tools import Tool
-from rke2_acceptance.subjects.preconditions.controller import Controller
-from rke2_acceptance.subjects.preconditions.controller_judge import controller_ready
-from rke2_acceptance.subjects.preconditions.group_variables_judge import facts_agree
+from rke2_acceptance.subjects.preconditions.controller import Controller, controller_ready
+from rke2_acceptance.subjects.preconditions.group_variables import facts_agree
 from selftests.subjects.preconditions.checkout_stand import verdict as judged
 from selftests.subjects.world import wetopi
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from selftests.subjects.deciding import decide
@@ -55,8 +57,8 @@ def unknown_commit(name: str, kind: str = "commit") -> Reply:
         (CONTAINS, unknown_commit("HEAD"), "UNKNOWN", "proves nothing"),
         (CONTAINS, Reply(rc=128, stderr="error: short object ID is ambiguous\n"), "UNKNOWN", ""),
         (REVIEWED, Reply(rc=1), "FAIL", "not on origin/main as it was fetched"),
-        (REVIEWED, unknown_commit("refs/remotes/origin/main"), "UNKNOWN", "git fetch origin"),
-        (CHANGES, Reply(" M ansible/x.yml\n?? notes\n"), "FAIL", "`M ansible/x.yml`, `?? notes`"),
+        (REVIEWED, unknown_commit("refs/remotes/origin/main"), "UNKNOWN", "fetch origin"),
+        (CHANGES, Reply(" M ansible/x.yml\n?? notes\n"), "FAIL", "`M ansible/x.yml`; `?? notes`"),
         (CHANGES, Reply("nothing to commit, working tree clean\n"), "UNKNOWN", ""),
         (CHANGES, Reply("", "fatal: index file corrupt\n", 128), "UNKNOWN", "index file corrupt"),
         (INSIDE, Reply("false\n\n"), "UNKNOWN", "looks at another work tree"),
@@ -67,7 +69,7 @@ def unknown_commit(name: str, kind: str = "commit") -> Reply:
         (NAMED, Reply(f"{'a' * 40}\n"), "UNKNOWN", "the name of a branch or a tag"),
         (NAMED, Reply(stderr="fatal: Needed a single revision\n", rc=128), "UNKNOWN", "Needed"),
         (CONTAINS, Reply(stderr=AMBIGUOUS, rc=128), "UNKNOWN", ""),
-        (HIDDEN, Reply("h ansible/site.yml\nS ansible/x.yml\n"), "UNKNOWN", "and 1 more"),
+        (HIDDEN, Reply("h ansible/site.yml\nS ansible/x.yml\n"), "UNKNOWN", "`ansible/x.yml`"),
         (HIDDEN, Reply("", "fatal: index file corrupt\n", 1), "UNKNOWN", "index file corrupt"),
         (HIDDEN, Reply("", LOCALE, 1), "PASS", ""),
         (HIDDEN, Reply("", "bash: grep: command not found\n", 127), "UNKNOWN", "tool missing"),
@@ -110,3 +112,14 @@ def test_many_changes_are_told_in_part() -> None:
     assert "file4" in decided.text
     assert "file5" not in decided.text
     assert "and 15 more" in decided.text
+
+
+def test_without_a_commit_in_the_inventory_the_key_is_named():
+    world = installed()
+    world.cluster = replace(world.cluster, commits={})
+    for command in (NAMED, CONTAINS):
+        world.say(OPS, command.replace("d553643", "HEAD"), world.replies.pop((OPS, command)))
+    decided = decide(world, "E.0")
+    assert (decided.verdict, "commits: {infrastructure" in decided.text) == ("UNKNOWN", True)
+    world.say(OPS, CHANGES, Reply(" M ansible/x.yml\n"))
+    assert decide(world, "E.0").verdict == "FAIL"

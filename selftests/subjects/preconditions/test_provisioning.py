@@ -42,7 +42,7 @@ def provisioned(command: str, reply: Reply, host: str = OPS) -> Decided:
     [
         (ANSIBLE, Reply("ansible-playbook [core 2.21.2]\n"), "FAIL", "the inventory pins 2.21.3"),
         (ANSIBLE, Reply("ansible-playbook 2.9.27\n"), "UNKNOWN", "no version"),
-        (ANSIBLE, Reply(stderr=NOT_THERE.format("x"), rc=127), "FAIL", "it is not there"),
+        (ANSIBLE, Reply(stderr=NOT_THERE.format("x"), rc=127), "FAIL", " is not there"),
         (ANSIBLE, Reply(stderr="ImportError: no module\n", rc=1), "UNKNOWN", "no module"),
         (HELM, Reply("v4.0.1+g12500dd\n"), "FAIL", "pins v3.19.0"),
         (HELM, Reply("v3.19.1+g12500dd\n"), "FAIL", "pins v3.19.0"),
@@ -63,7 +63,7 @@ def provisioned(command: str, reply: Reply, host: str = OPS) -> Decided:
             CILIUM,
             Reply(stderr="timeout: failed to run command x: No such file or directory\n", rc=127),
             "FAIL",
-            "it is not there",
+            " is not there",
         ),
         (HUBBLE, Reply("hubble v1.18.0@HEAD-1 compiled with go1\n"), "FAIL", "v0.13.6"),
         (HUBBLE, Reply("hubble 0.13.6 compiled with go1.21 on linux/amd64\n"), "PASS", ""),

@@ -15,7 +15,6 @@ from rke2_acceptance.asking.answers import Misread, Unknown
 from rke2_acceptance.asking.requests import HostCommand, Output, Silence
 from rke2_acceptance.inventory.cluster import ProxmoxNode
 from rke2_acceptance.subjects.preconditions.first_start import FOLDER, parse_born, parse_created
-from rke2_acceptance.subjects.preconditions.first_start import ask as ask_first_start
 from rke2_acceptance.subjects.preconditions.proxmox import Detail, Proxmox, parse_detail, parse_tree
 from selftests.subjects.damage import quick
 from selftests.subjects.world import wetopi
@@ -229,4 +228,3 @@ def test_the_cluster_knows_its_first_namespace() -> None:
     assert parse_created(item) == datetime(2026, 8, 30, 1, 2, 3, tzinfo=UTC)
     with pytest.raises(Misread):
         parse_created(item.replace("kube-system", "default"))
-    assert len(ask_first_start(CLUSTER)) == 4

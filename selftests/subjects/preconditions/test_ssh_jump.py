@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rke2_acceptance.subjects.preconditions.ssh_jump_judge import Hop, NoHop, hop_of
+from rke2_acceptance.subjects.preconditions.ssh_jump import Hop, NoHop, hop_of
 from selftests.subjects.damage import quick
 
 OPS = Hop("ubuntu", "192.0.2.1", None)

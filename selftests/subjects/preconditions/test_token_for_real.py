@@ -6,8 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.subjects.preconditions.controller_judge import token_private
-from rke2_acceptance.subjects.preconditions.token_file import TokenFiles
+from rke2_acceptance.subjects.preconditions.token_file import TokenFiles, token_private
 from selftests.subjects.preconditions.checkout_stand import Checkout, Here, clone, made, verdict
 
 if TYPE_CHECKING:
@@ -67,7 +66,7 @@ def test_a_private_token_is_good(content: bytes, checkout: Checkout) -> None:
 def test_nothing_but_32_hex_characters_is_a_token(content: bytes, checkout: Checkout) -> None:
     said = private(checkout.cluster(node_token=with_token(checkout, content)))
     assert said[0] == "FAIL"
-    assert "expected 32 hex characters" in said[1]
+    assert "of 32 hex characters" in said[1]
     for line in content.split():
         assert line.decode("latin-1") not in said[1]
 

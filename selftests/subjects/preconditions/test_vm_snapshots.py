@@ -14,8 +14,10 @@ from rke2_acceptance.inventory.cluster import Cluster, ProxmoxNode, Vm
 from rke2_acceptance.inventory.statements import Statement
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.preconditions.first_start import FirstStart
-from rke2_acceptance.subjects.preconditions.proxmox import Detail, Snapshots, VmSnapshots
-from rke2_acceptance.subjects.preconditions.proxmox_judge import (
+from rke2_acceptance.subjects.preconditions.proxmox import (
+    Detail,
+    Snapshots,
+    VmSnapshots,
     names_the_rest,
     old_enough,
     recorded,
@@ -78,7 +80,7 @@ def test_before_the_first_start_the_next_step_is_to_take_it() -> None:
     assert judged(vm(), before) == ""
     said = judged(vm(names=()), before)
     assert "nor any other" in said
-    assert f"`qm snapshot 8011 {NAME}` on ns1 before phase B" in said
+    assert f"before phase B, on ns1: qm snapshot 8011 {NAME}" in said
 
 
 @pytest.mark.parametrize("state", ["prepare", "delete"])
@@ -168,12 +170,12 @@ def test_wetopis_inventory_gives_no_access_and_knows_all_eight() -> None:
     "text", [ALL.replace("8031", "80311"), ALL.replace("8031", "VM8031"), ALL.replace("8031", "")]
 )
 def test_a_statement_names_every_vm_that_is_not_asked_for(text: str) -> None:
-    with pytest.raises(Undecided, match=r"does not name wetopi-natgw01:"):
+    with pytest.raises(Undecided, match=r"does not name wetopi-natgw01;"):
         names_the_rest(saying(text), CLUSTER)
 
 
 def test_without_a_statement_the_vms_that_need_one_are_named() -> None:
-    with pytest.raises(Undecided, match=r"^rke-cp02: no access .*nobody has stated it"):
+    with pytest.raises(Undecided, match=r"^nobody has stated it \(rke-cp02: no access"):
         names_the_rest(nobody, with_access(*(each for each in EVERYWHERE if each != "ns3226939")))
 
 

@@ -18,9 +18,9 @@ from rke2_acceptance.inventory.cluster import Label, Taint
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.pods.budgets import Budget, Expression
 from rke2_acceptance.subjects.pods.controllers import Controller
-from rke2_acceptance.subjects.workers.cordon_judge import cordoned, schedulable
-from rke2_acceptance.subjects.workers.drain import DrainRun
-from rke2_acceptance.subjects.workers.drain_judge import (
+from rke2_acceptance.subjects.workers.cordon import cordoned, schedulable
+from rke2_acceptance.subjects.workers.drain import DrainRun, drained
+from rke2_acceptance.subjects.workers.evicted_pods import (
     complete,
     emptied,
     evictable,
@@ -28,7 +28,6 @@ from rke2_acceptance.subjects.workers.drain_judge import (
     replicas,
     with_scratch,
 )
-from rke2_acceptance.subjects.workers.eviction_judge import drained
 from selftests.subjects.captured import like
 from selftests.subjects.texts import items, node_object, pod_object
 from selftests.subjects.world import wetopi
@@ -66,16 +65,16 @@ def test_what_is_lost_with_a_pod_is_told() -> None:
 def test_a_pod_that_nobody_would_make_again_forbids_the_drill() -> None:
     assert managed([DAEMON, MIRROR, DONE, WEB], NODE) == ()
     (finding,) = managed([BARE, WEB, pod("b2", controller=None)], NODE)
-    assert "rke-platform01: default/bare, default/b2;" in finding
+    assert "without a controller: default/bare, default/b2;" in finding
 
 
 def test_an_evicted_pod_is_gone_only_by_its_uid() -> None:
     assert emptied([DAEMON, MIRROR, DONE], [WEB], NODE) == ()
     assert emptied([replace(WEB, phase="Failed")], [WEB], NODE) == ()
     (finding,) = emptied([DAEMON, replace(WEB, deleting=True)], [WEB], NODE)
-    assert finding == "still on rke-platform01: default/web-a (1 of 1 terminating)"
+    assert "default/web-a did not leave rke-platform01 (1 of 1 terminating)" in finding
     (finding,) = emptied([replace(WEB, uid="another")], [WEB], NODE)
-    assert finding.startswith("came to rke-platform01 while it was drained: default/web-a")
+    assert finding.startswith("rke-platform01 took pods while it was drained: default/web-a")
 
 
 def keeps(
@@ -162,10 +161,12 @@ def test_a_drain_that_ended_well() -> None:
 
 def test_pod_and_budget_of_a_drain_that_hung_are_named() -> None:
     told, how = drained(run(HELD), NODE, WEBS, [BUDGET])
-    assert told.startswith(
-        "default/web-7d876db474-xnch4, default/web-7d876db474-k558h, default/web-7d876db474-mgh2p "
-        "and 1 more cannot be evicted from rke-platform01: PodDisruptionBudget default/web allows "
-        "0 disruptions (4 of 4 pods healthy, 4 must stay so)"
+    assert told.rows == (
+        (
+            "PodDisruptionBudget default/web allows 0 disruptions (4 of 4 pods healthy, 4 must "
+            "stay so)"
+        ),
+        f"{WEBS[0]}, {WEBS[1]}, {WEBS[2]} and 1 more",
     )
     assert "exit status 1" in how
     assert "global timeout reached: 8s" in how
@@ -173,7 +174,7 @@ def test_pod_and_budget_of_a_drain_that_hung_are_named() -> None:
 
 def test_one_that_has_not_ended_is_told_by_what_it_said_so_far() -> None:
     told, how = drained(run(HELD, active="activating"), NODE, WEBS[:1], [BUDGET])
-    assert "default/web-7d876db474-xnch4 cannot be evicted" in told
+    assert "default/web-7d876db474-xnch4" in told.rows
     assert "has not ended within its limit" in how
     told, _ = drained(run("", active="activating"), NODE, [replace(WEB, deleting=True)], [])
     assert told.startswith("default/web-a did not leave rke-platform01 (1 of 1 terminating); next:")
@@ -200,7 +201,7 @@ def test_a_drain_that_ends_at_once_as_two_budgets_speak_of_a_pod() -> None:
     lines = f'evicting pod default/web-a\nerror: unable to drain node "x" due to error: {error}'
     two = [replace(BUDGET, selects=()), replace(BUDGET, name="b2", selects=())]
     told, how = drained(run(lines), NODE, [WEB], two)
-    assert told.startswith("default/web-a cannot be evicted from rke-platform01: several")
+    assert told.startswith("a disruption budget keeps pods on rke-platform01 (several")
     assert "(default/web, default/b2)" in told
     assert "exit status 1" in how
 

@@ -14,9 +14,10 @@ from rke2_acceptance.asking.kube.nodes import parse_nodes
 from rke2_acceptance.drills.units import Transient
 from rke2_acceptance.inventory.cluster import Label
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.subjects.workers.reboot import RebootRun, Reboots
-from rke2_acceptance.subjects.workers.reboot_judge import (
+from rke2_acceptance.subjects.workers.reboot import (
     Boot,
+    RebootRun,
+    Reboots,
     booted_anew,
     comes_up_by_itself,
     kept,
@@ -24,7 +25,6 @@ from rke2_acceptance.subjects.workers.reboot_judge import (
     no_residue,
     reported,
     reported_anew,
-    still_in,
 )
 from selftests.drills.test_drill_units import shown
 from selftests.subjects.drilling import drilled
@@ -70,8 +70,8 @@ def test_a_machine_that_was_never_told_to_decides_nothing() -> None:
 
 
 def test_a_reboot_is_under_way_until_the_boot_is_another_one() -> None:
-    assert still_in(told(OLD), BEFORE, NODE) != ()
-    assert still_in(told(NEW, "not-found"), BEFORE, NODE) == ()
+    assert booted_anew(told(OLD), BEFORE, NODE) != ()
+    assert booted_anew(told(NEW, "not-found"), BEFORE, NODE) == ()
     assert never_told(told(OLD, "not-found"), BEFORE)
     assert not never_told(told(NEW, "not-found"), BEFORE)
 
@@ -80,7 +80,7 @@ def test_a_reboot_is_under_way_until_the_boot_is_another_one() -> None:
 def test_a_kubelet_that_has_not_reported(boot: str) -> None:
     (finding,) = reported_anew(seen(boot, ready="Unknown"), BEFORE, NODE)
     assert "not Ready (Unknown)" in finding
-    with pytest.raises(Undecided, match="has as Ready"):
+    with pytest.raises(Undecided, match="counts as Ready"):
         reported_anew(seen(boot), BEFORE, NODE)
     assert reported_anew(None, BEFORE, NODE) != ()
 
@@ -98,8 +98,8 @@ def test_before_it_api_and_machine_must_tell_of_the_same_boot() -> None:
         ({}, "m", ""),
         ({"uid": "uid-2"}, "m", "was registered anew"),
         ({}, "n", "another machine answers"),
-        ({"labels": ()}, "m", "has no label wetopi.io/role, expected wetopi.io/role=platform"),
-        ({"labels": (Label(ROLE.key, "Platform"),)}, "m", "has wetopi.io/role=Platform, expected"),
+        ({"labels": ()}, "m", "has no label wetopi.io/role, must be wetopi.io/role=platform"),
+        ({"labels": (Label(ROLE.key, "Platform"),)}, "m", "has `wetopi.io/role=Platform`, must be"),
     ],
 )
 def test_identity_and_label_are_kept(changes: dict[str, Any], machine: str, says: str) -> None:
@@ -112,7 +112,7 @@ def test_taints_of_a_node_that_is_not_ready_are_residue_and_others_are_not() -> 
     assert no_residue(seen(taints=[other]), NODE) == ()
     for key in ("node.kubernetes.io/not-ready", "node.cilium.io/agent-not-ready"):
         left = no_residue(seen(taints=[other, {"key": key, "effect": "NoExecute"}]), NODE)
-        assert left == (f"rke-platform02 still has the taint {key}:NoExecute",)
+        assert [each.seen for each in left] == [f"rke-platform02 has the taint {key}:NoExecute"]
 
 
 @pytest.mark.parametrize(("state", "holds"), [("enabled", True), ("disabled", False), ("", False)])

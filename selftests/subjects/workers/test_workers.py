@@ -186,7 +186,7 @@ def test_the_taint_is_exact_and_on_each_control_plane(
     decided = decide(world, "D.3")
     assert decided.verdict == verdict, decided.text
     if verdict == "FAIL":
-        assert "rke-cp03 has not the taint node-role.kubernetes.io/control-plane=true" in (
+        assert "rke-cp03 lacks the taint node-role.kubernetes.io/control-plane=true" in (
             decided.text
         )
 

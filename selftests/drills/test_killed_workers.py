@@ -1,10 +1,7 @@
 """Runners of drills on workers, ended at any step: the worker takes pods again, and is Ready."""
 
-from __future__ import annotations
-
 import time
 from itertools import count
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -12,26 +9,17 @@ from rke2_acceptance.lab.model.phase import Phase
 from selftests.drills.killed import drill, kinds, lab_and_runners
 from selftests.drills.runners import Kill
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from contextlib import AbstractContextManager
-    from pathlib import Path
-
-    from rke2_acceptance.lab.model.world import World
-    from selftests.drills.outliving import Outliving
-    from selftests.drills.runners import Runners
-
 pytestmark = pytest.mark.thorough
 
 LOOK = "--gate=B.4"
 """A run that only looks."""
 
 
-def workers(folder: Path) -> AbstractContextManager[tuple[Outliving, Runners]]:
+def workers(folder):
     return lab_and_runners(folder, phase=Phase.W, nodes=6)
 
 
-def cordon(world: World, name: str, *, wanted: bool) -> None:
+def cordon(world, name, *, wanted):
     """Somebody cordons a node by hand, or takes that back."""
     world.objects.merge("Node", "", name, {"spec": {"unschedulable": wanted or None}})
 
@@ -39,8 +27,8 @@ def cordon(world: World, name: str, *, wanted: bool) -> None:
 @pytest.mark.parametrize("first", [1, 2])
 @pytest.mark.parametrize("gate", ["W-1", "W-2"])
 def test_after_sigkill_the_worker_comes_back_by_itself_and_the_next_run_tells(
-    tmp_path: Path, gate: str, first: int
-) -> None:
+    tmp_path, gate, first
+):
     with workers(tmp_path) as (lab, runners):
         killed = ""
         for at in count(first, 2):
@@ -64,7 +52,7 @@ def test_after_sigkill_the_worker_comes_back_by_itself_and_the_next_run_tells(
         assert lab.eventually(lab.unhealthy) == []
 
 
-def test_the_next_run_undoes_a_drain_at_once_and_nothing_else(tmp_path: Path) -> None:
+def test_the_next_run_undoes_a_drain_at_once_and_nothing_else(tmp_path):
     with workers(tmp_path) as (lab, runners):
         for kind, at in kinds(runners, "W-1").items():
             ended = drill(runners, Kill("W-1", at))
@@ -88,7 +76,7 @@ def test_the_next_run_undoes_a_drain_at_once_and_nothing_else(tmp_path: Path) ->
             runners.verify()
 
 
-def test_a_cordon_without_its_timer_is_told_and_not_touched(tmp_path: Path) -> None:
+def test_a_cordon_without_its_timer_is_told_and_not_touched(tmp_path):
     with workers(tmp_path) as (lab, runners):
         at = kinds(runners, "W-1")["the fault is proved: done"]
         drill(runners, Kill("W-1", at))
@@ -107,7 +95,7 @@ def test_a_cordon_without_its_timer_is_told_and_not_touched(tmp_path: Path) -> N
 
 
 @pytest.mark.parametrize("gate", ["W-1", "W-2"])
-def test_after_a_signal_the_worker_is_brought_back_at_once(tmp_path: Path, gate: str) -> None:
+def test_after_a_signal_the_worker_is_brought_back_at_once(tmp_path, gate):
     with workers(tmp_path) as (lab, runners):
         for number, (kind, at) in enumerate(_changes(kinds(runners, gate))):
             means = ("SIGTERM", "SIGINT", "SIGHUP")[number % 3]
@@ -123,7 +111,7 @@ def test_after_a_signal_the_worker_is_brought_back_at_once(tmp_path: Path, gate:
 
 
 @pytest.mark.parametrize("gate", ["W-1", "W-2"])
-def test_after_a_short_cut_the_drill_goes_on_or_is_undone(tmp_path: Path, gate: str) -> None:
+def test_after_a_short_cut_the_drill_goes_on_or_is_undone(tmp_path, gate):
     with workers(tmp_path) as (lab, runners):
         for kind, at in _changes(kinds(runners, gate)):
             ended = drill(runners, Kill(gate, at, "cut 0.3"))
@@ -135,7 +123,7 @@ def test_after_a_short_cut_the_drill_goes_on_or_is_undone(tmp_path: Path, gate: 
             runners.verify()
 
 
-def _changes(kinds: dict[str, int]) -> Iterator[tuple[str, int]]:
+def _changes(kinds):
     """The steps around each change of the worker."""
     for kind, at in kinds.items():
         if kind.startswith(("start the drain", "uncordon", "reboot")):

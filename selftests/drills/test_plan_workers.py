@@ -1,10 +1,7 @@
 """The plan of phase W is what is run."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -15,12 +12,9 @@ from selftests.drills.test_plan import is_command
 from selftests.passed import pass_all_before
 from selftests.session.suite import log_lines, suite
 
-if TYPE_CHECKING:
-    from pathlib import Path
-
 
 @pytest.mark.thorough
-def test_what_is_sent_to_drain_and_reboot_is_what_was_planned(tmp_path: Path) -> None:
+def test_what_is_sent_to_drain_and_reboot_is_what_was_planned(tmp_path):
     planned = suite("--plan", "--lab", f"--reports={tmp_path / 'plan'}", "-m", "gate_w")
     assert planned.status == 0, planned.text
     assert "depends on the answers" not in planned.text
@@ -55,12 +49,12 @@ def test_what_is_sent_to_drain_and_reboot_is_what_was_planned(tmp_path: Path) ->
         assert asked == wanted, gate
 
 
-def may_be_lost(sent: str) -> bool:
+def may_be_lost(sent):
     """What a machine is asked while it reboots: it may take the answer and its line along."""
     rebooting = sent.startswith("rke-platform02 $ ")
     return rebooting and ("random/boot_id" in sent or ("show" in sent and "rke2-drill-" in sent))
 
 
-def is_shell(sent: str) -> bool:
+def is_shell(sent):
     """What a shell was sent, and not the API."""
     return " $ get " not in sent

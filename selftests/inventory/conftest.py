@@ -1,14 +1,6 @@
 """A small correct inventory that the tests of the loader break in one place at a time."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
 
 GOOD = """\
 name: example
@@ -110,16 +102,16 @@ group_vars:
 
 
 @pytest.fixture
-def good() -> str:
+def good():
     """The text of the correct inventory."""
     return GOOD
 
 
 @pytest.fixture
-def write(tmp_path: Path) -> Callable[..., Path]:
+def write(tmp_path):
     """Writes text or bytes to a file of the test's folder."""
 
-    def write_(content: str | bytes, name: str = "inventory.yaml") -> Path:
+    def write_(content, name="inventory.yaml"):
         path = tmp_path / name
         path.write_bytes(content if isinstance(content, bytes) else content.encode())
         return path

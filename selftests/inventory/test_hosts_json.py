@@ -1,20 +1,13 @@
 """Addresses from an Ansible hosts.json, in both shapes, and every way they can disagree."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re
 from ipaddress import IPv4Address
-from typing import TYPE_CHECKING, Any
 
 import pytest
 
 from rke2_acceptance.inventory.file import InventoryError, load
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
 
 JUMP = {"ansible_ssh_common_args": "-o ProxyJump=ubuntu@192.0.2.10"}
 LOCAL = {"ansible_connection": "local", "ansible_become": False}
@@ -34,16 +27,16 @@ GROUPS = {
 }
 
 
-def hostvars(addresses: dict[str, str]) -> dict[str, dict[str, Any]]:
+def hostvars(addresses):
     return {
         name: {"ansible_host": address, **(JUMP if name != "ops01" else {})}
         for name, address in addresses.items()
     }
 
 
-def grouped(addresses: dict[str, str]) -> dict[str, Any]:
+def grouped(addresses):
     variables = hostvars(addresses)
-    children: dict[str, Any] = {
+    children = {
         group: {"hosts": {name: variables.pop(name) for name in names if name in variables}}
         for group, names in GROUPS.items()
     }
@@ -53,14 +46,14 @@ def grouped(addresses: dict[str, str]) -> dict[str, Any]:
     return {"all": {"hosts": {"localhost": LOCAL}, "children": children}}
 
 
-def nested(addresses: dict[str, str]) -> dict[str, Any]:
+def nested(addresses):
     flat = grouped(addresses)["all"]
     cluster = {"children": flat["children"]}
     again = {"hosts": {name: {} for name in addresses}}
     return {"all": {"children": {"cluster": cluster, "again": again}}, "ungrouped": flat}
 
 
-def dynamic(addresses: dict[str, str]) -> dict[str, Any]:
+def dynamic(addresses):
     return {
         "_meta": {"hostvars": {**hostvars(addresses), "localhost": LOCAL, "elsewhere": LOCAL}},
         "all": {"children": ["ungrouped", *GROUPS]},
@@ -74,12 +67,12 @@ shapes = pytest.mark.parametrize("shape", SHAPES.values(), ids=SHAPES.keys())
 
 
 @pytest.fixture
-def bare(good: str) -> str:
+def bare(good):
     """The inventory without the addresses that Ansible knows."""
     return re.sub(r"(?<! ns1:)\n +address: \S+", "", good)
 
 
-def refused(path: Path, hosts: Path) -> InventoryError:
+def refused(path, hosts):
     with pytest.raises(InventoryError) as caught:
         load(path, hosts_json=hosts)
     return caught.value
@@ -87,9 +80,7 @@ def refused(path: Path, hosts: Path) -> InventoryError:
 
 @shapes
 @pytest.mark.parametrize("indent", [None, 2, "\t"])
-def test_it_gives_every_address(
-    shape: Callable[..., Any], indent: Any, bare: str, write: Callable[..., Path]
-) -> None:
+def test_it_gives_every_address(shape, indent, bare, write):
     hosts = write(json.dumps(shape(ADDRESSES), indent=indent), "hosts.json")
     cluster = load(write(bare), hosts_json=hosts)
     assert {node.name: str(node.address) for node in cluster.nodes} == {
@@ -104,16 +95,12 @@ def test_it_gives_every_address(
 
 
 @shapes
-def test_it_may_repeat_what_the_inventory_says(
-    shape: Callable[..., Any], good: str, write: Callable[..., Path]
-) -> None:
+def test_it_may_repeat_what_the_inventory_says(shape, good, write):
     hosts = write(json.dumps(shape(ADDRESSES)), "hosts.json")
     assert load(write(good), hosts_json=hosts).nodes == load(write(good)).nodes
 
 
-def test_the_key_names_it_relative_to_the_inventory_and_the_argument_beats_the_key(
-    bare: str, write: Callable[..., Path]
-) -> None:
+def test_the_key_names_it_relative_to_the_inventory_and_the_argument_beats_the_key(bare, write):
     write(json.dumps(grouped(ADDRESSES)), "hosts.json")
     path = write(f"{bare}hosts_json: hosts.json\n")
     assert load(path).nodes[0].address == IPv4Address("10.72.0.21")
@@ -121,19 +108,19 @@ def test_the_key_names_it_relative_to_the_inventory_and_the_argument_beats_the_k
     assert load(path, hosts_json=other).nodes[3].address == IPv4Address("10.72.0.49")
 
 
-def test_both_files_are_in_the_digest(bare: str, write: Callable[..., Path]) -> None:
+def test_both_files_are_in_the_digest(bare, write):
     path, hosts = write(bare), write(json.dumps(grouped(ADDRESSES)), "hosts.json")
     both = hashlib.sha256(path.read_bytes() + hosts.read_bytes()).hexdigest()
     assert load(path, hosts_json=hosts).sha256 == both
 
 
-def test_the_bastion_may_be_known_by_its_lan_address(good: str, write: Callable[..., Path]) -> None:
+def test_the_bastion_may_be_known_by_its_lan_address(good, write):
     hosts = write(json.dumps(grouped({**ADDRESSES, "ops01": "10.72.0.10"})), "hosts.json")
     assert load(write(good), hosts_json=hosts).bastion.address == "192.0.2.10"
 
 
 @shapes
-def test_a_missing_vm(shape: Callable[..., Any], bare: str, write: Callable[..., Path]) -> None:
+def test_a_missing_vm(shape, bare, write):
     rest = {name: address for name, address in ADDRESSES.items() if name != "cp02"}
     hosts = write(json.dumps(shape(rest)), "hosts.json")
     error = refused(write(bare), hosts)
@@ -142,7 +129,7 @@ def test_a_missing_vm(shape: Callable[..., Any], bare: str, write: Callable[...,
 
 
 @shapes
-def test_an_unknown_vm(shape: Callable[..., Any], bare: str, write: Callable[..., Path]) -> None:
+def test_an_unknown_vm(shape, bare, write):
     hosts = write(json.dumps(shape({**ADDRESSES, "cp04": "10.72.0.24"}), indent=1), "hosts.json")
     error = refused(write(bare), hosts)
     assert error.file == str(hosts)
@@ -154,16 +141,14 @@ def test_an_unknown_vm(shape: Callable[..., Any], bare: str, write: Callable[...
 @pytest.mark.parametrize(
     ("name", "line", "key"), [("cp02", 24, "nodes[1].address"), ("ops01", 8, "bastion.address")]
 )
-def test_another_address(
-    name: str, line: int, key: str, good: str, write: Callable[..., Path]
-) -> None:
+def test_another_address(name, line, key, good, write):
     hosts = write(json.dumps(grouped({**ADDRESSES, name: "10.72.0.99"})), "hosts.json")
     error = refused(write(good), hosts)
     assert (error.line, error.key) == (line, key)
     assert f"but {hosts}:1 says '10.72.0.99'; expected one address" in str(error)
 
 
-def test_two_addresses_of_one_host(bare: str, write: Callable[..., Path]) -> None:
+def test_two_addresses_of_one_host(bare, write):
     tree = grouped(ADDRESSES)
     tree["all"]["hosts"]["cp01"] = {"ansible_host": "10.72.0.99"}
     error = refused(write(bare), write(json.dumps(tree), "hosts.json"))
@@ -171,9 +156,7 @@ def test_two_addresses_of_one_host(bare: str, write: Callable[..., Path]) -> Non
     assert "line 1 says '10.72.0.99'; expected one address a host" in str(error)
 
 
-def test_an_address_twice_is_told_in_the_file_it_stands_in(
-    bare: str, write: Callable[..., Path]
-) -> None:
+def test_an_address_twice_is_told_in_the_file_it_stands_in(bare, write):
     hosts = write(json.dumps(grouped({**ADDRESSES, "cp02": "10.72.0.21"}), indent=1), "hosts.json")
     error = refused(write(bare), hosts)
     assert error.file == str(hosts)
@@ -181,7 +164,7 @@ def test_an_address_twice_is_told_in_the_file_it_stands_in(
 
 
 @pytest.mark.parametrize("address", ["{{ ip }}", "rke-cp02", 10, None, ["10.72.0.22"]])
-def test_an_address_that_is_none(address: object, bare: str, write: Callable[..., Path]) -> None:
+def test_an_address_that_is_none(address, bare, write):
     tree = grouped(ADDRESSES)
     tree["all"]["children"]["rke_control_plane"]["hosts"]["cp02"]["ansible_host"] = address
     error = refused(write(bare), write(json.dumps(tree), "hosts.json"))
@@ -205,16 +188,14 @@ def test_an_address_that_is_none(address: object, bare: str, write: Callable[...
         ("[" * 9999, "found more than 16 levels"),
     ],
 )
-def test_a_file_that_is_no_inventory(
-    content: str, says: str, bare: str, write: Callable[..., Path]
-) -> None:
+def test_a_file_that_is_no_inventory(content, says, bare, write):
     hosts = write(content, "hosts.json")
     error = refused(write(bare), hosts)
     assert error.file == str(hosts)
     assert says in str(error)
 
 
-def test_a_missing_file(bare: str, write: Callable[..., Path], tmp_path: Path) -> None:
+def test_a_missing_file(bare, write, tmp_path):
     error = refused(write(bare), tmp_path / "none.json")
     assert str(error) == f"{tmp_path}/none.json: cannot be read: No such file or directory"
 

@@ -1,12 +1,9 @@
 """Whatever a file holds, loading gives a cluster or an `InventoryError` of one printable line."""
 
-from __future__ import annotations
-
 import copy
 import json
 import random
 import string
-from typing import TYPE_CHECKING, Any
 
 import pytest
 import yaml
@@ -14,10 +11,6 @@ from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
 from rke2_acceptance.inventory.file import InventoryError, load
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
 
 RELAXED = settings(
     deadline=None,
@@ -44,7 +37,7 @@ TREES = st.recursive(
 )
 
 
-def judged(path: Path, hosts: Path | None = None) -> bool:
+def judged(path, hosts=None):
     """Whether it loads; anything but a cluster or one printable line is a failed test."""
     mistake = None
     try:
@@ -57,7 +50,7 @@ def judged(path: Path, hosts: Path | None = None) -> bool:
     return mistake is None
 
 
-def spots(tree: Any, at: tuple[Any, ...] = ()) -> Iterator[tuple[Any, ...]]:
+def spots(tree, at=()):
     """Every place in a tree, as the keys that lead there."""
     yield at
     if isinstance(tree, dict | list):
@@ -65,7 +58,7 @@ def spots(tree: Any, at: tuple[Any, ...] = ()) -> Iterator[tuple[Any, ...]]:
             yield from spots(child, (*at, key))
 
 
-def changed(tree: Any, at: tuple[Any, ...], value: Any) -> Any:
+def changed(tree, at, value):
     """A copy of a tree with another value in one place."""
     if not at:
         return value
@@ -78,13 +71,13 @@ def changed(tree: Any, at: tuple[Any, ...], value: Any) -> Any:
 
 
 @pytest.fixture
-def path(tmp_path: Path) -> Path:
+def path(tmp_path):
     return tmp_path / "inventory.yaml"
 
 
 @given(content=st.binary(max_size=300))
 @RELAXED
-def test_bytes(content: bytes, path: Path) -> None:
+def test_bytes(content, path):
     path.write_bytes(content)
     assert not judged(path)
 
@@ -97,21 +90,21 @@ def test_bytes(content: bytes, path: Path) -> None:
 @example(content="!!binary x")
 @example(content="- !<x> y")
 @RELAXED
-def test_text(content: str, path: Path) -> None:
+def test_text(content, path):
     path.write_text(content, encoding="utf-8")
     assert not judged(path)
 
 
 @given(tree=TREES)
 @RELAXED
-def test_trees(tree: Any, path: Path) -> None:
+def test_trees(tree, path):
     path.write_text(yaml.safe_dump(tree, allow_unicode=True), encoding="utf-8")
     assert not judged(path)
 
 
 @given(data=st.data())
 @RELAXED
-def test_one_value_replaced(data: st.DataObject, path: Path, good: str) -> None:
+def test_one_value_replaced(data, path, good):
     tree = yaml.safe_load(good)
     at = data.draw(st.sampled_from(list(spots(tree))))
     broken = changed(tree, at, data.draw(TREES))
@@ -121,7 +114,7 @@ def test_one_value_replaced(data: st.DataObject, path: Path, good: str) -> None:
 
 @given(data=st.data())
 @RELAXED
-def test_text_spliced_in(data: st.DataObject, path: Path, good: str) -> None:
+def test_text_spliced_in(data, path, good):
     begin = data.draw(st.integers(0, len(good)))
     end = data.draw(st.integers(begin, min(len(good), begin + 20)))
     path.write_text(good[:begin] + data.draw(YAMLISH) + good[end:], encoding="utf-8")
@@ -130,7 +123,7 @@ def test_text_spliced_in(data: st.DataObject, path: Path, good: str) -> None:
 
 @given(tree=TREES)
 @RELAXED
-def test_hosts_json(tree: Any, path: Path, good: str) -> None:
+def test_hosts_json(tree, path, good):
     path.write_text(good, encoding="utf-8")
     hosts = path.with_name("hosts.json")
     hosts.write_text(json.dumps({"all": {"children": {"a": {"hosts": tree}}}}), encoding="utf-8")
@@ -151,7 +144,7 @@ def test_hosts_json(tree: Any, path: Path, good: str) -> None:
     )
 )
 @RELAXED
-def test_valid_variations_load(draw: dict[str, Any], path: Path, good: str) -> None:
+def test_valid_variations_load(draw, path, good):
     tree = yaml.safe_load(good)
     tree["name"] = draw["name"]
     tree["bastion"]["port"] = draw["port"]

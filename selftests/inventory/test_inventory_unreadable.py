@@ -1,17 +1,11 @@
 """A file that cannot be an inventory is told in one sentence, whatever it is."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pytest
 
 from rke2_acceptance.inventory.file import InventoryError, load
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 CONTENTS = {
     "empty": (b"", None, "is empty, expected an inventory"),
@@ -59,7 +53,7 @@ CONTENTS = {
 
 
 @pytest.mark.parametrize("case", CONTENTS)
-def test_contents(case: str, write: Callable[..., Path]) -> None:
+def test_contents(case, write):
     content, line, says = CONTENTS[case]
     path = write(content)
     with pytest.raises(InventoryError) as caught:
@@ -69,35 +63,35 @@ def test_contents(case: str, write: Callable[..., Path]) -> None:
     assert caught.value.line == line
 
 
-def test_a_missing_file(tmp_path: Path) -> None:
+def test_a_missing_file(tmp_path):
     with pytest.raises(InventoryError) as caught:
         load(tmp_path / "none.yaml")
     assert str(caught.value) == f"{tmp_path}/none.yaml: cannot be read: No such file or directory"
 
 
-def test_a_directory(tmp_path: Path) -> None:
+def test_a_directory(tmp_path):
     with pytest.raises(InventoryError, match="is a directory, expected a YAML file"):
         load(tmp_path)
 
 
-def test_a_pipe_is_refused_without_waiting_for_a_writer(tmp_path: Path) -> None:
+def test_a_pipe_is_refused_without_waiting_for_a_writer(tmp_path):
     os.mkfifo(tmp_path / "pipe")
     with pytest.raises(InventoryError, match="is not a regular file, expected a YAML file"):
         load(tmp_path / "pipe")
 
 
-def test_a_path_below_a_file(good: str, write: Callable[..., Path]) -> None:
+def test_a_path_below_a_file(good, write):
     with pytest.raises(InventoryError, match="cannot be read: Not a directory"):
         load(write(good) / "inventory.yaml")
 
 
-def test_a_loop_of_links(tmp_path: Path) -> None:
+def test_a_loop_of_links(tmp_path):
     (tmp_path / "loop").symlink_to("loop")
     with pytest.raises(InventoryError, match="cannot be read: Too many levels of symbolic links"):
         load(tmp_path / "loop")
 
 
-def test_a_file_without_permission(good: str, write: Callable[..., Path]) -> None:
+def test_a_file_without_permission(good, write):
     path = write(good)
     path.chmod(0)
     nobody = 65534
@@ -111,12 +105,12 @@ def test_a_file_without_permission(good: str, write: Callable[..., Path]) -> Non
         os.seteuid(before)
 
 
-def test_the_home_of_nobody() -> None:
+def test_the_home_of_nobody():
     with pytest.raises(InventoryError, match="this user has no home directory here"):
         load(Path("~nosuchuser/inventory.yaml"))
 
 
-def test_a_nul_in_the_name_is_told_without_it() -> None:
+def test_a_nul_in_the_name_is_told_without_it():
     with pytest.raises(InventoryError, match="cannot be read") as caught:
         load(Path("a\0b\x1b[31m.yaml"))
     assert str(caught.value).isprintable()

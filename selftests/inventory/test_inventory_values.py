@@ -1,11 +1,8 @@
 """What a correct inventory becomes: types, defaults, paths."""
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import FrozenInstanceError
 from ipaddress import IPv4Address, IPv4Network
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -20,12 +17,8 @@ from rke2_acceptance.inventory.cluster import (
 )
 from rke2_acceptance.inventory.file import load
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
 
-
-def test_values_have_their_types(good: str, write: Callable[..., Path]) -> None:
+def test_values_have_their_types(good, write):
     cluster = load(write(good))
     assert cluster.rehearsal is True
     assert cluster.stop_method is StopMethod.KILLALL
@@ -44,10 +37,10 @@ def test_values_have_their_types(good: str, write: Callable[..., Path]) -> None:
     assert isinstance(cluster.limits.connect, float)
     assert isinstance(cluster.limits.parallel_commands, int)
     with pytest.raises(FrozenInstanceError):
-        cluster.name = "other"  # type: ignore[misc]
+        cluster.name = "other"
 
 
-def test_lookups(good: str, write: Callable[..., Path]) -> None:
+def test_lookups(good, write):
     cluster = load(write(good))
     assert [node.name for node in cluster.control_planes] == ["cp01", "cp02", "cp03"]
     assert [node.name for node in cluster.workers] == ["worker01"]
@@ -57,7 +50,7 @@ def test_lookups(good: str, write: Callable[..., Path]) -> None:
         cluster.node("cp04")
 
 
-def test_who_is_asked_about_a_vm(good: str, write: Callable[..., Path]) -> None:
+def test_who_is_asked_about_a_vm(good, write):
     cluster = load(write(good))
     node = ProxmoxNode("ns1", "192.0.2.11", 2201, "root")
     assert cluster.proxmox == (node,)
@@ -69,7 +62,7 @@ def test_who_is_asked_about_a_vm(good: str, write: Callable[..., Path]) -> None:
     assert plain.proxmox == (ProxmoxNode("ns1", "192.0.2.11", 22, "ubuntu"),)
 
 
-def test_defaults(good: str, write: Callable[..., Path]) -> None:
+def test_defaults(good, write):
     text = good.replace("rehearsal: true\n", "").replace("  port: 2222\n", "")
     text = text.replace("  key: keys/id\n", "").replace("  api_port: 6443\n", "")
     text = text.replace("  supervisor_port: 9345\n", "")
@@ -83,8 +76,8 @@ def test_defaults(good: str, write: Callable[..., Path]) -> None:
 
 
 def test_local_paths_are_relative_to_the_file_and_remote_ones_stay_text(
-    good: str, write: Callable[..., Path], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+    good, write, tmp_path, monkeypatch
+):
     monkeypatch.setenv("HOME", "/home/operator")
     monkeypatch.chdir("/")
     path = write(good.replace("known_hosts: known_hosts", "known_hosts: ~/.ssh/known_hosts"))
@@ -96,8 +89,8 @@ def test_local_paths_are_relative_to_the_file_and_remote_ones_stay_text(
 
 
 def test_a_relative_inventory_and_one_under_the_home_folder_load(
-    good: str, write: Callable[..., Path], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+    good, write, tmp_path, monkeypatch
+):
     path = write(good)
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.chdir(tmp_path)
@@ -105,19 +98,17 @@ def test_a_relative_inventory_and_one_under_the_home_folder_load(
     assert load(type(path)("~/inventory.yaml")).source == path
 
 
-def test_the_digest_is_that_of_the_file(good: str, write: Callable[..., Path]) -> None:
+def test_the_digest_is_that_of_the_file(good, write):
     path = write(good)
     assert load(path).sha256 == hashlib.sha256(path.read_bytes()).hexdigest()
 
 
-def test_windows_line_ends_are_fine(good: str, write: Callable[..., Path]) -> None:
+def test_windows_line_ends_are_fine(good, write):
     assert load(write(good.replace("\n", "\r\n"))).name == "example"
 
 
 @pytest.mark.parametrize("count", [1, 5])
-def test_other_odd_numbers_of_control_planes_load(
-    count: int, good: str, write: Callable[..., Path]
-) -> None:
+def test_other_odd_numbers_of_control_planes_load(count, good, write):
     head, rest = good[: good.index("nodes:")], good[good.index("gateway:") :]
     nodes = "".join(
         f"  - {{name: cp{i}, address: 10.72.0.{30 + i}, role: control-plane, vip_priority: {i}}}\n"

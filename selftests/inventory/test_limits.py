@@ -1,7 +1,5 @@
 """Each limit is positive, finite and says where it comes from."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 import math
@@ -13,7 +11,7 @@ from rke2_acceptance.inventory.limits import Limits
 from selftests.project.tree import ROOT
 
 
-def sources() -> dict[str, str]:
+def sources():
     body = ast.parse(inspect.getsource(Limits)).body[0]
     assert isinstance(body, ast.ClassDef)
     found = {}
@@ -25,14 +23,14 @@ def sources() -> dict[str, str]:
 
 
 @pytest.mark.parametrize("name", Limits.names())
-def test_source_and_value(name: str) -> None:
+def test_source_and_value(name):
     assert sources()[name].startswith(("Suite:", "Design", "Runbook", "Handbook", "gates.md"))
     value = getattr(Limits(), name)
     assert value > 0
     assert math.isfinite(value)
 
 
-def test_whole_limits() -> None:
+def test_whole_limits():
     assert Limits.whole() == {
         "parallel_commands",
         "read_cap_bytes",
@@ -41,7 +39,7 @@ def test_whole_limits() -> None:
     }
 
 
-def test_each_limit_limits_something() -> None:
+def test_each_limit_limits_something():
     """A number that nobody reads is a promise that nobody keeps."""
     texts = [
         path.read_text()

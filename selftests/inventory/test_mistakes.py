@@ -1,17 +1,11 @@
 """Each mistake in an inventory is one sentence with file, line and key (`mistakes/*.yaml`)."""
 
-from __future__ import annotations
-
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
 
 import pytest
 import yaml
 
 from rke2_acceptance.inventory.file import InventoryError, load
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 FILES = sorted((Path(__file__).parent / "mistakes").glob("*.yaml"))
 MISTAKES = [
@@ -92,9 +86,9 @@ OPTIONAL = [
 ]
 
 
-def _without(text: str, dotted: str) -> str:
+def _without(text, dotted):
     tree = yaml.safe_load(text)
-    holder: Any = tree
+    holder = tree
     *parents, last = dotted.replace("[0]", ".0").split(".")
     for part in parents:
         holder = holder[int(part)] if part.isdigit() else holder[part]
@@ -102,14 +96,12 @@ def _without(text: str, dotted: str) -> str:
     return yaml.safe_dump(tree, sort_keys=False)
 
 
-def test_the_inventory_that_is_broken_below_is_correct(
-    good: str, write: Callable[..., Path]
-) -> None:
+def test_the_inventory_that_is_broken_below_is_correct(good, write):
     assert load(write(good)).name == "example"
 
 
 @pytest.mark.parametrize("row", MISTAKES)
-def test_mistake(row: dict[str, Any], good: str, write: Callable[..., Path]) -> None:
+def test_mistake(row, good, write):
     assert row["replace"] in good
     path = write(good.replace(row["replace"], row["by"], 1))
     with pytest.raises(InventoryError) as caught:
@@ -124,31 +116,25 @@ def test_mistake(row: dict[str, Any], good: str, write: Callable[..., Path]) -> 
 
 
 @pytest.mark.parametrize("key", REQUIRED)
-def test_a_required_key_is_named_when_it_is_missing(
-    key: str, good: str, write: Callable[..., Path]
-) -> None:
+def test_a_required_key_is_named_when_it_is_missing(key, good, write):
     with pytest.raises(InventoryError, match="required key is missing") as caught:
         load(write(_without(good, key)))
     assert caught.value.key == key
 
 
 @pytest.mark.parametrize("key", OPTIONAL)
-def test_an_optional_key_may_be_missing(key: str, good: str, write: Callable[..., Path]) -> None:
+def test_an_optional_key_may_be_missing(key, good, write):
     load(write(_without(good, key)))
 
 
-def test_a_missing_stop_method_names_both_choices_and_why_there_is_no_default(
-    good: str, write: Callable[..., Path]
-) -> None:
+def test_a_missing_stop_method_names_both_choices_and_why_there_is_no_default(good, write):
     with pytest.raises(InventoryError) as caught:
         load(write(good.replace("stop_method: killall\n", "")))
     for part in ("`killall`", "`unit`", "no default", "etcd and the API running"):
         assert part in str(caught.value)
 
 
-def test_a_number_of_thousands_of_digits_is_refused_and_cut(
-    good: str, write: Callable[..., Path]
-) -> None:
+def test_a_number_of_thousands_of_digits_is_refused_and_cut(good, write):
     with pytest.raises(InventoryError) as caught:
         load(write(good.replace("port: 2222", f"port: {'9' * 5000}")))
     assert (caught.value.line, caught.value.key) == (9, "bastion.port")
@@ -156,9 +142,7 @@ def test_a_number_of_thousands_of_digits_is_refused_and_cut(
 
 
 @pytest.mark.parametrize("secret", ["  password: hunter2", "  key: |\n    -----BEGIN\n    hunter2"])
-def test_a_secret_in_the_wrong_place_is_not_repeated(
-    secret: str, good: str, write: Callable[..., Path]
-) -> None:
+def test_a_secret_in_the_wrong_place_is_not_repeated(secret, good, write):
     with pytest.raises(InventoryError) as caught:
         load(write(good.replace("  key: keys/id", secret)))
     assert "hunter2" not in str(caught.value)

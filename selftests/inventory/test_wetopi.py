@@ -1,7 +1,5 @@
 """`inventories/wetopi.yaml` says what the runbook and the handbook say, value by value."""
 
-from __future__ import annotations
-
 import re
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
@@ -12,7 +10,6 @@ import yaml
 from rke2_acceptance.inventory.cluster import (
     Bastion,
     Ceph,
-    Cluster,
     Gateway,
     Keepalived,
     Label,
@@ -32,12 +29,12 @@ HOME = "/home/operator"
 
 
 @pytest.fixture
-def wetopi(monkeypatch: pytest.MonkeyPatch) -> Cluster:
+def wetopi(monkeypatch):
     monkeypatch.setenv("HOME", HOME)
     return load(PATH)
 
 
-def cp(number: int, priority: int, proxmox: str) -> Node:
+def cp(number, priority, proxmox):
     return Node(
         name=f"rke-cp0{number}",
         address=IPv4Address(f"10.72.0.2{number}"),
@@ -47,7 +44,7 @@ def cp(number: int, priority: int, proxmox: str) -> Node:
     )
 
 
-def worker(number: int, proxmox: str) -> Node:
+def worker(number, proxmox):
     return Node(
         name=f"rke-platform0{number}",
         address=IPv4Address(f"10.72.0.4{number}"),
@@ -56,7 +53,7 @@ def worker(number: int, proxmox: str) -> Node:
     )
 
 
-def test_cluster(wetopi: Cluster) -> None:
+def test_cluster(wetopi):
     assert wetopi.name == "wetopi"
     assert wetopi.rehearsal is False
     assert wetopi.stop_method is StopMethod.KILLALL
@@ -66,7 +63,7 @@ def test_cluster(wetopi: Cluster) -> None:
     )
 
 
-def test_the_eight_vms(wetopi: Cluster) -> None:
+def test_the_eight_vms(wetopi):
     assert wetopi.bastion == Bastion(
         name="wetopi-ops01",
         address="92.222.245.91",
@@ -90,7 +87,7 @@ def test_the_eight_vms(wetopi: Cluster) -> None:
     )
 
 
-def test_network(wetopi: Cluster) -> None:
+def test_network(wetopi):
     assert wetopi.network == Network(
         vip=IPv4Address("10.72.0.20"),
         vip_prefix=23,
@@ -120,7 +117,7 @@ def test_network(wetopi: Cluster) -> None:
     )
 
 
-def test_the_plan_of_the_leg(wetopi: Cluster) -> None:
+def test_the_plan_of_the_leg(wetopi):
     assert wetopi.tofu == Tofu(
         on_controller=False,
         program="tofu",
@@ -133,7 +130,7 @@ def test_the_plan_of_the_leg(wetopi: Cluster) -> None:
     )
 
 
-def test_versions_images_and_names(wetopi: Cluster) -> None:
+def test_versions_images_and_names(wetopi):
     assert wetopi.versions == {
         "rke2": "v1.36.3+rke2r1",
         "kubernetes": "v1.36.3",
@@ -160,7 +157,7 @@ def test_versions_images_and_names(wetopi: Cluster) -> None:
     assert wetopi.names["ceph_secret"] == "csi-rbd-secret"
 
 
-def test_paths(wetopi: Cluster) -> None:
+def test_paths(wetopi):
     infrastructure = PATH.parent / "../../infrastructure"
     assert wetopi.controller == {
         "infrastructure": infrastructure,
@@ -203,11 +200,11 @@ def test_paths(wetopi: Cluster) -> None:
         ("argocd_sync", 120),
     ],
 )
-def test_limits_of_the_runbook(wetopi: Cluster, limit: str, seconds: float) -> None:
+def test_limits_of_the_runbook(wetopi, limit, seconds):
     assert getattr(wetopi.limits, limit) == seconds
 
 
-def test_the_limits_table_is_complete_commented_and_in_order(wetopi: Cluster) -> None:
+def test_the_limits_table_is_complete_commented_and_in_order(wetopi):
     text = PATH.read_text(encoding="utf-8")
     assert tuple(yaml.safe_load(text)["limits"]) == Limits.names()
     assert wetopi.limits == Limits()
@@ -218,11 +215,11 @@ def test_the_limits_table_is_complete_commented_and_in_order(wetopi: Cluster) ->
         )
 
 
-def test_there_is_no_default_inventory() -> None:
+def test_there_is_no_default_inventory():
     assert not (PATH.parent / "default.yaml").exists()
 
 
-def test_the_schema_page_names_every_key_of_the_example() -> None:
+def test_the_schema_page_names_every_key_of_the_example():
     page = (PATH.parents[1] / "docs" / "inventory.md").read_text(encoding="utf-8")
     tree = yaml.safe_load(PATH.read_text(encoding="utf-8"))
     free = {"versions", "controller", "operations", "images", "commits", "names", "limits"}

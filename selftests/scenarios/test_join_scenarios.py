@@ -1,24 +1,16 @@
 """Workers that join, nodes that are Ready or not, and what must run on them (phases D and D2)."""
 
-from __future__ import annotations
-
 import shutil
-from typing import TYPE_CHECKING
 
 import pytest
 
 from rke2_acceptance.applylog.counting import history
-from rke2_acceptance.gates import Gate, Phase, phase_d, phase_d2
+from rke2_acceptance.gates import Phase, phase_d, phase_d2
 from rke2_acceptance.lab.model import phase as applied
 from rke2_acceptance.lab.scenario import load
 from selftests.passed import NODES, pass_all_before
 from selftests.scenarios.comparing import cases, compare, expected
 from selftests.scenarios.replay import SCENARIOS, replay
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from rke2_acceptance.lab.scenario import Scenario
 
 FILES = sorted((SCENARIOS / "join").glob("*.yaml"))
 GATES = {Phase.D: phase_d.GATES, Phase.D2: phase_d2.GATES}
@@ -34,7 +26,7 @@ faults:
 
 
 @pytest.fixture(scope="module")
-def passed(tmp_path_factory: pytest.TempPathFactory) -> dict[Phase, Path]:
+def passed(tmp_path_factory):
     """Per phase, reports in which everything before it was passed."""
     found = {phase: tmp_path_factory.mktemp(f"before-{phase.value}") for phase in GATES}
     for phase, reports in found.items():
@@ -42,12 +34,12 @@ def passed(tmp_path_factory: pytest.TempPathFactory) -> dict[Phase, Path]:
     return found
 
 
-def phase_of(scenario: Scenario) -> Phase:
+def phase_of(scenario):
     return Phase.D if scenario.phase is applied.Phase.D else Phase.D2
 
 
 @pytest.mark.parametrize("path", cases(FILES))
-def test_scenario(path: Path, passed: dict[Phase, Path], tmp_path: Path) -> None:
+def test_scenario(path, passed, tmp_path):
     scenario = load(path)
     phase = phase_of(scenario)
     reports = shutil.copytree(passed[phase], tmp_path / "reports")
@@ -60,7 +52,7 @@ def test_scenario(path: Path, passed: dict[Phase, Path], tmp_path: Path) -> None
     assert set(run.verdicts) == keys(phase), run.console
 
 
-def keys(phase: Phase) -> set[str]:
+def keys(phase):
     return {key for gate in GATES[phase] for key in history.keys(gate, NODES)}
 
 
@@ -68,7 +60,7 @@ def keys(phase: Phase) -> set[str]:
     "gate", [gate for gates in GATES.values() for gate in gates], ids=lambda gate: gate.id
 )
 @pytest.mark.parametrize("verdict", ["PASS", "FAIL", "UNKNOWN"])
-def test_every_gate_has_a_scenario_for_each_verdict(gate: Gate, verdict: str) -> None:
+def test_every_gate_has_a_scenario_for_each_verdict(gate, verdict):
     scenarios = [load(path) for path in FILES]
     found = {
         wanted

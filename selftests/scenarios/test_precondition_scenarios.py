@@ -1,18 +1,11 @@
 """Phase 0 ends as each scenario says: real Git and a real shell answer on the controller."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 
 from rke2_acceptance.gates import Phase, of_phase
 from rke2_acceptance.lab.scenario import load
 from selftests.scenarios.comparing import cases, compare, expected
-from selftests.scenarios.replay import SCENARIOS, Replay, replay
-
-if TYPE_CHECKING:
-    from pathlib import Path
+from selftests.scenarios.replay import SCENARIOS, replay
 
 FILES = sorted((SCENARIOS / "preconditions").glob("*.yaml"))
 SNAPSHOTS = SCENARIOS / "vm-snapshots"
@@ -23,7 +16,7 @@ VMS = "8001 8011 8012 8013 8021 8022 8023 8031"
 
 
 @pytest.mark.parametrize("path", cases(FILES))
-def test_scenario(path: Path, tmp_path: Path) -> None:
+def test_scenario(path, tmp_path):
     scenario = load(path)
     ended = replay(tmp_path, path, "", f"--gate={','.join(REPLAYED)}")
     compare(ended, lambda key: expected(scenario, key))
@@ -32,23 +25,23 @@ def test_scenario(path: Path, tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("gate", REPLAYED)
 @pytest.mark.parametrize("verdict", ["FAIL", "UNKNOWN"])
-def test_every_gate_has_a_scenario_for_each_verdict(gate: str, verdict: str) -> None:
+def test_every_gate_has_a_scenario_for_each_verdict(gate, verdict):
     assert any(load(path).expect.get(gate) == verdict for path in FILES)
 
 
 @pytest.mark.parametrize("path", cases(sorted(SNAPSHOTS.glob("*.yaml"))))
-def test_snapshots(path: Path, tmp_path: Path) -> None:
+def test_snapshots(path, tmp_path):
     scenario = load(path)
     ended = replay(tmp_path, path, "", "--gate=0.6")
     compare(ended, lambda key: expected(scenario, key))
     assert set(ended.verdicts) == {"0.6"}
 
 
-def verdict_of(ended: Replay, gate: str) -> str:
+def verdict_of(ended, gate):
     return ended.verdicts[gate][0]
 
 
-def test_a_statement_counts_until_the_gate_says_otherwise(tmp_path: Path) -> None:
+def test_a_statement_counts_until_the_gate_says_otherwise(tmp_path):
     nowhere = SNAPSHOTS / "no-access-at-all.yaml"
     attested = ["--attest=0.3=seen by me", f"--attest=0.6=all of {VMS}."]
     select = "--gate=0.3,0.6"
@@ -63,7 +56,7 @@ def test_a_statement_counts_until_the_gate_says_otherwise(tmp_path: Path) -> Non
     assert '"name": "ada"' in log or '"name":"ada"' in log
 
 
-def test_what_can_be_asked_is_asked_and_the_rest_is_stated_by_name(tmp_path: Path) -> None:
+def test_what_can_be_asked_is_asked_and_the_rest_is_stated_by_name(tmp_path):
     partly, gate = SNAPSHOTS / "no-access.yaml", ("--gate=0.6", "--operator=ada")
     short = replay(tmp_path, partly, "", *gate, "--attest=0.6=8011 and all the others")
     assert verdict_of(short, "0.6") == "UNKNOWN"
@@ -77,7 +70,7 @@ def test_what_can_be_asked_is_asked_and_the_rest_is_stated_by_name(tmp_path: Pat
     assert verdict_of(late, "0.6") == "FAIL"
 
 
-def test_no_statement_stands_for_what_can_be_measured(tmp_path: Path) -> None:
+def test_no_statement_stands_for_what_can_be_measured(tmp_path):
     nowhere = SNAPSHOTS / "no-access-at-all.yaml"
     stated = ["--gate=0.6", "--operator=ada", f"--attest=0.6=all of {VMS}"]
     assert verdict_of(replay(tmp_path, nowhere, "", *stated), "0.6") == "ATTESTED"
@@ -96,9 +89,7 @@ def test_no_statement_stands_for_what_can_be_measured(tmp_path: Path) -> None:
         (["--gate=0.4", "--attest=0.4=seen", "--operator=ada"], "measured, not attested"),
     ],
 )
-def test_a_statement_that_means_nothing_is_refused(
-    tmp_path: Path, options: list[str], why: str
-) -> None:
+def test_a_statement_that_means_nothing_is_refused(tmp_path, options, why):
     ended = replay(tmp_path, None, "", *options)
     assert ended.rc == 4
     assert why in ended.console

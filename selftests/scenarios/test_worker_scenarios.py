@@ -1,21 +1,14 @@
 """The drills on workers end as each scenario says, and the worker is left as it says (phase W)."""
 
-from __future__ import annotations
-
 import shutil
-from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.gates import Gate, Phase, phase_w
+from rke2_acceptance.gates import Phase, phase_w
 from rke2_acceptance.lab.scenario import load
 from selftests.passed import pass_all_before, pass_also
 from selftests.scenarios.comparing import cases, compare, expected
 from selftests.scenarios.replay import SCENARIOS, replay
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
 
 FILES = sorted((SCENARIOS / "workers").glob("*.yaml"))
 BOTH = [gate.id for gate in phase_w.GATES]
@@ -36,7 +29,7 @@ faults:
 
 
 @pytest.fixture(scope="module")
-def passed(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Path]:
+def passed(tmp_path_factory):
     """Reports in which everything before a gate was passed."""
     found = {gate: tmp_path_factory.mktemp("before") / gate for gate in BOTH}
     found["W-1"].mkdir()
@@ -46,13 +39,13 @@ def passed(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Path]:
     return found
 
 
-def gates_of(expect: dict[str, str]) -> list[str]:
+def gates_of(expect):
     """The gates it speaks of; one that expects nothing is about both."""
     return [gate for gate in BOTH if gate in expect] or BOTH
 
 
 @pytest.mark.parametrize("path", cases(FILES))
-def test_scenario(path: Path, passed: dict[str, Path], tmp_path: Path) -> None:
+def test_scenario(path, passed, tmp_path):
     scenario = load(path)
     gates = gates_of(scenario.expect)
     reports = shutil.copytree(passed[gates[0]], tmp_path / "reports")
@@ -68,7 +61,7 @@ def test_scenario(path: Path, passed: dict[str, Path], tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("gate", phase_w.GATES, ids=lambda gate: gate.id)
 @pytest.mark.parametrize("verdict", ["PASS", "FAIL", "UNKNOWN"])
-def test_every_gate_has_a_scenario_for_each_verdict(gate: Gate, verdict: str) -> None:
+def test_every_gate_has_a_scenario_for_each_verdict(gate, verdict):
     expects = [load(path).expect for path in FILES]
     found = {expect[gate.id] for expect in expects if gate.id in expect}
     assert verdict in found or (verdict == "PASS" and {} in expects)

@@ -14,12 +14,8 @@ from rke2_acceptance.reach.errors import LinkError
 from selftests.subjects.world import AT, wetopi
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
     from pathlib import Path
 
-    from rke2_acceptance.asking.findings import Findings
-    from rke2_acceptance.asking.requests import Answer, Request
-    from rke2_acceptance.inventory.cluster import Cluster
 
 _CAP = 1 << 20
 _WHO = {
@@ -33,12 +29,12 @@ ROLES = ("rke2-server", "rke2-agent")
 class Here:
     """Asks the controller for real: this machine."""
 
-    def ask(self, requests: Sequence[Request]) -> Mapping[Request, Answer]:
+    def ask(self, requests):
         return {request: self._answer(request) for request in requests}
 
     refresh = ask
 
-    def _answer(self, request: Request) -> Answer:
+    def _answer(self, request):
         assert isinstance(request, HostCommand)
         try:
             return controller.run(request, _CAP)
@@ -53,7 +49,7 @@ class Checkout:
     path: Path
     commits: list[str] = field(default_factory=list)
 
-    def git(self, *words: str, stdin: bytes = b"") -> str:
+    def git(self, *words, stdin=b""):
         environment = {**os.environ, **_WHO, "GIT_CONFIG_GLOBAL": os.devnull}
         return subprocess.run(
             ["git", "-C", str(self.path), *words],
@@ -63,11 +59,11 @@ class Checkout:
             env=environment,
         ).stdout.decode(errors="replace")
 
-    def write(self, path: str, text: str) -> None:
+    def write(self, path, text):
         (self.path / path).parent.mkdir(parents=True, exist_ok=True)
         (self.path / path).write_text(text)
 
-    def commit(self, message: str, **files: str) -> str:
+    def commit(self, message, **files):
         for path, text in files.items():
             self.write(path, text)
         self.git("add", "-A")
@@ -75,11 +71,11 @@ class Checkout:
         self.commits.append(self.git("rev-parse", "HEAD").strip())
         return self.commits[-1]
 
-    def fetch(self, commit: str = "HEAD") -> None:
+    def fetch(self, commit="HEAD"):
         """Let origin/main be that commit, as if it had been fetched."""
         self.git("update-ref", "refs/remotes/origin/main", commit)
 
-    def cluster(self, **paths: Path) -> Cluster:
+    def cluster(self, **paths):
         commits = {"infrastructure": self.commits[1][:10], "docs": self.commits[1][:10]}
         return replace(
             wetopi(),
@@ -88,7 +84,7 @@ class Checkout:
         )
 
 
-def made(path: Path) -> Checkout:
+def made(path):
     """A clean checkout on the reviewed line: begin, fix, more."""
     path.mkdir(parents=True)
     checkout = Checkout(path)
@@ -101,7 +97,7 @@ def made(path: Path) -> Checkout:
     return checkout
 
 
-def verdict(judge: Callable[[], Findings]) -> tuple[str, str]:
+def verdict(judge):
     """PASS, FAIL or UNKNOWN, and why."""
     try:
         findings = judge()
@@ -110,7 +106,7 @@ def verdict(judge: Callable[[], Findings]) -> tuple[str, str]:
     return ("FAIL" if findings else "PASS"), "; ".join(findings)
 
 
-def clone(checkout: Checkout, *words: str) -> Checkout:
+def clone(checkout, *words):
     """A clone of it beside it."""
     target = checkout.path.with_name("clone")
     subprocess.run(

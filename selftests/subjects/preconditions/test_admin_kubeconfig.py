@@ -1,7 +1,5 @@
 """E.0: the administrator's kubeconfig on ops01, held against cp01's."""
 
-from __future__ import annotations
-
 import pytest
 
 from selftests.lab.world import ask, world_at
@@ -21,7 +19,7 @@ ORIGINAL, THERE = kubeconfigs()
 HEAD = "600 ubuntu regular file\n"
 
 
-def faulty(fault: str) -> str:
+def faulty(fault):
     return ask(world_at("e", fault), OPS, "cat secrets/rke2-admin-kubeconfig").out
 
 
@@ -42,7 +40,7 @@ def faulty(fault: str) -> str:
     ],
     ids=range(11),
 )
-def test_kubeconfig(text: str, verdict: str, said: str) -> None:
+def test_kubeconfig(text, verdict, said):
     decided = provisioned(READ_KUBECONFIG, Reply(text))
     assert decided.verdict == verdict, decided.text
     assert said in decided.text
@@ -58,7 +56,7 @@ def test_kubeconfig(text: str, verdict: str, said: str) -> None:
         ("cat: /home/ubuntu/secrets/x: No such file or directory\n", "UNKNOWN"),
     ],
 )
-def test_a_kubeconfig_that_cannot_be_read(stderr: str, verdict: str) -> None:
+def test_a_kubeconfig_that_cannot_be_read(stderr, verdict):
     assert provisioned(READ_KUBECONFIG, Reply(stderr=stderr, rc=1)).verdict == verdict
 
 
@@ -72,7 +70,7 @@ def test_a_kubeconfig_that_cannot_be_read(stderr: str, verdict: str) -> None:
         Reply(),
     ],
 )
-def test_without_cp01s_own_nothing_is_current(reply: Reply) -> None:
+def test_without_cp01s_own_nothing_is_current(reply):
     assert provisioned(READ_ORIGINAL, reply, FIRST).verdict == "UNKNOWN"
     world = installed()
     world.say(FIRST, READ_ORIGINAL, reply)
@@ -80,7 +78,7 @@ def test_without_cp01s_own_nothing_is_current(reply: Reply) -> None:
     assert decide(world, "E.0").verdict == "FAIL"
 
 
-def test_the_kubeconfig_lists_every_control_plane() -> None:
+def test_the_kubeconfig_lists_every_control_plane():
     world = installed()
     del world.nodes["rke-cp03"]
     decided = decide(world, "E.0")

@@ -1,10 +1,7 @@
 """Gate 0.5: the rendered Ansible inventory, read as Ansible reads a file."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
-from typing import Any
 
 import pytest
 from hypothesis import given
@@ -24,22 +21,22 @@ JUMP = f"-o ProxyJump={CLUSTER.bastion.user}@{CLUSTER.bastion.address}"
 LOCAL = {"ansible_connection": "local", "ansible_become": False}
 
 
-def vms() -> dict[str, dict[str, Any]]:
+def vms():
     gateway = CLUSTER.gateway
     assert gateway is not None
     addresses = {node.name: node.address for node in CLUSTER.nodes}
-    hosts: dict[str, dict[str, Any]] = {
+    hosts = {
         name: {"ansible_host": str(address), "ansible_ssh_common_args": JUMP}
         for name, address in {**addresses, gateway.name: gateway.address}.items()
     }
     return hosts | {CLUSTER.bastion.name: {"ansible_host": CLUSTER.bastion.address}}
 
 
-def grouped(hosts: dict[str, dict[str, Any]]) -> str:
+def grouped(hosts):
     return json.dumps({"all": {"hosts": {**hosts, "localhost": LOCAL}}})
 
 
-def by_group(hosts: dict[str, dict[str, Any]]) -> str:
+def by_group(hosts):
     platform = {name: about for name, about in hosts.items() if "platform" in name}
     rest = {name: about for name, about in hosts.items() if name not in platform}
     return json.dumps(
@@ -53,22 +50,22 @@ def by_group(hosts: dict[str, dict[str, Any]]) -> str:
     )
 
 
-def findings(text: str, facts: FileFacts = PRIVATE) -> str:
+def findings(text, facts=PRIVATE):
     return "; ".join(reaches_all(Rendered("hosts.json", facts, parse_hosts(text)), CLUSTER))
 
 
-def undecided(text: str) -> str:
+def undecided(text):
     with pytest.raises(Undecided) as caught:
         findings(text)
     return str(caught.value)
 
 
 @pytest.mark.parametrize("form", [grouped, by_group])
-def test_both_forms_are_read(form: Any) -> None:
+def test_both_forms_are_read(form):
     assert findings(form(vms())) == ""
 
 
-def test_what_only_a_program_may_answer_is_no_inventory() -> None:
+def test_what_only_a_program_may_answer_is_no_inventory():
     """Ansible asks a file that is executable, and so none of mode 600, for `_meta` and lists."""
     meta = {"hostvars": {**vms(), "localhost": LOCAL}}
     with pytest.raises(Misread, match="not one host"):
@@ -81,13 +78,13 @@ def test_what_only_a_program_may_answer_is_no_inventory() -> None:
     assert "rke-cp01 has address nothing" in found
 
 
-def test_of_groups_that_say_different_things_the_one_counts_that_ansible_takes() -> None:
+def test_of_groups_that_say_different_things_the_one_counts_that_ansible_takes():
     """The deepest, then the one with the highest priority, then the last by name."""
 
-    def inventory(first: str, second: str, **of_second: Any) -> str:
+    def inventory(first, second, **of_second):
         hosts = vms()
         del hosts["rke-cp01"]["ansible_ssh_common_args"]
-        groups: dict[str, dict[str, Any]] = {
+        groups = {
             name: {"vars": {"ansible_ssh_common_args": jump}, "hosts": {"rke-cp01": None}}
             for name, jump in (("a_group", first), ("b_group", second))
         }
@@ -101,14 +98,14 @@ def test_of_groups_that_say_different_things_the_one_counts_that_ansible_takes()
     assert "jump through" in findings(inventory(JUMP, astray, ansible_group_priority="10"))
 
 
-def test_a_group_is_as_deep_as_its_longest_line_of_parents() -> None:
+def test_a_group_is_as_deep_as_its_longest_line_of_parents():
     hosts = vms()
     del hosts["rke-cp01"]["ansible_ssh_common_args"]
 
-    def leaf(jump: str) -> dict[str, Any]:
+    def leaf(jump):
         return {"vars": {"ansible_ssh_common_args": jump}, "hosts": {"rke-cp01": None}}
 
-    inventory: dict[str, Any] = {
+    inventory = {
         "all": {"hosts": {**hosts, "localhost": LOCAL}},
         **{name: {"children": {"many": None}} for name in ("p1", "p2", "p3")},
         "many": leaf(JUMP.replace("ubuntu", "root")),
@@ -117,14 +114,14 @@ def test_a_group_is_as_deep_as_its_longest_line_of_parents() -> None:
     assert findings(json.dumps(inventory)) == ""
 
 
-def test_groups_that_are_their_own_children_are_refused() -> None:
+def test_groups_that_are_their_own_children_are_refused():
     with pytest.raises(Misread, match="among its own children"):
         findings(json.dumps({"a": {"hosts": {"x": None}, "children": {"b": {"children": "a"}}}}))
 
 
-def test_a_group_hides_the_host_of_its_name() -> None:
+def test_a_group_hides_the_host_of_its_name():
     """Of `hosts: rke-cp01` Ansible makes that group's hosts, whatever host bears the name."""
-    inventory: dict[str, Any] = {
+    inventory = {
         "all": {"hosts": {**vms(), "localhost": LOCAL}},
         "rke-cp01": {"hosts": {"rke-cp02": None}},
     }
@@ -139,7 +136,7 @@ def test_a_group_hides_the_host_of_its_name() -> None:
     assert findings(json.dumps(inventory)) == ""
 
 
-def test_what_is_made_of_other_variables_is_not_known() -> None:
+def test_what_is_made_of_other_variables_is_not_known():
     hosts = vms()
     hosts["rke-cp01"] |= {"ansible_host": "{{ addresses['rke-cp01'] }}"}
     assert "ansible_host of rke-cp01 is made of other variables" in undecided(grouped(hosts))
@@ -152,7 +149,7 @@ def test_what_is_made_of_other_variables_is_not_known() -> None:
     assert "of localhost" not in said
 
 
-def test_variables_of_groups_count_and_the_host_has_the_last_word() -> None:
+def test_variables_of_groups_count_and_the_host_has_the_last_word():
     hosts = vms()
     for name in ("rke-platform01", "rke-platform02", "rke-platform03"):
         del hosts[name]["ansible_ssh_common_args"]
@@ -202,16 +199,14 @@ def test_variables_of_groups_count_and_the_host_has_the_last_word() -> None:
         ("wetopi-ops01", {"ansible_host": "10.72.0.10"}, ""),
     ],
 )
-def test_each_vm_is_reached_through_the_bastion(
-    name: str, change: dict[str, Any], said: str
-) -> None:
+def test_each_vm_is_reached_through_the_bastion(name, change, said):
     hosts = vms()
     hosts[name] |= change
     found = findings(grouped(hosts))
     assert (said in found) if said else found == ""
 
 
-def test_no_argument_is_told() -> None:
+def test_no_argument_is_told():
     hosts = vms()
     command = "sshpass -p hunter2 ssh -W %h:%p ubuntu@203.0.113.9"
     hosts["rke-cp01"] |= {"ansible_ssh_common_args": f"-o ProxyCommand='{command}'"}
@@ -235,13 +230,13 @@ def test_no_argument_is_told() -> None:
         ({"ansible_connection": "local", "ansible_become": [False]}, "ansible_become None"),
     ],
 )
-def test_localhost_is_local_and_unprivileged(local: dict[str, Any] | None, said: str) -> None:
+def test_localhost_is_local_and_unprivileged(local, said):
     hosts = {**vms(), **({"localhost": local} if local else {})}
     found = findings(json.dumps({"all": {"hosts": hosts}}))
     assert (said in found) if said else found == ""
 
 
-def test_missing_and_unknown_vms_and_an_open_file_are_named() -> None:
+def test_missing_and_unknown_vms_and_an_open_file_are_named():
     hosts = vms()
     del hosts["rke-cp03"]
     hosts["stranger"] = {"ansible_host": "10.72.0.99"}
@@ -257,7 +252,7 @@ def test_missing_and_unknown_vms_and_an_open_file_are_named() -> None:
         st.none() | st.booleans() | st.text(), lambda x: st.lists(x) | st.dictionaries(st.text(), x)
     )
 )
-def test_any_document_is_read_or_refused(document: Any) -> None:
+def test_any_document_is_read_or_refused(document):
     for text in (json.dumps(document), str(document)):
         try:
             parse_hosts(text)

@@ -1,11 +1,8 @@
 """0.1 and 0.2 against real Git: what hides a change, and what forges a history."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -13,88 +10,80 @@ from rke2_acceptance.subjects.preconditions import checkouts as judge
 from rke2_acceptance.subjects.preconditions.checkouts import Checkouts
 from selftests.subjects.preconditions.checkout_stand import Checkout, Here, clone, made, verdict
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
 
-    from rke2_acceptance.inventory.cluster import Cluster
-
-
-def reviewed(cluster: Cluster) -> tuple[str, str]:
+def reviewed(cluster):
     seen = Checkouts(cluster, Here()).infrastructure
     return verdict(lambda: judge.infrastructure_reviewed(seen()))
 
 
 @pytest.fixture
-def checkout(tmp_path: Path) -> Checkout:
+def checkout(tmp_path):
     return made(tmp_path / "infrastructure")
 
 
-def detached(checkout: Checkout) -> None:
+def detached(checkout):
     checkout.git("checkout", "-q", "--detach")
 
 
-def in_a_worktree(checkout: Checkout) -> Checkout:
+def in_a_worktree(checkout):
     target = checkout.path.with_name("worktree")
     checkout.git("worktree", "add", "-q", "--detach", str(target))
     return Checkout(target, checkout.commits)
 
 
-def a_clone(checkout: Checkout) -> Checkout:
+def a_clone(checkout):
     return clone(checkout)
 
 
-def ignored_files(checkout: Checkout) -> None:
+def ignored_files(checkout):
     checkout.write("node-token", "0123456789abcdef\n")
 
 
 @pytest.mark.parametrize("state", [detached, in_a_worktree, a_clone, ignored_files])
-def test_where_a_checkout_lies_and_how_it_got_there_is_no_matter(
-    state: Callable[[Checkout], Checkout | None], checkout: Checkout
-) -> None:
+def test_where_a_checkout_lies_and_how_it_got_there_is_no_matter(state, checkout):
     found = state(checkout) or checkout
     assert reviewed(found.cluster()) == ("PASS", "")
 
 
-def assumed_unchanged(checkout: Checkout) -> None:
+def assumed_unchanged(checkout):
     checkout.git("update-index", "--assume-unchanged", "ansible/site.yml")
     checkout.write("ansible/site.yml", "changed\n")
 
 
-def left_out_of_the_work_tree(checkout: Checkout) -> None:
+def left_out_of_the_work_tree(checkout):
     checkout.git("update-index", "--skip-worktree", "ansible/site.yml")
     checkout.write("ansible/site.yml", "changed\n")
 
 
-def commit_apart_from_a_cut_history(checkout: Checkout) -> Checkout:
+def commit_apart_from_a_cut_history(checkout):
     checkout.git("config", "uploadpack.allowAnySHA1InWant", "true")
     found = clone(checkout, "--depth", "1")
     found.git("fetch", "-q", "--depth", "1", "origin", checkout.commits[1])
     return found
 
 
-def cut_history(checkout: Checkout) -> Checkout:
+def cut_history(checkout):
     return clone(checkout, "--depth", "1")
 
 
-def head_beyond_a_cut_origin(checkout: Checkout) -> Checkout:
+def head_beyond_a_cut_origin(checkout):
     found = clone(checkout, "--depth", "1")
     found.git("checkout", "-q", "--orphan", "other")
     found.git("commit", "-q", "-m", "Other")
     return found
 
 
-def worktree_without_its_repository(checkout: Checkout) -> Checkout:
+def worktree_without_its_repository(checkout):
     found = in_a_worktree(checkout)
     shutil.rmtree(checkout.path)
     return found
 
 
-def tag_named_like_the_commit(checkout: Checkout) -> None:
+def tag_named_like_the_commit(checkout):
     checkout.git("tag", checkout.commits[1][:10], checkout.commits[0])
 
 
-def nothing_checked_out(checkout: Checkout) -> Checkout:
+def nothing_checked_out(checkout):
     target = checkout.path.with_name("unborn")
     target.mkdir()
     found = Checkout(target, checkout.commits)
@@ -102,22 +91,22 @@ def nothing_checked_out(checkout: Checkout) -> Checkout:
     return found
 
 
-def broken_configuration(checkout: Checkout) -> None:
+def broken_configuration(checkout):
     checkout.write(".git/config", "[core\n")
 
 
-def never_fetched(checkout: Checkout) -> None:
+def never_fetched(checkout):
     checkout.git("update-ref", "-d", "refs/remotes/origin/main")
 
 
-def another_work_tree(checkout: Checkout) -> None:
+def another_work_tree(checkout):
     clean = shutil.copytree(checkout.path, checkout.path.with_name("clean"))
     shutil.rmtree(clean / ".git")
     checkout.git("config", "core.worktree", str(clean))
     checkout.write("ansible/site.yml", "changed\n")
 
 
-def folder_beside_what_is_hidden(checkout: Checkout) -> Checkout:
+def folder_beside_what_is_hidden(checkout):
     checkout.git("update-index", "--assume-unchanged", "README.md")
     checkout.write("README.md", "changed\n")
     return Checkout(checkout.path / "ansible", checkout.commits)
@@ -140,15 +129,13 @@ def folder_beside_what_is_hidden(checkout: Checkout) -> Checkout:
         never_fetched,
     ],
 )
-def test_what_cannot_be_known_is_neither_clean_nor_wrong(
-    state: Callable[[Checkout], Checkout | None], checkout: Checkout
-) -> None:
+def test_what_cannot_be_known_is_neither_clean_nor_wrong(state, checkout):
     found = state(checkout) or checkout
     said = reviewed(found.cluster())
     assert said[0] == "UNKNOWN", said
 
 
-def changed_behind_a_monitor(checkout: Checkout) -> None:
+def changed_behind_a_monitor(checkout):
     hook = checkout.path.with_name("monitor")
     hook.write_text("#!/bin/sh\nprintf 'token\\0'\n")
     hook.chmod(0o755)
@@ -159,7 +146,7 @@ def changed_behind_a_monitor(checkout: Checkout) -> None:
     checkout.write("ansible/site.yml", "changed behind its back\n")
 
 
-def changed_in_a_submodule(checkout: Checkout) -> None:
+def changed_in_a_submodule(checkout):
     other = made(checkout.path.with_name("other"))
     allowed = ("-c", "protocol.file.allow=always")
     checkout.git(*allowed, "submodule", "add", "-q", str(other.path), "sub")
@@ -169,18 +156,18 @@ def changed_in_a_submodule(checkout: Checkout) -> None:
     checkout.write("sub/README.md", "changed\n")
 
 
-def untracked_by_configuration(checkout: Checkout) -> None:
+def untracked_by_configuration(checkout):
     checkout.git("config", "status.showUntrackedFiles", "no")
     checkout.write("ansible/own.yml", "---\n")
 
 
-def hostile_names(checkout: Checkout) -> None:
+def hostile_names(checkout):
     checkout.git("config", "core.quotePath", "false")
     for name in (b"caf\xe9", b"a\nb\x1b[31m", "c\u2028d".encode()):
         (checkout.path / os.fsdecode(name)).touch()
 
 
-def forged_parent(checkout: Checkout) -> None:
+def forged_parent(checkout):
     checkout.git("checkout", "-q", "--orphan", "forged")
     forged = checkout.commit("Forged", **{"ansible/site.yml": "changed\n"})
     checkout.commits.pop()
@@ -188,11 +175,11 @@ def forged_parent(checkout: Checkout) -> None:
     checkout.fetch(forged)
 
 
-def graft(checkout: Checkout, line: str) -> None:
+def graft(checkout, line):
     checkout.write(".git/info/grafts", f"{line}\n")
 
 
-def grafted_parent(checkout: Checkout) -> None:
+def grafted_parent(checkout):
     checkout.git("checkout", "-q", "--orphan", "forged")
     forged = checkout.commit("Forged", **{"ansible/site.yml": "changed\n"})
     checkout.commits.pop()
@@ -200,14 +187,14 @@ def grafted_parent(checkout: Checkout) -> None:
     checkout.fetch(forged)
 
 
-def grafted_into_the_reviewed_line(checkout: Checkout) -> None:
+def grafted_into_the_reviewed_line(checkout):
     checkout.git("checkout", "-q", "-b", "side")
     mine = checkout.commit("Nobody's")
     checkout.commits.pop()
     graft(checkout, f"{checkout.commits[-1]} {checkout.commits[1]} {mine}")
 
 
-def another_file_of_the_same_time(checkout: Checkout) -> None:
+def another_file_of_the_same_time(checkout):
     checkout.git("config", "core.trustctime", "false")
     checkout.git("config", "core.checkStat", "minimal")
     path, long_ago = checkout.path / "ansible/site.yml", (0, 0)
@@ -218,11 +205,11 @@ def another_file_of_the_same_time(checkout: Checkout) -> None:
     os.utime(path, long_ago)
 
 
-def newer_than_what_was_fetched(checkout: Checkout) -> None:
+def newer_than_what_was_fetched(checkout):
     checkout.commit("Newer")
 
 
-def not_there(checkout: Checkout) -> None:
+def not_there(checkout):
     shutil.rmtree(checkout.path)
 
 
@@ -241,7 +228,7 @@ def not_there(checkout: Checkout) -> None:
         (not_there, "there is no checkout"),
     ],
 )
-def test_what_is_wrong_shows(state, why: str, checkout: Checkout) -> None:
+def test_what_is_wrong_shows(state, why, checkout):
     state(checkout)
     said = reviewed(checkout.cluster())
     assert said[0] == "FAIL", said
@@ -249,7 +236,7 @@ def test_what_is_wrong_shows(state, why: str, checkout: Checkout) -> None:
     assert "\x1b" not in said[1]
 
 
-def test_a_fix_is_what_touches_the_tasks_of_both_roles(checkout: Checkout) -> None:
+def test_a_fix_is_what_touches_the_tasks_of_both_roles(checkout):
     (other,) = (
         checkout.commit(
             "Speak of both roles",
@@ -263,7 +250,7 @@ def test_a_fix_is_what_touches_the_tasks_of_both_roles(checkout: Checkout) -> No
     assert "does not touch the tasks of role rke2-server" in said[1]
 
 
-def test_looking_writes_nothing(checkout: Checkout) -> None:
+def test_looking_writes_nothing(checkout):
     index = checkout.path / ".git/index"
     os.utime(checkout.path / "ansible/site.yml")
     before = index.stat()
@@ -273,9 +260,7 @@ def test_looking_writes_nothing(checkout: Checkout) -> None:
     assert (after.st_ino, after.st_mtime_ns) == (before.st_ino, before.st_mtime_ns)
 
 
-def test_git_that_is_missing_is_no_missing_checkout(
-    checkout: Checkout, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_git_that_is_missing_is_no_missing_checkout(checkout, monkeypatch):
     cluster = checkout.cluster()
     monkeypatch.setenv("PATH", "/nowhere")
     said = reviewed(cluster)
@@ -292,7 +277,7 @@ def test_git_that_is_missing_is_no_missing_checkout(
         ("docs/my-decisions", "FAIL"),
     ],
 )
-def test_decisions_lie_among_the_decisions(path: str, expected: str, checkout: Checkout) -> None:
+def test_decisions_lie_among_the_decisions(path, expected, checkout):
     names = ("ADR-0004-rke2-api-endpoint.md", "ADR-0005-cilium-first-addon.md")
     checkout.commit("Decide", **{f"{path}/{name}": "Accepted.\n" for name in names})
     seen = Checkouts(checkout.cluster(), Here()).docs()

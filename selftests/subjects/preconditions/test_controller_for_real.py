@@ -50,7 +50,7 @@ def reached(folder, asker, address="ansible_host", **top):
     ],
 )
 def test_variables_beside_the_file_by_real_ansible(
-    file, text, expected, words, tmp_path, monkeypatch
+    file, text, expected, words, *, tmp_path, monkeypatch
 ):
     monkeypatch.setenv("ANSIBLE_HOME", str(tmp_path / "home"))
     (tmp_path / file).parent.mkdir()

@@ -1,9 +1,6 @@
 """0.7: the playbooks' group variables have the inventory's facts."""
 
-from __future__ import annotations
-
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 import pytest
 from hypothesis import given
@@ -21,9 +18,6 @@ from selftests.subjects.damage import quick
 from selftests.subjects.preconditions.checkout_stand import Here, verdict
 from selftests.subjects.world import wetopi
 
-if TYPE_CHECKING:
-    from pathlib import Path
-
 NAMES = {fact: f"rke2_{fact}" for fact in GroupVars.FACTS}
 GOOD = """\
 # shared
@@ -40,7 +34,7 @@ empty:
 """
 
 
-def judged(folder: Path, text: str | None, names: dict[str, str] = NAMES) -> tuple[str, str]:
+def judged(folder, text, names=NAMES):
     if text is not None:
         (folder / "all.yml").write_text(text)
     cluster = replace(
@@ -50,7 +44,7 @@ def judged(folder: Path, text: str | None, names: dict[str, str] = NAMES) -> tup
     return verdict(lambda: variables_agree(seen.named(), cluster))
 
 
-def test_variables_that_agree(tmp_path: Path) -> None:
+def test_variables_that_agree(tmp_path):
     assert judged(tmp_path, GOOD) == ("PASS", "")
     assert judged(tmp_path, GOOD.replace("rke2_vip: 10.72.0.20", "rke2_vip: 10.72.0.20/23"))[0] == (
         "PASS"
@@ -76,7 +70,7 @@ def test_variables_that_agree(tmp_path: Path) -> None:
         ("rke2_pods: 10.64.0.0/14", "rke2_pods: 0123456789abcdef", "is no address"),
     ],
 )
-def test_variables_that_do_not(old: str, new: str, said: str, tmp_path: Path) -> None:
+def test_variables_that_do_not(old, new, said, tmp_path):
     assert old in GOOD
     found = judged(tmp_path, GOOD.replace(old, new))
     assert found[0] == "FAIL"
@@ -96,32 +90,32 @@ def test_variables_that_do_not(old: str, new: str, said: str, tmp_path: Path) ->
         (GOOD, "- rke2_vip\n", "not a table"),
     ],
 )
-def test_variables_that_cannot_be_read(old: str, new: str, said: str, tmp_path: Path) -> None:
+def test_variables_that_cannot_be_read(old, new, said, tmp_path):
     found = judged(tmp_path, GOOD.replace(old, new))
     assert found[0] == "UNKNOWN"
     assert said in found[1]
     assert "6231" not in found[1]
 
 
-def test_a_file_that_is_not_there_is_no_agreement(tmp_path: Path) -> None:
+def test_a_file_that_is_not_there_is_no_agreement(tmp_path):
     assert judged(tmp_path, None)[0] == "UNKNOWN"
 
 
-def test_a_known_difference_is_told_beside_what_is_not_known(tmp_path: Path) -> None:
+def test_a_known_difference_is_told_beside_what_is_not_known(tmp_path):
     text = GOOD.replace("rke2_vip: 10.72.0.20", "rke2_vip: 10.72.0.9").replace("rke2_pods", "pods")
     assert judged(tmp_path, text)[0] == "FAIL"
 
 
-def test_an_inventory_that_names_none_asks_nothing() -> None:
+def test_an_inventory_that_names_none_asks_nothing():
     cluster = wetopi()
     assert cluster.group_vars is None
-    assert GroupVariablesOf.named.requests(cluster) == []  # type: ignore[union-attr]
+    assert GroupVariablesOf.named.requests(cluster) == []
     assert variables_agree(GroupVariablesOf(cluster, Here()).named(), cluster) == ()
 
 
 @quick
 @given(st.text())
-def test_any_text_is_read_or_refused(text: str) -> None:
+def test_any_text_is_read_or_refused(text):
     for each in (text, f"a: {text}", f"a: [{text}"):
         try:
             parse_variables(each)
@@ -129,12 +123,12 @@ def test_any_text_is_read_or_refused(text: str) -> None:
             continue
 
 
-def test_a_deep_text_is_refused() -> None:
+def test_a_deep_text_is_refused():
     with pytest.raises(Misread):
         parse_variables("a: " + "[" * 5000)
 
 
-def test_what_was_not_compared_is_on_record() -> None:
+def test_what_was_not_compared_is_on_record():
     cluster = wetopi()
     nothing = compared(cluster)
     assert nothing["Ceph"] == "192.168.96.0/20"

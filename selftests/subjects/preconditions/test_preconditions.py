@@ -1,10 +1,7 @@
 """Phase 0: the cluster's facts, and the controller."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from ipaddress import ip_address, ip_network
-from typing import Any
 
 import pytest
 
@@ -19,7 +16,7 @@ from selftests.subjects.world import wetopi
 CLUSTER = wetopi()
 
 
-def test_the_facts_of_wetopi_agree() -> None:
+def test_the_facts_of_wetopi_agree():
     assert facts_agree(CLUSTER) == ()
 
 
@@ -35,7 +32,7 @@ def test_the_facts_of_wetopi_agree() -> None:
         ),
     ],
 )
-def test_facts_that_do_not_fit_together_are_named(change: dict[str, Any], said: str) -> None:
+def test_facts_that_do_not_fit_together_are_named(change, said):
     cluster = replace(CLUSTER, network=replace(CLUSTER.network, **change))
     assert said in "; ".join(facts_agree(cluster))
 
@@ -52,16 +49,14 @@ def test_facts_that_do_not_fit_together_are_named(change: dict[str, Any], said: 
         (Unknown("no answer"), "2.21.3", "UNKNOWN"),
     ],
 )
-def test_ansible_is_the_pinned_one(
-    version: str | Unknown | None, pinned: str | None, verdict: str
-) -> None:
+def test_ansible_is_the_pinned_one(version, pinned, verdict):
     request = HostCommand(CONTROLLER, "ansible-playbook --version", 5)
     seen = Controller(Tool("ansible-core", request, version), "rke-cp01")
     cluster = replace(CLUSTER, versions={"ansible-core": pinned} if pinned else {})
     assert judged(lambda: controller_ready(seen, cluster))[0] == verdict
 
 
-def test_without_a_way_to_the_first_control_plane_the_controller_is_not_ready() -> None:
+def test_without_a_way_to_the_first_control_plane_the_controller_is_not_ready():
     request = HostCommand(CONTROLLER, "ansible-playbook --version", 5)
     seen = Controller(Tool("ansible-core", request, "2.21.3"), Unknown("no way"))
     assert judged(lambda: controller_ready(seen, CLUSTER)) == ("UNKNOWN", "no way")

@@ -1,7 +1,5 @@
 """E.0: the infrastructure checkout on ops01."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest
@@ -33,7 +31,7 @@ AMBIGUOUS = (
 BEHIND = "neither d553643 nor a descendant"
 
 
-def unknown_commit(name: str, kind: str = "commit") -> Reply:
+def unknown_commit(name, kind="commit"):
     return Reply(rc=128, stderr=f"fatal: Not a valid {kind} name {name}\n")
 
 
@@ -75,14 +73,14 @@ def unknown_commit(name: str, kind: str = "commit") -> Reply:
         (HIDDEN, Reply("", "bash: grep: command not found\n", 127), "UNKNOWN", "tool missing"),
     ],
 )
-def test_checkout(command: str, reply: Reply, verdict: str, said: str) -> None:
+def test_checkout(command, reply, verdict, said):
     decided = provisioned(command, reply)
     assert decided.verdict == verdict, decided.text
     assert said in decided.text
 
 
 @pytest.mark.parametrize("shallow", ["true\n", "?\n"])
-def test_a_history_that_is_cut_off_proves_nothing(shallow: str) -> None:
+def test_a_history_that_is_cut_off_proves_nothing(shallow):
     world = installed()
     world.say(OPS, SHALLOW, Reply(shallow))
     world.say(OPS, CONTAINS, unknown_commit("d553643"))
@@ -90,7 +88,7 @@ def test_a_history_that_is_cut_off_proves_nothing(shallow: str) -> None:
 
 
 @pytest.mark.parametrize("command", [CONTAINS, REVIEWED])
-def test_no_in_a_history_that_is_cut_off_proves_nothing(command: str) -> None:
+def test_no_in_a_history_that_is_cut_off_proves_nothing(command):
     world = installed()
     world.say(OPS, SHALLOW, Reply("true\n"))
     assert decide(world, "E.0").verdict == "PASS"
@@ -100,14 +98,14 @@ def test_no_in_a_history_that_is_cut_off_proves_nothing(command: str) -> None:
     assert "fetch --unshallow" in decided.text
 
 
-def test_changes_are_known_whatever_is_hidden() -> None:
+def test_changes_are_known_whatever_is_hidden():
     world = installed()
     world.say(OPS, CHANGES, Reply(" M ansible/x.yml\n"))
     world.say(OPS, HIDDEN, Reply(silent="ops01: no answer within 15 s"))
     assert decide(world, "E.0").verdict == "FAIL"
 
 
-def test_many_changes_are_told_in_part() -> None:
+def test_many_changes_are_told_in_part():
     decided = provisioned(CHANGES, Reply("".join(f"?? file{n}\n" for n in range(20))))
     assert "file4" in decided.text
     assert "file5" not in decided.text
@@ -118,7 +116,7 @@ def test_without_a_commit_in_the_inventory_the_key_is_named():
     world = installed()
     world.cluster = replace(world.cluster, commits={})
     for command in (NAMED, CONTAINS):
-        world.say(OPS, command.replace("d553643", "HEAD"), world.replies.pop((OPS, command)))
+        world.say(OPS, command.replace("d553643", "HEAD"), *world.replies.pop((OPS, command)))
     decided = decide(world, "E.0")
     assert (decided.verdict, "commits: {infrastructure" in decided.text) == ("UNKNOWN", True)
     world.say(OPS, CHANGES, Reply(" M ansible/x.yml\n"))

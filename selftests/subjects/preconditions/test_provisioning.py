@@ -1,13 +1,11 @@
 """E.0: what ops01 has, and what must not be left anywhere."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest
 
 from rke2_acceptance.asking.requests import CONTROLLER
-from selftests.subjects.deciding import Decided, decide
+from selftests.subjects.deciding import decide
 from selftests.subjects.installed import (
     ANSIBLE,
     CILIUM,
@@ -30,7 +28,7 @@ NOT_THERE = "bash: line 1: {}: No such file or directory\n"
 LOCALE = "bash: warning: setlocale: LC_ALL: cannot change locale (es_ES.UTF-8)\n"
 
 
-def provisioned(command: str, reply: Reply, host: str = OPS) -> Decided:
+def provisioned(command, reply, host=OPS):
     world = installed()
     assert (host, command) in world.replies
     world.say(host, command, reply)
@@ -69,14 +67,14 @@ def provisioned(command: str, reply: Reply, host: str = OPS) -> Decided:
         (HUBBLE, Reply("hubble 0.13.6 compiled with go1.21 on linux/amd64\n"), "PASS", ""),
     ],
 )  # fmt: skip
-def test_programs(command: str, reply: Reply, verdict: str, said: str) -> None:
+def test_programs(command, reply, verdict, said):
     decided = provisioned(command, reply)
     assert decided.verdict == verdict, decided.text
     assert said in decided.text
 
 
 @pytest.mark.parametrize("version", ["v2.17.0", "v4.0.1"])
-def test_helm_is_v3_whatever_is_pinned(version: str) -> None:
+def test_helm_is_v3_whatever_is_pinned(version):
     world = installed()
     world.cluster = replace(world.cluster, versions={})
     world.say(OPS, HELM, Reply(f"{version}+gabc\n"))
@@ -97,7 +95,7 @@ def test_helm_is_v3_whatever_is_pinned(version: str) -> None:
         (Reply(rc=1, stderr="stat: cannot statx 'x': Permission denied\n"), "UNKNOWN", "denied"),
     ],
 )  # fmt: skip
-def test_rendered_inventory(reply: Reply, verdict: str, said: str) -> None:
+def test_rendered_inventory(reply, verdict, said):
     decided = provisioned(STAT_HOSTS, reply)
     assert decided.verdict == verdict, decided.text
     assert said in decided.text
@@ -115,7 +113,7 @@ def test_rendered_inventory(reply: Reply, verdict: str, said: str) -> None:
          "not compared"),
     ],
 )  # fmt: skip
-def test_how_the_inventory_got_there_is_recorded(there: Reply, own: Reply, how: str) -> None:
+def test_how_the_inventory_got_there_is_recorded(there, own, how):
     world = installed()
     world.say(OPS, SUM_HOSTS, there)
     world.say(CONTROLLER, own_digest(), own)
@@ -139,7 +137,7 @@ def test_how_the_inventory_got_there_is_recorded(there: Reply, own: Reply, how: 
         (Reply(silent="no answer"), "UNKNOWN", "no answer"),
     ],
 )  # fmt: skip
-def test_leftovers(host: str, reply: Reply, verdict: str, said: str) -> None:
+def test_leftovers(host, reply, verdict, said):
     decided = provisioned(FIND, reply, host)
     assert decided.verdict == verdict, decided.text
     assert said in decided.text

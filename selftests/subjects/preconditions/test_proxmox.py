@@ -1,11 +1,8 @@
 """What `qm` and the first control plane tell: forms as Proxmox VE's source prints them."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
 
 import pytest
 from hypothesis import given
@@ -18,11 +15,6 @@ from rke2_acceptance.subjects.preconditions.first_start import FOLDER, parse_bor
 from rke2_acceptance.subjects.preconditions.proxmox import Detail, Proxmox, parse_detail, parse_tree
 from selftests.subjects.damage import quick
 from selftests.subjects.world import wetopi
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from rke2_acceptance.asking.requests import Answer, Request
 
 AT = datetime(2026, 8, 30, 12, 0, tzinfo=UTC)
 TREE = """\
@@ -47,15 +39,15 @@ CLUSTER = replace(wetopi(), proxmox=PROXMOX)
 class Answers:
     """Answers each command by the first of these whose key is in it."""
 
-    def __init__(self, **by_words: tuple[bytes, bytes, int]) -> None:
+    def __init__(self, **by_words):
         self.by_words = by_words
 
-    def ask(self, requests: Sequence[Request]) -> Mapping[Request, Answer]:
+    def ask(self, requests):
         return {request: self._answer(request) for request in requests}
 
     refresh = ask
 
-    def _answer(self, request: Request) -> Answer:
+    def _answer(self, request):
         assert isinstance(request, HostCommand)
         for words, (stdout, stderr, rc) in self.by_words.items():
             if words in request.command:
@@ -63,7 +55,7 @@ class Answers:
         return Silence(request, f"{request.host} is silent", AT, 1.0)
 
 
-def test_the_tree_is_read_by_its_names() -> None:
+def test_the_tree_is_read_by_its_names():
     assert parse_tree(TREE) == ("golden", "pre-rke2-apply")
     assert parse_tree("`-> current                       You are here!\n") == ()
     assert parse_tree(BRANCHED) == (
@@ -89,14 +81,14 @@ def test_the_tree_is_read_by_its_names() -> None:
         TREE.replace("  `-> current  ", "  `-> current 2026-08-29 23:59:59"),
     ],
 )
-def test_what_is_no_whole_tree_is_not_read(text: str) -> None:
+def test_what_is_no_whole_tree_is_not_read(text):
     with pytest.raises(Misread):
         parse_tree(text)
 
 
 @quick
 @given(st.text())
-def test_any_description_is_only_a_description(text: str) -> None:
+def test_any_description_is_only_a_description(text):
     line = text.split("\n", maxsplit=1)[0]
     tree = TREE.replace("before phase B", line)
     assert parse_tree(tree) == ("golden", "pre-rke2-apply")
@@ -104,7 +96,7 @@ def test_any_description_is_only_a_description(text: str) -> None:
 
 @quick
 @given(st.text(alphabet="`-> prekcunt0129:\n", max_size=80))
-def test_any_text_is_read_or_refused(text: str) -> None:
+def test_any_text_is_read_or_refused(text):
     for parse in (parse_tree, parse_detail, parse_born, parse_created):
         try:
             parse(text)
@@ -112,7 +104,7 @@ def test_any_text_is_read_or_refused(text: str) -> None:
             continue
 
 
-def test_the_detail_is_a_time_and_what_is_amiss() -> None:
+def test_the_detail_is_a_time_and_what_is_amiss():
     taken = datetime(2026, 8, 29, 22, 0, tzinfo=UTC)
     seconds = int(taken.timestamp())
     assert parse_detail(f"snaptime: {seconds}\n") == Detail(taken, "")
@@ -122,31 +114,31 @@ def test_the_detail_is_a_time_and_what_is_amiss() -> None:
             parse_detail(text)
 
 
-def test_the_folder_knows_when_it_was_made() -> None:
+def test_the_folder_knows_when_it_was_made():
     assert parse_born("1756512000 directory\n") == datetime(2025, 8, 30, tzinfo=UTC)
     for text in ("0 directory\n", "- directory\n", "1756512000 regular file\n", ""):
         with pytest.raises(Misread):
             parse_born(text)
 
 
-def test_root_needs_no_sudo_and_each_host_is_asked_once_for_its_time() -> None:
-    asked = [(each.host, each.command) for each in Proxmox.snapshots.requests(CLUSTER)]  # type: ignore[union-attr]
+def test_root_needs_no_sudo_and_each_host_is_asked_once_for_its_time():
+    asked = [(each.host, each.command) for each in Proxmox.snapshots.requests(CLUSTER)]
     assert ("ns3243421", "qm listsnapshot 8011") in asked
     assert ("ns3243421", "qm listsnapshot 8031") in asked
     assert ("ns3226939", "sudo -n qm listsnapshot 8012") in asked
     assert len(asked) == len(set(asked))
     assert {host for host, _ in asked} == {"ns3243421", "ns3226939", "rke-cp01"}
-    assert not any(each.stdin or each.secret for each in Proxmox.snapshots.requests(CLUSTER))  # type: ignore[union-attr]
+    assert not any(each.stdin or each.secret for each in Proxmox.snapshots.requests(CLUSTER))
 
 
-def test_nothing_is_asked_without_access() -> None:
+def test_nothing_is_asked_without_access():
     nobody = replace(CLUSTER, proxmox=())
     assert Proxmox.snapshots.requests(nobody) == []
     seen = Proxmox(nobody, Answers()).snapshots()
     assert (seen.vms, seen.first_start) == ((), None)
 
 
-def good() -> dict[str, tuple[bytes, bytes, int]]:
+def good():
     return {
         "listsnapshot": (TREE.encode(), b"", 0),
         "qm config": (b"snaptime: 1788048000\n", b"", 0),
@@ -155,7 +147,7 @@ def good() -> dict[str, tuple[bytes, bytes, int]]:
     }
 
 
-def test_a_silent_node_hides_no_other() -> None:
+def test_a_silent_node_hides_no_other():
     seen = Proxmox(CLUSTER, Answers(**good())).snapshots()
     assert [each.machine for each in seen.vms] == ["rke-cp01", "rke-cp02", "wetopi-natgw01"]
     assert all(each.names == ("golden", "pre-rke2-apply") for each in seen.vms)
@@ -164,7 +156,7 @@ def test_a_silent_node_hides_no_other() -> None:
     assert isinstance(seen.first_start.cluster, Unknown)
 
 
-def test_a_description_in_another_encoding_is_no_reason_to_know_nothing() -> None:
+def test_a_description_in_another_encoding_is_no_reason_to_know_nothing():
     latin = TREE.replace("before", "avant\xe9").encode("latin-1")
     seen = Proxmox(CLUSTER, Answers(**good() | {"listsnapshot": (latin, b"", 0)})).snapshots()
     assert seen.vms[0].names == ("golden", "pre-rke2-apply")
@@ -183,9 +175,7 @@ def test_a_description_in_another_encoding_is_no_reason_to_know_nothing() -> Non
         ((b"", b"", 0), "cannot be read"),
     ],
 )
-def test_an_error_is_never_the_absence_of_a_snapshot(
-    answer: tuple[bytes, bytes, int], why: str
-) -> None:
+def test_an_error_is_never_the_absence_of_a_snapshot(answer, why):
     seen = Proxmox(CLUSTER, Answers(**good() | {"listsnapshot": answer})).snapshots()
     assert isinstance(seen.vms[0].names, Unknown)
     assert why in seen.vms[0].names.reason
@@ -207,9 +197,7 @@ UNIT = (
         ("activating", "", False),
     ],
 )
-def test_no_folder_means_no_start_only_if_the_unit_agrees(
-    active: str, started: str, known: bool
-) -> None:
+def test_no_folder_means_no_start_only_if_the_unit_agrees(active, started, known):
     unit = UNIT.format(load="loaded", active=active, started=started).encode()
     first = {FOLDER: (b"", ABSENT, 1), "systemctl": (unit, b"", 0)}
     seen = Proxmox(CLUSTER, Answers(**good() | first)).snapshots().first_start
@@ -221,7 +209,7 @@ def test_no_folder_means_no_start_only_if_the_unit_agrees(
         assert "who removed it" in seen.folder.reason
 
 
-def test_the_cluster_knows_its_first_namespace() -> None:
+def test_the_cluster_knows_its_first_namespace():
     uid = "8d7c0b1e-1111-4222-8333-444455556666"
     made = {"name": "kube-system", "uid": uid, "creationTimestamp": "2026-08-30T01:02:03Z"}
     item = json.dumps({"kind": "Namespace", "metadata": made})

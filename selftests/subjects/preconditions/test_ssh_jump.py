@@ -1,7 +1,5 @@
 """Where SSH arguments jump first, as OpenSSH reads them: the first of two settings counts."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -33,7 +31,7 @@ FORWARD = "ssh -i /opt/key -o IdentitiesOnly=yes -W %h:%p ubuntu@192.0.2.1"
         "-o ProxyJump=ubuntu@192.0.2.1 -o ProxyCommand=none",
     ],
 )
-def test_one_hop(arguments: str) -> None:
+def test_one_hop(arguments):
     assert hop_of(arguments) == OPS
 
 
@@ -49,7 +47,7 @@ def test_one_hop(arguments: str) -> None:
         "-o ProxyCommand='ssh -W %h:%p ssh://ubuntu@192.0.2.1:2222 -p 22'",
     ],
 )
-def test_a_hop_with_a_port(arguments: str) -> None:
+def test_a_hop_with_a_port(arguments):
     assert hop_of(arguments) == Hop("ubuntu", "192.0.2.1", 2222)
 
 
@@ -83,7 +81,7 @@ def test_a_hop_with_a_port(arguments: str) -> None:
         ("-o ProxyCommand='sh -c \"ssh -W %h:%p ubuntu@192.0.2.1\"'", "not ssh -W"),
     ],
 )
-def test_no_hop_or_another_one(arguments: str, why: str) -> None:
+def test_no_hop_or_another_one(arguments, why):
     with pytest.raises(NoHop, match=why):
         hop_of(arguments)
 
@@ -97,11 +95,11 @@ def test_no_hop_or_another_one(arguments: str, why: str) -> None:
         "ssh -W %h:%p root@192.0.2.1 -l ubuntu",
     ],
 )
-def test_of_two_users_the_first_counts(command: str) -> None:
+def test_of_two_users_the_first_counts(command):
     assert hop_of(f"-o ProxyCommand='{command}'") == Hop("root", "192.0.2.1", None)
 
 
-def test_another_hop_is_another_hop() -> None:
+def test_another_hop_is_another_hop():
     assert hop_of("-o ProxyJump=root@203.0.113.9 -J ubuntu@192.0.2.1") == Hop(
         "root", "203.0.113.9", None
     )
@@ -109,7 +107,7 @@ def test_another_hop_is_another_hop() -> None:
 
 @quick
 @given(st.text(alphabet="-oJiWlp =ssh%:@,'\"\\u0/. ProxyJmCand", max_size=60))
-def test_any_arguments_are_read_or_refused(arguments: str) -> None:
+def test_any_arguments_are_read_or_refused(arguments):
     for text in (arguments, f"-o ProxyCommand={arguments}", f"-o ProxyCommand='ssh {arguments}'"):
         try:
             hop_of(text)

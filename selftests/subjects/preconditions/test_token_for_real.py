@@ -1,33 +1,23 @@
 """0.4 against real Git and a real shell: what spoils a token, and where Git had it."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 
 from rke2_acceptance.subjects.preconditions.token_file import TokenFiles, token_private
 from selftests.subjects.preconditions.checkout_stand import Checkout, Here, clone, made, verdict
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
-
-    from rke2_acceptance.inventory.cluster import Cluster
-
 TOKEN = b"0123456789abcdef0123456789ABCDEF\n"
 
 
-def private(cluster: Cluster) -> tuple[str, str]:
+def private(cluster):
     return verdict(lambda: token_private(TokenFiles(cluster, Here()).seen()))
 
 
 @pytest.fixture
-def checkout(tmp_path: Path) -> Checkout:
+def checkout(tmp_path):
     return made(tmp_path / "infrastructure")
 
 
-def with_token(checkout: Checkout, content: bytes = TOKEN, mode: int = 0o600) -> Path:
+def with_token(checkout, content=TOKEN, mode=0o600):
     path = checkout.path / "node-token"
     path.write_bytes(content)
     path.chmod(mode)
@@ -35,7 +25,7 @@ def with_token(checkout: Checkout, content: bytes = TOKEN, mode: int = 0o600) ->
 
 
 @pytest.mark.parametrize("content", [TOKEN, TOKEN[:-1], TOKEN.lower(), TOKEN.upper()])
-def test_a_private_token_is_good(content: bytes, checkout: Checkout) -> None:
+def test_a_private_token_is_good(content, checkout):
     path = with_token(checkout, content)
     assert private(checkout.cluster(node_token=path)) == ("PASS", "")
     around = checkout.path / "ansible" / ".." / "node-token"
@@ -63,7 +53,7 @@ def test_a_private_token_is_good(content: bytes, checkout: Checkout) -> None:
         TOKEN.replace(b"f", b"g"),
     ],
 )
-def test_nothing_but_32_hex_characters_is_a_token(content: bytes, checkout: Checkout) -> None:
+def test_nothing_but_32_hex_characters_is_a_token(content, checkout):
     said = private(checkout.cluster(node_token=with_token(checkout, content)))
     assert said[0] == "FAIL"
     assert "of 32 hex characters" in said[1]
@@ -72,26 +62,26 @@ def test_nothing_but_32_hex_characters_is_a_token(content: bytes, checkout: Chec
 
 
 @pytest.mark.parametrize("mode", [0o640, 0o604, 0o400, 0o700, 0o4600])
-def test_any_other_mode_is_wrong(mode: int, checkout: Checkout) -> None:
+def test_any_other_mode_is_wrong(mode, checkout):
     said = private(checkout.cluster(node_token=with_token(checkout, mode=mode)))
     assert said[0] == "FAIL"
 
 
-def test_a_link_to_a_token_is_none(checkout: Checkout) -> None:
+def test_a_link_to_a_token_is_none(checkout):
     path = with_token(checkout)
     real = path.rename(checkout.path.with_name("real"))
     path.symlink_to(real)
     assert "symbolic link" in private(checkout.cluster(node_token=path))[1]
 
 
-def test_a_token_outside_the_checkout_is_not_the_playbooks(checkout: Checkout) -> None:
+def test_a_token_outside_the_checkout_is_not_the_playbooks(checkout):
     real = with_token(checkout).rename(checkout.path.with_name("real"))
     said = private(checkout.cluster(node_token=real))
     assert said[0] == "UNKNOWN"
     assert "outside repository" in said[1]
 
 
-def taken_back_before_the_merge(checkout: Checkout) -> None:
+def taken_back_before_the_merge(checkout):
     checkout.git("checkout", "-q", "-b", "side")
     checkout.git("add", "-f", "node-token")
     checkout.git("commit", "-q", "-m", "Oops")
@@ -103,24 +93,24 @@ def taken_back_before_the_merge(checkout: Checkout) -> None:
     checkout.git("branch", "-q", "-D", "side")
 
 
-def in_the_index(checkout: Checkout) -> None:
+def in_the_index(checkout):
     checkout.git("add", "-f", "node-token")
 
 
-def stashed(checkout: Checkout) -> None:
+def stashed(checkout):
     checkout.git("add", "-f", "node-token")
     checkout.git("stash", "-q")
     with_token(checkout)
 
 
-def committed_by_another_name(checkout: Checkout) -> None:
+def committed_by_another_name(checkout):
     checkout.write("old-token", (checkout.path / "node-token").read_text())
     checkout.commit("Oops")
     (checkout.path / "old-token").unlink()
     checkout.commit("Take it back")
 
 
-def taken_back_behind_a_graft(checkout: Checkout) -> None:
+def taken_back_behind_a_graft(checkout):
     begin = checkout.commits[-1]
     checkout.git("add", "-f", "node-token")
     checkout.commit("Oops")
@@ -135,9 +125,7 @@ def taken_back_behind_a_graft(checkout: Checkout) -> None:
         *(committed_by_another_name, taken_back_behind_a_graft),
     ],
 )
-def test_a_token_that_git_ever_had_is_exposed(
-    state: Callable[[Checkout], None], checkout: Checkout
-) -> None:
+def test_a_token_that_git_ever_had_is_exposed(state, checkout):
     path = with_token(checkout)
     state(checkout)
     said = private(checkout.cluster(node_token=path))
@@ -145,7 +133,7 @@ def test_a_token_that_git_ever_had_is_exposed(
     assert "treat the token as exposed" in said[1]
 
 
-def test_a_folder_named_like_a_pattern_hides_no_token(tmp_path: Path) -> None:
+def test_a_folder_named_like_a_pattern_hides_no_token(tmp_path):
     checkout = made(tmp_path / "[infra]*")
     path = with_token(checkout)
     assert private(checkout.cluster(node_token=path)) == ("PASS", "")
@@ -153,7 +141,7 @@ def test_a_folder_named_like_a_pattern_hides_no_token(tmp_path: Path) -> None:
     assert private(checkout.cluster(node_token=path))[0] == "FAIL"
 
 
-def test_a_history_that_is_cut_off_proves_no_token_private(checkout: Checkout) -> None:
+def test_a_history_that_is_cut_off_proves_no_token_private(checkout):
     found = clone(checkout, "--depth", "1")
     said = private(found.cluster(node_token=with_token(found)))
     assert said[0] == "UNKNOWN"

@@ -1,17 +1,14 @@
 """W-1: what a drain takes, how it ended, what it left, and what came back elsewhere."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from rke2_acceptance.asking.kube.nodes import parse_nodes
-from rke2_acceptance.asking.kube.pod import Owner, Pod
+from rke2_acceptance.asking.kube.pod import Owner
 from rke2_acceptance.asking.kube.pods import parse_pods
 from rke2_acceptance.drills.units import Transient
 from rke2_acceptance.inventory.cluster import Label, Taint
@@ -32,17 +29,12 @@ from selftests.subjects.captured import like
 from selftests.subjects.texts import items, node_object, pod_object
 from selftests.subjects.world import wetopi
 
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.asking.kube.nodes import RegisteredNode
-
 NODE = wetopi().node("rke-platform01")
 UNIT = "rke2-drill-x-W-1-1"
 SET, DEPLOYMENT = Owner("ReplicaSet", "web-7d876db474", "rs"), Owner("Deployment", "web", "d")
 
 
-def pod(name: str, *, controller: Owner | None = SET, on: str = NODE.name, **changes: Any) -> Pod:
+def pod(name, *, controller=SET, on=NODE.name, **changes):
     (found,) = parse_pods(items([pod_object(name, on, "default")])).pods
     return replace(found, uid=f"{name}-{on}", controller=controller, **changes)
 
@@ -54,21 +46,21 @@ BARE = pod("bare", controller=None)
 WEB = pod("web-a", scratch=("tmp", "cache"))
 
 
-def test_a_drain_evicts_neither_daemons_nor_mirrors_nor_what_has_finished() -> None:
+def test_a_drain_evicts_neither_daemons_nor_mirrors_nor_what_has_finished():
     assert evictable([DAEMON, MIRROR, DONE, BARE, WEB]) == (BARE, WEB)
 
 
-def test_what_is_lost_with_a_pod_is_told() -> None:
+def test_what_is_lost_with_a_pod_is_told():
     assert with_scratch([DAEMON, WEB, BARE]) == ["default/web-a (tmp, cache)"]
 
 
-def test_a_pod_that_nobody_would_make_again_forbids_the_drill() -> None:
+def test_a_pod_that_nobody_would_make_again_forbids_the_drill():
     assert managed([DAEMON, MIRROR, DONE, WEB], NODE) == ()
     (finding,) = managed([BARE, WEB, pod("b2", controller=None)], NODE)
     assert "without a controller: default/bare, default/b2;" in finding
 
 
-def test_an_evicted_pod_is_gone_only_by_its_uid() -> None:
+def test_an_evicted_pod_is_gone_only_by_its_uid():
     assert emptied([DAEMON, MIRROR, DONE], [WEB], NODE) == ()
     assert emptied([replace(WEB, phase="Failed")], [WEB], NODE) == ()
     (finding,) = emptied([DAEMON, replace(WEB, deleting=True)], [WEB], NODE)
@@ -77,9 +69,7 @@ def test_an_evicted_pod_is_gone_only_by_its_uid() -> None:
     assert finding.startswith("rke-platform01 took pods while it was drained: default/web-a")
 
 
-def keeps(
-    kind: str = "Deployment", uid: str = "d", wanted: int = 2, ready: int = 2, **more: Any
-) -> Controller:
+def keeps(kind="Deployment", uid="d", wanted=2, ready=2, **more):
     told = {"counted": True, "controller": None} | more
     return Controller(kind, "default", "web", uid, wanted, ready, **told)
 
@@ -87,14 +77,14 @@ def keeps(
 REPLICA_SET = keeps("ReplicaSet", "rs", controller=DEPLOYMENT)
 
 
-def back(*controllers: Controller, pods: Sequence[Pod], evicted: Sequence[Pod] = (WEB,)) -> Any:
+def back(*controllers, pods, evicted=(WEB,)):
     return replicas(evicted, [REPLICA_SET, *controllers], pods, NODE)
 
 
 THERE = [pod(f"web-{name}", on="rke-platform02") for name in "bc"]
 
 
-def test_a_controller_is_back_when_its_count_and_its_pods_say_so() -> None:
+def test_a_controller_is_back_when_its_count_and_its_pods_say_so():
     assert back(keeps(), pods=THERE) == ()
     for controller, pods in (
         (keeps(ready=1), THERE),
@@ -109,7 +99,7 @@ def test_a_controller_is_back_when_its_count_and_its_pods_say_so() -> None:
     assert "has not counted its replicas" in finding
 
 
-def test_a_stateful_set_is_asked_itself_and_a_job_not_at_all() -> None:
+def test_a_stateful_set_is_asked_itself_and_a_job_not_at_all():
     mine = pod("db-0", controller=Owner("StatefulSet", "db", "s"))
     there = pod("db-0", controller=mine.controller, on="rke-platform03")
     database = keeps("StatefulSet", "s", wanted=1, ready=1)
@@ -119,30 +109,30 @@ def test_a_stateful_set_is_asked_itself_and_a_job_not_at_all() -> None:
 
 
 @pytest.mark.parametrize("owner", [Owner("StrimziPodSet", "kafka", "k"), DEPLOYMENT])
-def test_of_a_controller_that_cannot_be_counted_nothing_is_said(owner: Owner) -> None:
+def test_of_a_controller_that_cannot_be_counted_nothing_is_said(owner):
     with pytest.raises(Undecided, match=f"{owner.kind}` {owner.name}`|{owner.kind} {owner.name}"):
         back(pods=THERE, evicted=[pod("x", controller=owner)])
 
 
-def test_a_replica_set_whose_deployment_is_gone_is_undecided() -> None:
+def test_a_replica_set_whose_deployment_is_gone_is_undecided():
     with pytest.raises(Undecided, match="Deployment web"):
         back(pods=THERE)
 
 
-def test_what_is_incomplete_before_a_drain_cannot_come_back_by_it() -> None:
+def test_what_is_incomplete_before_a_drain_cannot_come_back_by_it():
     assert complete([WEB, DAEMON], [REPLICA_SET, keeps()]) == ()
     with pytest.raises(Undecided, match="has 1 of 2 replicas ready before the drain"):
         complete([WEB], [REPLICA_SET, keeps(ready=1)])
 
 
-def run(lines: str, *, active: str = "failed", result: str = "exit-code", status: int = 1) -> Any:
+def run(lines, *, active="failed", result="exit-code", status=1):
     load = "not-found" if active == "gone" else "loaded"
     result = "success" if active == "activating" else result
     unit = Transient(f"{UNIT}.service", load, active, "x", result, status)
     return DrainRun("rke-cp01", unit, tuple(lines.splitlines()))
 
 
-def captured(command: str) -> str:
+def captured(command):
     capture = like("kube-1.36.3.out", command)[-1]
     return capture.stdout + capture.stderr
 
@@ -154,12 +144,12 @@ ALL_OF_WEB = (Expression("app", "In", ("web",)),)
 BUDGET = Budget("default", "web", ALL_OF_WEB, allowed=0, healthy=4, desired=4, expected=4)
 
 
-def test_a_drain_that_ended_well() -> None:
+def test_a_drain_that_ended_well():
     well = run(captured("drain rke-platform01 "), active="active", result="success", status=0)
     assert drained(well, NODE, [], [BUDGET]) == ()
 
 
-def test_pod_and_budget_of_a_drain_that_hung_are_named() -> None:
+def test_pod_and_budget_of_a_drain_that_hung_are_named():
     told, how = drained(run(HELD), NODE, WEBS, [BUDGET])
     assert told.rows == (
         (
@@ -172,7 +162,7 @@ def test_pod_and_budget_of_a_drain_that_hung_are_named() -> None:
     assert "global timeout reached: 8s" in how
 
 
-def test_one_that_has_not_ended_is_told_by_what_it_said_so_far() -> None:
+def test_one_that_has_not_ended_is_told_by_what_it_said_so_far():
     told, how = drained(run(HELD, active="activating"), NODE, WEBS[:1], [BUDGET])
     assert "default/web-7d876db474-xnch4" in told.rows
     assert "has not ended within its limit" in how
@@ -188,12 +178,12 @@ def test_one_that_has_not_ended_is_told_by_what_it_said_so_far() -> None:
         ([BUDGET, replace(BUDGET, name="b2", selects=())], "several PodDisruptionBudgets"),
     ],
 )
-def test_budgets_that_do_not_explain_it(budgets: list[Budget], says: str) -> None:
+def test_budgets_that_do_not_explain_it(budgets, says):
     told, _ = drained(run(HELD), NODE, WEBS[:1], budgets)
     assert says in told
 
 
-def test_a_drain_that_ends_at_once_as_two_budgets_speak_of_a_pod() -> None:
+def test_a_drain_that_ends_at_once_as_two_budgets_speak_of_a_pod():
     error = (
         'error when evicting pods/"web-a" -n "default": This pod has more than one '
         "PodDisruptionBudget, which the eviction subresource does not support."
@@ -206,12 +196,12 @@ def test_a_drain_that_ends_at_once_as_two_budgets_speak_of_a_pod() -> None:
     assert "exit status 1" in how
 
 
-def test_a_pod_that_left_after_all_is_not_blamed() -> None:
+def test_a_pod_that_left_after_all_is_not_blamed():
     (how,) = drained(run(HELD), NODE, [], [BUDGET])
     assert "exit status 1" in how
 
 
-def test_a_bare_pod_that_kubectl_refuses_is_named() -> None:
+def test_a_bare_pod_that_kubectl_refuses_is_named():
     refused = captured("drain rke-platform01 ").replace("evicted", "")
     capture = next(
         each for each in like("kube-1.36.3.out", "drain") if "no controller" in each.stderr
@@ -233,26 +223,26 @@ def test_a_bare_pod_that_kubectl_refuses_is_named() -> None:
         (HELD, {"active": "gone"}),
     ],
 )
-def test_what_is_not_the_node_s_fault_decides_nothing(said: str, changes: dict[str, Any]) -> None:
+def test_what_is_not_the_node_s_fault_decides_nothing(said, changes):
     with pytest.raises(Undecided):
         drained(run(said, **changes), NODE, WEBS, [BUDGET])
 
 
-def seen(**spec: Any) -> RegisteredNode | None:
+def seen(**spec):
     return parse_nodes(items([node_object(NODE.name, **spec)])).node(NODE.name)
 
 
 TAINT = {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}
 
 
-def test_a_cordon_is_the_flag_and_the_taint() -> None:
+def test_a_cordon_is_the_flag_and_the_taint():
     assert cordoned(seen(unschedulable=True, taints=[TAINT]), NODE) == ()
     assert cordoned(seen(unschedulable=True), NODE) != ()
     assert cordoned(seen(taints=[TAINT]), NODE) != ()
     assert cordoned(None, NODE) != ()
 
 
-def test_a_node_takes_pods_without_flag_and_taints() -> None:
+def test_a_node_takes_pods_without_flag_and_taints():
     assert schedulable(seen(), NODE) == ()
     assert schedulable(seen(taints=[{"key": "a", "effect": "PreferNoSchedule"}]), NODE) == ()
     assert "cordoned" in schedulable(seen(unschedulable=True), NODE)[0]
@@ -261,7 +251,7 @@ def test_a_node_takes_pods_without_flag_and_taints() -> None:
 
 
 @given(st.text(max_size=80), st.sampled_from(["failed", "activating", "active"]))
-def test_whatever_kubectl_says_is_judged(said: str, active: str) -> None:
+def test_whatever_kubectl_says_is_judged(said, active):
     try:
         findings = drained(run(f"{HELD}\n{said}", active=active), NODE, WEBS, [BUDGET])
     except Undecided:
@@ -269,7 +259,7 @@ def test_whatever_kubectl_says_is_judged(said: str, active: str) -> None:
     assert all("\n" not in each and len(each) < 1500 for each in findings)
 
 
-def test_taints_are_compared_by_effect() -> None:
+def test_taints_are_compared_by_effect():
     node = replace(seen() or pytest.fail("no node"), taints=(Taint("k\x1b", "", "NoExecute"),))
     (finding,) = schedulable(node, NODE)
     assert "\x1b" not in finding

@@ -1,9 +1,6 @@
 """What a drain is told by: its unit and journal, budgets, and controllers."""
 
-from __future__ import annotations
-
 from dataclasses import replace
-from typing import Any
 
 import pytest
 
@@ -28,7 +25,7 @@ POD = replace(
 )
 
 
-def test_unit_and_own_lines_of_a_drain_are_read() -> None:
+def test_unit_and_own_lines_of_a_drain_are_read():
     world = drilled()
     state = shown(
         f"{UNIT}.service", "loaded", "active", "exited", Result="success", ExecMainStatus="0"
@@ -54,7 +51,7 @@ def test_unit_and_own_lines_of_a_drain_are_read() -> None:
         Drains(world.cluster, world).of(world.cluster.node("rke-cp01"), UNIT)
 
 
-def budgets(selector: Any = None, **status: int) -> str:
+def budgets(selector=None, **status):
     spec = {} if selector is None else {"selector": selector}
     metadata = {"name": "web", "namespace": "default"}
     return items([{"metadata": metadata, "spec": spec, "status": status}])
@@ -74,14 +71,14 @@ def budgets(selector: Any = None, **status: int) -> str:
         ({"matchExpressions": [{"key": "app", "operator": "DoesNotExist"}]}, False),
     ],
 )
-def test_which_pods_a_budget_speaks_of(selector: Any, covers: bool) -> None:
+def test_which_pods_a_budget_speaks_of(selector, covers):
     (budget,) = parse_budgets(budgets(selector, disruptionsAllowed=1, currentHealthy=3))
     assert budget.covers(POD) is covers
     assert not budget.covers(replace(POD, namespace="other"))
     assert (budget.allowed, budget.healthy) == (1, 3)
 
 
-def test_an_operator_that_kubernetes_does_not_know_is_refused() -> None:
+def test_an_operator_that_kubernetes_does_not_know_is_refused():
     with pytest.raises(Misread):
         parse_budgets(budgets({"matchExpressions": [{"key": "a", "operator": "Gt"}]}))
 
@@ -105,7 +102,7 @@ CONTROLLERS = items(
 )
 
 
-def test_a_controller_s_own_count() -> None:
+def test_a_controller_s_own_count():
     (found,) = parse_controllers(CONTROLLERS, "ReplicaSet")
     assert (found.wanted, found.ready, found.counted) == (2, 0, False)
     assert found.controller == Owner("Deployment", "web", "d")
@@ -114,10 +111,10 @@ def test_a_controller_s_own_count() -> None:
         parse_controllers(named, "ReplicaSet")
 
 
-def test_controller_and_scratch_volumes_of_a_pod() -> None:
+def test_controller_and_scratch_volumes_of_a_pod():
     item = pod_object("a", "n", spec={"volumes": [{"name": "t", "emptyDir": {}}, {"name": "s"}]})
     owners = [{"kind": "A", "name": "a", "uid": "1"}]
-    owners.append({"kind": "B", "name": "b", "uid": "2", "controller": True})  # type: ignore[dict-item]
+    owners.append({"kind": "B", "name": "b", "uid": "2", "controller": True})
     item["metadata"]["ownerReferences"] = owners
     (pod,) = parse_pods(items([item])).pods
     assert (pod.controller, pod.scratch) == (Owner("B", "b", "2"), ("t",))

@@ -1,9 +1,6 @@
 """W-2: whether a machine was really rebooted, and what of it is as before."""
 
-from __future__ import annotations
-
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
 
 import pytest
 
@@ -31,9 +28,6 @@ from selftests.subjects.drilling import drilled
 from selftests.subjects.texts import items, node_object, unit
 from selftests.subjects.world import Reply, wetopi
 
-if TYPE_CHECKING:
-    from rke2_acceptance.asking.kube.nodes import RegisteredNode
-
 NODE = wetopi().node("rke-platform02")
 OLD, NEW = "11111111-2222-4333-8444-555555555555", "99999999-2222-4333-8444-555555555555"
 BEFORE = Boot(OLD, "m" * 32, "uid-1")
@@ -41,7 +35,7 @@ UNIT = "rke2-drill-x-W-2-1"
 ROLE = Label("wetopi.io/role", "platform")
 
 
-def seen(boot: str = NEW, ready: str = "True", **changes: Any) -> RegisteredNode:
+def seen(boot=NEW, ready="True", **changes):
     item = node_object(NODE.name, taints=changes.pop("taints", []))
     item["status"]["nodeInfo"] = {"bootID": boot}
     item["status"]["conditions"][0]["status"] = ready
@@ -50,26 +44,26 @@ def seen(boot: str = NEW, ready: str = "True", **changes: Any) -> RegisteredNode
     return replace(found, **({"uid": "uid-1", "labels": (ROLE,)} | changes))
 
 
-def told(boot: str, load: str = "loaded") -> RebootRun:
+def told(boot, load="loaded"):
     return RebootRun(boot, Transient(f"{UNIT}.service", load, "active", "exited", "success", 0))
 
 
-def test_another_boot_proves_it_however_fast_it_was() -> None:
+def test_another_boot_proves_it_however_fast_it_was():
     assert booted_anew(told(NEW, "not-found"), BEFORE, NODE) == ()
     assert reported_anew(seen(), BEFORE, NODE) == ()
 
 
-def test_the_same_boot_after_it_was_told_to_is_a_known_no() -> None:
+def test_the_same_boot_after_it_was_told_to_is_a_known_no():
     (finding,) = booted_anew(told(OLD), BEFORE, NODE)
     assert finding.startswith(f"rke-platform02 was not rebooted: its boot id is still {OLD}")
 
 
-def test_a_machine_that_was_never_told_to_decides_nothing() -> None:
+def test_a_machine_that_was_never_told_to_decides_nothing():
     with pytest.raises(Undecided, match="was never told to"):
         booted_anew(told(OLD, "not-found"), BEFORE, NODE)
 
 
-def test_a_reboot_is_under_way_until_the_boot_is_another_one() -> None:
+def test_a_reboot_is_under_way_until_the_boot_is_another_one():
     assert booted_anew(told(OLD), BEFORE, NODE) != ()
     assert booted_anew(told(NEW, "not-found"), BEFORE, NODE) == ()
     assert never_told(told(OLD, "not-found"), BEFORE)
@@ -77,7 +71,7 @@ def test_a_reboot_is_under_way_until_the_boot_is_another_one() -> None:
 
 
 @pytest.mark.parametrize("boot", [OLD, ""])
-def test_a_kubelet_that_has_not_reported(boot: str) -> None:
+def test_a_kubelet_that_has_not_reported(boot):
     (finding,) = reported_anew(seen(boot, ready="Unknown"), BEFORE, NODE)
     assert "not Ready (Unknown)" in finding
     with pytest.raises(Undecided, match="counts as Ready"):
@@ -85,7 +79,7 @@ def test_a_kubelet_that_has_not_reported(boot: str) -> None:
     assert reported_anew(None, BEFORE, NODE) != ()
 
 
-def test_before_it_api_and_machine_must_tell_of_the_same_boot() -> None:
+def test_before_it_api_and_machine_must_tell_of_the_same_boot():
     assert reported(seen(OLD), OLD, NODE) == ()
     assert f"the API has boot id {NEW}" in reported(seen(NEW), OLD, NODE)[0]
     assert "none" in reported(seen(""), OLD, NODE)[0]
@@ -102,12 +96,12 @@ def test_before_it_api_and_machine_must_tell_of_the_same_boot() -> None:
         ({"labels": (Label(ROLE.key, "Platform"),)}, "m", "has `wetopi.io/role=Platform`, must be"),
     ],
 )
-def test_identity_and_label_are_kept(changes: dict[str, Any], machine: str, says: str) -> None:
+def test_identity_and_label_are_kept(changes, machine, says):
     findings = kept(seen(**changes), Machine(machine * 32, NODE.name), BEFORE, NODE, wetopi())
     assert (says in findings[0]) if says else findings == ()
 
 
-def test_taints_of_a_node_that_is_not_ready_are_residue_and_others_are_not() -> None:
+def test_taints_of_a_node_that_is_not_ready_are_residue_and_others_are_not():
     other = {"key": "a", "effect": "NoSchedule"}
     assert no_residue(seen(taints=[other]), NODE) == ()
     for key in ("node.kubernetes.io/not-ready", "node.cilium.io/agent-not-ready"):
@@ -116,13 +110,13 @@ def test_taints_of_a_node_that_is_not_ready_are_residue_and_others_are_not() -> 
 
 
 @pytest.mark.parametrize(("state", "holds"), [("enabled", True), ("disabled", False), ("", False)])
-def test_an_agent_that_would_not_start_forbids_the_drill(state: str, holds: bool) -> None:
+def test_an_agent_that_would_not_start_forbids_the_drill(state, holds):
     name = "rke2-agent.service"
     found = parse_unit(unit(name, UnitFileState=state), name)
     assert (comes_up_by_itself(found, NODE) == ()) is holds
 
 
-def test_machine_and_unit_are_asked_at_once() -> None:
+def test_machine_and_unit_are_asked_at_once():
     world = drilled()
     show = (
         f"systemctl show -p Id,LoadState,ActiveState,SubState,Result,ExecMainStatus {UNIT}.service"
@@ -134,6 +128,6 @@ def test_machine_and_unit_are_asked_at_once() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "x", OLD.upper().replace("1", "A"), f"{OLD}\n{OLD}"])
-def test_what_is_no_boot_id_is_refused(text: str) -> None:
+def test_what_is_no_boot_id_is_refused(text):
     with pytest.raises(Misread):
         parse_boot_id(text)

@@ -1,9 +1,5 @@
 """D.1 to D.4, D.6 and D2.labels: how workers have joined."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
-
 import pytest
 
 from selftests.subjects.deciding import decide
@@ -12,14 +8,10 @@ from selftests.subjects.joined import (
     LIST_NODES,
     STAT_KUBECONFIG,
     WORKERS,
-    Joined,
     joined,
     show,
 )
 from selftests.subjects.world import Reply
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 WORKER = "rke-platform02"
 LABEL = "wetopi.io/role"
@@ -28,7 +20,7 @@ OF_THE_CLUSTER = ("D.2", "D.3", "D2.labels")
 
 
 @pytest.mark.parametrize("gate", [*PER_WORKER, *OF_THE_CLUSTER])
-def test_a_healthy_cluster_passes_at_once(gate: str) -> None:
+def test_a_healthy_cluster_passes_at_once(gate):
     decided = decide(joined(), gate, WORKER if gate in PER_WORKER else "")
     assert (decided.verdict, decided.waited) == ("PASS", 0.0), decided.text
 
@@ -44,7 +36,7 @@ def test_a_healthy_cluster_passes_at_once(gate: str) -> None:
         Reply(raw=b"\xff"),
     ],
 )
-def test_an_api_that_does_not_answer_is_unknown(gate: str, body: Reply) -> None:
+def test_an_api_that_does_not_answer_is_unknown(gate, body):
     world = joined()
     world.bodies = {LIST_NODES: body, f"{LIST_NODES}/{WORKER}": body}
     decided = decide(world, gate, WORKER if gate in PER_WORKER else "")
@@ -64,7 +56,7 @@ def test_an_api_that_does_not_answer_is_unknown(gate: str, body: Reply) -> None:
         (["here"], "UNKNOWN", 0),
     ],
 )
-def test_the_address_is_the_inventorys(addresses: list[str], verdict: str, waited: float) -> None:
+def test_the_address_is_the_inventorys(addresses, verdict, waited):
     world = joined()
     world.nodes[WORKER]["status"]["addresses"] = [
         {"type": "InternalIP", "address": each} for each in addresses
@@ -73,12 +65,12 @@ def test_the_address_is_the_inventorys(addresses: list[str], verdict: str, waite
     assert (decided.verdict, decided.waited) == (verdict, waited), decided.text
 
 
-def test_a_worker_that_is_late_is_waited_for() -> None:
+def test_a_worker_that_is_late_is_waited_for():
     world = joined()
     late = world.nodes.pop(WORKER)
     world.unit(WORKER, ActiveState="activating", SubState="start")
 
-    def arrive(world: Joined, now: float) -> None:
+    def arrive(world, now):
         if now >= 580:
             world.nodes[WORKER] = late
             world.unit(WORKER)
@@ -89,7 +81,7 @@ def test_a_worker_that_is_late_is_waited_for() -> None:
 
 
 @pytest.mark.parametrize("name", ["rke-platform2", "RKE-PLATFORM02", "rke-platform02.local"])
-def test_a_worker_under_another_name_is_not_registered(name: str) -> None:
+def test_a_worker_under_another_name_is_not_registered(name):
     world = joined()
     world.nodes[name] = world.nodes.pop(WORKER)
     decided = decide(world, "D.1", WORKER)
@@ -107,7 +99,7 @@ def test_a_worker_under_another_name_is_not_registered(name: str) -> None:
         ({"ActiveState": "inactive", "SubState": "dead"}, "FAIL", 600),
     ],
 )
-def test_the_agent_must_be_active(reply: dict[str, str], verdict: str, waited: float) -> None:
+def test_the_agent_must_be_active(reply, verdict, waited):
     world = joined()
     world.unit(WORKER, **reply)
     decided = decide(world, "D.1", WORKER)
@@ -115,7 +107,7 @@ def test_the_agent_must_be_active(reply: dict[str, str], verdict: str, waited: f
     assert "rke2-agent.service" in decided.text[:400]
 
 
-def test_an_agent_that_cannot_be_asked_is_unknown() -> None:
+def test_an_agent_that_cannot_be_asked_is_unknown():
     world = joined()
     world.say(WORKER, show(WORKER), Reply(silent=f"{WORKER}: no answer within 15 s"))
     assert decide(world, "D.1", WORKER).verdict == "UNKNOWN"
@@ -138,9 +130,7 @@ def test_an_agent_that_cannot_be_asked_is_unknown() -> None:
         (WORKER, {LABEL: 1}, "UNKNOWN"),
     ],
 )
-def test_the_label_is_exact_and_on_exactly_the_workers(
-    gate: str, name: str, labels: dict[str, Any], verdict: str
-) -> None:
+def test_the_label_is_exact_and_on_exactly_the_workers(gate, name, labels, verdict):
     world = joined()
     if name == "foreign":
         world.nodes[name] = {"metadata": {"name": name}}
@@ -152,7 +142,7 @@ def test_the_label_is_exact_and_on_exactly_the_workers(
 
 
 @pytest.mark.parametrize("gate", ["D.2", "D2.labels"])
-def test_a_worker_that_is_missing_has_no_label(gate: str) -> None:
+def test_a_worker_that_is_missing_has_no_label(gate):
     world = joined()
     del world.nodes[WORKER]
     assert decide(world, gate).verdict == "FAIL"
@@ -178,9 +168,7 @@ OTHER = {"key": "CriticalAddonsOnly", "value": "true", "effect": "NoExecute"}
         ([{"key": "x"}], "UNKNOWN"),
     ],
 )
-def test_the_taint_is_exact_and_on_each_control_plane(
-    taints: list[dict[str, str]], verdict: str
-) -> None:
+def test_the_taint_is_exact_and_on_each_control_plane(taints, verdict):
     world = joined()
     world.taint("rke-cp03", *taints)
     decided = decide(world, "D.3")
@@ -191,7 +179,7 @@ def test_the_taint_is_exact_and_on_each_control_plane(
         )
 
 
-def test_a_control_plane_that_is_missing_has_no_taint() -> None:
+def test_a_control_plane_that_is_missing_has_no_taint():
     world = joined()
     del world.nodes["rke-cp01"]
     assert decide(world, "D.3").verdict == "FAIL"
@@ -224,7 +212,7 @@ def test_a_control_plane_that_is_missing_has_no_taint() -> None:
         (Reply("root root 600 regular file\n"), "UNKNOWN"),
     ],
 )
-def test_the_kubeconfig_is_roots_alone(reply: Reply, verdict: str) -> None:
+def test_the_kubeconfig_is_roots_alone(reply, verdict):
     world = joined()
     world.say(WORKER, STAT_KUBECONFIG, reply)
     decided = decide(world, "D.4", WORKER)
@@ -241,14 +229,14 @@ def test_the_kubeconfig_is_roots_alone(reply: Reply, verdict: str) -> None:
         {"key": "dedicated", "value": "x", "effect": "PreferNoSchedule"},
     ],
 )
-def test_a_lasting_taint_fails_and_a_passing_one_does_not(taint: dict[str, str]) -> None:
+def test_a_lasting_taint_fails_and_a_passing_one_does_not(taint):
     world = joined()
     world.taint(WORKER, taint)
     decided = decide(world, "D.6", WORKER)
     assert (decided.verdict, decided.waited) == ("FAIL", 600)
     assert f"{WORKER} has the taint {taint['key']}" in decided.text[:400]
 
-    def goes(world: Joined, now: float) -> None:
+    def goes(world, now):
         world.taint(WORKER, *([taint] if now < 500 else []))
 
     world.happens = goes
@@ -256,13 +244,13 @@ def test_a_lasting_taint_fails_and_a_passing_one_does_not(taint: dict[str, str])
     assert (decided.verdict, decided.waited) == ("PASS", 500)
 
 
-def test_a_taint_on_another_node_is_not_this_workers() -> None:
+def test_a_taint_on_another_node_is_not_this_workers():
     world = joined()
     world.taint("rke-platform03", {"key": "x", "effect": "NoSchedule"})
     assert decide(world, "D.6", WORKER).verdict == "PASS"
 
 
-def test_a_worker_that_is_missing_is_no_worker_without_taints() -> None:
+def test_a_worker_that_is_missing_is_no_worker_without_taints():
     world = joined()
     del world.nodes[WORKER]
     assert decide(world, "D.6", WORKER).verdict == "FAIL"
@@ -276,7 +264,7 @@ def test_a_worker_that_is_missing_is_no_worker_without_taints() -> None:
         ("D.3", lambda world: world.taint("rke-cp01", {"key": "\x1b[31m\n", "effect": "\r"})),
     ],
 )
-def test_hostile_text_is_harmless(gate: str, change: Callable[[Joined], None]) -> None:
+def test_hostile_text_is_harmless(gate, change):
     world = joined()
     change(world)
     decided = decide(world, gate, WORKER if gate in PER_WORKER else "")

@@ -112,6 +112,15 @@ class Runners:
         """Their steps and states."""
         return [f"{line['step']}: {line['state']}" for line in self.steps(gate)]
 
+    def timeline(self, gate: str) -> list[str]:
+        """What they say to a person."""
+        return [f"{line['mark']} {line['said']}" for line in self.steps(gate) if "said" in line]
+
+    @property
+    def undone(self) -> str:
+        """What the last run's recovery says is true again."""
+        return next(self.last_lines("step", step="recovery", state="done"))["undone"]
+
     def told_of(self, run: str) -> dict[str, Any]:
         """What the last run told of an unfinished drill of that run, before it did anything."""
         mine = [each for each in self.lines if each["run"] == self.last_run]

@@ -79,7 +79,7 @@ def test_after_a_signal_all_is_undone_at_once(tmp_path: Path, gate: str) -> None
             titles = runners.titles(gate)
             if "arm the undo: sending" in titles:
                 assert "recovery: done" in titles
-                assert "undone: " in ended.text or "1 PASS" in ended.text
+                assert runners.undone.endswith("safety net removed")
             if "start" in kind:
                 assert f"{means}: undo in progress, at most " in ended.text
             runners.verify()
@@ -111,8 +111,8 @@ def test_after_a_long_cut_the_timer_restores_the_node(tmp_path: Path) -> None:
             assert lab.eventually(lab.unhealthy) == [], kind
             undo = next(runners.last_lines("gate", gate="C.5.undo"))
             assert undo["verdict"] == "UNKNOWN"
-            assert "rke-cp01 answers: could not be asked" in undo["summary"]
-            assert "stays armed on rke-cp01" in ended.text
+            assert "waiting until rke-cp01 answers" in undo["summary"]
+            assert "rke-cp01 starts keepalived by itself at " in undo["summary"]
             assert "the lock is still there" in ended.text
             runners.verify()
             killed = runners.last_run

@@ -72,6 +72,8 @@ def test_these_are_its_steps_and_timers_that_fire_after_the_reset_harm_nothing(b
     assert lab.inside(lab.stopped) == [CP02, CP03]
     lab.go.set()
     assert runners.end().status == 0
+    marks = " ".join(each.split()[0] for each in runners.timeline("F6-3"))
+    assert marks == "ok ok STOP ok RESET START START START"
     sent = [(e["step"], e["host"]) for e in runners.steps("F6-3") if e["state"] == "sending"]
     assert sent[1:] == [*BEFORE, *AFTER, *(("remove the guard", n) for n in (CP03, CP02, CP01))]
     as_before(lab)
@@ -141,7 +143,7 @@ def test_a_start_by_hand_or_by_a_timer_just_then_means_no_reset(both, at, host):
     lab.type(host, "systemctl --no-block start rke2-server") if host else lab.hurry()
     lab.go.set()
     ended = runners.end()
-    assert "undone: rke2-server runs on" in ended.text, ended.text
+    assert "rke2-server runs on 3 of 3" in runners.undone, ended.text
     assert (ended.status, runners.undos, len(lab.world.etcd)) == (1, [], 1)
     as_before(lab)
 
@@ -168,7 +170,7 @@ def test_a_signal_undoes_it(both, at, means):
     lab, runners = both
     ended = drill(runners, Kill("F6-3", at, means))
     assert ended.status == 2, ended.text
-    assert "undone: rke2-server runs on" in ended.text
+    assert "rke2-server runs on 3 of 3" in runners.undone
     as_before(lab)
     assert (lab.inside(lab.latched), lab.inside(lab.locked)) == ((False, False), False)
 
@@ -181,7 +183,8 @@ def test_after_its_reset_it_is_frozen(both, done, means):
     lab, runners = both
     ended = drill(runners, Kill("F6-3", lines(AFTER, "done")[done], means))
     if means.startswith("SIG") and means != "SIGKILL":
-        assert "FROZEN: interrupted by" in ended.text
+        (gate,) = runners.last_lines("gate", gate="F6-3")
+        assert "FROZEN, touch nothing, do NOT retry: interrupted by" in gate["summary"], ended.text
         (seen,) = runners.last_lines("step", step="the observed state")
         assert seen["output"][1].startswith("db/etcd-old-*: present")
     lab.inside(lab.relay.mend)

@@ -103,7 +103,8 @@ def test_a_defect_of_ours_is_undone(tmp_path: Path) -> None:
         ended = drill(runners, Kill("C.5", STOPPED, "raise"))
         assert ended.status == 1
         assert "a defect of this suite" in ended.text
-        assert "C.5 ended early ('boom'); undone: start keepalived on rke-cp01" in ended.text
+        assert runners.undone == "keepalived runs on 3 of 3, VIP on rke-cp01, safety net removed"
+        assert "VIP moved" not in str(runners.timeline("C.5"))
         assert lab.inside(lab.unhealthy) == []
         assert runners.titles("C.5")[-1] == "recovery: done"
 
@@ -136,7 +137,7 @@ def test_a_failed_undo_is_a_red_row_of_its_own_and_latches(tmp_path: Path) -> No
         assert list(records) == ["C.5", "C.6", "C.6.undo"]
         assert records["C.6.undo"]["verdict"] == "FAIL"
         assert "waiting until rke-cp02 is back" in records["C.6.undo"]["summary"]
-        assert "stays armed on rke-cp02" in ended.text
+        assert "rke-cp02 starts rke2-server by itself at " in records["C.6.undo"]["summary"]
         assert lab.inside(lab.latched) == (True, False)
         cases = ET.parse(junit).getroot().iter("testcase")
         rows = {

@@ -15,7 +15,7 @@ from rke2_acceptance.asking.answers import succeeded
 from rke2_acceptance.asking.host.machine import DB
 from rke2_acceptance.asking.milestones import GUARDING
 from rke2_acceptance.asking.requests import HostCommand
-from rke2_acceptance.drills.step import Step
+from rke2_acceptance.drills.step import Step, told
 from rke2_acceptance.drills.undo import Undo
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.restore.reset import FOLDER
@@ -79,10 +79,12 @@ class Seal:
         context.change(self._step("open the run", node, "open"))
         after = cluster.limits.undo_outage
         late = command("late", context.run, cluster.first_control_plane.address)
-        effect = "starts rke2-server unless the reset began"
+        effect = "starts rke2-server"
         timer = Undo(node, late, effect, after, context.run, context.gate, cluster.limits.command)
+        last = node == cluster.control_planes[-1]
+        said = "unless the reset began, every server starts by itself" if last else ""
         # It may well fire during a long restore, and must not stop that one's steps.
-        context.arm(replace(timer, again=after / 20, stops_steps=False))
+        context.arm(replace(timer, again=after / 20, stops_steps=False), said)
 
     def install(self, node: Node) -> None:
         """Put the script there; it stays, so that a command that comes late is refused by it."""
@@ -112,7 +114,7 @@ class Seal:
 
     def lift(self, node: Node) -> None:
         """After the reset: let its server start."""
-        self.context.change(self._step("start rke2-server", node, "lift"))
+        self.context.change(replace(self._step("start rke2-server", node, "lift"), said=None))
 
     def free(self, node: Node, *, sent: bool = False) -> None:
         """Start it on its old database; the first control plane refuses once a reset began.
@@ -132,6 +134,7 @@ class Seal:
         except Undecided as error:
             self.context.log(step.title, state="failed", why=str(error), **about)
             raise
+        about |= told(f"rke2-server on {node.name}, on its old database", "START")
         self.context.log(step.title, state="done", **about)
 
     def free_all(self, recovery: Recovery, nodes: list[Node]) -> None:
@@ -152,4 +155,4 @@ class Seal:
 
     def _step(self, title: str, node: Node, verb: str, *more: str) -> Step:
         limit = self.context.cluster.limits.server_stop
-        return Step(title, node, command(verb, self.context.run, *more), limit)
+        return Step(title, node, command(verb, self.context.run, *more), limit, said="")

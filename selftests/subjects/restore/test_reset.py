@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from typing import TYPE_CHECKING
 
 import pytest
@@ -242,7 +241,7 @@ def test_the_captured_resets(run: k3s.Captured) -> None:
     verdict = ending(run.rc, run.stderr)
     assert verdict.ending is (Ending.SUCCEEDED if run.rc == 0 else Ending.FAILED)
     if run.rc:
-        assert not re.search(rf": {re.escape(OPEN)};", verdict.why), verdict.why
+        assert verdict.why.seen != f"the reset failed; {OPEN}"
 
 
 def test_both_endings_were_captured() -> None:

@@ -1,0 +1,55 @@
+"""What a drill says as it goes, and when it is not undone."""
+
+import re
+
+from rke2_acceptance.asking.findings import Finding, message
+from rke2_acceptance.drills.dry_run import Paper, PaperWatch
+from rke2_acceptance.drills.placeholders import shown
+from rke2_acceptance.drills.plan import PaperAsker
+from rke2_acceptance.drills.recovery import UndoFailed, plain
+from rke2_acceptance.drills.run_drill import run_drill
+from rke2_acceptance.inventory.verdicts import DoesNotHold
+from rke2_acceptance.session.changes.health import HEALTH
+from rke2_acceptance.subjects.vip.failover import VipFailover
+from rke2_acceptance.subjects.workers.drain_drill import WorkerDrain
+from rke2_acceptance.subjects.workers.reboot_drill import WorkerReboot
+from selftests.subjects.world import wetopi
+
+
+def timeline(drill, *more):
+    """By line on the screen, what Ctrl-C does then."""
+    asker, lines = PaperAsker(wetopi()), {}
+    context = Paper(wetopi(), asker, "C.5", HEALTH)
+
+    def log(_what, mark="", said="", **_):
+        if said:
+            lines[re.sub(r"[\d:]{8}Z", "TIME", shown(f"{mark} {said}"))] = context.on_interrupt
+        return True
+
+    context.log = log
+    run_drill(drill(context, *more), PaperWatch(wetopi(), asker))
+    return lines
+
+
+def test_a_failover_in_six_lines():
+    undoes, undoing = "stop safely and undo", "stop after the undo, which is never cut"
+    assert list(timeline(VipFailover).items()) == [
+        ("ok 3 control planes healthy, VIP on <vip-owner>", undoes),
+        ("ok safety net: <vip-owner> starts keepalived by itself at TIME", undoes),
+        ("STOP keepalived on <vip-owner>", undoes),
+        ("ok keepalived is stopped and 10.72.0.20 is gone from <vip-owner>", undoes),
+        ("ok VIP moved to <heir>", undoing),
+        ("START keepalived on <vip-owner>", undoing),
+    ]
+
+
+def test_the_engine_finds_words_for_any_drill():
+    assert "RUN uncordon rke-platform01 from rke-cp01" in timeline(WorkerDrain, print)
+    assert timeline(WorkerReboot, print)["REBOOT rke-platform02"].startswith("does not undo")
+
+
+def test_a_failed_undo_keeps_its_parts_and_tells_each_once():
+    owed, earlier = Finding("stopped", where="a", look="start it"), Finding("late", where="b")
+    before = DoesNotHold(message([owed, earlier]))
+    first, second = plain(UndoFailed(message([owed]), known=True, before=before)).findings
+    assert (first.look, second.seen, second.where) == ("start it", "before that: late", "b")

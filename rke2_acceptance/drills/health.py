@@ -36,18 +36,7 @@ class HealthChecks:
 def require_healthy(
     context: DrillContext, look: Callable[[], Findings], when: str, what: str
 ) -> None:
-    """Look anew, and record what was seen; nothing may speak against it.
-
-    Args:
-        context: where to look.
-        look: what speaks against a healthy cluster.
-        when: `before` or `after`.
-        what: the drill, or the restore.
-
-    Raises:
-        DoesNotHold: something does.
-        Undecided: nothing does, but something could not be asked.
-    """
+    """Look anew, `before` or `after` a drill, and record it; nothing may speak against health."""
     context.forget()
     findings = context.see(look)
     context.log(f"health {when}", state="failed" if findings else "done", why=message(findings))

@@ -51,11 +51,7 @@ def free(context: DrillContext, drill: Unfinished) -> str:
 
 
 def end(context: DrillContext) -> None:
-    """People have made the cluster whole: timers, marks and guard go.
-
-    Raises:
-        DoesNotHold, Undecided: something of it stays.
-    """
+    """People have made the cluster whole: timers, marks and guard go."""
     seal = Seal(context)
     nodes = [each for each in context.cluster.control_planes if _marks(seal, each)]
     seal.end(Recovery(context), nodes)

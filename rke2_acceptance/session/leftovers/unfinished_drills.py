@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.applylog.counting.unfinished import unfinished
@@ -9,7 +10,7 @@ from rke2_acceptance.applylog.record import Kind
 from rke2_acceptance.asking.commands import KUBECTL
 from rke2_acceptance.asking.findings import all_of
 from rke2_acceptance.asking.milestones import LOOKED_AFTER
-from rke2_acceptance.drills.locks import Locks
+from rke2_acceptance.drills.locks import Locks, held_by
 from rke2_acceptance.drills.units import DrillUnits
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.verdicts import Undecided
@@ -124,25 +125,14 @@ def _next_steps(drill: Unfinished, worker: Node | None, cluster: Cluster) -> Ite
 def look(
     cluster: Cluster, asker: Asker, workers: Sequence[Node], *, traces: bool = True
 ) -> tuple[list[str], list[str]]:
-    """What is not as it should be, and what could not be asked.
-
-    Args:
-        cluster: the inventory.
-        asker: reaches the hosts.
-        workers: those that a drill was to hurt.
-        traces: also the units and flags that drills leave.
-    """
+    """What is not as it should be, and what could not be asked; `traces`: units and flags too."""
     found: list[str] = []
     unknown: list[str] = []
-    nodes = cluster.control_planes
+    nodes, units = cluster.control_planes, DrillUnits(cluster, asker)
     looks: list[Callable[[], Iterable[str]]] = [
-        *((lambda node=node: _services(DrillUnits(cluster, asker), node)) for node in nodes),
-        *(
-            (lambda node=node: _units(DrillUnits(cluster, asker), node))
-            for node in (*nodes, *workers)
-            if traces
-        ),
-        *((lambda node=node: _takes_pods(NodeHeartbeat(cluster, asker), node)) for node in workers),
+        *(partial(_services, units, node) for node in nodes),
+        *(partial(_units, units, node) for node in (*nodes, *workers) if traces),
+        *(partial(_takes_pods, NodeHeartbeat(cluster, asker), node) for node in workers),
         lambda: _holders(Vip(cluster, asker)),
         lambda: unhealthy(cluster, asker),
         lambda: _flags(Locks(cluster, asker, {})) if traces else (),
@@ -183,16 +173,8 @@ def _holders(vip: Vip) -> Iterator[str]:
 def _flags(flags: Locks) -> Iterator[str]:
     names = flags.names()
     if "lock" in names:
-        held = flags.holder()
-        yield (
-            f"the lock is held by {held.get('name', 'nobody known')} (run {held.get('run')}, since "
-            f"{held.get('at')}, from {held.get('host')}): ask them; if that run is dead, "
-            f'release it by name: {COMMAND.gates} --release-lock="NAME: reason"'
-        )
+        yield held_by(flags.holder())
     if "latch" in names:
-        yield (
-            f"the latch is set: {flags.content('latch')}; once the cluster is whole, clear it by "
-            f'name: {COMMAND.gates} --clear-latch="NAME: reason"'
-        )
+        yield flags.latched()
     if "STOP" in names:
         yield f"a colleague stopped the drills: {flags.content('STOP')}"

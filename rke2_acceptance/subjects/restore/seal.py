@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.asking.answers import succeeded
+from rke2_acceptance.asking.findings import Finding
 from rke2_acceptance.asking.host.machine import DB
 from rke2_acceptance.asking.milestones import GUARDING
 from rke2_acceptance.asking.requests import HostCommand
@@ -54,21 +55,20 @@ class Seal:
     context: DrillContext
 
     def marks(self, node: Node) -> list[str]:
-        """What restores have left on a node.
-
-        Raises:
-            Undecided: it could not be asked.
-        """
+        """What restores have left on a node."""
         listing = f"sudo -n sh -c '[ ! -d {MARKS} ] || ls -1 {MARKS} {Path(DB).parent}'"
         request = HostCommand(node.name, listing, self.context.cluster.limits.command)
-        answers = self.context.asker.refresh([request])
-        return self.context.learn(lambda: _MARK.findall(succeeded(answers[request]).text), [])
+        return _MARK.findall(self.context.output(request))
 
     def unsealed(self, node: Node) -> Findings:
         """No earlier restore is unfinished there."""
         return tuple(
-            f"{node.name}: {mark} is left of a restore that did not end; if the cluster is whole, "
-            f"`sudo {command('end', mark.partition('-')[2])}` there"
+            Finding(
+                f"{mark} is left of a restore that did not end",
+                where=node.name,
+                look=f"if the cluster is whole, on {node.name}: "
+                f"sudo {command('end', mark.partition('-')[2])}",
+            )
             for mark in self.marks(node)
             if not mark.startswith("spare-")
         )
@@ -98,8 +98,7 @@ class Seal:
         request = HostCommand(node.name, f"sudo -n sh -c '{writing}'", limit, stdin=text)
         about = {"host": node.name, "command": request.command}
         context.may_change()
-        if not context.log(GUARDING, state="sending", **about):
-            raise Undecided(f"{node.name}: nothing is begun, the apply log is broken")
+        context.announce(GUARDING, **about)
         answers = context.asker.refresh([request])
         context.learn(lambda: succeeded(answers[request]), None)
         context.log(GUARDING, state="done", **about)
@@ -117,11 +116,7 @@ class Seal:
         self.context.change(replace(self._step("start rke2-server", node, "lift"), said=None))
 
     def free(self, node: Node, *, sent: bool = False) -> None:
-        """Start it on its old database; the first control plane refuses once a reset began.
-
-        Raises:
-            Undecided: refused, or not known.
-        """
+        """Start it on its old database; the first control plane refuses once a reset began."""
         step = self._step("start rke2-server as it was", node, "free", *["sent"] * sent)
         # No unit of its own: it may be sent twice, and its exit status says why it was refused.
         request = HostCommand(node.name, f"sudo -n {step.argv}", step.limit)

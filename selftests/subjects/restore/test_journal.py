@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from rke2_acceptance.inventory.limits import Limits
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.nodes.journal import Journals
-from rke2_acceptance.subjects.restore.journal_judge import clean
+from rke2_acceptance.subjects.restore.journal import clean
 from selftests.drills.test_drill_units import SHOW_SERVICES
 from selftests.subjects import k3s
 from selftests.subjects.drilling import drilled, node

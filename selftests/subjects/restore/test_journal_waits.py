@@ -9,7 +9,7 @@ import pytest
 
 from rke2_acceptance.asking.waits import eventually
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.subjects.restore.journal_judge import ceases
+from rke2_acceptance.subjects.restore.journal import ceases
 from selftests.subjects.restore.test_journal import LIMITS, STARTED, entry, logged, read
 
 if TYPE_CHECKING:

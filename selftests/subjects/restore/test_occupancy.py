@@ -8,8 +8,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.subjects.restore.workloads_before_restore import Occupied
-from rke2_acceptance.subjects.restore.workloads_judge import control_planes_only
+from rke2_acceptance.subjects.restore.workloads_before_restore import Occupied, control_planes_only
 from selftests.subjects.drilling import Drilled, drilled, node
 from selftests.subjects.texts import CPS, KUBECTL, items, node_object
 from selftests.subjects.world import Reply

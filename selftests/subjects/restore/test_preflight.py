@@ -9,18 +9,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.asking.answers import Misread, Unknown
+from rke2_acceptance.asking.answers import Unknown
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.etcd.status import MemberStatus, Progress, ProgressFrom
 from rke2_acceptance.subjects.nodes.rke2 import Applied, Configuration, Settings
-from rke2_acceptance.subjects.restore.preflight_judge import (
-    plain,
-    resettable,
-    room_for_databases,
-    same_token,
-)
-from rke2_acceptance.subjects.restore.server_setup import ServerSetup
-from rke2_acceptance.subjects.restore.unit_file import parse_unit_file
+from rke2_acceptance.subjects.restore.preflight import plain, room_for_databases
+from rke2_acceptance.subjects.restore.server_setup import ServerSetup, resettable, same_token
 from selftests.subjects.drilling import node
 from selftests.subjects.world import wetopi
 
@@ -87,9 +81,9 @@ def test_a_server_that_is_started_plainly(unit: str) -> None:
 @pytest.mark.parametrize(
     ("unit", "says"),
     [
-        (UNIT.replace("rke2 server", "rke2 server --server https://x"), "expected `rke2 server`"),
-        (UNIT.replace("rke2 server", "rke2 agent"), "expected `rke2 server`"),
-        (UNIT + "ExecStart=/usr/local/bin/rke2 server\n", "expected `rke2 server`"),
+        (UNIT.replace("rke2 server", "rke2 server --server https://x"), "must be `rke2 server`"),
+        (UNIT.replace("rke2 server", "rke2 agent"), "must be `rke2 server`"),
+        (UNIT + "ExecStart=/usr/local/bin/rke2 server\n", "must be `rke2 server`"),
         (UNIT + "Environment=RKE2_URL=https://x RKE2_TOKEN=t\n", "`RKE2_TOKEN, RKE2_URL`"),
         (UNIT + "EnvironmentFile=/etc/other\n", "reads `/etc/other`"),
     ],
@@ -183,5 +177,5 @@ def test_room_for_three_databases() -> None:
 
 
 def test_a_unit_file_whose_quotes_are_open_is_refused() -> None:
-    with pytest.raises(Misread):
-        parse_unit_file(f'{UNIT}Environment="A=b\n', "rke2-server")
+    with pytest.raises(Undecided, match="a quote is not closed"):
+        judged(f'{UNIT}Environment="A=b\n')

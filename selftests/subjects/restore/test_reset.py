@@ -11,13 +11,13 @@ from hypothesis import strategies as st
 
 from rke2_acceptance.asking.log_lines import parse_line
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.subjects.restore.reset import Resets
-from rke2_acceptance.subjects.restore.reset_judge import (
+from rke2_acceptance.subjects.restore.reset import (
     ASIDE,
     FLAGGED,
     OPEN,
     UNTOUCHED,
     Ending,
+    Resets,
     ending_of,
     succeeded,
 )
@@ -27,8 +27,7 @@ from selftests.subjects.drilling import drilled, node
 from selftests.subjects.world import Reply
 
 if TYPE_CHECKING:
-    from rke2_acceptance.subjects.restore.reset import ResetRun
-    from rke2_acceptance.subjects.restore.reset_judge import ResetVerdict
+    from rke2_acceptance.subjects.restore.reset import ResetRun, ResetVerdict
 
 RUN = "20261130T120000Z-ab12"
 UNIT = f"rke2-reset-{RUN}.service"

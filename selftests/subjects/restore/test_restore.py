@@ -14,7 +14,7 @@ from rke2_acceptance.drills.units import parse_services
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.etcd.etcd import Health, Listing, Member, Membership, View
 from rke2_acceptance.subjects.nodes.rke2 import Applied
-from rke2_acceptance.subjects.restore.restore_judge import (
+from rke2_acceptance.subjects.restore.proofs import (
     alone,
     as_before,
     both_there,
@@ -22,8 +22,7 @@ from rke2_acceptance.subjects.restore.restore_judge import (
     restored,
     same_cluster,
 )
-from rke2_acceptance.subjects.restore.runtime import Runtime
-from rke2_acceptance.subjects.restore.runtime_judge import agrees
+from rke2_acceptance.subjects.restore.runtime import Runtime, agrees
 from rke2_acceptance.subjects.restore.snapshot import markers
 from rke2_acceptance.subjects.restore.snapshot.markers import Marker, Markers
 from selftests.subjects.drilling import Drilled, drilled, node
@@ -257,7 +256,7 @@ def compared(pods: list[Any], sandboxes: list[Any]) -> Findings:
     world.say("rke-cp01", GET_PODS, Reply(items(pods)))
     world.say(HOST, CRICTL, Reply(json.dumps({"items": sandboxes})))
     running = Runtime(world.cluster, world).on(node())
-    return agrees(running, Pods(world.cluster, world).everywhere())
+    return agrees(HOST, running, Pods(world.cluster, world).everywhere())
 
 
 def test_api_and_runtime_agree_by_uid() -> None:
@@ -267,10 +266,10 @@ def test_api_and_runtime_agree_by_uid() -> None:
 @pytest.mark.parametrize(
     ("pods", "sandboxes", "says"),
     [
-        (PODS, [*SANDBOXES, sandbox("ghost", "g")], "does not know there: `kube-system/ghost (g)`"),
+        (PODS, [*SANDBOXES, sandbox("ghost", "g")], "does not know there (`kube-system/ghost (g)`"),
         (PODS, [*SANDBOXES, sandbox("proxy", "old-uid")], "kube-system/proxy (old-uid)"),
         (PODS, [*SANDBOXES, sandbox("e", "uid-kube-system-elsewhere")], "kube-system/e"),
-        (PODS, SANDBOXES[:1], "runs what it does not: `kube-system/proxy (uid-kube-system-proxy)`"),
+        (PODS, SANDBOXES[:1], "runs what it does not (`kube-system/proxy (uid-kube-system-proxy)`"),
         ([*PODS, mirror("kube-scheduler", "hash2")], SANDBOXES, "kube-system/kube-scheduler"),
         (
             PODS,

@@ -13,20 +13,26 @@ from rke2_acceptance.asking.host.files import FileFacts
 from rke2_acceptance.asking.requests import HostCommand
 from rke2_acceptance.inventory.cluster import Vm
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.subjects.restore.snapshot.files import Privacy, SnapshotFile
-from rke2_acceptance.subjects.restore.snapshot.markers import Marker
-from rke2_acceptance.subjects.restore.snapshot.snapshots import Row, Save, Saved, parse_save
-from rke2_acceptance.subjects.restore.snapshot.snapshots_judge import (
+from rke2_acceptance.subjects.restore.snapshot.files import (
+    Privacy,
+    SnapshotFile,
     equal,
-    listed,
     nothing_left,
     outside,
     private,
     room,
-    saved,
     sound,
-    taken_after,
     too_near,
+)
+from rke2_acceptance.subjects.restore.snapshot.markers import Marker
+from rke2_acceptance.subjects.restore.snapshot.snapshots import (
+    Listed,
+    Save,
+    Saved,
+    listed,
+    parse_save,
+    saved,
+    taken_after,
 )
 from rke2_acceptance.subjects.restore.snapshot.take import folder_on_bastion
 from selftests.subjects.world import Reply, answer, wetopi
@@ -56,8 +62,8 @@ def test_a_folder_that_is_no_plain_path_is_undecided(folder: str) -> None:
     [
         (0, (NAME,), "", ""),
         (0, (), "", "rc 0, saved `none`"),
-        (0, (NAME, NAME), "", "expected one"),
-        (0, ("on-demand-rke-cp01-1",), "", "expected one"),
+        (0, (NAME, NAME), "", "must be one"),
+        (0, ("on-demand-rke-cp01-1",), "", "must be one"),
         (0, (f"{NAME}.zip",), "", "is compressed"),
         (1, (), "Error: see server log for details: etcd-snapshot error ID 1", "error ID 1"),
         (1, (), "Error: failed to get CA certs: connection refused", "rc 1"),
@@ -84,9 +90,9 @@ def test_a_save_of_which_nobody_knows(said: str) -> None:
         saved(Save(NODE, BASE, 1, (), said))
 
 
-def row(**changes: Any) -> Row:
+def row(**changes: Any) -> Listed:
     values = {"name": NAME, "node": NODE, "location": f"file://{PATH}", "size": 544, "ready": True}
-    return Row(**(values | changes))
+    return Listed(**(values | changes))
 
 
 @pytest.mark.parametrize(
@@ -102,12 +108,12 @@ def row(**changes: Any) -> Row:
         ([row(size=0)], "has 0 bytes"),
         ([row(ready=False, error="no space left")], "`no space left`"),
         ([row(node="rke-cp02")], "listed for node `rke-cp02`"),
-        ([row(location=f"file:///tmp/{NAME}")], "expected a plain path below"),
-        ([row(location=f"file:///var/lib/rancher/rke2/../{NAME}")], "expected a plain path"),
-        ([row(location="file://relative")], "expected a plain path"),
+        ([row(location=f"file:///tmp/{NAME}")], "must be a plain path below"),
+        ([row(location=f"file:///var/lib/rancher/rke2/../{NAME}")], "must be a plain path"),
+        ([row(location="file://relative")], "must be a plain path"),
     ],
 )
-def test_a_list(rows: list[Row], says: str) -> None:
+def test_a_list(rows: list[Listed], says: str) -> None:
     found = listed(rows, SNAPSHOT)
     assert bool(found) is bool(says)
     assert says in "".join(found)

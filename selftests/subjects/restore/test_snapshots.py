@@ -15,7 +15,7 @@ from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.asking.requests import HostCommand, Output
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.restore.snapshot.snapshots import (
-    Row,
+    Listed,
     Snapshots,
     is_below,
     parse_name,
@@ -129,7 +129,7 @@ def test_saving_is_one_command_on_the_first_control_plane() -> None:
         saved_by(world.cluster, world.ask([request]))
 
 
-def listed(reply: Reply) -> tuple[Row, ...]:
+def listed(reply: Reply) -> tuple[Listed, ...]:
     world = drilled()
     world.say("rke-cp01", LIST, reply)
     return Snapshots(world.cluster, world).on(node("rke-cp01"))
@@ -139,7 +139,7 @@ def test_the_real_list() -> None:
     run = k3s.runs("snapshot", r"^etcd-snapshot ls -o json$")[0][1]
     name = "pre-addons-fase6-rke-cp01-1796044509"
     (row,) = listed(Reply(run.stdout, run.stderr))
-    assert row == Row(name, "rke-cp01", f"file://{FOLDER}/{name}", 651296, ready=True)
+    assert row == Listed(name, "rke-cp01", f"file://{FOLDER}/{name}", 651296, ready=True)
     assert row.path == f"{FOLDER}/{name}"
 
 
@@ -173,9 +173,9 @@ def test_the_flat_list_of_older_releases() -> None:
     }
     bad = old | {"status": "failed", "message": "disk"}
     assert parse_rows(json.dumps([old, old | {"status": "successful"}, bad])) == (
-        Row("x", "rke-cp01", "file:///x", 32, ready=True),
-        Row("x", "rke-cp01", "file:///x", 32, ready=True),
-        Row("x", "rke-cp01", "file:///x", 32, ready=False, error="disk"),
+        Listed("x", "rke-cp01", "file:///x", 32, ready=True),
+        Listed("x", "rke-cp01", "file:///x", 32, ready=True),
+        Listed("x", "rke-cp01", "file:///x", 32, ready=False, error="disk"),
     )
 
 

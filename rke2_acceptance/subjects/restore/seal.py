@@ -12,10 +12,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.asking.answers import succeeded
+from rke2_acceptance.asking.findings import Finding
 from rke2_acceptance.asking.host.machine import DB
 from rke2_acceptance.asking.milestones import GUARDING
 from rke2_acceptance.asking.requests import HostCommand
-from rke2_acceptance.drills.step import Step
+from rke2_acceptance.drills.step import Step, told
 from rke2_acceptance.drills.undo import Undo
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.restore.reset import FOLDER
@@ -54,21 +55,20 @@ class Seal:
     context: DrillContext
 
     def marks(self, node: Node) -> list[str]:
-        """What restores have left on a node.
-
-        Raises:
-            Undecided: it could not be asked.
-        """
+        """What restores have left on a node."""
         listing = f"sudo -n sh -c '[ ! -d {MARKS} ] || ls -1 {MARKS} {Path(DB).parent}'"
         request = HostCommand(node.name, listing, self.context.cluster.limits.command)
-        answers = self.context.asker.refresh([request])
-        return self.context.learn(lambda: _MARK.findall(succeeded(answers[request]).text), [])
+        return _MARK.findall(self.context.output(request))
 
     def unsealed(self, node: Node) -> Findings:
         """No earlier restore is unfinished there."""
         return tuple(
-            f"{node.name}: {mark} is left of a restore that did not end; if the cluster is whole, "
-            f"`sudo {command('end', mark.partition('-')[2])}` there"
+            Finding(
+                f"{mark} is left of a restore that did not end",
+                where=node.name,
+                look=f"if the cluster is whole, on {node.name}: "
+                f"sudo {command('end', mark.partition('-')[2])}",
+            )
             for mark in self.marks(node)
             if not mark.startswith("spare-")
         )
@@ -79,10 +79,12 @@ class Seal:
         context.change(self._step("open the run", node, "open"))
         after = cluster.limits.undo_outage
         late = command("late", context.run, cluster.first_control_plane.address)
-        effect = "starts rke2-server unless the reset began"
+        effect = "starts rke2-server"
         timer = Undo(node, late, effect, after, context.run, context.gate, cluster.limits.command)
+        last = node == cluster.control_planes[-1]
+        said = "unless the reset began, every server starts by itself" if last else ""
         # It may well fire during a long restore, and must not stop that one's steps.
-        context.arm(replace(timer, again=after / 20, stops_steps=False))
+        context.arm(replace(timer, again=after / 20, stops_steps=False), said)
 
     def install(self, node: Node) -> None:
         """Put the script there; it stays, so that a command that comes late is refused by it."""
@@ -96,8 +98,7 @@ class Seal:
         request = HostCommand(node.name, f"sudo -n sh -c '{writing}'", limit, stdin=text)
         about = {"host": node.name, "command": request.command}
         context.may_change()
-        if not context.log(GUARDING, state="sending", **about):
-            raise Undecided(f"{node.name}: nothing is begun, the apply log is broken")
+        context.announce(GUARDING, **about)
         answers = context.asker.refresh([request])
         context.learn(lambda: succeeded(answers[request]), None)
         context.log(GUARDING, state="done", **about)
@@ -112,14 +113,10 @@ class Seal:
 
     def lift(self, node: Node) -> None:
         """After the reset: let its server start."""
-        self.context.change(self._step("start rke2-server", node, "lift"))
+        self.context.change(replace(self._step("start rke2-server", node, "lift"), said=None))
 
     def free(self, node: Node, *, sent: bool = False) -> None:
-        """Start it on its old database; the first control plane refuses once a reset began.
-
-        Raises:
-            Undecided: refused, or not known.
-        """
+        """Start it on its old database; the first control plane refuses once a reset began."""
         step = self._step("start rke2-server as it was", node, "free", *["sent"] * sent)
         # No unit of its own: it may be sent twice, and its exit status says why it was refused.
         request = HostCommand(node.name, f"sudo -n {step.argv}", step.limit)
@@ -132,6 +129,7 @@ class Seal:
         except Undecided as error:
             self.context.log(step.title, state="failed", why=str(error), **about)
             raise
+        about |= told(f"rke2-server on {node.name}, on its old database", "START")
         self.context.log(step.title, state="done", **about)
 
     def free_all(self, recovery: Recovery, nodes: list[Node]) -> None:
@@ -152,4 +150,4 @@ class Seal:
 
     def _step(self, title: str, node: Node, verb: str, *more: str) -> Step:
         limit = self.context.cluster.limits.server_stop
-        return Step(title, node, command(verb, self.context.run, *more), limit)
+        return Step(title, node, command(verb, self.context.run, *more), limit, said="")

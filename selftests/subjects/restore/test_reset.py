@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from typing import TYPE_CHECKING
 
 import pytest
@@ -12,13 +11,13 @@ from hypothesis import strategies as st
 
 from rke2_acceptance.asking.log_lines import parse_line
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.subjects.restore.reset import Resets
-from rke2_acceptance.subjects.restore.reset_judge import (
+from rke2_acceptance.subjects.restore.reset import (
     ASIDE,
     FLAGGED,
     OPEN,
     UNTOUCHED,
     Ending,
+    Resets,
     ending_of,
     succeeded,
 )
@@ -28,8 +27,7 @@ from selftests.subjects.drilling import drilled, node
 from selftests.subjects.world import Reply
 
 if TYPE_CHECKING:
-    from rke2_acceptance.subjects.restore.reset import ResetRun
-    from rke2_acceptance.subjects.restore.reset_judge import ResetVerdict
+    from rke2_acceptance.subjects.restore.reset import ResetRun, ResetVerdict
 
 RUN = "20261130T120000Z-ab12"
 UNIT = f"rke2-reset-{RUN}.service"
@@ -242,7 +240,7 @@ def test_the_captured_resets(run: k3s.Captured) -> None:
     verdict = ending(run.rc, run.stderr)
     assert verdict.ending is (Ending.SUCCEEDED if run.rc == 0 else Ending.FAILED)
     if run.rc:
-        assert not re.search(rf": {re.escape(OPEN)};", verdict.why), verdict.why
+        assert verdict.why.seen != f"the reset failed; {OPEN}"
 
 
 def test_both_endings_were_captured() -> None:

@@ -68,3 +68,12 @@ def test_a_missing_setting_is_told_beside_the_others() -> None:
     assert [line.partition(" = ")[0] for line in said.out.splitlines()] == [
         line.partition(" = ")[0] for line in measured.stdout.splitlines()
     ]
+
+
+def test_git_tells_when_the_flip_was_committed() -> None:
+    world = world_at("f")
+    host, path = next(iter(world.operations.repositories))
+    line = f"git -C {path} log -1 --format=%ct -G'^natgw_ceph_routing_enabled:' HEAD"
+    assert 0 < int(ask(world, host, line).out) < world.seed.born.timestamp()
+    said = ask(world_at("f", "ceph-not-flipped"), host, line)
+    assert (said.rc, said.out, said.known) == (0, "", True)

@@ -129,10 +129,13 @@ def _grep(call: Call, repository: Repository, arguments: list[str]) -> int:
 
 
 def _log(call: Call, repository: Repository, arguments: list[str]) -> int:
-    if arguments[:3] == ["-1", "--format=%H", f"-G^{ENABLED}:"]:
-        if call.world.ceph_lan.flipped:
-            call.say(repository.head)
-        return 0
+    # No lab flips while it runs, and none starts before its seed is drawn.
+    flipped_at = int(call.world.seed.born.timestamp()) - 60
+    for form, answer in (("%H", repository.head), ("%ct", str(flipped_at))):
+        if arguments[:3] == ["-1", f"--format={form}", f"-G^{ENABLED}:"]:
+            if call.world.ceph_lan.flipped:
+                call.say(answer)
+            return 0
     if arguments != ["--oneline", "-1"]:
         raise UsageError("git: the lab knows `log --oneline -1` only", 129)
     call.say(f"{repository.head[:7]} (HEAD -> main, origin/main) The commit's subject")

@@ -5,9 +5,8 @@ from __future__ import annotations
 import contextlib
 import queue
 import threading
-import time
 from collections import deque
-from datetime import UTC, datetime
+from dataclasses import replace
 from itertools import zip_longest
 from typing import TYPE_CHECKING, TypeAlias
 
@@ -16,7 +15,9 @@ from rke2_acceptance.asking.requests import (
     KUBERNETES,
     ApiGet,
     HostCommand,
+    Opened,
     Output,
+    Refusal,
     Silence,
     TcpProbe,
     is_secret,
@@ -24,16 +25,16 @@ from rke2_acceptance.asking.requests import (
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.reach import controller
 from rke2_acceptance.reach.bundles import bundle, is_short, unbundle
-from rke2_acceptance.reach.errors import LinkError
+from rke2_acceptance.reach.deadline import Stopwatch
+from rke2_acceptance.reach.errors import ChannelRefusedError, LinkError, completed
 from rke2_acceptance.reach.following import Following
-from rke2_acceptance.reach.kube.api import ApiLink, without_secret
 from rke2_acceptance.reach.kube.link import KubeLink
-from rke2_acceptance.reach.probe import probe
 from rke2_acceptance.reach.ssh.login_noise import NOISY
 
 if TYPE_CHECKING:
     import ssl
     from collections.abc import Callable, Iterator, Mapping, Sequence
+    from datetime import datetime
 
     from rke2_acceptance.asking.requests import Answer, Request
     from rke2_acceptance.inventory.cluster import Cluster
@@ -69,8 +70,7 @@ class RemoteAsker:
         self.bastion = bastion
         self.progress = progress
         self.hushed = False
-        self._api = ApiLink(cluster, bastion, learn=learn)
-        self._kube = KubeLink(cluster, bastion, learn=learn)
+        self._kube = KubeLink(cluster, bastion, learn or (lambda _secret: None))
         self._cap = cluster.limits.read_cap_bytes
         self._answers: dict[Request, Answer] = {}
         self._used: dict[tuple[Request, datetime], Answer] = {}
@@ -91,7 +91,7 @@ class RemoteAsker:
             self._answers.update(self._ask_now(missing))
         answers = {request: self._answers[request] for request in requests}
         for request, answer in answers.items():
-            for first in self._stands_on(request):
+            if first := self._stands_on(request):
                 self.note(first)
             self.note(answer)
         return answers
@@ -114,9 +114,9 @@ class RemoteAsker:
         """Forget what is known of these requests and ask them again."""
         for request in requests:
             self._answers.pop(request, None)
-        self._kube.retry()
+        self._kube.kubeconfig.retry()
         if self._kube.reading in requests:
-            self._kube.reread()
+            self._kube.kubeconfig.reread()
         self.bastion.renew(
             {request.host for request in requests if isinstance(request, HostCommand)}
         )
@@ -125,7 +125,7 @@ class RemoteAsker:
     def once(self, request: Request) -> Answer:
         """Ask now, past the batch, for `host` and `kube`; safe for threads. It is not noted."""
         self.unanswered.pop(request, None)
-        self._kube.retry()
+        self._kube.kubeconfig.retry()
         self.bastion.renew({_place(request)})
         return dict(self._ask_now([request]))[request]
 
@@ -148,8 +148,9 @@ class RemoteAsker:
 
     def note(self, answer: Answer) -> None:
         """Count an answer as evidence; those got through testinfra come in here."""
-        if isinstance(answer, Output):
-            answer = without_secret(answer)
+        if isinstance(answer, Output) and answer.request.secret:
+            kept = f"({len(answer.stdout)} bytes of secret output, kept in memory only)"
+            answer = replace(answer, stdout=kept.encode())
         self._used.setdefault((answer.request, answer.at), answer)
 
     def used(self) -> list[Answer]:
@@ -173,12 +174,11 @@ class RemoteAsker:
         Raises:
             LinkError: the certificate cannot be had.
         """
-        return self._api.context()
+        return self._kube.rke2_yaml.context()
 
     def forget(self) -> None:
         """Drop the batch, and let hosts that failed be tried again."""
         self._answers.clear()
-        self._api.forget()
         self._kube.forget()
         self.bastion.renew()
 
@@ -225,19 +225,17 @@ class RemoteAsker:
                     results.put((request, error))
 
     def _answer(self, request: Request, interruptions: int) -> Answer:
-        at, started = datetime.now(UTC), time.monotonic()
+        watch = Stopwatch()
         try:
             if request == self._kube.reading:
-                return self._kube.kubeconfig()
+                return self._kube.kubeconfig.output()
             if isinstance(request, HostCommand):
                 return self._run(request, interruptions)
             if isinstance(request, TcpProbe):
-                return probe(self.bastion, request)
-            if isinstance(request, ApiGet):
-                return self._api.get(request)
+                return self._probe(request, watch)
             return self._kube.answer(request, interruptions)
         except LinkError as error:
-            return Silence(request, str(error), at, time.monotonic() - started)
+            return Silence(request, completed(error, _place(request)), *watch.read())
 
     def _run(self, request: HostCommand, interruptions: int) -> Output:
         if request.host == CONTROLLER:
@@ -247,15 +245,18 @@ class RemoteAsker:
             self._noisy.add(request.host)
         return output
 
-    def _stands_on(self, request: Request) -> list[Output]:
-        """The readings of credentials without which it could not have been asked."""
-        if isinstance(request, ApiGet):
-            read = self._api.certificate_read
-        elif isinstance(request, HostCommand | TcpProbe):
-            read = None
-        else:
-            read = self._kube.read
-        return [read] if read is not None else []
+    def _probe(self, request: TcpProbe, watch: Stopwatch) -> Opened | Refusal:
+        try:
+            self.bastion.channel(request.address, request.port, request.limit).close()
+        except ChannelRefusedError as refusal:
+            return Refusal(request, str(refusal), *watch.read())
+        return Opened(request, *watch.read())
+
+    def _stands_on(self, request: Request) -> Output | None:
+        """The reading of the credential without which it could not have been asked."""
+        if isinstance(request, HostCommand | TcpProbe):
+            return None
+        return (self._kube.rke2_yaml if isinstance(request, ApiGet) else self._kube.kubeconfig).read
 
     def _say(self, text: str) -> None:
         if self.progress is not None:

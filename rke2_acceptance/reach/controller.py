@@ -6,11 +6,10 @@ import os
 import signal
 import subprocess
 import sys
-import time
 from contextlib import suppress
-from datetime import UTC, datetime
 
 from rke2_acceptance.asking.requests import HostCommand, Output
+from rke2_acceptance.reach.deadline import Stopwatch
 from rke2_acceptance.reach.errors import LinkError
 from rke2_acceptance.reach.text import quoted
 
@@ -27,7 +26,7 @@ def run(request: HostCommand, cap: int) -> Output:
     Raises:
         LinkError: it could not be started, or did not end in time.
     """
-    at, started = datetime.now(UTC), time.monotonic()
+    watch = Stopwatch()
     try:
         process = subprocess.Popen(
             [_SHELL, "-c", request.command],
@@ -54,8 +53,7 @@ def run(request: HostCommand, cap: int) -> Output:
         raise
     cut = max(0, len(stdout) - cap) + max(0, len(stderr) - cap)
     rc = process.returncode if process.returncode >= 0 else 128 - process.returncode
-    seconds = time.monotonic() - started
-    return Output(request, rc, stdout[:cap], stderr[:cap], at, seconds, cut)
+    return Output(request, rc, stdout[:cap], stderr[:cap], *watch.read(), cut)
 
 
 def _environment() -> dict[str, str]:

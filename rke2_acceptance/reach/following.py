@@ -10,12 +10,11 @@ from __future__ import annotations
 import contextlib
 import queue
 import threading
-import time
-from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.asking.requests import Silence
-from rke2_acceptance.reach.errors import LinkError
+from rke2_acceptance.reach.deadline import Stopwatch
+from rke2_acceptance.reach.errors import LinkError, completed
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -104,13 +103,13 @@ class Following:
             self._told(heard)
 
     def _work(self) -> None:
-        at, started = datetime.now(UTC), time.monotonic()
+        watch = Stopwatch()
         try:
             answer: Answer = self._bastion.host(self._request.host).run(
                 self._request, self._interruptions, self._watch
             )
         except LinkError as error:
-            answer = Silence(self._request, str(error), at, time.monotonic() - started)
+            answer = Silence(self._request, completed(error, self._request.host), *watch.read())
         except _Ended:
             return
         except Exception as error:

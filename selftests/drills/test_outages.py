@@ -224,22 +224,22 @@ def test_what_a_drill_allows(new: str, allowances: list[Allowance]) -> None:
 @pytest.mark.parametrize(
     ("new", "control", "allowances", "said"),
     [
-        ("." + "x" * 41 + "..", None, after(), "for too long: 10.25 s (refused; from 0.25 s to 1"),
-        (".x.x..", None, after(), "2 gaps after the stop of rke-cp02, at most one"),
-        ("." + "x" * 5, None, after(), "did not come back: 1.25 s"),
+        ("." + "x" * 41 + "..", None, after(), "10.25 s after the stop of rke-cp02, allowed 10 s"),
+        (".x.x..", None, after(), "2 times after the stop of rke-cp02, allowed once"),
+        ("." + "x" * 5, None, after(), "did not come back after the stop"),
         ("." * 50 + "x" * 20 + ".", None, after(), "came back 17.40 s after the stop"),
-        ("." * 70 + "x.", None, after(), "at a time no drill allows: 0.25 s"),
+        ("." * 70 + "x.", None, after(), "0.25 s at a time no drill allows"),
         (".x.", None, [], "at a time no drill allows"),
         (".xx......xx.xx", None, after(within=1), "at a time no drill allows"),
         (
             ".x..x..x....",
             None,
             [Allowance("the stop", 0.1, 3, 0.5), Allowance("the return", 1.5, 3, 0.5)],
-            "2 gaps after the stop",
+            "2 times after the stop",
         ),
         # What cannot be seen does not excuse what can.
-        ("." + "x" * 41 + "." * 20, "." * 50 + "l" * 12, after(), "for too long"),
-        ("." + "x" * 41 + "l" * 9, None, after(), "for too long"),
+        ("." + "x" * 41 + "." * 20, "." * 50 + "l" * 12, after(), "allowed 10 s"),
+        ("." + "x" * 41 + "l" * 9, None, after(), "allowed 10 s"),
     ],
 )
 def test_what_a_drill_does_not_allow(
@@ -257,8 +257,8 @@ def test_what_a_drill_does_not_allow(
         (".l" * 21, None, "blind for 5.25 s in all (limit 5 s)"),
         (".x....", None, "not steady before the drill's fault"),
         # It may have been shorter than the limit, or over before we lost sight.
-        ("." * 5 + "x" * 8 + "lllll" + "...", None, "for too long: 3.25 s"),
-        ("." * 5 + "x" * 4 + "lllll", None, "did not come back: 2.25 s"),
+        ("." * 5 + "x" * 8 + "lllll" + "...", None, "API away 3.25 s"),
+        ("." * 5 + "x" * 4 + "lllll", None, "did not come back after the stop"),
     ],
 )
 def test_what_cannot_be_decided(new: str, control: str | None, said: str) -> None:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.drills.availability.probes import ReusedProbe
+from rke2_acceptance.drills.availability.probes import ApiProbe
 from rke2_acceptance.drills.availability.sampler import Sampler
 from rke2_acceptance.drills.availability.samples import Target
 from rke2_acceptance.inventory.verdicts import Undecided
@@ -249,10 +249,10 @@ def test_a_kept_connection_closed_between_requests_is_replaced(stage: Stage) -> 
     stage.api.ending = "close"
     stepper = stage.stepped()
     probe = stepper.probes[Target.REUSED]
-    assert isinstance(probe, ReusedProbe)
+    assert isinstance(probe, ApiProbe)
     for _ in range(3):
         stepper.step()
-        wait_until(lambda: probe._idle is not None and not probe._idle.usable())
+        wait_until(lambda: any(not wire.usable() for wire in probe._idle))
     measured = stepper.stop()
     assert measured.combined.gaps == ()
     assert measured.connections == 3

@@ -8,7 +8,7 @@ import asyncssh
 import pytest
 
 from rke2_acceptance.asking.requests import ApiGet, Refusal, Response, Silence
-from rke2_acceptance.reach.kube.http import BODY_CAP
+from rke2_acceptance.reach.kube.client import BODY_CAP
 from selftests.reach.sockets import RawServer, hanging_up_after, reset, silent
 from selftests.reach.stand import OK, VIP, Stand, saying
 
@@ -50,8 +50,11 @@ def test_every_framing_of_a_body(stand: Stand, framing: bytes) -> None:
     ("answer", "word"),
     [
         (b"", "closed"),
-        (b"HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nok", "cut short"),
-        (b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nff\r\nok", "cut short"),
+        (b"HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nok", "before an answer was complete"),
+        (
+            b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nff\r\nok",
+            "before an answer was complete",
+        ),
         (b"SSH-2.0-OpenSSH_9.2\r\n\r\n", "not an HTTP answer"),
         (b"HTTP/1.1 banana\r\n\r\n", "not an HTTP answer"),
         (b"HTTP/1.1 200 OK\r\nX: " + b"x" * 70000 + b"\r\n\r\n", "not an HTTP answer"),

@@ -28,6 +28,7 @@ import rke2_acceptance.reach.ssh.connection  # noqa: F401 - silences paramiko
         (paramiko.Transport, "_parse_request_failure"),
         (paramiko.Channel, "_set_transport"),
         (paramiko.Channel, "_set_window"),
+        (paramiko.Channel, "_unlink"),
         (paramiko.Channel, "_handle_request"),
         (paramiko.Channel, "_handle_close"),
         (paramiko.Channel, "_request_failed"),

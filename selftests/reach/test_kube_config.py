@@ -30,7 +30,7 @@ def test_only_mode_600_will_do(kube: KubeStand, mode: str) -> None:
     kube.give(head=f"{mode} ubuntu regular file\n".encode())
     reason = refused(kube)
     assert f"wetopi-ops01:~/secrets/rke2-admin-kubeconfig has mode {mode}" in reason
-    assert "next: chmod 600" in reason
+    assert "next: on wetopi-ops01: chmod 600 ~/secrets/" in reason
 
 
 @pytest.mark.parametrize(
@@ -46,7 +46,7 @@ def test_only_mode_600_will_do(kube: KubeStand, mode: str) -> None:
 )
 def test_it_must_lead_to_the_vip_to_the_letter(kube: KubeStand, server: str) -> None:
     kube.give(server=server)
-    assert f"leads to {server}, it must lead to the VIP" in refused(kube)
+    assert f"leads to {server}, must lead to the VIP" in refused(kube)
 
 
 @pytest.mark.parametrize(

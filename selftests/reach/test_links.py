@@ -72,7 +72,7 @@ def test_two_rebuffs_are_silence_for_the_rest_of_the_batch(site: Site, rude: Beh
     later = asker.ask([HostCommand(host, "exit 9", 5) for host in ALL])
     for answer in [*first.values(), *later.values()]:
         assert isinstance(answer, Silence)
-        assert f"{BASTION} (127.0.0.1 port {site.door})" in answer.reason
+        assert f"{BASTION} does not answer on SSH (127.0.0.1 port {site.door}, " in answer.reason
     assert raw.accepted == 2
     assert max(answer.seconds for answer in later.values()) < 0.3
 
@@ -98,7 +98,7 @@ def test_a_port_that_nobody_listens_on_is_one_sentence(site: Site) -> None:
     site.bastion.stop()
     answer = site.ask(site.asker(), "exit 0")
     assert isinstance(answer, Silence)
-    assert "cannot be reached (Connection refused)" in answer.reason
+    assert ", Connection refused)" in answer.reason
 
 
 @pytest.mark.parametrize("greeting", [silent, saying(b"SSH-2.0-OpenSSH_9.2\r\n")])
@@ -108,7 +108,7 @@ def test_a_silent_bastion_is_silence_within_the_command_s_limit(
     site.replaced_by(RawServer([greeting]))
     answer = site.ask(site.asker(connect=30, command=0.4), "exit 0")
     assert isinstance(answer, Silence)
-    assert "was not connected within 0.4 s" in answer.reason
+    assert "waited 0.4 s" in answer.reason
     assert answer.seconds < 5
 
 
@@ -123,7 +123,7 @@ def test_a_silent_bastion_is_silence_within_the_command_s_limit(
             asyncssh.ChannelOpenError(asyncssh.OPEN_ADMINISTRATIVELY_PROHIBITED, "open failed"),
             "refuses the connection to 10.72.0.21 port 22 (open failed)",
         ),
-        (None, "did not open the connection to 10.72.0.21 port 22 within 1.5 s"),
+        (None, "rke-cp01 does not answer on SSH (10.72.0.21, waited 1.5 s)"),
     ],
 )
 def test_a_node_that_cannot_be_reached_is_silence_and_the_others_answer(

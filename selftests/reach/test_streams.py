@@ -7,9 +7,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from rke2_acceptance.asking.requests import KubeChange
 from rke2_acceptance.reach.deadline import Deadline
-from rke2_acceptance.reach.errors import LinkError, SilentError
-from rke2_acceptance.reach.kube import http
+from rke2_acceptance.reach.errors import CutShortError, LinkError, RefusedError, SilentError
+from rke2_acceptance.reach.kube.client import Client
+from rke2_acceptance.reach.kube.wire import Wire
 from selftests.reach.conftest import BASTION
 from selftests.reach.sockets import RawServer, Relay
 
@@ -101,24 +103,50 @@ def test_a_stream_that_opens_too_late_is_closed(site: Site) -> None:
     raw.stop()
 
 
-class Scripted:
-    """A TLS stream that says what it is told and notes what it is sent."""
+class Scripted(Wire):
+    """A wire that says what it is told and notes what it is sent."""
 
-    def __init__(self, *said: bytes) -> None:
-        self.said = list(said)
-        self.sent = b""
+    def __init__(self, *said):
+        self.said, self.sent, self.torn, self.kept = list(said), b"", False, True
 
-    def send(self, data: bytes, _deadline: Deadline) -> None:
+    def handshake(self):
+        pass
+
+    def usable(self):
+        return True
+
+    def close(self):
+        self.kept = False
+
+    def send(self, data):
         self.sent += data
 
-    def receive(self, size: int, _deadline: Deadline) -> bytes:
-        data = self.said.pop(0) if self.said else b""
-        assert len(data) <= size
-        return data
+    def recv(self, size):
+        return self.said.pop(0) if self.said else b""
 
 
-def ask(stream: Scripted, *, keep: bool) -> http.Reply:
-    return http.get(stream, "10.72.0.20:6443", "/readyz", Deadline(5), keep=keep)  # type: ignore[arg-type]
+def client_of(stream, keep=1):
+    client = Client(None, *VIP, None, keep)
+    client._dial = lambda _deadline: stream
+    return client
+
+
+def ask(stream, *, keep):
+    return (*client_of(stream, keep).check("/readyz", Deadline(5)), stream.kept)
+
+
+def test_neither_path_nor_header_adds_a_line_to_a_request():
+    stream = Scripted(b"HTTP/1.1 200 OK\r\n\r\n")
+    with pytest.raises(LinkError, match="not sent"):
+        client_of(stream).change(KubeChange("PUT", "/", 5, "{}", False, "a\r\nb"), Deadline(5), 9)
+    client_of(stream).get("/a b\r\n?c=d%3De,f", Deadline(5), 9)
+    assert stream.sent.startswith(b"GET /a%20b%0D%0A?c=d%3De,f HTTP/1.1\r\n")
+
+
+def test_an_answer_with_two_lengths_is_none():
+    answer = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nContent-Length: 3\r\n\r\n{}x"
+    with pytest.raises(RefusedError, match="two lengths"):
+        client_of(Scripted(answer)).get("/", Deadline(5), 9)
 
 
 @pytest.mark.parametrize(
@@ -135,7 +163,7 @@ def ask(stream: Scripted, *, keep: bool) -> http.Reply:
 def test_which_answers_leave_the_stream_usable(answer: bytes, keep: bool, kept: bool) -> None:
     for said in ([answer], [answer[n : n + 1] for n in range(len(answer))]):
         stream = Scripted(*said)
-        assert ask(stream, keep=keep) == http.Reply(200, b"ok", kept)
+        assert ask(stream, keep=keep) == (200, b"ok", kept)
         assert (b"Connection: keep-alive" in stream.sent) is keep
 
 
@@ -144,9 +172,9 @@ def test_two_requests_over_one_stream() -> None:
         b"HTTP/1.1 500 X\r\nContent-Length: 3\r\n\r\nbad",
         b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok",
     )
-    assert ask(stream, keep=True) == http.Reply(500, b"bad", kept=True)
-    assert ask(stream, keep=True) == http.Reply(200, b"ok", kept=True)
-    with pytest.raises(http.CutShortError):
+    assert ask(stream, keep=True) == (500, b"bad", True)
+    assert ask(stream, keep=True) == (200, b"ok", True)
+    with pytest.raises(CutShortError):
         ask(stream, keep=True)
 
 
@@ -159,5 +187,5 @@ def test_two_requests_over_one_stream() -> None:
     ],
 )
 def test_an_answer_cut_short_is_told_apart(answer: bytes) -> None:
-    with pytest.raises(http.CutShortError):
+    with pytest.raises(CutShortError):
         ask(Scripted(answer), keep=True)

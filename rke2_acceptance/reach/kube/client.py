@@ -1,177 +1,194 @@
-"""The kubernetes client's lean path over wires of our own.
+"""HTTP to the API at one address, seen from the bastion: for gates, tests and the sampler.
 
-`ApiClient` serializes and sends, urllib3 speaks HTTP and keeps connections; typed models, retries,
-redirects, proxies, time-outs and key files of either play no part (ADR 0009).
+Each request is sent exactly once. There are no retries, redirects, proxies or decompression.
 """
 
 from __future__ import annotations
 
-import contextlib
 import http.client
-import json
-import logging
-import queue
+import re
 import threading
-from typing import TYPE_CHECKING, Any, cast
+from contextlib import contextmanager
+from functools import cache
+from importlib.metadata import version
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, cast
+from urllib.parse import quote
 
-import urllib3
-from kubernetes.client import ApiClient, Configuration
-from urllib3.connection import HTTPSConnection
-from urllib3.connectionpool import HTTPSConnectionPool
-from urllib3.exceptions import HTTPError
-
-from rke2_acceptance.reach.errors import LinkError, RefusedError
+from rke2_acceptance.reach.errors import (
+    CutShortError,
+    LinkError,
+    RefusedError,
+    TooMuchError,
+    reworded,
+)
+from rke2_acceptance.reach.kube.wire import Wire
 from rke2_acceptance.reach.text import printable
 
 if TYPE_CHECKING:
     import socket
-    from collections.abc import Callable
+    import ssl
+    from collections.abc import Iterator
 
+    from rke2_acceptance.asking.requests import KubeChange
     from rke2_acceptance.reach.deadline import Deadline
-    from rke2_acceptance.reach.kube.wire import Wire
+    from rke2_acceptance.reach.ssh.channel import Channel
 
-    Dial = Callable[[Deadline, int], Wire]
+BODY_CAP: Final = 1024 * 1024
+"""Bytes that the answer to a health check may have."""
+_HEADERS: Final = 64 * 1024
+_PATCH: Final = "application/merge-patch+json"
 
-_HEADERS = 64 * 1024
-_PATCH = "application/merge-patch+json"
-_CUT_SHORT = "the connection was closed before an answer was complete"
+
+class Forwarder(Protocol):
+    """What a client needs of `BastionLink`."""
+
+    def channel(self, address: str, port: int, limit: float) -> Channel:
+        """A TCP stream from the bastion to `address`."""
 
 
-# What it logs is remote text as it came; what an operator needs is in the sentences of errors.
-logging.getLogger("urllib3").setLevel(logging.CRITICAL + 1)
+class Reply(NamedTuple):
+    """A complete answer, whatever its status."""
+
+    status: int
+    body: bytes
 
 
 class Client:
-    """Sends each request exactly once, over a kept connection if one is free.
+    """Asks with the certificates of `context`, and keeps up to `keep` connections for later.
 
-    Args:
-        server: the URL of the API.
-        dial: makes a connection that keeps a deadline and an allowance of bytes.
-        kept: connections that are kept for later requests.
+    A kept connection that ended meanwhile is replaced before anything is sent. Safe for threads.
+    Requests raise `RefusedError` if what answers is not this cluster's API or hangs up, and
+    `LinkError` if there is no answer.
     """
 
-    def __init__(self, server: str, dial: Dial, kept: int) -> None:
-        self._server = server
-        self._at_work = threading.local()
-        configuration = Configuration(host=server)
-        configuration.proxy = None
-        configuration.retries = False
-        self._api = ApiClient(configuration)
-        self._manager = _Manager(self._dial, self._at_work, kept)
-        self._api.rest_client.pool_manager = self._manager
-        self._dial_wire = dial
+    def __init__(
+        self, bastion: Forwarder, address: str, port: int, context: ssl.SSLContext, keep: int = 0
+    ) -> None:
+        self.connections = 0
+        self._bastion = bastion
+        self._address, self._port = address, port
+        self._context = context
+        self._keep = keep
+        self._lock = threading.Lock()
+        self._idle: list[Wire] = []
+        self._busy: set[Wire] = set()
 
-    def send(
-        self,
-        method: str,
-        path: str,
-        deadline: Deadline,
-        cap: int,
-        body: str | None = None,
-        *,
-        content_type: str | None = None,
-    ) -> tuple[int, bytes]:
-        """Status and body of the answer, whatever they are; `cap` bytes it may have.
-
-        Raises:
-            RefusedError: what answers is no API, or hangs up.
-            LinkError: no complete answer.
-        """
-        self._at_work.sent = False
-        self._at_work.deadline = deadline
-        self._at_work.allowance = cap + _HEADERS
-        headers = {"Accept": "application/json"}
-        if body is not None:
-            usual = _PATCH if method == "PATCH" else "application/json"
-            headers["Content-Type"] = content_type or usual
-        document = None if body is None else json.loads(body)
-        serialized = self._api.param_serialize(
-            method, path, header_params=headers, body=document, auth_settings=[]
+    def check(self, path: str, deadline: Deadline) -> Reply:
+        """Ask a health check, such as `/readyz`."""
+        then = "keep-alive" if self._keep else "close"
+        head = self._head(
+            "GET", path, {"Accept": "*/*", "User-Agent": "rke2-acceptance", "Connection": then}
         )
-        try:
-            reply = self._api.call_api(*serialized).response
-            return reply.status, self._read(reply)
-        except (RefusedError, LinkError):
-            self._manager.clear()
-            raise
-        except (HTTPError, http.client.HTTPException, OSError, ValueError) as error:
-            self._manager.clear()
-            raise RefusedError(_said(error)) from None
+        with self.wire(deadline) as wire:
+            reply = _exchange(wire, head, BODY_CAP)
+            if wire.torn:
+                raise CutShortError
+            return reply
 
-    @property
-    def sent(self) -> bool:
-        """Whether this thread's last request may have reached the API."""
-        return bool(self._at_work.sent)
+    def get(self, path: str, deadline: Deadline, cap: int) -> Reply:
+        """Read a document of at most `cap` bytes."""
+        head = self._head("GET", path, _json_headers())
+        with self.wire(deadline, cap + _HEADERS) as wire:
+            return _exchange(wire, head, cap + _HEADERS)
+
+    def change(self, request: KubeChange, deadline: Deadline, cap: int) -> Reply:
+        """Write. Once it is on its way, no failure says that it was not carried out."""
+        method, body, headers = request.method, (request.body or "").encode(), dict(_json_headers())
+        if body or method in {"POST", "PUT", "PATCH"}:
+            headers["Content-Length"] = str(len(body))
+        if body:
+            usual = _PATCH if method == "PATCH" else "application/json"
+            headers["Content-Type"] = request.content_type or usual
+        head = self._head(method, request.path, headers)
+        with self.wire(deadline, cap + _HEADERS) as wire:
+            try:
+                return _exchange(wire, head + body, cap + _HEADERS, method)
+            except (RefusedError, LinkError) as error:
+                doubt = "; it may have been carried out, so it is not sent again by itself"
+                raise LinkError(reworded(error, after=doubt)) from None
+
+    @contextmanager
+    def wire(self, deadline: Deadline, allowance: int | None = None) -> Iterator[Wire]:
+        """A verified connection; it is closed afterwards unless a complete answer left it free."""
+        idle = self._idle
+        kept = self._take()
+        wire = kept or self._dial(deadline)
+        try:
+            with self._lock:
+                self._busy.add(wire)
+                self.connections += kept is None
+            wire.deadline, wire.allowance, wire.free = deadline, allowance, False
+            if kept is None:
+                wire.handshake()
+            yield wire
+        finally:
+            with self._lock:
+                self._busy.discard(wire)
+                # Another list by now: what was open before `drop` is not kept after it.
+                if stays := wire.free and idle is self._idle and len(idle) < self._keep:
+                    idle.append(wire)
+            if not stays:
+                wire.close()
 
     def drop(self) -> None:
         """Keep no connection: what is asked next goes to whoever has the address then."""
-        self._manager.clear()
+        with self._lock:
+            idle, self._idle = self._idle, []
+        for wire in idle:
+            wire.close()
 
-    def take(self) -> Wire | None:
-        """A kept connection that is free, for good; None if there is none."""
-        pool = self._manager.connection_from_url(self._server)
-        with contextlib.suppress(queue.Empty):
-            connection = pool.pool.get(block=False) if pool.pool else None
-            if connection is not None and connection.is_connected:
-                wire = cast("Wire", connection.sock)
-                connection.sock = None
+    def close(self) -> None:
+        """End every connection; who waits on one is told so."""
+        self.drop()
+        with self._lock:
+            busy = list(self._busy)
+        for wire in busy:
+            wire.close()
+
+    def _take(self) -> Wire | None:
+        while True:
+            with self._lock:
+                wire = self._idle.pop() if self._idle else None
+            if wire is None or wire.usable():
                 return wire
-        return None
+            wire.close()
 
-    def _read(self, reply: urllib3.BaseHTTPResponse) -> bytes:
-        try:
-            body = reply.read(decode_content=False)
-        except BaseException:
-            reply.close()
-            raise
-        reply.release_conn()
-        return body
+    def _dial(self, deadline: Deadline) -> Wire:
+        channel = self._bastion.channel(self._address, self._port, deadline.remaining)
+        return Wire(channel, self._context, self._address, deadline)
 
-    def _dial(self) -> Wire:
-        return self._dial_wire(self._at_work.deadline, self._at_work.allowance)
-
-
-class _Manager(urllib3.PoolManager):
-    """Hands out one pool of our connections, whatever the URL says."""
-
-    def __init__(self, dial: Callable[[], Wire], at_work: threading.local, kept: int) -> None:
-        super().__init__(maxsize=kept, block=False)
-        self._pool = _pool(dial, at_work)
-        self.pool_classes_by_scheme = {"https": self._pool}
-
-    def urlopen(  # type: ignore[override]
-        self, method: str, url: str, **kw: Any
-    ) -> urllib3.BaseHTTPResponse:
-        kw |= {"retries": False, "redirect": False, "timeout": None}
-        return super().urlopen(method, url, **kw)
+    def _head(self, method: str, path: str, headers: dict[str, str]) -> bytes:
+        target = quote(path, safe="%/?:@!$&'()*+,;=")
+        lines = [f"{method} {target} HTTP/1.1", f"Host: {self._address}:{self._port}"]
+        lines += [f"{name}: {value}" for name, value in headers.items()]
+        if not method.isalpha() or not all(map(str.isprintable, lines)):
+            raise LinkError("not sent: its method or a header is not fit for HTTP")
+        return "\r\n".join([*lines, "", ""]).encode()
 
 
-def _pool(dial: Callable[[], Wire], at_work: threading.local) -> type[HTTPSConnectionPool]:
-    class Connection(HTTPSConnection):
-        """A connection whose socket is a wire."""
-
-        def connect(self) -> None:
-            self.sock = cast("socket.socket", dial())
-            self.is_verified = True
-
-        def request(self, *args: Any, **kw: Any) -> None:
-            wire = cast("Wire", self.sock)
-            wire.deadline, wire.allowance = at_work.deadline, at_work.allowance
-            at_work.sent = True
-            super().request(*args, **kw)
-
-        @property
-        def is_connected(self) -> bool:
-            return self.sock is not None and cast("Wire", self.sock).usable
-
-    class Pool(HTTPSConnectionPool):
-        ConnectionCls = Connection
-
-    return Pool
+@cache
+def _json_headers() -> dict[str, str]:
+    # The API names the manager of written fields after the agent: as with the `kubernetes` package.
+    agent = f"OpenAPI-Generator/{version('kubernetes')}/python"
+    return {"Accept-Encoding": "identity", "Accept": "application/json", "User-Agent": agent}
 
 
-def _said(error: Exception) -> str:
-    inner = error.args[-1] if error.args and isinstance(error.args[-1], Exception) else error
-    if isinstance(inner, http.client.IncompleteRead | ConnectionError | EOFError):
-        return _CUT_SHORT
-    return f"not an HTTP answer ({printable(str(inner), 80)})"
+def _exchange(wire: Wire, request: bytes, cap: int, method: str = "GET") -> Reply:
+    wire.send(request)
+    # http.client only ever calls `makefile` on its socket.
+    response = http.client.HTTPResponse(cast("socket.socket", wire), method=method)
+    try:
+        response.begin()
+        body = response.read(cap + 1)
+    except (http.client.IncompleteRead, http.client.RemoteDisconnected):
+        raise CutShortError from None
+    except (http.client.HTTPException, ValueError) as error:
+        raise RefusedError(f"not an HTTP answer ({printable(str(error), 80)})") from None
+    if len(set(re.findall(r"\d+", response.getheader("Content-Length", "")))) > 1:
+        raise RefusedError("not an HTTP answer (it states two lengths)")
+    if len(body) > cap:
+        raise TooMuchError(f"a body of more than {cap} bytes is not judged")
+    if response.length:
+        raise CutShortError
+    wire.free = not response.will_close
+    return Reply(response.status, body)

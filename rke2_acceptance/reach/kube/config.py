@@ -6,6 +6,7 @@ import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.asking.findings import Finding
 from rke2_acceptance.asking.requests import HostCommand
 from rke2_acceptance.reach.errors import LinkError
 from rke2_acceptance.reach.kube.kubeconfig import AdminCertificate
@@ -20,7 +21,7 @@ NAME: Final = "kubeconfig"
 
 _MODE: Final = "600"
 _HEAD = re.compile(rb"(?P<mode>[0-7]{1,4}) (?P<owner>\S+) (?P<kind>[a-z ]+)\n")
-_NEXT: Final = "next: bring it over from cp01 again, as the runbook's 0 item 9 says"
+_NEXT: Final = "bring it over from cp01 again, as the runbook's 0 item 9 says"
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,40 +51,31 @@ class Kubeconfig:
         host, path = output.request.host, output.request.command.rpartition(" ")[2]
         where = f"{host}:{path}"
         if output.rc != 0:
-            raise LinkError(
-                f"{where} cannot be read (rc {output.rc}: {printable(output.complaint)}): without "
-                f"it the Kubernetes API cannot be asked; {_NEXT}"
-            )
+            said = f"rc {output.rc}: {printable(output.complaint)}"
+            raise LinkError(Finding(f"{where} cannot be read", look=_NEXT, rows=[said]))
         head = _HEAD.match(output.stdout)
         if head is None or output.cut:
             raise LinkError(f"{where}: {host} did not say of what mode it is; look at it by hand")
         if head["kind"] not in (b"regular file", b"regular empty file"):
-            raise LinkError(f"{where} is not a file but a {printable(head['kind'])}; {_NEXT}")
+            raise LinkError(
+                Finding(f"{where} is not a file but a {printable(head['kind'])}", look=_NEXT)
+            )
         renewal = f"On the bastion it is renewed by hand: {_NEXT}"
         admin = AdminCertificate.read(output.stdout[head.end() :], where, renewal)
         return cls(where, head["mode"].decode(), head["owner"].decode(errors="replace"), admin)
 
     def require_usable(self, server: str) -> None:
-        """Refuse to ask with a file that is not as the runbook has it.
-
-        Args:
-            server: the URL it must name, the VIP's.
-
-        Raises:
-            LinkError: others may read it, it leads elsewhere, or it is out of date.
-        """
+        """`LinkError` if others may read it, it does not lead to `server`, or it is out of date."""
         if self.mode != _MODE:
-            raise LinkError(
-                f"{self.where} has mode {self.mode}, it must be {_MODE}: the Kubernetes API is not "
-                f"asked with credentials that others may have; next: chmod {_MODE}, and if it was "
-                "readable for others for long, new credentials"
-            )
+            host, _, path = self.where.partition(":")
+            seen = f"{self.where} has mode {self.mode}"
+            look = f"on {host}: chmod {_MODE} {path}"
+            risk = "if others could read it for long, replace the credentials"
+            raise LinkError(Finding(seen, right=f"must be {_MODE}", look=look, rows=[risk]))
         if self.admin.server != server:
-            raise LinkError(
-                f"{self.where} leads to {printable(self.admin.server)}, it must lead to the VIP, "
-                f"{server}: the Kubernetes API is not asked; next: repair `server:` in it (runbook "
-                "0 item 9)"
-            )
+            seen = f"{self.where} leads to {printable(self.admin.server)}"
+            look = "repair `server:` in it (runbook 0 item 9)"
+            raise LinkError(Finding(seen, right=f"must lead to the VIP, {server}", look=look))
         self.admin.require_current()
 
 

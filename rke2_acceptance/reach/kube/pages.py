@@ -7,16 +7,15 @@ import re
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote
 
-from rke2_acceptance.reach.errors import LinkError
-from rke2_acceptance.reach.kube.wire import TooMuchError
+from rke2_acceptance.reach.errors import LinkError, TooMuchError
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
 PAGE: Final = 500
+"""Objects of one page: kubectl's own chunk size."""
 LONGER: Final = 64
 """A slim list may be so many read caps long: 1 GiB, some 60,000 pods."""
-"""Objects of one page: kubectl's own chunk size."""
 
 _CHANGED: Final = "the list changed while it was read"
 _GONE: Final = 410

@@ -16,7 +16,8 @@ from websocket import ABNF, WebSocket, WebSocketException
 from websocket import WebSocketBadStatusException as BadStatus
 from websocket import WebSocketConnectionClosedException as Closed
 
-from rke2_acceptance.reach.deadline import Deadline
+from rke2_acceptance.asking.requests import Executed, Response
+from rke2_acceptance.reach.deadline import Deadline, Stopwatch
 from rke2_acceptance.reach.errors import LinkError, RefusedError, SilentError
 from rke2_acceptance.reach.text import printable
 
@@ -63,6 +64,13 @@ class Execution:
             stream = self.stdout if channel == bytes([_STDOUT]) else self.stderr
             stream += data[:room]
             self.dropped += max(len(data) - room, 0)
+
+    def answer(self, request: KubeExec, watch: Stopwatch) -> Executed | Response:
+        """How it ended, or the API's word on why it was not started."""
+        if (rc := self.rc) is None:
+            return Response(request, self.code, bytes(self.status or b""), *watch.read())
+        stdout, stderr = bytes(self.stdout), bytes(self.stderr)
+        return Executed(request, rc, stdout, stderr, *watch.read(), self.dropped)
 
     @property
     def code(self) -> int:

@@ -1,15 +1,22 @@
-"""TLS to the API through the bastion, in the shape in which HTTP libraries want a socket."""
+"""TLS inside a channel of the bastion, in the shape in which HTTP libraries want a socket."""
 
 from __future__ import annotations
 
 import io
 import ssl
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, TypeVar
 
-from rke2_acceptance.reach.errors import ChannelRefusedError, LinkError, RefusedError, SilentError
-from rke2_acceptance.reach.kube import tls
-from rke2_acceptance.reach.kube.tls import TlsStream
+from rke2_acceptance.reach.errors import (
+    CutShortError,
+    LinkError,
+    RefusedError,
+    SilentError,
+    TooMuchError,
+    UntrustedError,
+)
+from rke2_acceptance.reach.text import printable
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -17,99 +24,77 @@ if TYPE_CHECKING:
     from _typeshed import WriteableBuffer
 
     from rke2_acceptance.reach.deadline import Deadline
-    from rke2_acceptance.reach.ssh.bastion import BastionLink
+    from rke2_acceptance.reach.ssh.channel import Channel
 
 T = TypeVar("T")
+_READ = 64 * 1024
 
 
 class Wire:
-    """One verified connection to the API. It is used by one thread at a time.
+    """One connection to the API at `address`, used by one thread at a time; no local port.
 
-    It raises nothing that is an `OSError`: the libraries above would take that for theirs, retry
-    it or give it another name.
+    It raises `RefusedError` and `LinkError`, never an `OSError`: the libraries above would take
+    that for theirs, retry it or give it another name.
 
     Attributes:
         deadline: what the request at work must keep; whoever sends one sets it.
-        allowance: bytes that may still be received for it; then it is given up.
+        allowance: bytes that may still be received for it; None if the reader counts them.
+        torn: the peer hung up without TLS's closing words.
+        free: its last answer is complete, and the server keeps it open.
     """
 
-    def __init__(self, stream: TlsStream, deadline: Deadline, allowance: int) -> None:
+    def __init__(
+        self, channel: Channel, context: ssl.SSLContext, address: str, deadline: Deadline
+    ) -> None:
         self.deadline = deadline
-        self.allowance = allowance
-        self._stream = stream
+        self.allowance: int | None = None
+        self.torn = self.free = False
+        self._channel = channel
+        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=address)
 
-    @classmethod
-    def to(
-        cls,
-        address: str,
-        port: int,
-        *,
-        bastion: BastionLink,
-        context: ssl.SSLContext,
-        deadline: Deadline,
-        allowance: int,
-    ) -> Wire:
-        """Connect from the bastion, and prove that it is this cluster's API.
+    def handshake(self) -> None:
+        """Verify the server and show our certificate."""
+        self._do(self._tls.do_handshake)
 
-        Raises:
-            RefusedError: nobody is there, or it is not this cluster's API.
-            LinkError: no link, no answer in time, or our certificate is not accepted.
-        """
-        try:
-            channel = bastion.channel(address, port, deadline.remaining)
-        except ChannelRefusedError as refusal:
-            raise RefusedError(str(refusal)) from None
-        stream = TlsStream(channel, context, address)
-        try:
-            _attempt(partial(stream.handshake, deadline))
-        except BaseException as error:
-            channel.close()
-            if isinstance(error, EOFError):
-                raise RefusedError("the connection was closed at once") from None
-            raise
-        return cls(stream, deadline, allowance)
-
-    @property
     def usable(self) -> bool:
-        """Whether it can carry another request, as far as was heard."""
-        return self._stream.usable()
-
-    def sendall(self, data: bytes) -> None:
-        """Send all of it.
-
-        Raises:
-            RefusedError, LinkError: it cannot be sent. An end that the peer made is found by
-            reading.
-        """
+        """Whether it can carry another request, as far as was heard. Does not wait."""
+        while self._channel.recv_ready():
+            self._incoming.write(self._channel.recv(_READ))
         try:
-            _attempt(partial(self._stream.send, data, self.deadline))
-        except EOFError:
-            return
+            self._tls.read(1)
+        except ssl.SSLWantReadError:
+            return not (self._channel.closed or self._channel.eof_received)
+        except ssl.SSLError:
+            return False
+        # An answer that nobody asked for.
+        return False
 
     def send(self, data: bytes) -> int:
-        """As `sendall`; the number of bytes."""
-        self.sendall(data)
+        """Send all of it. An end that the peer made is found by reading."""
+        rest = memoryview(data)
+        with suppress(CutShortError):
+            while rest:
+                rest = rest[self._do(partial(self._tls.write, rest)) :]
         return len(data)
 
     def recv(self, size: int) -> bytes:
-        """Up to `size` bytes, `b""` at the end.
-
-        Raises:
-            RefusedError, LinkError: nothing that can be used comes any more.
-        """
+        """Up to `size` bytes, `b""` at the end."""
         try:
-            data = _attempt(partial(self._stream.receive, size, self.deadline))
-        except EOFError:
+            # No record is longer, and what is asked for is allocated.
+            data = self._do(partial(self._tls.read, min(size, _READ)))
+        except CutShortError:
             return b""
-        if data and self.deadline.expired:
-            # Somebody who never pauses would never be out of time.
-            raise SilentError(f"no end of the answer within {self.deadline.limit:g} s")
-        self.allowance -= len(data)
-        if self.allowance < 0:
-            raise TooMuchError
+        if self.allowance is not None:
+            if data and self.deadline.expired:
+                # Somebody who never pauses would never be out of time.
+                raise SilentError(f"no end of the answer within {self.deadline.limit:g} s")
+            self.allowance -= len(data)
+            if self.allowance < 0:
+                raise TooMuchError
         return data
 
-    def makefile(self, _mode: str = "rb", _buffering: int = -1) -> io.BufferedReader:
+    def makefile(self, _mode: str) -> io.BufferedReader:
         """What http.client reads from."""
         return io.BufferedReader(_Raw(self))
 
@@ -121,15 +106,40 @@ class Wire:
         return max(self.deadline.remaining, 0.001)
 
     def close(self) -> None:
-        """Close the channel; any thread may."""
-        self._stream.close()
+        """Close the channel; any thread may, and no closing words are waited for."""
+        self._channel.close()
 
+    def _do(self, operation: Callable[[], T]) -> T:
+        try:
+            while True:
+                try:
+                    return operation()
+                except ssl.SSLWantReadError:
+                    pass
+                finally:
+                    # After an error too: an alert tells the peer why.
+                    self._flush()
+                self._feed()
+        except TimeoutError:
+            seen, bastion = f"no answer within {self.deadline.limit:g} s", self._channel.connection
+            raise SilentError(bastion.blame(seen) if bastion.mute else seen) from None
+        except ssl.SSLZeroReturnError:
+            raise CutShortError from None
+        except ssl.SSLError as error:
+            raise _trouble(error) from error
 
-class TooMuchError(LinkError):
-    """More was received than is kept of one answer."""
+    def _flush(self) -> None:
+        # If either side has closed, the next read tells which.
+        self._channel.feed(self._outgoing.read(), self.deadline)
 
-    def __init__(self) -> None:
-        super().__init__("the answer is longer than what is kept of one (`limits: read_cap_bytes`)")
+    def _feed(self) -> None:
+        if data := self._channel.receive(self.deadline):
+            self._incoming.write(data)
+        elif self._channel.lost:
+            raise self._channel.connection.lost()
+        else:
+            self.torn = True
+            raise CutShortError
 
 
 class _Raw(io.RawIOBase):
@@ -146,8 +156,14 @@ class _Raw(io.RawIOBase):
         return len(data)
 
 
-def _attempt(operation: Callable[[], T]) -> T:
-    try:
-        return operation()
-    except ssl.SSLError as error:
-        raise tls.trouble(error) from None
+def _trouble(error: ssl.SSLError) -> RefusedError | LinkError:
+    """What an error of TLS with the API says: of the API, or of our certificate."""
+    if isinstance(error, ssl.SSLCertVerificationError):
+        return UntrustedError(
+            "its certificate does not prove that it is this cluster's API "
+            f"({printable(error.verify_message)})"
+        )
+    reason = printable(error.reason or str(error)).replace("_", " ").lower()
+    if "alert" in reason:
+        return LinkError(f"it does not accept the admin certificate ({reason})")
+    return RefusedError(f"what answers there speaks no usable TLS ({reason})")

@@ -8,12 +8,14 @@ import threading
 import time
 from typing import TYPE_CHECKING, TypeVar
 
+from rke2_acceptance.asking.findings import Finding
 from rke2_acceptance.reach.deadline import Deadline
 from rke2_acceptance.reach.errors import (
     ChannelRefusedError,
     LinkError,
     LinkLostError,
     NotConnectedError,
+    SilentError,
 )
 from rke2_acceptance.reach.ssh import execution
 from rke2_acceptance.reach.ssh.credentials import Credentials
@@ -97,11 +99,7 @@ class BastionLink:
         return list(self._hosts)
 
     def host(self, name: str) -> HostLink:
-        """The host of that inventory name.
-
-        Raises:
-            KeyError: not a host of this inventory.
-        """
+        """The host of that inventory name; `KeyError` for any other."""
         return self._hosts[name]
 
     def prepare(self) -> None:
@@ -167,11 +165,7 @@ class BastionLink:
             yield
 
     def known_hosts(self) -> KnownHosts:
-        """The inventory's known_hosts, read once.
-
-        Raises:
-            RejectedError: it cannot be read.
-        """
+        """The inventory's known_hosts, read once; `RejectedError` if it cannot be."""
         with self._lock:
             if self._known is None:
                 self._known = KnownHosts.read(self.cluster.bastion.known_hosts)
@@ -201,11 +195,9 @@ class BastionLink:
         except socket.gaierror as error:
             raise LinkError(f"the name of {peer} does not resolve ({error.strerror})") from None
         except TimeoutError:
-            raise NotConnectedError(
-                f"{peer} did not answer the TCP connection within {deadline.limit:g} s"
-            ) from None
+            raise NotConnectedError(peer.unreachable(f"waited {deadline.limit:g} s")) from None
         except OSError as error:
-            raise NotConnectedError(f"{peer} cannot be reached ({error.strerror})") from None
+            raise NotConnectedError(peer.unreachable(str(error.strerror))) from None
         finally:
             self.connections += 1
         stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -218,10 +210,11 @@ class BastionLink:
             try:
                 stream = self._stream(peer.address, peer.port, deadline)
             except ChannelRefusedError as refusal:
-                raise NotConnectedError(
-                    f"{peer} cannot be reached from {self.cluster.bastion.name} ({refusal}): "
-                    "check that the machine runs and its sshd listens"
-                ) from None
+                raise NotConnectedError(peer.unreachable(str(refusal))) from None
+            except SilentError as error:
+                if Finding(str(error)).cause:
+                    raise
+                raise SilentError(peer.unreachable(f"waited {deadline.limit:g} s")) from None
             return establish(stream, peer, known=known, identities=identities, deadline=deadline)
 
         return Link(peer, dial, backoff=0.0, insist=False, say=self._tell)
@@ -257,10 +250,7 @@ class HostLink:
         if interruptions is None:
             interruptions = self._bastion.interruptions
         for last in (False, True):
-            if self._via is not None:
-                # Asked first, so that its back-off is not taken for the node's silence.
-                self._via.connection(deadline)
-            connection = self.link.connection(deadline)
+            connection = self._connection(deadline)
             with self._bastion.turn(self._sessions, deadline, interruptions):
                 try:
                     session = connection.open_session(deadline)
@@ -280,15 +270,15 @@ class HostLink:
         Raises:
             LinkError: none could be opened.
         """
-        for last in (False, True):
-            if self._via is not None:
-                self._via.connection(deadline)
-            try:
-                return self.link.connection(deadline).open_session(deadline)
-            except LinkLostError:
-                if last:
-                    raise
-        raise AssertionError
+        with contextlib.suppress(LinkLostError):
+            return self._connection(deadline).open_session(deadline)
+        return self._connection(deadline).open_session(deadline)
+
+    def _connection(self, deadline: Deadline) -> Connection:
+        if self._via is not None:
+            # Asked first, so that its back-off is not taken for the node's silence.
+            self._via.connection(deadline)
+        return self.link.connection(deadline)
 
     def end_commands(self) -> None:
         """Close the sessions that run commands."""

@@ -19,6 +19,7 @@ from rke2_acceptance.reach.errors import LinkError
 from rke2_acceptance.reach.ssh.login_noise import LoginNoise
 
 if TYPE_CHECKING:
+    from rke2_acceptance.asking.findings import Finding
     from rke2_acceptance.reach.deadline import Deadline
     from rke2_acceptance.reach.errors import LinkLostError
     from rke2_acceptance.reach.ssh.peer import Peer
@@ -43,6 +44,13 @@ class Carrier(Protocol):
         Raises:
             LinkLostError: the connection is gone.
         """
+
+    @property
+    def mute(self) -> bool:
+        """Whether the other end is gone, or owes a sign of life for long."""
+
+    def blame(self, seen: str) -> Finding:
+        """The finding of an answer that did not come."""
 
     def lost(self) -> LinkLostError:
         """The error that says how the connection ended."""
@@ -98,6 +106,7 @@ class Channel(paramiko.Channel):
         bell: rung on data, end of stream, exit and close.
         denied: the server refused the request to run a command.
         closed_by_peer: the server closed the channel (a dying connection does not set it).
+        orphaned: its connection ended under it.
         exit_signal: name of the signal that ended the command, without `SIG`.
     """
 
@@ -117,6 +126,7 @@ class Channel(paramiko.Channel):
         self.in_stderr_buffer.set_event(self.bell)
         self.noise, self.error_noise = LoginNoise(), LoginNoise()
         self.denied = False
+        self.orphaned = False
         self.closed_by_peer = False
         self.exit_signal: str | None = None
 
@@ -223,6 +233,10 @@ class Channel(paramiko.Channel):
     def lost(self) -> bool:
         """Whether the channel ended because its connection did."""
         return self.closed and not self.closed_by_peer and not self.eof_received
+
+    def _unlink(self) -> None:
+        self.orphaned = True
+        super()._unlink()  # type: ignore[misc]
 
     def _tell(self, message: Message) -> None:
         self.transport._send_user_message(message)  # type: ignore[union-attr]

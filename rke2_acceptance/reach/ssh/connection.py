@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from typing import Protocol
 
+    from rke2_acceptance.asking.findings import Finding
     from rke2_acceptance.reach.ssh.peer import Peer
 
     class _ChannelMap(Protocol):
@@ -79,15 +80,10 @@ class Connection(Heartbeat):
     def __init__(self, stream: socket.socket | Channel, peer: Peer, patience: float) -> None:
         """Wrap `stream`. A peer that says nothing for `patience` seconds when asked is gone."""
         super().__init__(stream, patience)
-        self._peer = peer
+        self.peer = peer
         self.farewell = ""
         self._open_failures: dict[int, _OpenFailure] = {}
         self._unwanted: dict[int, Channel] = {}
-
-    @property
-    def peer(self) -> Peer:
-        """The other end."""
-        return self._peer
 
     @property
     def obituary(self) -> str:
@@ -117,7 +113,14 @@ class Connection(Heartbeat):
 
     def lost(self) -> LinkLostError:
         """The error that says how the connection ended."""
-        return LinkLostError(f"{self.peer}: the connection was lost ({self.obituary})")
+        return LinkLostError(self.blame(f"{self.peer}: the connection was lost ({self.obituary})"))
+
+    def blame(self, seen: str) -> Finding:
+        """The finding of an answer that did not come: the bastion's, if that is what failed."""
+        way = self.sock
+        if isinstance(way, Channel) and (way.orphaned or way.connection.mute):
+            return way.connection.peer.gone(seen)
+        return self.peer.gone(seen)
 
     certificates_first = False
 
@@ -233,7 +236,9 @@ class Connection(Heartbeat):
             raise self.lost()
         if not answered:
             self.abandon_if_silent(asked)
-            raise SilentError(f"{self.peer} did not open {what} within {deadline.limit:g} s")
+            seen = f"{self.peer} did not open {what} within {round(deadline.limit, 2):g} s"
+            # A stream also waits for its far end, which the caller knows by name.
+            raise SilentError(seen if target and not self.mute else self.blame(seen))
         return channel
 
     def abandon_if_silent(self, since: float) -> None:

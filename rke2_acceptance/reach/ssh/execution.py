@@ -8,6 +8,7 @@ import time
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.asking.findings import Finding
 from rke2_acceptance.asking.requests import Output
 from rke2_acceptance.reach.errors import LinkError, LinkLostError
 from rke2_acceptance.reach.text import printable, quoted
@@ -86,11 +87,12 @@ def run(
             _begin(session, request, deadline)
         _collect(session, request, deadline, kept, started)
     except LinkLostError:
-        raise LinkLostError(
-            f"{session.connection.peer}: {quoted(request.command)}: the connection was lost after "
+        seen = (
+            f"{_asked(session, request)}: the connection was lost after "
             f"{time.monotonic() - started:.1f} s ({session.connection.obituary}); it may have run, "
             "so it is not sent again"
-        ) from None
+        )
+        raise LinkLostError(session.connection.blame(seen)) from None
     except BaseException:
         session.stop()
         raise
@@ -99,9 +101,11 @@ def run(
     rc = _exit_code(session, request)
     if not session.noise.over:
         said = printable(session.noise.text + session.error_noise.text) or "nothing"
+        peer = session.connection.peer
+        seen = f"{peer}: its login shell did not run {quoted(request.command)} (rc {rc})"
+        cause = f"the login shell on {peer.name} runs no command"
         raise LinkError(
-            f"{session.connection.peer}: its login shell did not run {quoted(request.command)} "
-            f"(rc {rc}); it said {said}; next: log in there by hand"
+            Finding(f"{seen}; it said {said}", look="log in there by hand", cause=cause)
         )
     return Output(
         request,
@@ -115,6 +119,10 @@ def run(
     )
 
 
+def _asked(session: Channel, request: HostCommand) -> str:
+    return f"{session.connection.peer}: {quoted(request.command)}"
+
+
 def _begin(session: Channel, request: HostCommand, deadline: Deadline) -> None:
     if request.stdin is None:
         session.start(request.command)
@@ -125,8 +133,7 @@ def _begin(session: Channel, request: HostCommand, deadline: Deadline) -> None:
         session.feed(request.stdin, deadline)
     except TimeoutError:
         raise LinkError(
-            f"{session.connection.peer}: {quoted(request.command)} did not take its input within "
-            f"{deadline.limit:g} s"
+            f"{_asked(session, request)} did not take its input within {deadline.limit:g} s"
         ) from None
     with contextlib.suppress(OSError, LinkError):
         session.shutdown_write()
@@ -135,7 +142,7 @@ def _begin(session: Channel, request: HostCommand, deadline: Deadline) -> None:
 def _collect(
     session: Channel, request: HostCommand, deadline: Deadline, kept: _Kept, started: float
 ) -> None:
-    what = f"{session.connection.peer}: {quoted(request.command)}"
+    what = _asked(session, request)
     while True:
         session.bell.rearm()
         ended = session.ended
@@ -148,10 +155,12 @@ def _collect(
             raise session.connection.lost()
         if deadline.expired:
             session.connection.abandon_if_silent(started)
-            raise LinkError(
+            seen = (
                 f"{what} did not end within {deadline.limit:g} s "
                 f"({kept.received} bytes of output so far)"
             )
+            # A slow command on a host that answers is a cause of its own.
+            raise LinkError(session.connection.blame(seen) if session.connection.mute else seen)
         session.bell.wait(min(_GLANCE, deadline.remaining))
 
 
@@ -161,12 +170,11 @@ def _exit_code(session: Channel, request: HostCommand) -> int:
         if name in signal.Signals.__members__:
             return 128 + signal.Signals[name].value
         raise LinkError(
-            f"{session.connection.peer}: {quoted(request.command)} was ended by the unknown signal "
-            f"{printable(name)}"
+            f"{_asked(session, request)} was ended by the unknown signal {printable(name)}"
         )
     if session.exit_status < 0:
         raise LinkError(
-            f"{session.connection.peer}: {quoted(request.command)} ended without an exit code; its "
+            f"{_asked(session, request)} ended without an exit code; its "
             "session was closed by the server"
         )
     return session.exit_status

@@ -55,6 +55,8 @@ def _exchange_keys(connection: Connection, known: KnownHosts, deadline: Deadline
     peer = connection.peer
     options = connection.get_security_options()
     options.key_types = hostkeys.preferred_algorithms(known, peer, tuple(options.key_types))
+    # With any other cipher paramiko compares each packet's MAC byte by byte, in Python.
+    options.ciphers = sorted(options.ciphers, key=lambda cipher: "-gcm@" not in cipher)
     connection.certificates_first = bool(known.authorities(peer.known_as))
     # Both clocks are ours; paramiko's own are only kept from running out first.
     connection.banner_timeout = connection.handshake_timeout = deadline.limit * 2
@@ -67,15 +69,12 @@ def _exchange_keys(connection: Connection, known: KnownHosts, deadline: Deadline
     if isinstance(error, paramiko.ssh_exception.IncompatiblePeer):
         raise LinkError(f"{peer} and this client have no algorithm in common: {error}")
     stage = "its SSH banner" if not connection.remote_version else "the SSH key exchange"
-    if not finished:
-        raise NotConnectedError(
-            f"{peer} accepted the connection but did not finish {stage} within "
-            f"{deadline.limit:g} s: a rate limit, MaxStartups or a hung sshd"
-        )
-    raise NotConnectedError(
-        f"{peer} ended the connection before {stage} was complete ({connection.obituary}): a rate "
-        "limit, MaxStartups or a restarting sshd"
-    )
+    if finished:
+        how, why = "hung up", f"before {stage} was complete: {connection.obituary}"
+    else:
+        how, why = f"waited {deadline.limit:g} s", f"it did not finish {stage}"
+    guess = "a rate limit, MaxStartups, or an sshd that hangs or restarts"
+    raise NotConnectedError(connection.blame(peer.unreachable(how, why, guess)))
 
 
 def _log_in(connection: Connection, identities: Sequence[Identity], deadline: Deadline) -> None:
@@ -123,7 +122,7 @@ def _log_in(connection: Connection, identities: Sequence[Identity], deadline: De
 
 
 def _hung_up(connection: Connection) -> str:
-    return (
+    return connection.blame(
         f"{connection.peer} hung up during the authentication ({connection.obituary}); it is not "
         "tried again so as not to be locked out"
     )

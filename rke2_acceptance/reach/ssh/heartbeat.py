@@ -56,6 +56,12 @@ class Heartbeat(paramiko.Transport):
         """When the peer was last heard, on the monotonic clock."""
         return self.packetizer.heard
 
+    @property
+    def mute(self) -> bool:
+        """Whether the peer is gone, or owes a sign of life for long."""
+        owes = bool(self._signs) and time.monotonic() - self.heard > self.patience / 2
+        return owes or not self.is_active()
+
     def watch(self) -> None:
         """Ask the peer for a sign of life whenever the line is quiet; end the connection without.
 

@@ -10,7 +10,7 @@ import binascii
 import fnmatch
 import hashlib
 import hmac
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.inventory import small_file
@@ -58,6 +58,7 @@ class KnownHosts:
 
     path: Path
     keys: tuple[KnownKey, ...]
+    _found: dict[str, list[KnownKey]] = field(default_factory=dict, compare=False, repr=False)
 
     @classmethod
     def read(cls, path: Path) -> KnownHosts:
@@ -87,9 +88,14 @@ class KnownHosts:
 
     def _of(self, name: str, *, authority: bool) -> tuple[KnownKey, ...]:
         """As in OpenSSH, a line without the port counts where there is none with it."""
-        keys = [key for key in self.keys if not key.revoked and key.authority == authority]
-        exact = tuple(key for key in keys if key.covers(name))
-        return exact or tuple(key for key in keys if key.covers(_bare(name)))
+        for each in (name, _bare(name)):
+            if each not in self._found:
+                self._found[each] = [
+                    key for key in self.keys if not key.revoked and key.covers(each)
+                ]
+            if keys := tuple(key for key in self._found[each] if key.authority == authority):
+                return keys
+        return ()
 
     def revoked(self, name: str, blob: bytes) -> KnownKey | None:
         """The line that revokes this key for `name`, if there is one."""
@@ -134,5 +140,7 @@ def _matches(pattern: str, name: str) -> bool:
             return hmac.compare_digest(computed, base64.b64decode(digest))
         except (binascii.Error, ValueError):
             return False
+    if "*" not in pattern and "?" not in pattern:
+        return name.lower() == pattern.lower()
     # In OpenSSH brackets are literal; in fnmatch they are a character class.
     return fnmatch.fnmatchcase(name.lower(), pattern.lower().replace("[", "[[]"))

@@ -5,9 +5,17 @@ from __future__ import annotations
 import threading
 import time
 from concurrent.futures import Future
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING
 
-from rke2_acceptance.reach.errors import LinkError, LinkLostError, NotConnectedError, RejectedError
+from rke2_acceptance.asking.findings import Finding
+from rke2_acceptance.reach.errors import (
+    LinkError,
+    LinkLostError,
+    NotConnectedError,
+    RejectedError,
+    completed,
+    reworded,
+)
 from rke2_acceptance.reach.text import printable
 
 if TYPE_CHECKING:
@@ -19,18 +27,6 @@ if TYPE_CHECKING:
 
 _TRIES = 2
 _NEVER = float("-inf")
-
-
-class Dial(Protocol):
-    """One attempt to connect; bounded by itself."""
-
-    def __call__(self) -> Connection:
-        """Connect.
-
-        Raises:
-            LinkError: it did not work.
-        """
-        ...
 
 
 class Link:
@@ -48,7 +44,7 @@ class Link:
     def __init__(
         self,
         peer: Peer,
-        dial: Dial,
+        dial: Callable[[], Connection],
         *,
         backoff: float,
         insist: bool,
@@ -87,10 +83,8 @@ class Link:
         try:
             return attempt.result(deadline.remaining)
         except TimeoutError:
-            raise LinkError(
-                f"{self.peer} was not connected within {deadline.limit:g} s"
-                + (f"; before that: {self._trouble}" if self._trouble else "")
-            ) from None
+            before = self._trouble and f"before that: {self._trouble}"
+            raise LinkError(self.peer.unreachable(f"waited {deadline.limit:g} s", before)) from None
         except LinkError as error:
             raise _again(error) from None
 
@@ -119,9 +113,11 @@ class Link:
 
     def _bury(self, connection: Connection) -> None:
         self._connection = None
-        self._trouble = str(connection.lost())
+        self._trouble = Finding(str(connection.lost())).seen
         if self._tries <= 0:
-            self._failure = LinkError(f"{self._trouble}; it was already renewed once")
+            self._failure = LinkError(
+                reworded(connection.lost(), after="; it was already renewed once")
+            )
 
     def _start(self) -> Future[Connection]:
         attempt: Future[Connection] = Future()
@@ -150,6 +146,7 @@ class Link:
                 connection.close()
 
     def _fail(self, attempt: Future[Connection], error: LinkError) -> None:
+        error = type(error)(completed(error, self.peer.name, f"no SSH login on {self.peer.name}"))
         with self._lock:
             self._attempt = None
             # The bastion's connection was lost while this one was made through it: that says
@@ -167,7 +164,7 @@ class Link:
             except NotConnectedError as error:
                 if not self._insist or self._tries <= 0:
                     raise
-                self._trouble = str(error)
+                self._trouble = Finding(str(error)).seen
             finally:
                 self._last_try = time.monotonic()
 

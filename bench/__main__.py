@@ -3,18 +3,16 @@
 from __future__ import annotations
 
 import argparse
-import json
 import shutil
-import subprocess
 import sys
-import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from bench import calibrate, opening
 from bench.contestants import CONTESTANTS, BenchError
 from bench.figures import ACTIONS, GROWTH, ROUND_TRIP, SUITE, Figures, growth, missed, table
 from bench.stand import Stand, StandError, stand
+from bench.turn import from_nothing, take_turn
 
 if TYPE_CHECKING:
     from bench.relay import RelayProcess
@@ -116,28 +114,14 @@ def _turn(built: Stand, relay: RelayProcess, figures: Figures, round_trip: float
     if figures.name == SUITE:
         actions.append("whole")
     relay.take_connections()
-    answer = _ran(built, figures.name, actions)
+    answer = take_turn(built, figures.name, actions)
     for action, seconds in answer["seconds"].items():
         figures.of(action).at(round_trip).extend(seconds)
     figures.mib.append(answer["mib"])
     figures.connections.append(relay.take_connections())
     for cold in GROWTH:
-        started = time.perf_counter()
-        _ran(built, figures.name, ["--cold", cold.removeprefix("cold ")])
-        figures.of(cold).at(round_trip).append(time.perf_counter() - started)
-
-
-def _ran(built: Stand, name: str, words: list[str]) -> dict[str, Any]:
-    ended = subprocess.run(
-        [sys.executable, "-m", "bench.turn", name, str(built.inventory), *words],
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    if ended.returncode != 0:
-        raise BenchError(f"{name}: {ended.stderr.strip()[-600:]}")
-    answer: dict[str, Any] = json.loads(ended.stdout)
-    return answer
+        seconds = from_nothing(built, figures.name, cold.removeprefix("cold "))
+        figures.of(cold).at(round_trip).append(seconds)
 
 
 if __name__ == "__main__":

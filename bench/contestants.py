@@ -177,12 +177,7 @@ class Ansible:
 
     def quorum(self) -> None:
         """Run the commands of the gates one by one, each on all hosts that it is for."""
-        hosts: dict[str, list[str]] = {}
-        for request in self._stand.quorum:
-            if isinstance(request, HostCommand):
-                hosts.setdefault(request.command, []).append(request.host)
-        for command, names in hosts.items():
-            self._run(",".join(names), command)
+        self._grouped(self._stand.quorum)
 
     def state(self) -> None:
         """Run kubectl on the first control plane, a list a time."""
@@ -191,8 +186,11 @@ class Ansible:
 
     def every_node(self) -> None:
         """Run the command of each kind of node on all of that kind."""
+        self._grouped(self._stand.validation)
+
+    def _grouped(self, requests: Iterable[Request]) -> None:
         hosts: dict[str, list[str]] = {}
-        for request in self._stand.validation:
+        for request in requests:
             if isinstance(request, HostCommand):
                 hosts.setdefault(request.command, []).append(request.host)
         for command, names in hosts.items():

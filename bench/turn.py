@@ -8,10 +8,11 @@ from __future__ import annotations
 import argparse
 import json
 import resource
+import subprocess
 import sys
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from bench.contestants import CONTESTANTS, BenchError
 from bench.stand import Stand
@@ -46,7 +47,26 @@ def main() -> int:
     return 0
 
 
-def _timed(action: Callable[[], None]) -> float:
+def take_turn(built: Stand, name: str, words: list[str]) -> dict[str, Any]:
+    """Start that process, and read what it prints."""
+    ended = subprocess.run(
+        [sys.executable, "-m", "bench.turn", name, str(built.inventory), *words],
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    if ended.returncode != 0:
+        raise BenchError(f"{name}: {ended.stderr.strip()[-600:]}")
+    answer: dict[str, Any] = json.loads(ended.stdout)
+    return answer
+
+
+def from_nothing(built: Stand, name: str, action: str) -> float:
+    """Seconds from the start of that process to its end, logging in included."""
+    return _timed(lambda: take_turn(built, name, ["--cold", action]))
+
+
+def _timed(action: Callable[[], object]) -> float:
     started = time.perf_counter()
     action()
     return time.perf_counter() - started

@@ -15,6 +15,7 @@ from urllib.parse import unquote, urlsplit
 from kubernetes.client import ApiClient, Configuration
 from urllib3 import HTTPResponse
 
+from rke2_acceptance.asking.findings import Finding
 from rke2_acceptance.asking.kube.objects import message
 from rke2_acceptance.asking.requests import KubeChange, KubeGet, Refusal, Response, Silence
 from rke2_acceptance.inventory.verdicts import Undecided
@@ -93,11 +94,9 @@ class _Door:
         # Whole objects hold environments and annotations: they are no evidence.
         self.asker.note(replace(answer, body=b"") if answer.status < 300 else answer)
         if answer.status in _NEXT or answer.status >= 500:
-            raise self.asker.undecided(
-                request,
-                f"{method} {request.path}: the Kubernetes API answered {answer.status}: "
-                f"{message(answer)}; next: {_NEXT.get(answer.status, 'is it ready (gate C.2)?')}",
-            )
+            seen = f"{method} {request.path}: the Kubernetes API answered {answer.status}"
+            look = _NEXT.get(answer.status, "is it ready (gate C.2)?")
+            raise self.asker.undecided(request, Finding(f"{seen}: {message(answer)}", look=look))
         if request.secret:
             self._learn_values(answer.body)
         text = urlsplit(url).path.endswith("/log") or not answer.body.lstrip().startswith(b"{")

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from testinfra.backend.base import BaseBackend, CommandResult
 
+from rke2_acceptance.asking.findings import Finding
 from rke2_acceptance.asking.requests import HostCommand, Output, Silence
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.reach.text import printable, quoted
@@ -70,8 +71,9 @@ class BastionBackend(BaseBackend):  # type: ignore[misc]  # testinfra is not typ
             )
         # sudo refuses with 1, which to testinfra is "no such file" and "not installed".
         if output.rc and (refusal := next(filter(_SUDO.match, output.complaints), None)):
-            then = "next: the login needs sudo without a password (--ping tries it)"
-            raise asker.undecided(request, f"{asked} was not run: {printable(refusal)}; {then}")
+            then = "the login needs sudo without a password (--ping tries it)"
+            seen = f"{asked} was not run: {printable(refusal)}"
+            raise asker.undecided(request, Finding(seen, where=self.hostname, look=then))
         # Not `self.result`: it logs what was printed, secrets included.
         return CommandResult(self, output.rc, line.encode(), output.stdout, output.stderr)
 

@@ -9,6 +9,7 @@ from testinfra.modules.file import GNUFile
 from testinfra.modules.service import SystemdService
 from testinfra.modules.socket import LinuxSocketSS
 
+from rke2_acceptance.asking.findings import Finding
 from rke2_acceptance.inventory.names import full_name
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.reach.backend import BastionBackend
@@ -65,10 +66,9 @@ class ClusterHost(Host):  # type: ignore[misc]  # testinfra is not typed
 def _failed(result: CommandResult) -> Undecided:
     said = result.stderr_bytes.decode(errors="replace").strip()
     then = "ask inside `with host.sudo():`" if "denied" in said else "run it by hand"
-    return Undecided(
-        f"{result.backend.hostname}: {quoted(result.command.decode())} ended with {result.rc}: "
-        f"{printable(said) or 'it did not say why'}; next: {then}"
-    )
+    why = printable(said) or "it did not say why"
+    seen = f"{quoted(result.command.decode())} ended with {result.rc}: {why}"
+    return Undecided(Finding(seen, where=result.backend.hostname, look=then))
 
 
 class _File(GNUFile):  # type: ignore[misc]

@@ -15,6 +15,7 @@ import time
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.asking.findings import Finding
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.reach.deadline import Deadline
 from rke2_acceptance.reach.errors import LinkError, LinkLostError, NotConnectedError, SilentError
@@ -136,10 +137,7 @@ class Streamer:
             return None
         match = _STAT.fullmatch(output.text) if output.rc == 0 else None
         if match is None:
-            raise Undecided(
-                f"{request.host}: {quoted(request.command)} ended with rc {output.rc} and "
-                f"{printable(output.stdout + output.stderr) or 'nothing'}; look at it by hand"
-            )
+            raise _failed(output, f"on {request.host}: {request.command}", printable(output.stdout))
         return int(match["size"])
 
     def _equal(self, requests: tuple[HostCommand, HostCommand]) -> bool:
@@ -152,11 +150,8 @@ class Streamer:
         said = output.rc == 0 and not output.complaints
         match = _SUM.fullmatch(output.text) if said else None
         if match is None:
-            raise Undecided(
-                f"{request.host}: {quoted(request.command)} ended with rc {output.rc} and "
-                f"{printable(output.stdout + output.stderr) or 'nothing'}: whether what lies on "
-                "the target is this copy is not known; next: repair that, then copy again"
-            )
+            doubt = "whether what lies on the target is this copy is not known"
+            raise _failed(output, "repair that, then copy again", printable(output.stdout), doubt)
         return match["digest"]
 
     def _must_be_whole(self, copy: Copy, size: int) -> None:
@@ -218,11 +213,13 @@ class Streamer:
 
     def _must_end_well(self, output: Output) -> None:
         if output.rc != 0:
-            raise Undecided(
-                f"{output.request.host}: {quoted(output.request.command)} ended with rc "
-                f"{output.rc}: {printable(output.stderr) or 'without a word'}; repair that, then "
-                "copy again: it goes on where it ended"
-            )
+            raise _failed(output, "repair that, then copy again: it goes on where it ended")
+
+
+def _failed(output: Output, look: str, *rows: str) -> Undecided:
+    said = printable(output.stderr) or "without a word"
+    seen = f"{quoted(output.request.command)} ended with rc {output.rc}: {said}"
+    return Undecided(Finding(seen, where=output.request.host, look=look, rows=filter(None, rows)))
 
 
 @dataclass(slots=True)

@@ -20,6 +20,8 @@ LONGER: Final = 64
 _CHANGED: Final = "the list changed while it was read"
 _GONE: Final = 410
 _OF_A_PAGE: Final = ("continue", "remainingItemCount")
+# Only a page that may have this key, in whatever spelling of JSON, is worth parsing here.
+_MAY_GO_ON: Final = (b'"continue"', b"\\u006", b"\\u007", b"\0")
 _LIST = re.compile(r"/(?:api/v1|apis/[^/?]+/[^/?]+)/(?:namespaces/[^/?]+/)?[^/?]+(?:\?.*)?")
 
 
@@ -42,7 +44,8 @@ def whole(
         return ask(path, cap)
     paged = f"{path}{'&' if '?' in path else '?'}limit={PAGE}"
     status, body = ask(paged, cap)
-    first = _list_of(body, slim=slim) if status == 200 else None
+    more = status == 200 and any(sign in body for sign in _MAY_GO_ON)
+    first = _list_of(body, slim=slim) if more else None
     if first is None or not (token := _token(first)):
         return status, body
     items, seen, size = list(first["items"]), {token}, len(body)

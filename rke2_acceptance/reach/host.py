@@ -66,9 +66,9 @@ class ClusterHost(Host):  # type: ignore[misc]  # testinfra is not typed
 def _failed(result: CommandResult) -> Undecided:
     said = result.stderr_bytes.decode(errors="replace").strip()
     then = "ask inside `with host.sudo():`" if "denied" in said else "run it by hand"
-    why = printable(said) or "it did not say why"
-    seen = f"{quoted(result.command.decode())} ended with {result.rc}: {why}"
-    return Undecided(Finding(seen, where=result.backend.hostname, look=then))
+    host, why = result.backend.hostname, printable(said) or "it did not say why"
+    seen = f"{host}: {quoted(result.command.decode())} ended with {result.rc}: {why}"
+    return Undecided(Finding(seen, where=host, look=then))
 
 
 class _File(GNUFile):  # type: ignore[misc]

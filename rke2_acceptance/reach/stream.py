@@ -217,9 +217,9 @@ class Streamer:
 
 
 def _failed(output: Output, look: str, *rows: str) -> Undecided:
-    said = printable(output.stderr) or "without a word"
-    seen = f"{quoted(output.request.command)} ended with rc {output.rc}: {said}"
-    return Undecided(Finding(seen, where=output.request.host, look=look, rows=filter(None, rows)))
+    host, said = output.request.host, printable(output.stderr) or "without a word"
+    seen = f"{host}: {quoted(output.request.command)} ended with rc {output.rc}: {said}"
+    return Undecided(Finding(seen, where=host, look=look, rows=filter(None, rows)))
 
 
 @dataclass(slots=True)

@@ -1,22 +1,20 @@
 """Figures are medians, ratios and round trips, and a missed goal is named."""
 
-from __future__ import annotations
-
 from bench.figures import GROWTH, SUITE, Figures, Samples, growth, missed, table
 
 
-def figures(name: str, near: float, far: float, *, connections: int = 1) -> Figures:
+def figures(name, near, far, *, connections=1):
     found = Figures(name, 0.01, connections=[connections, 1], mib=[50.0, 60.0, 900.0])
     for action in ("command", "quorum", "whole", *GROWTH):
         found.samples[action] = Samples(0.01, [near, near, near * 9], [far, far, far * 9])
     return found
 
 
-def test_round_trips_come_from_the_medians() -> None:
+def test_round_trips_come_from_the_medians():
     assert round(Samples(0.01, [0.005, 0.005, 9.0], [0.025, 0.025, 0.0]).round_trips, 6) == 2
 
 
-def test_table_shows_each_beside_the_first() -> None:
+def test_table_shows_each_beside_the_first():
     text = table(6, [figures(SUITE, 0.002, 0.022), figures("other", 0.010, 0.110)])
     assert "6 nodes" in text
     assert "2 (1.0x)" in text
@@ -24,7 +22,7 @@ def test_table_shows_each_beside_the_first() -> None:
     assert "60 (1.0x)" in text
 
 
-def test_what_a_contestant_cannot_do_is_a_dash() -> None:
+def test_what_a_contestant_cannot_do_is_a_dash():
     other = figures("other", 0.010, 0.110)
     del other.samples["whole"]
     (row,) = (
@@ -35,7 +33,7 @@ def test_what_a_contestant_cannot_do_is_a_dash() -> None:
     assert row.split()[-1] == "-"
 
 
-def test_missed_goals_are_named() -> None:
+def test_missed_goals_are_named():
     slow = figures(SUITE, 0.001, 0.201, connections=3)
     assert missed({6: slow}) == [
         "round trips of one command: at most 2",
@@ -45,7 +43,7 @@ def test_missed_goals_are_named() -> None:
     ]
 
 
-def test_growth_beyond_the_goals_is_named() -> None:
+def test_growth_beyond_the_goals_is_named():
     small, large = figures(SUITE, 0.001, 0.010), figures(SUITE, 0.001, 0.030)
     assert growth(small, large, "cold state") == 3
     assert missed({6: small, 100: large}) == [
@@ -54,5 +52,5 @@ def test_growth_beyond_the_goals_is_named() -> None:
     assert missed({6: small, 100: small}) == []
 
 
-def test_half_a_round_trip_of_noise_is_not_a_miss() -> None:
+def test_half_a_round_trip_of_noise_is_not_a_miss():
     assert missed({6: figures(SUITE, 0.001, 0.0232)}) == []

@@ -1,7 +1,5 @@
 """The benchmark's instrument: it forwards faithfully and counts."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest
@@ -9,14 +7,14 @@ import pytest
 from bench.relay import Relay, RelayProcess
 
 
-async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def echo(reader, writer):
     while piece := await reader.read(1024):
         writer.write(piece)
         await writer.drain()
     writer.close()
 
 
-async def through_relay(words: list[bytes]) -> tuple[list[bytes], int]:
+async def through_relay(words):
     """Send words one by one and wait for each echo: what came, and the connections counted."""
     far = await asyncio.start_server(echo, "127.0.0.1", 0)
     relay = Relay(far.sockets[0].getsockname()[1])
@@ -33,12 +31,12 @@ async def through_relay(words: list[bytes]) -> tuple[list[bytes], int]:
     return came, relay.connections
 
 
-def test_forwards_what_it_gets() -> None:
+def test_forwards_what_it_gets():
     words = [b"one", b"two" * 1000, b"\x00\xff"]
     assert asyncio.run(through_relay(words)) == (words, 1)
 
 
-def test_process_counts_and_ends() -> None:
+def test_process_counts_and_ends():
     relay = RelayProcess(target=9)
     try:
         assert relay.take_connections() == 0
@@ -49,7 +47,7 @@ def test_process_counts_and_ends() -> None:
         relay.close()
 
 
-async def connects(port: int) -> bool:
+async def connects(port):
     """Whether the port accepts; the relay then finds nobody behind it and closes."""
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     with pytest.raises(asyncio.IncompleteReadError):

@@ -1,9 +1,6 @@
 """Gaps and blind time of series that are known beforehand."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING
 
 import pytest
 from hypothesis import given
@@ -14,9 +11,6 @@ from rke2_acceptance.drills.availability.gaps import measure
 from rke2_acceptance.drills.availability.samples import Kind, Sample, Seen, State, Target
 from rke2_acceptance.inventory.limits import Limits
 from rke2_acceptance.inventory.verdicts import Undecided
-
-if TYPE_CHECKING:
-    from rke2_acceptance.drills.availability.gaps import Availability
 
 STEP = 0.25
 LETTERS = {
@@ -31,7 +25,7 @@ LIMITS = Limits()
 series = st.text(alphabet="..xtl", min_size=1, max_size=60)
 
 
-def lane(target: Target, letters: str, took: float = 0.01) -> list[Sample]:
+def lane(target, letters, took=0.01):
     """One letter a start time; a blank is no sample; time-outs take a second."""
     return [
         Sample(
@@ -42,7 +36,7 @@ def lane(target: Target, letters: str, took: float = 0.01) -> list[Sample]:
     ]
 
 
-def measured(new: str, reused: str | None = None, control: str | None = None) -> Availability:
+def measured(new, reused=None, control=None):
     reused = "." * len(new) if reused is None else reused
     control = "." * len(new) if control is None else control
     return measure(
@@ -50,11 +44,11 @@ def measured(new: str, reused: str | None = None, control: str | None = None) ->
     )
 
 
-def gaps(availability: Availability) -> list[tuple[float, float | None, float, float]]:
+def gaps(availability):
     return [(gap.start, gap.end, gap.seconds, gap.blind) for gap in availability.combined.gaps]
 
 
-def after(longest: float = 10.0, at: float = 0.1, within: float = 15.0) -> list[Allowance]:
+def after(longest=10.0, at=0.1, within=15.0):
     return [Allowance("the stop of rke-cp02", at, within, longest)]
 
 
@@ -84,13 +78,11 @@ def after(longest: float = 10.0, at: float = 0.1, within: float = 15.0) -> list[
         (".x x.", ".....", ".....", [(0.25, 1.0, 0.75, 0.25)]),
     ],
 )
-def test_gaps(
-    new: str, reused: str, control: str, expected: list[tuple[float, float | None, float, float]]
-) -> None:
+def test_gaps(new, reused, control, expected):
     assert gaps(measured(new, reused, control)) == expected
 
 
-def test_each_connection_has_its_own_account() -> None:
+def test_each_connection_has_its_own_account():
     both = measured(".xx..t..", ".x....5.")
     assert (both.new.longest, both.new.total, len(both.new.gaps)) == (0.5, 0.75, 2)
     assert (both.reused.longest, both.reused.total, len(both.reused.gaps)) == (0.25, 0.5, 2)
@@ -113,18 +105,18 @@ def test_each_connection_has_its_own_account() -> None:
         (".l.....l", "...l....", 0.25, 0.75),
     ],
 )
-def test_blind_time(new: str, control: str, longest: float, total: float) -> None:
+def test_blind_time(new, control, longest, total):
     seen = measured(new, control=control)
     assert (seen.longest_blind, seen.total_blind) == (longest, total)
 
 
-def test_a_lane_that_was_never_sampled_is_blind_throughout() -> None:
+def test_a_lane_that_was_never_sampled_is_blind_throughout():
     seen = measured("....", reused="")
     assert seen.total_blind == 1.0
     assert seen.reused.runs[0].state is State.BLIND
 
 
-def test_no_samples_measure_nothing() -> None:
+def test_no_samples_measure_nothing():
     nothing = measured("")
     assert nothing.seconds == 0
     assert gaps(nothing) == []
@@ -133,21 +125,19 @@ def test_no_samples_measure_nothing() -> None:
 
 
 @given(series, series, series, st.randoms())
-def test_the_order_of_the_samples_does_not_matter(
-    new: str, reused: str, control: str, random: object
-) -> None:
+def test_the_order_of_the_samples_does_not_matter(new, reused, control, random):
     samples = [
         *lane(Target.NEW, new),
         *lane(Target.REUSED, reused),
         *lane(Target.CONTROL, control),
     ]
     shuffled = list(samples)
-    random.shuffle(shuffled)  # type: ignore[attr-defined]
+    random.shuffle(shuffled)
     assert measure(shuffled, STEP) == measure(samples, STEP)
 
 
 @given(series, series, series)
-def test_the_account_adds_up(new: str, reused: str, control: str) -> None:
+def test_the_account_adds_up(new, reused, control):
     size = min(len(new), len(reused), len(control))
     seen = measured(new[:size], reused[:size], control[:size])
     assert seen.seconds == size * STEP
@@ -171,9 +161,7 @@ def test_the_account_adds_up(new: str, reused: str, control: str) -> None:
     length=st.floats(0.25, 10),
     interval=st.sampled_from([0.05, 0.1, 0.25]),
 )
-def test_one_outage_is_measured_right_within_one_interval(
-    begin: float, length: float, interval: float
-) -> None:
+def test_one_outage_is_measured_right_within_one_interval(begin, length, interval):
     slots = int((begin + length + 1) / interval) + 1
     samples = [
         Sample(target, slot, slot * interval, slot * interval, Seen(kind))
@@ -217,7 +205,7 @@ def test_one_outage_is_measured_right_within_one_interval(
         ),
     ],
 )
-def test_what_a_drill_allows(new: str, allowances: list[Allowance]) -> None:
+def test_what_a_drill_allows(new, allowances):
     assert judge(measured(new), allowances, LIMITS, begin=allowances[0].at) == ()
 
 
@@ -242,9 +230,7 @@ def test_what_a_drill_allows(new: str, allowances: list[Allowance]) -> None:
         ("." + "x" * 41 + "l" * 9, None, after(), "allowed 10 s"),
     ],
 )
-def test_what_a_drill_does_not_allow(
-    new: str, control: str | None, allowances: list[Allowance], said: str
-) -> None:
+def test_what_a_drill_does_not_allow(new, control, allowances, said):
     begin = allowances[0].at if allowances else 0.0
     findings = judge(measured(new, control=control), allowances, LIMITS, begin=begin)
     assert any(said in finding for finding in findings), findings
@@ -261,19 +247,19 @@ def test_what_a_drill_does_not_allow(
         ("." * 5 + "x" * 4 + "lllll", None, "did not come back after the stop"),
     ],
 )
-def test_what_cannot_be_decided(new: str, control: str | None, said: str) -> None:
+def test_what_cannot_be_decided(new, control, said):
     with pytest.raises(Undecided) as undecided:
         judge(measured(new, control=control), after(longest=2.5, at=0.9), LIMITS, begin=0.9)
     assert said in str(undecided.value)
 
 
-def test_before_a_fault_that_allows_no_gap_the_api_must_have_been_steady() -> None:
+def test_before_a_fault_that_allows_no_gap_the_api_must_have_been_steady():
     with pytest.raises(Undecided, match="not steady before the drill's fault"):
         judge(measured(".x......"), [], LIMITS, begin=1.2)
     (finding,) = judge(measured("......x."), [], LIMITS, begin=1.2)
     assert "at a time no drill allows" in finding
 
 
-def test_trouble_with_the_record_cannot_be_decided() -> None:
+def test_trouble_with_the_record_cannot_be_decided():
     troubled = measure(lane(Target.NEW, "."), STEP, trouble="the samples could not be recorded")
     assert "could not be recorded" in unseen(troubled, LIMITS)[0]

@@ -5,7 +5,6 @@ from __future__ import annotations
 import threading
 import time
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
 
 import pytest
 
@@ -18,9 +17,6 @@ from rke2_acceptance.drills.availability.samples import Kind, Seen, Target
 from rke2_acceptance.inventory.limits import Limits
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.drills.clock import PatientClock, Stepped, wait_until
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 PACE = Pace(0.25, 1.0)
 OK = Seen(Kind.OK)
@@ -37,25 +33,25 @@ class Puppet:
     looks: int = 0
     connections: int = 1
 
-    def __post_init__(self) -> None:
+    def __post_init__(self):
         self.held.set()
 
-    def look(self, limit: float) -> Seen:
+    def look(self, limit):
         self.looks += 1
         assert self.held.wait(20)
         if isinstance(self.seen, Exception):
             raise self.seen
         return self.seen
 
-    def close(self) -> None:
+    def close(self):
         self.closed = True
 
 
-def puppets() -> dict[Target, Puppet]:
+def puppets():
     return {target: Puppet() for target in Target}
 
 
-def running(probes: dict[Target, Puppet], sink: Any = lambda _record: None) -> Sampler:
+def running(probes, sink=lambda _record: None):
     clock = PatientClock()
     return Sampler(
         probes,
@@ -67,7 +63,7 @@ def running(probes: dict[Target, Puppet], sink: Any = lambda _record: None) -> S
     )
 
 
-def test_a_record_is_what_the_log_holds() -> None:
+def test_a_record_is_what_the_log_holds():
     probes = puppets()
     probes[Target.NEW].seen = Seen(Kind.REFUSED, "Connection refused")
     stepper = Stepped(probes, PACE)
@@ -85,7 +81,7 @@ def test_a_record_is_what_the_log_holds() -> None:
     }
 
 
-def test_a_change_can_be_a_line_of_the_apply_log(tmp_path: Path) -> None:
+def test_a_change_can_be_a_line_of_the_apply_log(tmp_path):
     probes = puppets()
     stepper = Stepped(probes, PACE)
     stepper.step()
@@ -101,7 +97,7 @@ def test_a_change_can_be_a_line_of_the_apply_log(tmp_path: Path) -> None:
     assert {**last, **expected, "gate": "C.6", "detail": "500: [-]etcd failed"} == last
 
 
-def test_changes_come_in_order_of_start_times_not_of_answers() -> None:
+def test_changes_come_in_order_of_start_times_not_of_answers():
     probes = puppets()
     new = probes[Target.NEW]
     stepper = Stepped(probes, PACE)
@@ -122,7 +118,7 @@ def test_changes_come_in_order_of_start_times_not_of_answers() -> None:
     assert down == [0.25]
 
 
-def test_no_more_are_on_their_way_than_the_limit_explains() -> None:
+def test_no_more_are_on_their_way_than_the_limit_explains():
     probes = puppets()
     probes[Target.NEW].held.clear()
     stepper = Stepped(probes, PACE)
@@ -134,7 +130,7 @@ def test_no_more_are_on_their_way_than_the_limit_explains() -> None:
     assert measured.total_blind == 0.75
 
 
-def test_start_times_that_were_slept_through_are_recorded_as_missed() -> None:
+def test_start_times_that_were_slept_through_are_recorded_as_missed():
     stepper = Stepped(puppets(), PACE)
     stepper.step()
     stepper.clock.go_to(2.3)
@@ -146,7 +142,7 @@ def test_start_times_that_were_slept_through_are_recorded_as_missed() -> None:
     assert unseen(measured, Limits(sampler_blind=2.0)) == ()
 
 
-def test_a_mistake_of_a_probe_is_blind_and_not_lost() -> None:
+def test_a_mistake_of_a_probe_is_blind_and_not_lost():
     probes = puppets()
     probes[Target.REUSED].seen = ZeroDivisionError("one\ntwo")
     stepper = Stepped(probes, PACE)
@@ -159,7 +155,7 @@ def test_a_mistake_of_a_probe_is_blind_and_not_lost() -> None:
     assert reused["ok"] is None
 
 
-def test_stop_waits_for_what_is_on_its_way_and_closes_afterwards() -> None:
+def test_stop_waits_for_what_is_on_its_way_and_closes_afterwards():
     probes = puppets()
     new = probes[Target.NEW]
     new.held.clear()
@@ -171,7 +167,7 @@ def test_stop_waits_for_what_is_on_its_way_and_closes_afterwards() -> None:
     assert all(probe.closed for probe in probes.values())
 
 
-def test_stop_never_waits_for_ever(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_stop_never_waits_for_ever(monkeypatch):
     monkeypatch.setattr(sampler, "_GRACE", 0.05)
     probes = puppets()
     probes[Target.NEW].held.clear()
@@ -186,16 +182,16 @@ def test_stop_never_waits_for_ever(monkeypatch: pytest.MonkeyPatch) -> None:
     assert stepper.kinds(Target.NEW) == ["unfinished"]
 
 
-def test_stop_before_the_start_measures_nothing() -> None:
+def test_stop_before_the_start_measures_nothing():
     measured = running(puppets()).stop()
     assert measured.seconds == 0
     assert unseen(measured, Limits()) == ("the API was not sampled at all",)
 
 
-def test_ctrl_c_inside_stops_the_threads() -> None:
+def test_ctrl_c_inside_stops_the_threads():
     probes = puppets()
 
-    def drill() -> None:
+    def drill():
         with running(probes) as sampling:
             sampling.baseline(0.02)
             raise KeyboardInterrupt
@@ -209,8 +205,8 @@ def test_ctrl_c_inside_stops_the_threads() -> None:
     assert [probe.looks for probe in probes.values()] == looks
 
 
-def test_a_full_disk_stops_nothing_but_forbids_a_verdict() -> None:
-    def full(_record: Any) -> None:
+def test_a_full_disk_stops_nothing_but_forbids_a_verdict():
+    def full(_record):
         raise OSError(28, "No space left on device")
 
     with running(puppets(), full) as sampling:
@@ -222,7 +218,7 @@ def test_a_full_disk_stops_nothing_but_forbids_a_verdict() -> None:
     assert "No space left on device" in reason
 
 
-def test_a_hanging_disk_delays_no_sample(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_hanging_disk_delays_no_sample(monkeypatch):
     monkeypatch.setattr(recorder, "_PATIENCE", 0.05)
     release = threading.Event()
     with running(puppets(), lambda _record: release.wait(20)) as sampling:
@@ -232,7 +228,7 @@ def test_a_hanging_disk_delays_no_sample(monkeypatch: pytest.MonkeyPatch) -> Non
     release.set()
 
 
-def test_a_baseline_is_told_at_once_what_is_wrong() -> None:
+def test_a_baseline_is_told_at_once_what_is_wrong():
     probes = puppets()
     probes[Target.CONTROL].seen = Seen(Kind.LINK, "the connection was lost")
     with (
@@ -242,7 +238,7 @@ def test_a_baseline_is_told_at_once_what_is_wrong() -> None:
         sampling.baseline(3600)
 
 
-def test_a_baseline_without_samples_is_no_baseline(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_baseline_without_samples_is_no_baseline(monkeypatch):
     monkeypatch.setattr(sampler, "_GRACE", 0.05)
     stepper = Stepped(puppets(), Pace(0.01, 0.1))
     stepper.step()
@@ -251,12 +247,12 @@ def test_a_baseline_without_samples_is_no_baseline(monkeypatch: pytest.MonkeyPat
     stepper.stop()
 
 
-def test_a_thread_that_cannot_go_on_is_said(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_thread_that_cannot_go_on_is_said(monkeypatch):
     monkeypatch.setattr(sampler, "_GRACE", 0.05)
     stepper = Stepped(puppets(), Pace(0.25, 0.05))
     stepper.step()
 
-    def broken(*_args: object) -> None:
+    def broken(*_args):
         raise RuntimeError("can't start new thread")
 
     monkeypatch.setattr(stepper.sampler, "_launch", broken)

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 import pytest
 
 from rke2_acceptance.drills.availability.samples import State, Target
@@ -11,13 +9,8 @@ from rke2_acceptance.reach.errors import LinkError, SilentError
 from selftests.drills.conftest import PROHIBITED
 from selftests.reach.sockets import Relay
 
-if TYPE_CHECKING:
-    from rke2_acceptance.reach.ssh.bastion import BastionLink
-    from rke2_acceptance.reach.ssh.channel import Channel
-    from selftests.drills.conftest import Stage
 
-
-def test_a_cut_link_is_blind_and_no_outage(stage: Stage) -> None:
+def test_a_cut_link_is_blind_and_no_outage(stage):
     relay = stage.site.behind_relay(Relay(stage.site.bastion.port))
     link = stage.link(reconnect_backoff=0.1)
     stepper = stage.stepped(link)
@@ -32,7 +25,7 @@ def test_a_cut_link_is_blind_and_no_outage(stage: Stage) -> None:
     assert [each["ok"] for each in stepper.records[-6:]] == [None] * 6
 
 
-def test_a_link_that_comes_back_is_used_again(stage: Stage) -> None:
+def test_a_link_that_comes_back_is_used_again(stage):
     relay = stage.site.behind_relay(Relay(stage.site.bastion.port))
     link = stage.link(reconnect_backoff=0.01)
     stepper = stage.stepped(link)
@@ -49,7 +42,7 @@ def test_a_link_that_comes_back_is_used_again(stage: Stage) -> None:
     assert measured.connections == 2
 
 
-def test_a_frozen_link_is_blind_and_no_outage(stage: Stage) -> None:
+def test_a_frozen_link_is_blind_and_no_outage(stage):
     relay = stage.site.behind_relay(Relay(stage.site.bastion.port))
     link = stage.link()
     stepper = stage.stepped(link, interval=0.1, limit=1.0)
@@ -68,20 +61,20 @@ def test_a_frozen_link_is_blind_and_no_outage(stage: Stage) -> None:
 class _NoControl:
     """The bastion as it is, but for its signs of life."""
 
-    def __init__(self, link: BastionLink) -> None:
+    def __init__(self, link):
         self.link = link
         self.error: LinkError | None = None
 
-    def channel(self, address: str, port: int, limit: float) -> Channel:
+    def channel(self, address, port, limit):
         return self.link.channel(address, port, limit)
 
-    def round_trip(self, limit: float) -> None:
+    def round_trip(self, limit):
         if self.error is not None:
             raise self.error
         self.link.round_trip(limit)
 
 
-def test_the_control_target_lost_alone_is_blind(stage: Stage) -> None:
+def test_the_control_target_lost_alone_is_blind(stage):
     bastion = _NoControl(stage.link())
     stepper = stage.stepped(bastion)
     stepper.step(2)
@@ -96,7 +89,7 @@ def test_the_control_target_lost_alone_is_blind(stage: Stage) -> None:
     assert [run.state for run in measured.control.runs] == [State.UP, State.BLIND, State.UP]
 
 
-def test_a_bastion_that_forwards_nothing_is_blind(stage: Stage) -> None:
+def test_a_bastion_that_forwards_nothing_is_blind(stage):
     stepper = stage.stepped()
     stepper.step()
     stage.forward(PROHIBITED)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import threading
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -16,16 +15,11 @@ from selftests.drills.conftest import NO_ROUTE, REFUSED
 from selftests.drills.readyz import OK
 from selftests.reach.sockets import RawServer, saying, silent
 
-if TYPE_CHECKING:
-    import asyncssh
-
-    from selftests.drills.conftest import Stage
-
 API = (Target.NEW, Target.REUSED)
 CONTROL = (Target.CONTROL,)
 
 
-def test_a_steady_api_is_up_over_one_kept_connection(stage: Stage) -> None:
+def test_a_steady_api_is_up_over_one_kept_connection(stage):
     stepper = stage.stepped()
     stepper.step(5)
     measured = stepper.stop()
@@ -45,7 +39,7 @@ def test_a_steady_api_is_up_over_one_kept_connection(stage: Stage) -> None:
 @pytest.mark.parametrize(
     ("how", "kind"), [(REFUSED, "refused"), (NO_ROUTE, "no-route")], ids=["refused", "no route"]
 )
-def test_an_outage_of_one_second(stage: Stage, how: asyncssh.ChannelOpenError, kind: str) -> None:
+def test_an_outage_of_one_second(stage, how, kind):
     stepper = stage.stepped()
     stepper.step(3)
     stage.down(how)
@@ -66,7 +60,7 @@ def test_an_outage_of_one_second(stage: Stage, how: asyncssh.ChannelOpenError, k
 
 
 @pytest.mark.parametrize("begin", [0.26, 0.3, 0.45, 0.49, 0.5, 0.74])
-def test_an_outage_of_300_ms_is_right_within_one_interval(stage: Stage, begin: float) -> None:
+def test_an_outage_of_300_ms_is_right_within_one_interval(stage, begin):
     stepper = stage.stepped()
     was_down = False
     for slot in range(8):
@@ -82,7 +76,7 @@ def test_an_outage_of_300_ms_is_right_within_one_interval(stage: Stage, begin: f
     assert measured.combined.longest == pytest.approx(0.3, abs=0.25)
 
 
-def test_a_flap_is_two_gaps(stage: Stage) -> None:
+def test_a_flap_is_two_gaps(stage):
     stepper = stage.stepped()
     for up, slots in ((True, 2), (False, 1), (True, 1), (False, 2), (True, 2)):
         (stage.up if up else stage.down)()
@@ -103,9 +97,7 @@ def test_a_flap_is_two_gaps(stage: Stage) -> None:
         ((200, b""), "not-ok", "200:"),
     ],
 )
-def test_answered_but_not_ready_is_an_outage(
-    stage: Stage, answer: tuple[int, bytes], kind: str, detail: str
-) -> None:
+def test_answered_but_not_ready_is_an_outage(stage, answer, kind, detail):
     stepper = stage.stepped()
     stepper.step()
     stage.api.answer = answer
@@ -125,9 +117,7 @@ def test_answered_but_not_ready_is_an_outage(
     ("status", "said"),
     [(401, "does not accept the admin certificate"), (500, "the API was not steady")],
 )
-def test_a_baseline_that_is_not_ready_forbids_the_drill(
-    stage: Stage, status: int, said: str
-) -> None:
+def test_a_baseline_that_is_not_ready_forbids_the_drill(stage, status, said):
     stage.api.answer = (status, b"no")
     with stage.running() as sampler:
         with pytest.raises(Undecided, match=f"no drill: .*{said}.*{status}: no"):
@@ -136,7 +126,7 @@ def test_a_baseline_that_is_not_ready_forbids_the_drill(
     assert sampler.stop().combined.gaps
 
 
-def test_a_steady_api_is_a_baseline(stage: Stage) -> None:
+def test_a_steady_api_is_a_baseline(stage):
     with stage.running() as sampler:
         sampler.baseline(0.25)
         assert sampler.now >= 0.2
@@ -146,7 +136,7 @@ def test_a_steady_api_is_a_baseline(stage: Stage) -> None:
     assert sorted(due) == pytest.approx([slot * 0.05 for slot in range(len(due))])
 
 
-def test_the_cluster_s_own_sampler_runs_in_real_time(stage: Stage) -> None:
+def test_the_cluster_s_own_sampler_runs_in_real_time(stage):
     link = stage.link(sampler_interval=0.02, sampler_request=5)
     records: list[dict[str, object]] = []
     sampler = Sampler.of(
@@ -166,7 +156,7 @@ def test_the_cluster_s_own_sampler_runs_in_real_time(stage: Stage) -> None:
     assert measured.new.kinds["ok"] > 0
 
 
-def test_another_cluster_s_certificate_is_an_outage(stage: Stage) -> None:
+def test_another_cluster_s_certificate_is_an_outage(stage):
     stage.api.stop()
     stage.api.context = stage.certificates.foreign
     stage.forward(stage.api.start().port)
@@ -176,7 +166,7 @@ def test_another_cluster_s_certificate_is_an_outage(stage: Stage) -> None:
     assert "verify failed" in stepper.records[0]["detail"] + stepper.records[1]["detail"]
 
 
-def test_what_speaks_no_tls_is_an_outage(stage: Stage) -> None:
+def test_what_speaks_no_tls_is_an_outage(stage):
     raw = RawServer([saying(b"HTTP/1.0 400 Bad Request\r\n\r\n")]).start()
     stage.forward(raw.port)
     stepper = stage.stepped()
@@ -185,7 +175,7 @@ def test_what_speaks_no_tls_is_an_outage(stage: Stage) -> None:
     raw.stop()
 
 
-def test_a_stuck_connection_delays_nobody_else(stage: Stage) -> None:
+def test_a_stuck_connection_delays_nobody_else(stage):
     """The new connection hangs at once, the kept one at its next request."""
     stuck = RawServer([silent]).start()
     stepper = stage.stepped(interval=0.05, limit=1.0)
@@ -206,7 +196,7 @@ def test_a_stuck_connection_delays_nobody_else(stage: Stage) -> None:
     stuck.stop()
 
 
-def test_a_slow_answer_is_up_and_shifts_nothing(stage: Stage) -> None:
+def test_a_slow_answer_is_up_and_shifts_nothing(stage):
     stepper = stage.stepped()
     stepper.step()
     stage.api.hold()
@@ -224,7 +214,7 @@ def test_a_slow_answer_is_up_and_shifts_nothing(stage: Stage) -> None:
     assert stage.api.requests == 12
 
 
-def test_samples_on_their_way_at_the_end_are_waited_for(stage: Stage) -> None:
+def test_samples_on_their_way_at_the_end_are_waited_for(stage):
     stepper = stage.stepped()
     stepper.step()
     stage.api.hold()
@@ -236,7 +226,7 @@ def test_samples_on_their_way_at_the_end_are_waited_for(stage: Stage) -> None:
     assert len(stepper.records) == 9
 
 
-def test_an_outage_that_lasts_beyond_the_end_is_not_over(stage: Stage) -> None:
+def test_an_outage_that_lasts_beyond_the_end_is_not_over(stage):
     stepper = stage.stepped()
     stepper.step()
     stage.down()
@@ -245,7 +235,7 @@ def test_an_outage_that_lasts_beyond_the_end_is_not_over(stage: Stage) -> None:
     assert (gap.start, gap.end, gap.seconds) == (0.25, None, 0.5)
 
 
-def test_a_kept_connection_closed_between_requests_is_replaced(stage: Stage) -> None:
+def test_a_kept_connection_closed_between_requests_is_replaced(stage):
     stage.api.ending = "close"
     stepper = stage.stepped()
     probe = stepper.probes[Target.REUSED]
@@ -258,7 +248,7 @@ def test_a_kept_connection_closed_between_requests_is_replaced(stage: Stage) -> 
     assert measured.connections == 3
 
 
-def test_a_kept_connection_closed_under_a_request_is_a_short_outage(stage: Stage) -> None:
+def test_a_kept_connection_closed_under_a_request_is_a_short_outage(stage):
     stepper = stage.stepped()
     stepper.step(2)
     stage.api.ending = "drop"

@@ -1,9 +1,6 @@
 """The picture of a series: complete, bounded, and harmless."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING
 from xml.etree import ElementTree as ET
 
 import pytest
@@ -14,16 +11,11 @@ from rke2_acceptance.drills.availability.gaps import measure
 from rke2_acceptance.drills.availability.samples import Kind, Sample, Seen, Target
 from rke2_acceptance.drills.availability.timeline import Mark, svg
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from rke2_acceptance.drills.availability.gaps import Availability
-
 NS = "{http://www.w3.org/2000/svg}"
 MOST = 60 * 1024
 
 
-def series(slots: int, bad: Callable[[int], bool], interval: float = 0.25) -> Availability:
+def series(slots, bad, interval=0.25):
     return measure(
         [
             Sample(target, slot, slot * interval, slot * interval, Seen(kind))
@@ -35,7 +27,7 @@ def series(slots: int, bad: Callable[[int], bool], interval: float = 0.25) -> Av
     )
 
 
-def bars(picture: str, state: str) -> list[tuple[int, int]]:
+def bars(picture, state):
     """First column and width of each bar, over all lanes."""
     paths = [
         each.get("d", "")
@@ -49,7 +41,7 @@ def bars(picture: str, state: str) -> list[tuple[int, int]]:
     ]
 
 
-def test_it_says_in_words_what_it_shows() -> None:
+def test_it_says_in_words_what_it_shows():
     picture = svg(
         series(80, lambda slot: 8 <= slot < 16), [Mark(1.9, "fault"), Mark(9, "recovery")], "C.6"
     )
@@ -65,23 +57,23 @@ def test_it_says_in_words_what_it_shows() -> None:
     assert {"new", "reused", "control", "seconds", "0", "20", "fault 1.9 s"} <= set(words)
 
 
-def test_bars_stand_where_the_samples_do() -> None:
+def test_bars_stand_where_the_samples_do():
     picture = svg(series(80, lambda slot: 8 <= slot < 16))
     assert bars(picture, "down") == [(76 + 80, 80)] * 2
     assert bars(picture, "up") == [(76, 80), (76 + 160, 640)] * 2 + [(76, 800)]
 
 
-def test_no_outage_is_too_short_to_be_seen() -> None:
+def test_no_outage_is_too_short_to_be_seen():
     assert bars(svg(series(14400, lambda slot: slot == 7777)), "down") == [(76 + 432, 1)] * 2
 
 
 @pytest.mark.parametrize("every", [2, 3, 7])
-def test_ten_minutes_of_flapping_stay_small(every: int) -> None:
+def test_ten_minutes_of_flapping_stay_small(every):
     marks = [Mark(n * 3.0, "&" * 500) for n in range(200)]
     assert len(svg(series(2400, lambda slot: slot % every == 0), marks, "<" * 500)) < MOST
 
 
-def test_it_refers_to_nothing_outside() -> None:
+def test_it_refers_to_nothing_outside():
     picture = svg(series(40, lambda slot: slot == 3), [Mark(1, "fault")])
     assert not re.search(r"href|url\(|<script|<image|<foreignObject|@import| on\w+=", picture)
     assert picture.count("http") == 1
@@ -89,7 +81,7 @@ def test_it_refers_to_nothing_outside() -> None:
 
 
 @given(st.text(max_size=80), st.text(max_size=80), st.floats(-10, 1000), st.integers(0, 50))
-def test_any_text_is_only_text(title: str, name: str, at: float, slots: int) -> None:
+def test_any_text_is_only_text(title, name, at, slots):
     picture = svg(series(slots, lambda slot: slot % 5 == 1), [Mark(at, name)], title)
     tags = {each.tag.removeprefix(NS) for each in ET.fromstring(picture).iter()}
     assert tags <= {"svg", "title", "desc", "style", "rect", "text", "path"}

@@ -1,7 +1,5 @@
 """GETs to the API through the bastion: an answer, a refusal, or silence."""
 
-from __future__ import annotations
-
 import asyncio
 
 import asyncssh
@@ -10,10 +8,10 @@ import pytest
 from rke2_acceptance.asking.requests import ApiGet, Refusal, Response, Silence
 from rke2_acceptance.reach.kube.client import BODY_CAP
 from selftests.reach.sockets import RawServer, hanging_up_after, reset, silent
-from selftests.reach.stand import OK, VIP, Stand, saying
+from selftests.reach.stand import OK, VIP, saying
 
 
-def test_an_answer_with_its_status_and_body(stand: Stand) -> None:
+def test_an_answer_with_its_status_and_body(stand):
     api = stand.serve(saying(OK))
     answer = stand.get()
     assert isinstance(answer, Response)
@@ -23,7 +21,7 @@ def test_an_answer_with_its_status_and_body(stand: Stand) -> None:
 
 
 @pytest.mark.parametrize("status", [401, 403, 500, 503])
-def test_a_bad_status_is_an_answer(stand: Stand, status: int) -> None:
+def test_a_bad_status_is_an_answer(stand, status):
     stand.serve(saying(f"HTTP/1.1 {status} Nope\r\nContent-Length: 4\r\n\r\nnope".encode()))
     answer = stand.get()
     assert isinstance(answer, Response)
@@ -39,7 +37,7 @@ def test_a_bad_status_is_an_answer(stand: Stand, status: int) -> None:
     ],
     ids=["chunked", "until close", "long header"],
 )
-def test_every_framing_of_a_body(stand: Stand, framing: bytes) -> None:
+def test_every_framing_of_a_body(stand, framing):
     stand.serve(saying(b"HTTP/1.1 200 OK\r\n" + framing))
     answer = stand.get()
     assert isinstance(answer, Response)
@@ -61,9 +59,7 @@ def test_every_framing_of_a_body(stand: Stand, framing: bytes) -> None:
     ],
     ids=["nothing", "short", "short chunk", "ssh", "bad status", "endless header"],
 )
-def test_what_is_no_complete_http_answer_is_a_refusal(
-    stand: Stand, answer: bytes, word: str
-) -> None:
+def test_what_is_no_complete_http_answer_is_a_refusal(stand, answer, word):
     stand.serve(saying(answer))
     refusal = stand.get()
     assert isinstance(refusal, Refusal)
@@ -71,7 +67,7 @@ def test_what_is_no_complete_http_answer_is_a_refusal(
     assert "10.72.0.20:6443, asked from wetopi-ops01" in refusal.reason
 
 
-def test_an_endless_body_is_not_judged(stand: Stand) -> None:
+def test_an_endless_body_is_not_judged(stand):
     size = BODY_CAP + 1
     stand.serve(saying(f"HTTP/1.1 200 OK\r\nContent-Length: {size}\r\n\r\n".encode() + b"x" * size))
     answer = stand.get(limit=20)
@@ -82,7 +78,7 @@ def test_an_endless_body_is_not_judged(stand: Stand) -> None:
 @pytest.mark.parametrize(
     "reason", ["Connection refused", "No route to host", "Connection timed out"]
 )
-def test_a_connection_that_the_bastion_cannot_make_is_a_refusal(stand: Stand, reason: str) -> None:
+def test_a_connection_that_the_bastion_cannot_make_is_a_refusal(stand, reason):
     stand.site.bastion.forwards[VIP, 6443] = asyncssh.ChannelOpenError(
         asyncssh.OPEN_CONNECT_FAILED, reason
     )
@@ -91,7 +87,7 @@ def test_a_connection_that_the_bastion_cannot_make_is_a_refusal(stand: Stand, re
     assert reason in answer.reason
 
 
-def test_forwarding_that_is_forbidden_is_silence(stand: Stand) -> None:
+def test_forwarding_that_is_forbidden_is_silence(stand):
     stand.site.bastion.forwards[VIP, 6443] = asyncssh.ChannelOpenError(
         asyncssh.OPEN_ADMINISTRATIVELY_PROHIBITED, "open failed"
     )
@@ -100,7 +96,7 @@ def test_forwarding_that_is_forbidden_is_silence(stand: Stand) -> None:
     assert "refuses the connection to 10.72.0.20 port 6443" in answer.reason
 
 
-def test_concurrent_refusals_keep_their_own_reasons(stand: Stand) -> None:
+def test_concurrent_refusals_keep_their_own_reasons(stand):
     addresses = [f"10.72.0.{n}" for n in range(100, 120)]
     for n, address in enumerate(addresses):
         stand.site.bastion.forwards[address, 6443] = asyncssh.ChannelOpenError(
@@ -119,18 +115,18 @@ def test_concurrent_refusals_keep_their_own_reasons(stand: Stand) -> None:
     [hanging_up_after(b"HTTP/1.1 400 Bad Request\r\n\r\n"), hanging_up_after(b""), reset],
     ids=["plain HTTP", "closed", "reset"],
 )
-def test_what_speaks_no_tls_is_a_refusal(stand: Stand, behaviour: object) -> None:
-    raw = RawServer([behaviour]).start()  # type: ignore[list-item]
+def test_what_speaks_no_tls_is_a_refusal(stand, behaviour):
+    raw = RawServer([behaviour]).start()
     stand.site.bastion.forwards[VIP, 6443] = raw.port
     answer = stand.get()
     raw.stop()
     assert isinstance(answer, Refusal)
 
 
-def test_silence_at_every_stage_ends_within_the_limit(stand: Stand) -> None:
+def test_silence_at_every_stage_ends_within_the_limit(stand):
     raw = RawServer([silent]).start()
 
-    async def stall(_head: bytes, writer: asyncio.StreamWriter) -> None:
+    async def stall(_head, writer):
         writer.write(OK[:-1])
         await asyncio.sleep(3600)
 
@@ -147,8 +143,8 @@ def test_silence_at_every_stage_ends_within_the_limit(stand: Stand) -> None:
     raw.stop()
 
 
-def test_a_bastion_lost_in_mid_answer_is_silence(stand: Stand) -> None:
-    async def cut(_head: bytes, writer: asyncio.StreamWriter) -> None:
+def test_a_bastion_lost_in_mid_answer_is_silence(stand):
+    async def cut(_head, writer):
         writer.write(OK[:-1])
         await writer.drain()
         for connection in stand.site.bastion.connections:

@@ -1,23 +1,17 @@
 """Whom the API's TLS trusts, and what becomes of the administrator's key."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import ssl
 import threading
 import time
-from typing import TYPE_CHECKING
 
 import pytest
 
 from rke2_acceptance.asking.requests import ApiGet, HostCommand, Output, Refusal, Response, Silence
 from rke2_acceptance.reach.kube.kubeconfig import READ, AdminCertificate
 from selftests.reach.pki import DAY, Authority, Pair, kubeconfig
-from selftests.reach.stand import OK, VIP, Api, Stand, saying
-
-if TYPE_CHECKING:
-    from datetime import timedelta
+from selftests.reach.stand import OK, VIP, Api, saying
 
 
 @pytest.mark.parametrize(
@@ -30,9 +24,7 @@ if TYPE_CHECKING:
     ],
     ids=["other address", "no address", "expired", "not yet valid"],
 )
-def test_a_server_certificate_that_does_not_hold_is_a_refusal(
-    stand: Stand, addresses: list[str], start: timedelta, end: timedelta, word: str
-) -> None:
+def test_a_server_certificate_that_does_not_hold_is_a_refusal(stand, addresses, start, end, word):
     pair = stand.authority.issue("kube-apiserver", addresses, start=start, end=end)
     stand.serve(saying(OK), pair)
     answer = stand.get()
@@ -40,7 +32,7 @@ def test_a_server_certificate_that_does_not_hold_is_a_refusal(
     assert word in answer.reason
 
 
-def test_the_certificate_of_another_authority_is_a_refusal(stand: Stand) -> None:
+def test_the_certificate_of_another_authority_is_a_refusal(stand):
     other = Authority()
     context = other.server_context(other.issue("kube-apiserver", [VIP]))
     stand.lead_to(Api(context, saying(OK)))
@@ -50,9 +42,7 @@ def test_the_certificate_of_another_authority_is_a_refusal(stand: Stand) -> None
 
 
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
-def test_a_server_that_does_not_accept_the_admin_is_silence(
-    stand: Stand, version: ssl.TLSVersion
-) -> None:
+def test_a_server_that_does_not_accept_the_admin_is_silence(stand, version):
     context = Authority().server_context(stand.authority.issue("kube-apiserver", [VIP]))
     context.maximum_version = version
     with socket.create_server(("127.0.0.1", 0)) as listener:
@@ -64,7 +54,7 @@ def test_a_server_that_does_not_accept_the_admin_is_silence(
     assert "does not accept the admin certificate (tlsv1 alert " in answer.reason
 
 
-def refuse_one(listener: socket.socket, context: ssl.SSLContext) -> None:
+def refuse_one(listener, context):
     connection, _ = listener.accept()
     tls = context.wrap_socket(connection, server_side=True, do_handshake_on_connect=False)
     with tls:
@@ -77,7 +67,7 @@ def refuse_one(listener: socket.socket, context: ssl.SSLContext) -> None:
 
 
 @pytest.mark.filterwarnings("ignore:ssl.TLSVersion.TLSv1_1:DeprecationWarning")
-def test_tls_1_1_is_not_spoken(stand: Stand) -> None:
+def test_tls_1_1_is_not_spoken(stand):
     pair = stand.authority.issue("kube-apiserver", [VIP])
     context = stand.authority.server_context(pair)
     context.minimum_version = ssl.TLSVersion.TLSv1_1
@@ -90,9 +80,7 @@ def test_tls_1_1_is_not_spoken(stand: Stand) -> None:
     ("start", "end", "word"),
     [(-3 * DAY, -DAY, "expired"), (DAY, 3 * DAY, "is not valid yet")],
 )
-def test_an_admin_certificate_out_of_date_is_silence_with_its_dates(
-    stand: Stand, start: timedelta, end: timedelta, word: str
-) -> None:
+def test_an_admin_certificate_out_of_date_is_silence_with_its_dates(stand, start, end, word):
     stand.admin = stand.authority.issue("system:admin", start=start, end=end)
     stand.give_kubeconfig()
     api = stand.serve(saying(OK))
@@ -115,9 +103,7 @@ def test_an_admin_certificate_out_of_date_is_silence_with_its_dates(
         b"&a [*a]",
     ],
 )
-def test_an_rke2_yaml_that_is_none_is_silence_and_leaks_nothing(
-    stand: Stand, content: bytes
-) -> None:
+def test_an_rke2_yaml_that_is_none_is_silence_and_leaks_nothing(stand, content):
     stand.give_kubeconfig(content)
     answer = stand.get()
     assert isinstance(answer, Silence)
@@ -125,14 +111,14 @@ def test_an_rke2_yaml_that_is_none_is_silence_and_leaks_nothing(
     assert "hush" not in answer.reason
 
 
-def test_an_rke2_yaml_that_cannot_be_read_is_silence_with_sudo_s_words(stand: Stand) -> None:
+def test_an_rke2_yaml_that_cannot_be_read_is_silence_with_sudo_s_words(stand):
     stand.site.cp01.answers[READ] = (1, b"", b"sudo: a password is required\n")
     answer = stand.get()
     assert isinstance(answer, Silence)
     assert "sudo: a password is required" in answer.reason
 
 
-def test_key_and_certificate_that_do_not_fit_are_silence(stand: Stand) -> None:
+def test_key_and_certificate_that_do_not_fit_are_silence(stand):
     other = stand.authority.issue("system:admin")
     mixed = Pair(stand.admin.certificate, other.key)
     stand.give_kubeconfig(kubeconfig(stand.authority.certificate, mixed))
@@ -141,7 +127,7 @@ def test_key_and_certificate_that_do_not_fit_are_silence(stand: Stand) -> None:
     assert "do not fit together" in answer.reason
 
 
-def test_rke2_yaml_is_read_once_and_again_only_if_it_was_no_use(stand: Stand) -> None:
+def test_rke2_yaml_is_read_once_and_again_only_if_it_was_no_use(stand):
     stand.serve(saying(OK))
     asker = stand.asker(command=5)
     stand.give_kubeconfig(b"junk")
@@ -156,7 +142,7 @@ def test_rke2_yaml_is_read_once_and_again_only_if_it_was_no_use(stand: Stand) ->
     assert stand.site.cp01.commands == [READ, READ]
 
 
-def test_the_key_stays_in_memory_and_is_told_to_the_redaction(stand: Stand) -> None:
+def test_the_key_stays_in_memory_and_is_told_to_the_redaction(stand):
     stand.serve(saying(OK))
     asker = stand.asker(command=5)
     answer = stand.get(asker)
@@ -173,12 +159,12 @@ def test_the_key_stays_in_memory_and_is_told_to_the_redaction(stand: Stand) -> N
     assert key.splitlines()[1] not in shown
 
 
-def learnt_key(stand: Stand) -> str:
+def learnt_key(stand):
     (key,) = (secret for secret in stand.learnt if "PRIVATE KEY" in secret)
     return key
 
 
-def test_the_certificate_hides_its_key_when_it_is_shown(stand: Stand) -> None:
+def test_the_certificate_hides_its_key_when_it_is_shown(stand):
     content = kubeconfig(stand.authority.certificate, stand.admin)
     admin = AdminCertificate.parse(content, "rke-cp01")
     assert "PRIVATE KEY" not in repr(admin)
@@ -186,25 +172,23 @@ def test_the_certificate_hides_its_key_when_it_is_shown(stand: Stand) -> None:
 
 
 def test_without_memfd_the_key_touches_only_a_private_file_that_is_gone_at_once(
-    stand: Stand, monkeypatch: pytest.MonkeyPatch, tmp_path: object
-) -> None:
+    stand, monkeypatch, tmp_path
+):
     monkeypatch.delattr("os.memfd_create")
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     stand.serve(saying(OK))
     assert isinstance(stand.get(), Response)
-    assert not list(tmp_path.glob("rke2-*"))  # type: ignore[attr-defined]
+    assert not list(tmp_path.glob("rke2-*"))
 
 
-def test_proxies_of_the_environment_play_no_part(
-    stand: Stand, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_proxies_of_the_environment_play_no_part(stand, monkeypatch):
     for variable in ("HTTPS_PROXY", "https_proxy", "ALL_PROXY", "HTTP_PROXY"):
         monkeypatch.setenv(variable, "http://127.0.0.1:1")
     stand.serve(saying(OK))
     assert isinstance(stand.get(), Response)
 
 
-def test_the_limit_does_not_count_the_reading_of_the_certificate(stand: Stand) -> None:
+def test_the_limit_does_not_count_the_reading_of_the_certificate(stand):
     stand.serve(saying(OK))
     started = time.monotonic()
     answer = stand.get(stand.asker(command=5), limit=1.5)

@@ -1,7 +1,5 @@
 """Batches, evidence, secrets and Ctrl-C."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys
@@ -9,7 +7,6 @@ import threading
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -17,19 +14,14 @@ from rke2_acceptance.asking.requests import HostCommand, Output, Silence
 from selftests.reach.conftest import BASTION
 from selftests.reach.sockets import RawServer, silent
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from selftests.reach.conftest import Site
-
 ROOT = Path(__file__).resolve().parents[2]
 
 
-def on(host: str, command: str, *, secret: bool = False) -> HostCommand:
+def on(host, command, *, secret=False):
     return HostCommand(host, command, 5, secret)
 
 
-def test_a_batch_asks_each_thing_once(site: Site) -> None:
+def test_a_batch_asks_each_thing_once(site):
     asker = site.asker()
     first = asker.ask(
         [on("rke-cp01", "exit 0"), on("rke-cp02", "exit 0"), on("rke-cp01", "exit 0")]
@@ -40,14 +32,14 @@ def test_a_batch_asks_each_thing_once(site: Site) -> None:
     assert site.said == ["asking rke-cp01 and 1 more", "asking rke-cp01"]
 
 
-def test_silences_are_remembered_too(site: Site) -> None:
+def test_silences_are_remembered_too(site):
     asker = site.asker()
     site.ask(asker, "vanish")
     site.ask(asker, "vanish")
     assert site.cp01.commands == ["vanish"]
 
 
-def test_refreshing_and_forgetting_ask_again(site: Site) -> None:
+def test_refreshing_and_forgetting_ask_again(site):
     asker = site.asker()
     request = on("rke-cp01", "exit 0")
     old = asker.ask([request, on("rke-cp02", "exit 0")])[request]
@@ -62,7 +54,7 @@ def test_refreshing_and_forgetting_ask_again(site: Site) -> None:
     assert (len(site.cp01.commands), len(site.cp02.commands)) == (3, 2)
 
 
-def test_answers_carry_their_own_utc_time_and_duration(site: Site) -> None:
+def test_answers_carry_their_own_utc_time_and_duration(site):
     before = datetime.now(UTC)
     answer = site.ask(site.asker(), "exit 0")
     assert isinstance(answer, Output)
@@ -71,7 +63,7 @@ def test_answers_carry_their_own_utc_time_and_duration(site: Site) -> None:
     assert answer.seconds > 0
 
 
-def test_what_was_used_is_evidence_once_in_order_of_use(site: Site) -> None:
+def test_what_was_used_is_evidence_once_in_order_of_use(site):
     asker = site.asker()
     batch = [on("rke-cp01", f"exit {n}") for n in range(3)]
     asker.ask(batch)
@@ -82,7 +74,7 @@ def test_what_was_used_is_evidence_once_in_order_of_use(site: Site) -> None:
     assert asker.used() == []
 
 
-def test_both_answers_of_a_repeated_question_are_evidence(site: Site) -> None:
+def test_both_answers_of_a_repeated_question_are_evidence(site):
     asker = site.asker()
     request = on("rke-cp01", "exit 0")
     asker.ask([request])
@@ -90,7 +82,7 @@ def test_both_answers_of_a_repeated_question_are_evidence(site: Site) -> None:
     assert [answer.request for answer in asker.used()] == [request, request]
 
 
-def test_a_secret_output_is_answered_but_is_no_evidence(site: Site) -> None:
+def test_a_secret_output_is_answered_but_is_no_evidence(site):
     site.cp01.answers["cat key"] = (0, b"hush", b"")
     asker = site.asker()
     request = on("rke-cp01", "cat key", secret=True)
@@ -103,7 +95,7 @@ def test_a_secret_output_is_answered_but_is_no_evidence(site: Site) -> None:
     assert "hush" not in repr(asker.used())
 
 
-def test_a_secret_output_is_kept_no_longer_than_its_gate(site: Site) -> None:
+def test_a_secret_output_is_kept_no_longer_than_its_gate(site):
     site.cp01.answers["cat key"] = (0, b"hush", b"")
     asker = site.asker()
     requests = [on("rke-cp01", "cat key", secret=True), on("rke-cp01", "exit 0")]
@@ -116,12 +108,12 @@ def test_a_secret_output_is_kept_no_longer_than_its_gate(site: Site) -> None:
     assert sorted(site.cp01.commands) == ["cat key", "cat key", "exit 0"]
 
 
-def test_a_host_of_no_inventory_is_a_mistake_of_ours(site: Site) -> None:
+def test_a_host_of_no_inventory_is_a_mistake_of_ours(site):
     with pytest.raises(KeyError):
         site.ask(site.asker(), "exit 0", "rke-cp09")
 
 
-def test_ctrl_c_ends_what_runs_drops_what_waits_and_keeps_the_connection(site: Site) -> None:
+def test_ctrl_c_ends_what_runs_drops_what_waits_and_keeps_the_connection(site):
     main = threading.main_thread().ident
     assert main is not None
     asker = site.asker(command=30, parallel_commands=2)
@@ -136,10 +128,10 @@ def test_ctrl_c_ends_what_runs_drops_what_waits_and_keeps_the_connection(site: S
     assert asker.bastion.connections == 1
 
 
-def once(action: Callable[[], object]) -> Callable[[], object]:
+def once(action):
     left = [action]
 
-    def act() -> None:
+    def act():
         if left:
             left.pop()()
 
@@ -169,12 +161,12 @@ except KeyboardInterrupt:
 
 
 @pytest.mark.parametrize("front", ["silent", "hanging"])
-def test_no_thread_keeps_an_interrupted_process_alive(site: Site, front: str) -> None:
+def test_no_thread_keeps_an_interrupted_process_alive(site, front):
     connected = threading.Event()
 
-    async def note(reader: object, writer: object) -> None:
+    async def note(reader, writer):
         connected.set()
-        await silent(reader, writer)  # type: ignore[arg-type]
+        await silent(reader, writer)
 
     if front == "silent":
         site.replaced_by(RawServer([note]))
@@ -192,7 +184,7 @@ def test_no_thread_keeps_an_interrupted_process_alive(site: Site, front: str) ->
     assert run.returncode == 0
 
 
-def test_silence_says_when_and_how_long(site: Site) -> None:
+def test_silence_says_when_and_how_long(site):
     answer = site.ask(site.asker(command=0.3), "hang", BASTION)
     assert isinstance(answer, Silence)
     assert answer.at.utcoffset() == timedelta(0)

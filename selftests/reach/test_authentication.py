@@ -9,7 +9,6 @@ import subprocess
 import sys
 import threading
 from types import SimpleNamespace
-from typing import TYPE_CHECKING
 
 import paramiko
 import pytest
@@ -19,23 +18,17 @@ from rke2_acceptance.reach.asker import RemoteAsker
 from selftests.reach.conftest import BASTION, new_key
 from selftests.reach.sockets import Relay
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
-    from selftests.reach.conftest import Site
-
 pytestmark = pytest.mark.filterwarnings("ignore:Warning. bcrypt.kdf:UserWarning")
 SECRET = "correct horse"
 
 
-def use_key(site: Site, kind: str) -> None:
+def use_key(site, kind):
     site.user_key = new_key(kind)
     for host in (site.bastion, site.cp01, site.cp02):
         host.accepted[:] = [site.user_key.convert_to_public()]
 
 
-def reason(site: Site, asker: RemoteAsker, host: str = BASTION) -> str:
+def reason(site, asker, host=BASTION):
     answer = site.ask(asker, "exit 0", host)
     assert isinstance(answer, Silence)
     return answer.reason
@@ -45,7 +38,7 @@ def reason(site: Site, asker: RemoteAsker, host: str = BASTION) -> str:
     "kind", ["ssh-ed25519", "ecdsa-sha2-nistp256", "ecdsa-sha2-nistp521", "ssh-rsa"]
 )
 @pytest.mark.parametrize("form", ["openssh", "pkcs8-pem"])
-def test_key_files_of_every_type_log_in(site: Site, kind: str, form: str) -> None:
+def test_key_files_of_every_type_log_in(site, kind, form):
     use_key(site, kind)
     site.write_key(form=form)
     assert isinstance(site.ask(site.asker(), "exit 0"), Output)
@@ -53,16 +46,14 @@ def test_key_files_of_every_type_log_in(site: Site, kind: str, form: str) -> Non
 
 
 @pytest.mark.parametrize("form", ["openssh", "pkcs8-pem", "pkcs1-pem"])
-def test_the_passphrase_is_asked_once_and_told_to_the_redaction_only(
-    site: Site, form: str, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_the_passphrase_is_asked_once_and_told_to_the_redaction_only(site, form, caplog):
     caplog.set_level(logging.DEBUG)
     use_key(site, "ssh-rsa")
     site.write_key(SECRET, form)
     prompts: list[str] = []
     learnt: list[str] = []
 
-    def ask(prompt: str) -> str:
+    def ask(prompt):
         prompts.append(prompt)
         return SECRET
 
@@ -77,11 +68,11 @@ def test_the_passphrase_is_asked_once_and_told_to_the_redaction_only(
     assert SECRET not in caplog.text + repr(site.said) + repr(answers)
 
 
-def test_a_wrong_passphrase_is_one_sentence_and_nobody_is_contacted(site: Site) -> None:
+def test_a_wrong_passphrase_is_one_sentence_and_nobody_is_contacted(site):
     site.write_key(SECRET)
     asked: list[str] = []
 
-    def ask(prompt: str) -> str:
+    def ask(prompt):
         asked.append(prompt)
         return "wrong"
 
@@ -94,7 +85,7 @@ def test_a_wrong_passphrase_is_one_sentence_and_nobody_is_contacted(site: Site) 
     assert site.bastion.offers == []
 
 
-def test_without_a_terminal_nobody_can_be_asked() -> None:
+def test_without_a_terminal_nobody_can_be_asked():
     code = (
         "from rke2_acceptance.reach.ssh.credentials import terminal_passphrase as ask; print(ask())"
     )
@@ -104,7 +95,7 @@ def test_without_a_terminal_nobody_can_be_asked() -> None:
     assert run.stdout == b"None\n"
 
 
-def test_an_encrypted_key_without_terminal_names_the_agent(site: Site) -> None:
+def test_an_encrypted_key_without_terminal_names_the_agent(site):
     site.write_key(SECRET)
     text = reason(site, site.asker())
     assert "no terminal" in text
@@ -112,7 +103,7 @@ def test_an_encrypted_key_without_terminal_names_the_agent(site: Site) -> None:
     assert site.bastion.offers == []
 
 
-def test_a_key_that_others_can_read_is_not_used(site: Site) -> None:
+def test_a_key_that_others_can_read_is_not_used(site):
     site.key_file.chmod(0o644)
     text = reason(site, site.asker())
     assert "mode 0644" in text
@@ -121,18 +112,18 @@ def test_a_key_that_others_can_read_is_not_used(site: Site) -> None:
 
 
 @pytest.mark.parametrize("content", [b"", b"not a key\n", b"-----BEGIN OPENSSH PRIVATE KEY-----\n"])
-def test_a_file_that_is_no_key_is_one_sentence(site: Site, content: bytes) -> None:
+def test_a_file_that_is_no_key_is_one_sentence(site, content):
     site.key_file.write_bytes(content)
     assert f"the private key {site.key_file} cannot be used" in reason(site, site.asker())
 
 
-def test_a_missing_key_file_is_one_sentence(site: Site) -> None:
+def test_a_missing_key_file_is_one_sentence(site):
     site.key_file.unlink()
     assert "No such file or directory" in reason(site, site.asker())
 
 
 @pytest.mark.parametrize("after", ["nothing", "disconnect"])
-def test_a_refused_key_is_offered_once_per_run(site: Site, after: str) -> None:
+def test_a_refused_key_is_offered_once_per_run(site, after):
     site.bastion.accepted.clear()
     site.bastion.after_refusal = after
     relay = site.behind_relay(Relay(site.bastion.port))
@@ -150,7 +141,7 @@ def test_a_refused_key_is_offered_once_per_run(site: Site, after: str) -> None:
     assert relay.accepted == 1
 
 
-def test_a_key_refused_by_one_node_is_offered_once_there(site: Site) -> None:
+def test_a_key_refused_by_one_node_is_offered_once_there(site):
     site.cp01.accepted = []
     asker = site.asker()
     for command in ("exit 0", "exit 1"):
@@ -161,7 +152,7 @@ def test_a_key_refused_by_one_node_is_offered_once_there(site: Site) -> None:
     assert isinstance(site.ask(asker, "exit 0", "rke-cp02"), Output)
 
 
-def test_a_server_that_hangs_up_on_our_key_is_not_tried_again(site: Site) -> None:
+def test_a_server_that_hangs_up_on_our_key_is_not_tried_again(site):
     site.bastion.accepted.clear()
     site.bastion.after_refusal = "hang up"
     asker = site.asker()
@@ -170,7 +161,7 @@ def test_a_server_that_hangs_up_on_our_key_is_not_tried_again(site: Site) -> Non
     assert len(site.bastion.offers) == 1
 
 
-def test_a_server_that_never_answers_our_key_is_silence_within_the_limit(site: Site) -> None:
+def test_a_server_that_never_answers_our_key_is_silence_within_the_limit(site):
     site.bastion.answers_auth = False
     asker = site.asker(connect=1.5, command=20)
     assert "did not answer the authentication within 1.5 s" in reason(site, asker)
@@ -178,7 +169,7 @@ def test_a_server_that_never_answers_our_key_is_silence_within_the_limit(site: S
     assert len(site.bastion.offers) == 1
 
 
-def test_a_server_that_takes_no_keys_is_one_sentence(site: Site) -> None:
+def test_a_server_that_takes_no_keys_is_one_sentence(site):
     site.bastion.takes_keys = False
     assert "does not allow keys for ubuntu, only keyboard-interactive" in reason(site, site.asker())
 
@@ -186,18 +177,18 @@ def test_a_server_that_takes_no_keys_is_one_sentence(site: Site) -> None:
 class TwoFactors(paramiko.ServerInterface):
     """Accepts any key and asks for more."""
 
-    def check_auth_publickey(self, username: str, key: paramiko.PKey) -> int:
+    def check_auth_publickey(self, username, key):
         return paramiko.AUTH_PARTIALLY_SUCCESSFUL
 
-    def get_allowed_auths(self, username: str) -> str:
+    def get_allowed_auths(self, username):
         return "keyboard-interactive"
 
 
-def test_a_second_factor_is_one_sentence(site: Site) -> None:
+def test_a_second_factor_is_one_sentence(site):
     host_key = paramiko.ECDSAKey.generate()
     with socket.create_server(("127.0.0.1", 0)) as listener:
 
-        def serve() -> None:
+        def serve():
             connection, _ = listener.accept()
             transport = paramiko.Transport(connection)
             transport.add_server_key(host_key)
@@ -208,18 +199,18 @@ def test_a_second_factor_is_one_sentence(site: Site) -> None:
         line = f"[127.0.0.1]:{port} {host_key.get_name()} {host_key.get_base64()}\n"
         site.known_hosts.write_text(line)
         site.bastion.stop()
-        site.raw = SimpleNamespace(port=port, stop=lambda: None)  # type: ignore[assignment]
+        site.raw = SimpleNamespace(port=port, stop=lambda: None)
         text = reason(site, site.asker())
     assert "also demands keyboard-interactive: a second factor is not supported" in text
 
 
-def test_without_key_and_agent_nobody_is_contacted(site: Site) -> None:
+def test_without_key_and_agent_nobody_is_contacted(site):
     assert "run `ssh-add`" in reason(site, site.asker(key=None))
     assert site.bastion.offers == []
 
 
 @pytest.fixture
-def agent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
+def agent(tmp_path, monkeypatch):
     """A folder for keys, with an OpenSSH agent that is asked through the environment."""
     path = tmp_path / "agent.sock"
     with subprocess.Popen(["ssh-agent", "-D", "-a", str(path)], stdout=subprocess.DEVNULL) as run:
@@ -231,9 +222,9 @@ def agent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
         run.terminate()
 
 
-def add(folder: Path, key: object, name: str) -> None:
+def add(folder, key, name):
     path = folder / name
-    path.write_bytes(key.export_private_key())  # type: ignore[attr-defined]
+    path.write_bytes(key.export_private_key())
     path.chmod(0o600)
     subprocess.run(["ssh-add", "-q", str(path)], check=True)
     path.unlink()
@@ -241,9 +232,7 @@ def add(folder: Path, key: object, name: str) -> None:
 
 @pytest.mark.external
 @pytest.mark.parametrize("kind", ["ssh-ed25519", "ssh-rsa"])
-def test_the_agent_logs_in_everywhere_at_once_without_a_key_in_the_inventory(
-    site: Site, agent: Path, kind: str
-) -> None:
+def test_the_agent_logs_in_everywhere_at_once_without_a_key_in_the_inventory(site, agent, kind):
     use_key(site, kind)
     add(agent, site.user_key, "mine")
     asker = site.asker(key=None, command=20)
@@ -254,9 +243,7 @@ def test_the_agent_logs_in_everywhere_at_once_without_a_key_in_the_inventory(
 
 @pytest.mark.external
 @pytest.mark.parametrize("form", ["openssh", "pkcs8-pem"])
-def test_the_agent_is_asked_for_the_inventory_s_encrypted_key_only(
-    site: Site, agent: Path, form: str
-) -> None:
+def test_the_agent_is_asked_for_the_inventory_s_encrypted_key_only(site, agent, form):
     for n in range(3):
         add(agent, new_key(), f"other{n}")
     add(agent, site.user_key, "mine")
@@ -267,7 +254,7 @@ def test_the_agent_is_asked_for_the_inventory_s_encrypted_key_only(
 
 
 @pytest.mark.external
-def test_of_many_agent_keys_each_is_offered(site: Site, agent: Path) -> None:
+def test_of_many_agent_keys_each_is_offered(site, agent):
     for n in range(7):
         add(agent, new_key(), f"other{n}")
     text = reason(site, site.asker(key=None))
@@ -276,6 +263,6 @@ def test_of_many_agent_keys_each_is_offered(site: Site, agent: Path) -> None:
     assert len(site.bastion.connections) == 1
 
 
-def test_an_agent_that_is_gone_is_one_sentence(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_agent_that_is_gone_is_one_sentence(site, monkeypatch):
     monkeypatch.setenv("SSH_AUTH_SOCK", str(site.folder / "gone.sock"))
     assert "does not answer" in reason(site, site.asker(key=None))

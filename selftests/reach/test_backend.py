@@ -1,31 +1,25 @@
 """testinfra's `host` on the bastion connection."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, Any
 
 import pytest
 
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.reach.host import ClusterHost
 
-if TYPE_CHECKING:
-    from selftests.reach.conftest import Site
-
 
 @pytest.fixture
-def cp01(site: Site) -> Any:
+def cp01(site):
     return ClusterHost(site.asker(), "rke-cp01")
 
 
-def test_run_keeps_streams_apart_and_255_is_an_exit_code(cp01: Any) -> None:
+def test_run_keeps_streams_apart_and_255_is_an_exit_code(cp01):
     result = cp01.run("exit %s", "255")
     assert (result.rc, result.stdout_bytes, result.stderr_bytes) == (255, b"out\n", b"err\n")
     assert result.stdout == "out\n"
 
 
-def test_modules_work(site: Site, cp01: Any) -> None:
+def test_modules_work(site, cp01):
     site.cp01.answers = {
         "test -e /etc/hosts": (0, b"", b""),
         "test -e /etc/none": (1, b"", b""),
@@ -41,7 +35,7 @@ def test_modules_work(site: Site, cp01: Any) -> None:
     assert len(site.cp01.commands) == asked + 1
 
 
-def test_sudo_never_asks_for_a_password(site: Site, cp01: Any) -> None:
+def test_sudo_never_asks_for_a_password(site, cp01):
     with cp01.sudo():
         cp01.run("id")
         with cp01.sudo("etcd"):
@@ -54,25 +48,25 @@ def test_sudo_never_asks_for_a_password(site: Site, cp01: Any) -> None:
     ]
 
 
-def test_a_lost_link_is_no_exit_code(cp01: Any) -> None:
+def test_a_lost_link_is_no_exit_code(cp01):
     with pytest.raises(Undecided, match="the connection was lost after"):
         cp01.run("cut")
 
 
-def test_bytes_that_are_not_utf_8_are_said_when_read_as_text(cp01: Any) -> None:
+def test_bytes_that_are_not_utf_8_are_said_when_read_as_text(cp01):
     result = cp01.run("out 3")
     assert result.stdout_bytes == b"\xff\xff\xff"
     with pytest.raises(Undecided, match="not UTF-8"):
         _ = result.stdout
 
 
-def test_output_beyond_the_cap_is_not_judged(site: Site) -> None:
+def test_output_beyond_the_cap_is_not_judged(site):
     host = ClusterHost(site.asker(read_cap_bytes=10), "rke-cp01")
     with pytest.raises(Undecided, match="printed 90 bytes more than the read cap"):
         host.run("out 100")
 
 
-def test_answers_are_evidence(site: Site) -> None:
+def test_answers_are_evidence(site):
     asker = site.asker()
     host = ClusterHost(asker, "rke-cp01")
     host.run("exit 3")

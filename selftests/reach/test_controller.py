@@ -1,7 +1,5 @@
 """Commands on the controller itself."""
 
-from __future__ import annotations
-
 import pytest
 
 from rke2_acceptance.asking.requests import CONTROLLER, HostCommand
@@ -11,11 +9,11 @@ from rke2_acceptance.reach.errors import LinkError
 CAP = 1000
 
 
-def command(line: str, limit: float = 5.0, stdin: bytes | None = None) -> HostCommand:
+def command(line, limit=5.0, stdin=None):
     return HostCommand(CONTROLLER, line, limit, stdin=stdin)
 
 
-def test_streams_and_status_are_kept_apart() -> None:
+def test_streams_and_status_are_kept_apart():
     output = run(command("echo out; echo err >&2; exit 3"), CAP)
     assert (output.rc, output.stdout, output.stderr) == (3, b"out\n", b"err\n")
     assert run(command("kill -9 $$"), CAP).rc == 137
@@ -23,7 +21,7 @@ def test_streams_and_status_are_kept_apart() -> None:
     assert run(command("cat"), CAP).stdout == b""
 
 
-def test_the_environment_points_git_nowhere(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_environment_points_git_nowhere(monkeypatch):
     monkeypatch.setenv("GIT_DIR", "elsewhere")
     monkeypatch.setenv("LC_ALL", "es_ES.UTF-8")
     assert run(command('echo "$GIT_DIR $LC_ALL"'), CAP).stdout == b" C.UTF-8\n", (
@@ -31,11 +29,11 @@ def test_the_environment_points_git_nowhere(monkeypatch: pytest.MonkeyPatch) -> 
     )
 
 
-def test_a_flood_is_cut_and_counted() -> None:
+def test_a_flood_is_cut_and_counted():
     output = run(command("head -c 1500 /dev/zero"), CAP)
     assert (len(output.stdout), output.cut) == (CAP, 500)
 
 
-def test_a_command_that_hangs_is_ended() -> None:
+def test_a_command_that_hangs_is_ended():
     with pytest.raises(LinkError, match=r"the controller: `sleep 60.*` did not end within 0.2 s"):
         run(command("sleep 60 & wait", limit=0.2), CAP)

@@ -1,24 +1,17 @@
 """What asking costs on the wire: one connection, two round trips a command."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 
 from rke2_acceptance.asking.requests import Output
 from selftests.reach.conftest import BASTION
 from selftests.reach.sockets import Relay
 
-if TYPE_CHECKING:
-    from selftests.reach.conftest import Site
-
 # Long against what both ends need to think, so that what they say in one go arrives in one go.
 DELAY = 0.02
 
 
 @pytest.mark.parametrize("host", [BASTION, "rke-cp01"])
-def test_a_command_takes_two_round_trips(site: Site, host: str) -> None:
+def test_a_command_takes_two_round_trips(site, host):
     relay = site.behind_relay(Relay(site.bastion.port, delay=DELAY))
     asker = site.asker(connect=10, command=10)
     site.ask(asker, "exit 0", host)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-from typing import TYPE_CHECKING
 
 import pytest
 from hypothesis import given
@@ -14,15 +13,10 @@ from rke2_acceptance.reach.following import Lines
 from selftests.reach.conftest import BASTION
 from selftests.reach.shells import ShellHost
 
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from selftests.reach.conftest import Site
-
 SLOW = "for i in 1 2 3; do echo line $i; sleep 0.3; done; printf end; echo bad >&2; exit 3"
 
 
-def shell(site: Site, folder: Path) -> ShellHost:
+def shell(site, folder):
     site.bastion.stop()
     accepted = [site.user_key.convert_to_public()]
     host = ShellHost(site.bastion.host_keys, accepted, home=folder / "home")
@@ -32,11 +26,11 @@ def shell(site: Site, folder: Path) -> ShellHost:
     return host
 
 
-def command(line: str, limit: float = 5.0) -> HostCommand:
+def command(line, limit=5.0):
     return HostCommand(BASTION, line, limit)
 
 
-def test_lines_come_while_the_command_runs(site: Site, tmp_path: Path) -> None:
+def test_lines_come_while_the_command_runs(site, tmp_path):
     shell(site, tmp_path)
     asker, told = site.asker(), list[tuple[float, str | None]]()
     began = time.monotonic()
@@ -54,14 +48,14 @@ def test_lines_come_while_the_command_runs(site: Site, tmp_path: Path) -> None:
     assert asker.used() == [answer]
 
 
-def test_the_same_is_sent_each_time(site: Site) -> None:
+def test_the_same_is_sent_each_time(site):
     asker = site.asker()
     for _ in range(2):
         asker.follow(command("exit 0"), lambda _line: None)
     assert site.bastion.commands == ["exit 0", "exit 0"]
 
 
-def test_what_is_beyond_the_cap_is_told_all_the_same(site: Site, tmp_path: Path) -> None:
+def test_what_is_beyond_the_cap_is_told_all_the_same(site, tmp_path):
     shell(site, tmp_path)
     told: list[str | None] = []
     answer = site.asker(read_cap_bytes=10).follow(command("seq 1 1000"), told.append)
@@ -71,8 +65,8 @@ def test_what_is_beyond_the_cap_is_told_all_the_same(site: Site, tmp_path: Path)
 
 
 @pytest.mark.parametrize("error", [KeyboardInterrupt, ValueError])
-def test_an_interruption_ends_the_command(site: Site, error: type[BaseException]) -> None:
-    def interrupted(_line: str | None) -> None:
+def test_an_interruption_ends_the_command(site, error):
+    def interrupted(_line):
         if site.bastion.started.is_set():
             raise error
 
@@ -88,7 +82,7 @@ def test_an_interruption_ends_the_command(site: Site, error: type[BaseException]
     assert asker.bastion.connections == 1
 
 
-def test_an_interruption_before_it_is_sent_keeps_it_from_being_sent(site: Site) -> None:
+def test_an_interruption_before_it_is_sent_keeps_it_from_being_sent(site):
     asker = site.asker(command=1, parallel_commands=1)
     link = asker.bastion
     with link._slots, pytest.raises(KeyboardInterrupt):
@@ -97,7 +91,7 @@ def test_an_interruption_before_it_is_sent_keeps_it_from_being_sent(site: Site) 
     assert site.bastion.commands == []
 
 
-def test_silence_has_a_reason(site: Site) -> None:
+def test_silence_has_a_reason(site):
     answer = site.asker().follow(command("hang", limit=0.5), lambda _line: None)
     assert isinstance(answer, Silence)
     assert "did not end within 0.5 s (4 bytes of output so far)" in answer.reason
@@ -107,13 +101,13 @@ def test_silence_has_a_reason(site: Site) -> None:
 
 
 @given(st.lists(st.binary(max_size=30)))
-def test_lines_do_not_depend_on_how_the_bytes_come(pieces: list[bytes]) -> None:
+def test_lines_do_not_depend_on_how_the_bytes_come(pieces):
     lines, whole = Lines(), Lines()
     told = [line for piece in pieces for line in lines.taken(piece)] + lines.rest()
     assert told == whole.taken(b"".join(pieces)) + whole.rest()
 
 
-def test_a_line_without_end_is_told_in_pieces() -> None:
+def test_a_line_without_end_is_told_in_pieces():
     lines = Lines()
     told = [line for _ in range(5) for line in lines.taken(b"." * 40_000)]
     assert [len(line) for line in told] == [80_000, 80_000]

@@ -1,7 +1,5 @@
 """What is relied on inside paramiko; a new version that lacks it fails here by name."""
 
-from __future__ import annotations
-
 import inspect
 import logging
 
@@ -41,11 +39,11 @@ import rke2_acceptance.reach.ssh.connection  # noqa: F401 - silences paramiko
     ],
     ids=lambda value: value if isinstance(value, str) else value.__name__,
 )
-def test_paramiko_still_has(owner: type, name: str) -> None:
+def test_paramiko_still_has(owner, name):
     assert hasattr(owner, name)
 
 
-def test_paramiko_still_opens_channels_as_this_connection_does() -> None:
+def test_paramiko_still_opens_channels_as_this_connection_does():
     source = inspect.getsource(paramiko.Transport.open_channel)
     for step in (
         "self._next_channel()",
@@ -59,5 +57,5 @@ def test_paramiko_still_opens_channels_as_this_connection_does() -> None:
         assert step in source
 
 
-def test_paramiko_logs_nothing_of_what_remote_hosts_say() -> None:
+def test_paramiko_logs_nothing_of_what_remote_hosts_say():
     assert not logging.getLogger("paramiko.transport").isEnabledFor(logging.CRITICAL)

@@ -1,11 +1,8 @@
 """Reading known_hosts as OpenSSH does."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import hmac
-from typing import TYPE_CHECKING
 
 import pytest
 from hypothesis import given
@@ -14,14 +11,11 @@ from hypothesis import strategies as st
 from rke2_acceptance.reach.errors import RejectedError
 from rke2_acceptance.reach.ssh.known_hosts import KnownHosts, fingerprint, parse_line
 
-if TYPE_CHECKING:
-    from pathlib import Path
-
 BLOB = b"\x00\x00\x00\x0bssh-ed25519" + b"\x00\x00\x00\x20" + bytes(range(32))
 KEY = f"ssh-ed25519 {base64.b64encode(BLOB).decode()}"
 
 
-def hashed(name: str) -> str:
+def hashed(name):
     salt = b"0123456789abcdefghij"
     digest = hmac.new(salt, name.encode(), hashlib.sha1).digest()
     return f"|1|{base64.b64encode(salt).decode()}|{base64.b64encode(digest).decode()}"
@@ -46,7 +40,7 @@ def hashed(name: str) -> str:
         ("|1|not-base64|either", "10.72.0.21", False),
     ],
 )
-def test_which_names_a_line_speaks_of(patterns: str, name: str, covered: bool) -> None:
+def test_which_names_a_line_speaks_of(patterns, name, covered):
     key = parse_line(f"{patterns} {KEY} comment", 1)
     assert key is not None
     assert key.covers(name) is covered
@@ -63,11 +57,11 @@ def test_which_names_a_line_speaks_of(patterns: str, name: str, covered: bool) -
         f"@unheard-of 10.72.0.21 {KEY}",
     ],
 )
-def test_lines_that_name_no_host_key_are_skipped(line: str) -> None:
+def test_lines_that_name_no_host_key_are_skipped(line):
     assert parse_line(line, 1) is None
 
 
-def test_revoked_lines_are_told_from_trusted_ones(tmp_path: Path) -> None:
+def test_revoked_lines_are_told_from_trusted_ones(tmp_path):
     path = tmp_path / "known_hosts"
     path.write_text(f"# ours\n10.72.0.21 {KEY}\n@revoked 10.72.0.22 {KEY}\n")
     known = KnownHosts.read(path)
@@ -79,31 +73,31 @@ def test_revoked_lines_are_told_from_trusted_ones(tmp_path: Path) -> None:
     assert known.revoked("10.72.0.21", BLOB) is None
 
 
-def test_an_unreadable_file_is_one_sentence(tmp_path: Path) -> None:
+def test_an_unreadable_file_is_one_sentence(tmp_path):
     with pytest.raises(RejectedError, match=r"known_hosts file .* cannot be read: No such file"):
         KnownHosts.read(tmp_path / "missing")
 
 
-def test_the_fingerprint_is_openssh_s() -> None:
+def test_the_fingerprint_is_openssh_s():
     # ssh-keygen -lf on the same key.
     assert fingerprint(b"") == "SHA256:47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU"
 
 
 @given(st.text())
-def test_no_line_breaks_the_reader(line: str) -> None:
+def test_no_line_breaks_the_reader(line):
     key = parse_line(line, 7)
     assert key is None or key.line == 7
 
 
 @given(st.from_regex(r"[a-z0-9.*?!\[\]:-]{1,20}", fullmatch=True), st.text(max_size=20))
-def test_no_pattern_breaks_the_matching(pattern: str, name: str) -> None:
+def test_no_pattern_breaks_the_matching(pattern, name):
     key = parse_line(f"{pattern} {KEY}", 1)
     assert key is not None
     assert key.covers(name) in {True, False}
 
 
 @given(st.from_regex(r"[a-z0-9.]{1,30}", fullmatch=True), st.integers(1, 65535))
-def test_a_plain_or_hashed_name_covers_itself_only(name: str, port: int) -> None:
+def test_a_plain_or_hashed_name_covers_itself_only(name, port):
     bracketed = f"[{name}]:{port}"
     for written in (bracketed, hashed(bracketed)):
         key = parse_line(f"{written} {KEY}", 1)

@@ -7,23 +7,19 @@ import json
 import socket
 import threading
 import time
-from typing import TYPE_CHECKING
 
 import asyncssh
 import pytest
 
 from rke2_acceptance.asking.requests import KubeChange, KubeGet, Output, Refusal, Response, Silence
-from selftests.reach.kube_stand import Asked, KubeStand, answering, saying, silent
+from selftests.reach.kube_stand import answering, saying, silent
 from selftests.reach.pki import Authority
 from selftests.reach.sockets import RawServer, reset
 from selftests.reach.sockets import silent as mute
 from selftests.reach.stand import VIP
 
-if TYPE_CHECKING:
-    from selftests.reach.kube_stand import Handler
 
-
-def test_an_answer_and_what_was_sent_for_it(kube: KubeStand) -> None:
+def test_an_answer_and_what_was_sent_for_it(kube):
     api = kube.serve(answering({"kind": "Node"}))
     answer = kube.get("/api/v1/nodes/rke-cp01")
     assert isinstance(answer, Response)
@@ -36,9 +32,7 @@ def test_an_answer_and_what_was_sent_for_it(kube: KubeStand) -> None:
 
 
 @pytest.mark.parametrize("status", [302, 401, 403, 404, 410, 429, 500, 503])
-def test_every_status_is_an_answer_and_only_too_many_requests_is_sent_again(
-    kube: KubeStand, status: int
-) -> None:
+def test_every_status_is_an_answer_and_only_too_many_requests_is_sent_again(kube, status):
     extra = "Retry-After: 0\r\nLocation: https://10.72.0.20:6443/elsewhere\r\n"
     api = kube.serve(answering(b"nope", status, extra))
     for answer in (kube.get(), kube.change("DELETE", "/api/v1/nodes/x")):
@@ -51,7 +45,7 @@ def test_every_status_is_an_answer_and_only_too_many_requests_is_sent_again(
     assert (len(api.lines) > 2) == (status == 429)
 
 
-def test_a_write_carries_its_document(kube: KubeStand) -> None:
+def test_a_write_carries_its_document(kube):
     api = kube.serve(answering(status=201))
     kube.change("POST", "/api/v1/namespaces", {"metadata": {"name": "x"}})
     kube.change("PATCH", "/api/v1/nodes/x", {"spec": {"unschedulable": None}})
@@ -65,8 +59,8 @@ def test_a_write_carries_its_document(kube: KubeStand) -> None:
     assert types == [False, True, False]
 
 
-def test_connections_are_kept_and_at_most_eight_requests_are_on_their_way(kube: KubeStand) -> None:
-    async def slow(asked: Asked) -> None:
+def test_connections_are_kept_and_at_most_eight_requests_are_on_their_way(kube):
+    async def slow(asked):
         await asyncio.sleep(0.02)
         await asked.answer(b"{}")
 
@@ -82,8 +76,8 @@ def test_connections_are_kept_and_at_most_eight_requests_are_on_their_way(kube: 
     assert asker.bastion.connections == 1
 
 
-def test_a_kept_connection_that_ended_meanwhile_is_not_used(kube: KubeStand) -> None:
-    async def once(asked: Asked) -> None:
+def test_a_kept_connection_that_ended_meanwhile_is_not_used(kube):
+    async def once(asked):
         await asked.answer(b"{}")
         asked.writer.close()
 
@@ -113,9 +107,7 @@ def test_a_kept_connection_that_ended_meanwhile_is_not_used(kube: KubeStand) -> 
     ],
     ids=["nothing", "short", "short chunk", "ssh", "garbage", "endless header"],
 )
-def test_what_is_no_complete_answer_is_a_refusal(
-    kube: KubeStand, handler: Handler, word: str
-) -> None:
+def test_what_is_no_complete_answer_is_a_refusal(kube, handler, word):
     api = kube.serve(handler)
     answer = kube.get()
     assert isinstance(answer, Refusal)
@@ -124,7 +116,7 @@ def test_what_is_no_complete_answer_is_a_refusal(
     assert len(api.asked) == 1
 
 
-def test_a_write_whose_answer_is_lost_may_have_been_carried_out(kube: KubeStand) -> None:
+def test_a_write_whose_answer_is_lost_may_have_been_carried_out(kube):
     for handler in (saying(b"HTTP/1.1 201 Created\r\nContent-Length: 9\r\n\r\n{"), silent):
         api = kube.serve(handler)
         answer = kube.change("POST", "/api/v1/namespaces", {}, limit=0.5)
@@ -133,7 +125,7 @@ def test_a_write_whose_answer_is_lost_may_have_been_carried_out(kube: KubeStand)
         assert len(api.asked) == 1
 
 
-def test_a_write_that_was_never_sent_is_a_refusal(kube: KubeStand) -> None:
+def test_a_write_that_was_never_sent_is_a_refusal(kube):
     kube.site.bastion.forwards.pop((VIP, 6443), None)
     answer = kube.change("POST", "/api/v1/namespaces", {})
     assert isinstance(answer, Refusal)
@@ -141,26 +133,26 @@ def test_a_write_that_was_never_sent_is_a_refusal(kube: KubeStand) -> None:
     assert "carried out" not in answer.reason
 
 
-def test_an_answer_beyond_the_cap_is_not_judged(kube: KubeStand) -> None:
+def test_an_answer_beyond_the_cap_is_not_judged(kube):
     kube.serve(answering(b"x" * 300_000))
     answer = kube.get(asker=kube.asker(read_cap_bytes=100_000))
     assert isinstance(answer, Silence)
     assert "longer than what is kept of one (`limits: read_cap_bytes`)" in answer.reason
 
 
-def test_every_kind_of_silence_ends_within_the_limit(kube: KubeStand) -> None:
-    async def drip(asked: Asked) -> None:
+def test_every_kind_of_silence_ends_within_the_limit(kube):
+    async def drip(asked):
         await asked.say(b"HTTP/1.1 200 OK\r\nContent-Length: 999\r\n\r\n")
         while True:
             await asked.say(b"x")
             await asyncio.sleep(0.02)
 
-    async def flood(asked: Asked) -> None:
+    async def flood(asked):
         await asked.say(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
         while True:
             await asked.say(b"1\r\nx\r\n" * 1000)
 
-    async def heads(asked: Asked) -> None:
+    async def heads(asked):
         while True:
             await asked.say(b"HTTP/1.1 100 Continue\r\n\r\n")
             await asyncio.sleep(0.02)
@@ -183,14 +175,14 @@ def test_every_kind_of_silence_ends_within_the_limit(kube: KubeStand) -> None:
     assert asker.bastion.connections == 1
 
 
-def test_what_speaks_no_tls_is_a_refusal(kube: KubeStand) -> None:
+def test_what_speaks_no_tls_is_a_refusal(kube):
     raw = RawServer([reset]).start()
     kube.site.bastion.forwards[VIP, 6443] = raw.port
     assert isinstance(kube.get(), Refusal)
     raw.stop()
 
 
-def test_a_connection_the_bastion_may_not_make_is_silence(kube: KubeStand) -> None:
+def test_a_connection_the_bastion_may_not_make_is_silence(kube):
     kube.site.bastion.forwards[VIP, 6443] = asyncssh.ChannelOpenError(
         asyncssh.OPEN_ADMINISTRATIVELY_PROHIBITED, "open failed"
     )
@@ -200,7 +192,7 @@ def test_a_connection_the_bastion_may_not_make_is_silence(kube: KubeStand) -> No
 
 
 @pytest.mark.parametrize("names", [["10.72.0.21"], []], ids=["other address", "no address"])
-def test_a_certificate_that_is_not_the_vips_is_a_refusal(kube: KubeStand, names: list[str]) -> None:
+def test_a_certificate_that_is_not_the_vips_is_a_refusal(kube, names):
     api = kube.serve(answering(), kube.authority.issue("kube-apiserver", names))
     answer = kube.get()
     assert isinstance(answer, Refusal)
@@ -208,7 +200,7 @@ def test_a_certificate_that_is_not_the_vips_is_a_refusal(kube: KubeStand, names:
     assert api.asked == []
 
 
-def test_a_certificate_of_another_authority_is_a_refusal(kube: KubeStand) -> None:
+def test_a_certificate_of_another_authority_is_a_refusal(kube):
     kube.serve(answering())
     kube.authority = Authority()
     kube.give()
@@ -218,8 +210,8 @@ def test_a_certificate_of_another_authority_is_a_refusal(kube: KubeStand) -> Non
     assert "rke2-admin-kubeconfig; next: is that of another cluster" in answer.reason
 
 
-def test_a_bastion_lost_in_mid_answer_is_silence(kube: KubeStand) -> None:
-    async def cut(asked: Asked) -> None:
+def test_a_bastion_lost_in_mid_answer_is_silence(kube):
+    async def cut(asked):
         await asked.say(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n{")
         for connection in kube.site.bastion.connections:
             connection.abort()
@@ -231,13 +223,11 @@ def test_a_bastion_lost_in_mid_answer_is_silence(kube: KubeStand) -> None:
     assert len(api.asked) == 1
 
 
-def test_proxies_of_the_environment_play_no_part(
-    kube: KubeStand, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_proxies_of_the_environment_play_no_part(kube, monkeypatch):
     met: list[bytes] = []
     with socket.create_server(("127.0.0.1", 0)) as listener:
 
-        def proxy() -> None:
+        def proxy():
             while True:
                 met.append(listener.accept()[0].recv(100))
 
@@ -255,7 +245,7 @@ def test_proxies_of_the_environment_play_no_part(
     assert met == []
 
 
-def test_the_answer_of_a_secret_is_no_evidence_but_its_reading_is(kube: KubeStand) -> None:
+def test_the_answer_of_a_secret_is_no_evidence_but_its_reading_is(kube):
     kube.serve(answering({"kind": "Node"}))
     asker = kube.asker()
     kube.get(asker=asker)
@@ -266,7 +256,7 @@ def test_the_answer_of_a_secret_is_no_evidence_but_its_reading_is(kube: KubeStan
     assert isinstance(answer, Response)
 
 
-def test_a_change_is_sent_once_though_it_is_asked_for_twice(kube: KubeStand) -> None:
+def test_a_change_is_sent_once_though_it_is_asked_for_twice(kube):
     api = kube.serve(answering(status=201))
     asker = kube.asker()
     request = KubeChange("POST", "/api/v1/namespaces", 5, "{}")

@@ -1,22 +1,15 @@
 """The kubeconfig on the bastion: what is asked with it, what is not, and where its key is."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 
 from rke2_acceptance.asking.requests import HostCommand, KubeGet, Output, Response, Silence
 from rke2_acceptance.reach.kube import config
 from rke2_acceptance.reach.kube.config import Kubeconfig
-from selftests.reach.kube_stand import KubeStand, answering
+from selftests.reach.kube_stand import answering
 from selftests.reach.pki import DAY, Authority, kubeconfig
 
-if TYPE_CHECKING:
-    from datetime import timedelta
 
-
-def refused(kube: KubeStand) -> str:
+def refused(kube):
     """Why nothing was asked of the API."""
     api = kube.serve(answering())
     answer = kube.get()
@@ -26,7 +19,7 @@ def refused(kube: KubeStand) -> str:
 
 
 @pytest.mark.parametrize("mode", ["644", "640", "400", "0600", "4600", "660", "6"])
-def test_only_mode_600_will_do(kube: KubeStand, mode: str) -> None:
+def test_only_mode_600_will_do(kube, mode):
     kube.give(head=f"{mode} ubuntu regular file\n".encode())
     reason = refused(kube)
     assert f"wetopi-ops01:~/secrets/rke2-admin-kubeconfig has mode {mode}" in reason
@@ -44,17 +37,15 @@ def test_only_mode_600_will_do(kube: KubeStand, mode: str) -> None:
         "https://10.72.0.200:6443",
     ],
 )
-def test_it_must_lead_to_the_vip_to_the_letter(kube: KubeStand, server: str) -> None:
+def test_it_must_lead_to_the_vip_to_the_letter(kube, server):
     kube.give(server=server)
-    assert f"leads to {server}, must lead to the VIP" in refused(kube)
+    assert f"leads to {server}, it must lead to the VIP" in refused(kube)
 
 
 @pytest.mark.parametrize(
     ("start", "end", "word"), [(-3 * DAY, -DAY, "expired"), (DAY, 3 * DAY, "is not valid yet")]
 )
-def test_an_outdated_certificate_is_said_with_its_dates(
-    kube: KubeStand, start: timedelta, end: timedelta, word: str
-) -> None:
+def test_an_outdated_certificate_is_said_with_its_dates(kube, start, end, word):
     kube.admin = kube.authority.issue("system:admin", start=start, end=end)
     kube.give()
     reason = refused(kube)
@@ -74,17 +65,15 @@ def test_an_outdated_certificate_is_said_with_its_dates(
     ],
     ids=["absent", "empty", "no yaml", "no stat", "folder", "link"],
 )
-def test_what_is_no_kubeconfig_is_said_without_its_content(
-    kube: KubeStand, given: dict[str, object], word: str
-) -> None:
-    kube.give(**given)  # type: ignore[arg-type]
+def test_what_is_no_kubeconfig_is_said_without_its_content(kube, given, word):
+    kube.give(**given)
     reason = refused(kube)
     assert word in reason
     assert "hush" not in reason
     assert kube.learnt == []
 
 
-def test_an_inventory_that_names_none(kube: KubeStand) -> None:
+def test_an_inventory_that_names_none(kube):
     kube.site.base.operations.pop(config.NAME)
     try:
         assert "the inventory does not say where" in refused(kube)
@@ -92,7 +81,7 @@ def test_an_inventory_that_names_none(kube: KubeStand) -> None:
         kube.site.base.operations[config.NAME] = "~/secrets/rke2-admin-kubeconfig"
 
 
-def test_the_current_context_counts(kube: KubeStand) -> None:
+def test_the_current_context_counts(kube):
     other = kubeconfig(Authority().certificate, kube.admin, "https://10.72.9.9:6443").decode()
     mine = kubeconfig(kube.authority.certificate, kube.admin, "https://10.72.0.20:6443").decode()
     text = ""
@@ -112,7 +101,7 @@ def test_the_current_context_counts(kube: KubeStand) -> None:
     assert isinstance(kube.get(), Response)
 
 
-def test_it_is_read_once_and_again_only_when_it_failed_or_is_asked_for(kube: KubeStand) -> None:
+def test_it_is_read_once_and_again_only_when_it_failed_or_is_asked_for(kube):
     kube.serve(answering())
     asker = kube.asker()
     for _ in range(2):
@@ -134,7 +123,7 @@ def test_it_is_read_once_and_again_only_when_it_failed_or_is_asked_for(kube: Kub
     assert kube.readings == 3
 
 
-def test_who_asks_for_the_file_sees_it_all_and_evidence_does_not(kube: KubeStand) -> None:
+def test_who_asks_for_the_file_sees_it_all_and_evidence_does_not(kube):
     kube.give(head=b"640 ubuntu regular file\n", server="https://127.0.0.1:6443")
     asker = kube.asker()
     reading = config.reading(asker.cluster)
@@ -154,7 +143,7 @@ def test_who_asks_for_the_file_sees_it_all_and_evidence_does_not(kube: KubeStand
     assert key not in repr(asker.used()) + repr(found) + repr(reading)
 
 
-def test_a_bastion_that_does_not_answer_is_silence_for_the_file_too(kube: KubeStand) -> None:
+def test_a_bastion_that_does_not_answer_is_silence_for_the_file_too(kube):
     kube.site.bastion.behaviours[kube.reading] = lambda: None
     asker = kube.asker(command=0.3)
     reading = config.reading(asker.cluster)

@@ -1,7 +1,5 @@
 """A process that is interrupted or killed while it asks the Kubernetes API."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal
@@ -15,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from rke2_acceptance.asking.requests import KubeGet, Response
-from selftests.reach.kube_stand import Asked, KubeStand, files_of, silent
+from selftests.reach.kube_stand import files_of, silent
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -38,12 +36,12 @@ asker.ask([REQUEST])
 """
 
 
-def test_ctrl_c_ends_it_and_the_bastion_stays_connected(kube: KubeStand) -> None:
+def test_ctrl_c_ends_it_and_the_bastion_stays_connected(kube):
     main = threading.main_thread().ident
     assert main is not None
     ended = threading.Event()
 
-    async def handler(asked: Asked) -> None:
+    async def handler(asked):
         if "/exec" not in asked.line:
             await asked.answer(b"{}")
             return
@@ -54,7 +52,7 @@ def test_ctrl_c_ends_it_and_the_bastion_stays_connected(kube: KubeStand) -> None
         finally:
             ended.set()
 
-    async def until_gone(asked: Asked) -> None:
+    async def until_gone(asked):
         work = asyncio.ensure_future(handler(asked))
         while not work.done() and not asked.writer.transport.is_closing():
             await asyncio.sleep(0.01)
@@ -70,12 +68,12 @@ def test_ctrl_c_ends_it_and_the_bastion_stays_connected(kube: KubeStand) -> None
     assert (asker.bastion.connections, kube.readings) == (1, 1)
 
 
-def test_ctrl_c_drops_what_waits_for_its_turn(kube: KubeStand) -> None:
+def test_ctrl_c_drops_what_waits_for_its_turn(kube):
     main = threading.main_thread().ident
     assert main is not None
     interrupt = partial(signal.pthread_kill, main, signal.SIGINT)
 
-    async def handler(asked: Asked) -> None:
+    async def handler(asked):
         if "/1" in asked.line:
             interrupt()
         await silent(asked)
@@ -89,7 +87,7 @@ def test_ctrl_c_drops_what_waits_for_its_turn(kube: KubeStand) -> None:
     assert len(api.asked) <= 3
 
 
-def started(kube: KubeStand, request: str, **environment: str) -> subprocess.Popen[str]:
+def started(kube, request, **environment):
     """A process that asks this, in a folder of its own."""
     site = kube.site
     inventory = ROOT / "inventories" / "wetopi.yaml"
@@ -105,7 +103,7 @@ def started(kube: KubeStand, request: str, **environment: str) -> subprocess.Pop
     )
 
 
-def test_an_interrupted_process_ends_at_once(kube: KubeStand) -> None:
+def test_an_interrupted_process_ends_at_once(kube):
     api = kube.serve(silent)
     request = 'KubeExec("kube-system", "etcd-rke-cp01", "etcd", ("sleep",), 600)'
     with started(kube, request) as run:
@@ -116,7 +114,7 @@ def test_an_interrupted_process_ends_at_once(kube: KubeStand) -> None:
     assert run.returncode == -signal.SIGINT
 
 
-def test_nothing_of_the_key_is_on_a_disk_after_sigkill(kube: KubeStand, tmp_path: Path) -> None:
+def test_nothing_of_the_key_is_on_a_disk_after_sigkill(kube, tmp_path):
     api = kube.serve(silent)
     scratch = tmp_path / "scratch"
     scratch.mkdir()

@@ -1,11 +1,8 @@
 """Programs in containers: both streams, the exit code, and what is none."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time
-from typing import TYPE_CHECKING, Any
 from urllib.parse import parse_qsl, urlsplit
 
 import pytest
@@ -18,22 +15,17 @@ from rke2_acceptance.reach.kube.program import Execution
 from selftests.reach.kube_stand import (
     ETCD,
     SUCCESS,
-    Asked,
-    KubeStand,
     answering,
     exit_code,
     saying,
     silent,
 )
 
-if TYPE_CHECKING:
-    from selftests.reach.kube_stand import Handler
 
-
-def running(*frames: bytes, status: Any = SUCCESS, protocol: str = "v5.channel.k8s.io") -> Handler:
+def running(*frames, status=SUCCESS, protocol="v5.channel.k8s.io"):
     """A program that says this and ends so."""
 
-    async def handler(asked: Asked) -> None:
+    async def handler(asked):
         await asked.upgrade(protocol)
         for frame in frames:
             await asked.frame(frame)
@@ -45,7 +37,7 @@ def running(*frames: bytes, status: Any = SUCCESS, protocol: str = "v5.channel.k
     return handler
 
 
-def test_a_program_and_how_it_was_asked_for(kube: KubeStand) -> None:
+def test_a_program_and_how_it_was_asked_for(kube):
     api = kube.serve(running(b"\x01out", b"\x02err", b"\x01\xff\xfe", b"\xff\x01", b"\x00", b""))
     answer = kube.execute("sh", "-c", "echo 'a b' & 100%")
     assert isinstance(answer, Executed)
@@ -66,21 +58,21 @@ def test_a_program_and_how_it_was_asked_for(kube: KubeStand) -> None:
 
 
 @pytest.mark.parametrize("code", [1, 3, 126, 127, 137, 255])
-def test_an_exit_code_is_an_answer(kube: KubeStand, code: int) -> None:
+def test_an_exit_code_is_an_answer(kube, code):
     kube.serve(running(b"\x02no", status=exit_code(str(code)), protocol="v4.channel.k8s.io"))
     answer = kube.execute()
     assert isinstance(answer, Executed)
     assert (answer.rc, answer.stderr) == (code, b"no")
 
 
-def test_four_megabytes_of_stderr_beside_an_answer(kube: KubeStand) -> None:
+def test_four_megabytes_of_stderr_beside_an_answer(kube):
     kube.serve(running(*[b"\x02" + b"e" * 65536] * 64, b"\x01fine"))
     answer = kube.execute(limit=20)
     assert isinstance(answer, Executed)
     assert (answer.stdout, len(answer.stderr)) == (b"fine", 64 * 65536)
 
 
-def test_what_is_beyond_the_cap_is_counted(kube: KubeStand) -> None:
+def test_what_is_beyond_the_cap_is_counted(kube):
     kube.serve(running(*[b"\x01" + b"o" * 1000] * 20, b"\x02" + b"e" * 1000))
     answer = kube.execute(asker=kube.asker(read_cap_bytes=5500))
     assert isinstance(answer, Executed)
@@ -94,7 +86,7 @@ def test_what_is_beyond_the_cap_is_counted(kube: KubeStand) -> None:
         {"status": "Failure", "message": "error dialing backend"},
     ],
 )
-def test_a_program_that_did_not_start_is_the_apis_refusal(kube: KubeStand, status: Any) -> None:
+def test_a_program_that_did_not_start_is_the_apis_refusal(kube, status):
     kube.serve(running(status=status))
     answer = kube.execute()
     assert isinstance(answer, Response)
@@ -106,7 +98,7 @@ def test_a_program_that_did_not_start_is_the_apis_refusal(kube: KubeStand, statu
     ("answered", "seen"),
     [(302, 302), (307, 307), (400, 400), (401, 401), (403, 403), (404, 404), (500, 500)],
 )
-def test_a_refusal_before_it_begins_is_an_answer(kube: KubeStand, answered: int, seen: int) -> None:
+def test_a_refusal_before_it_begins_is_an_answer(kube, answered, seen):
     extra = "Location: https://10.72.0.20:6443/elsewhere\r\n"
     api = kube.serve(answering(b'{"message": "no"}', answered, extra))
     answer = kube.execute()
@@ -116,19 +108,19 @@ def test_a_refusal_before_it_begins_is_an_answer(kube: KubeStand, answered: int,
     assert len(api.asked) == 1
 
 
-async def _vanishing(asked: Asked) -> None:
+async def _vanishing(asked):
     await asked.upgrade()
     await asked.frame(b"\x01half")
     asked.writer.close()
 
 
-async def _half_a_frame(asked: Asked) -> None:
+async def _half_a_frame(asked):
     await asked.upgrade()
     await asked.say(b"\x82\x7e\xff\xff\x01half")
     asked.writer.close()
 
 
-async def _garbage(asked: Asked) -> None:
+async def _garbage(asked):
     await asked.upgrade()
     await asked.say(b"\xff" * 100)
     asked.writer.close()
@@ -139,7 +131,7 @@ async def _garbage(asked: Asked) -> None:
     [running(b"\x01all", status=None), _vanishing, _half_a_frame, _garbage],
     ids=["closed", "vanished", "cut", "garbage"],
 )
-def test_a_lost_status_is_no_exit_code(kube: KubeStand, handler: Handler) -> None:
+def test_a_lost_status_is_no_exit_code(kube, handler):
     api = kube.serve(handler)
     answer = kube.execute()
     assert isinstance(answer, Silence)
@@ -159,8 +151,8 @@ def test_a_lost_status_is_no_exit_code(kube: KubeStand, handler: Handler) -> Non
         {"status": "Failure", "reason": "NonZeroExitCode"},
     ],
 )
-def test_a_status_in_other_words_is_no_exit_code(kube: KubeStand, status: Any) -> None:
-    async def handler(asked: Asked) -> None:
+def test_a_status_in_other_words_is_no_exit_code(kube, status):
+    async def handler(asked):
         await asked.upgrade()
         await asked.status(status)
         await asked.goodbye()
@@ -172,7 +164,7 @@ def test_a_status_in_other_words_is_no_exit_code(kube: KubeStand, status: Any) -
 
 
 @given(st.binary(max_size=200))
-def test_no_status_is_ever_more_than_it_says(status: bytes) -> None:
+def test_no_status_is_ever_more_than_it_says(status):
     found = Execution(1000)
     found.take(b"\x03" + status)
     try:
@@ -193,13 +185,13 @@ def test_no_status_is_ever_more_than_it_says(status: bytes) -> None:
     ],
     ids=["closed", "ssh", "no websocket", "ok", "other protocol"],
 )
-def test_what_speaks_no_exec_is_never_a_program(kube: KubeStand, handler: Handler) -> None:
+def test_what_speaks_no_exec_is_never_a_program(kube, handler):
     kube.serve(handler)
     assert isinstance(kube.execute(limit=2), Refusal | Response | Silence)
 
 
-def test_a_status_in_pieces_and_pings_between(kube: KubeStand) -> None:
-    async def handler(asked: Asked) -> None:
+def test_a_status_in_pieces_and_pings_between(kube):
+    async def handler(asked):
         await asked.upgrade()
         await asked.frame(b"?", opcode=9)
         await asked.frame(b"\x03" + b'{"status":', final=False)
@@ -212,10 +204,8 @@ def test_a_status_in_pieces_and_pings_between(kube: KubeStand) -> None:
     assert isinstance(answer, Executed)
 
 
-def test_a_server_that_never_closes_after_the_status(
-    kube: KubeStand, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    async def handler(asked: Asked) -> None:
+def test_a_server_that_never_closes_after_the_status(kube, monkeypatch):
+    async def handler(asked):
         await asked.upgrade()
         await asked.status(SUCCESS)
         await silent(asked)
@@ -227,18 +217,18 @@ def test_a_server_that_never_closes_after_the_status(
     assert answer.seconds < 5
 
 
-def test_silence_and_floods_end_within_the_limit(kube: KubeStand) -> None:
-    async def hang(asked: Asked) -> None:
+def test_silence_and_floods_end_within_the_limit(kube):
+    async def hang(asked):
         await asked.upgrade()
         await asked.frame(b"\x01half")
         await silent(asked)
 
-    async def flood(asked: Asked) -> None:
+    async def flood(asked):
         await asked.upgrade()
         while True:
             await asked.frame(b"\x01" + b"x" * 60000)
 
-    async def endless_frame(asked: Asked) -> None:
+    async def endless_frame(asked):
         await asked.upgrade()
         await asked.say(b"\x82\x7f" + (1 << 40).to_bytes(8, "big"))
         while True:
@@ -259,8 +249,8 @@ def test_silence_and_floods_end_within_the_limit(kube: KubeStand) -> None:
         assert time.monotonic() - started < 2
 
 
-def test_it_takes_over_a_kept_connection(kube: KubeStand) -> None:
-    async def both(asked: Asked) -> None:
+def test_it_takes_over_a_kept_connection(kube):
+    async def both(asked):
         await (running() if "/exec" in asked.line else answering())(asked)
 
     api = kube.serve(both)
@@ -271,8 +261,8 @@ def test_it_takes_over_a_kept_connection(kube: KubeStand) -> None:
     assert api.connections == 3
 
 
-def test_programs_and_objects_share_the_places(kube: KubeStand) -> None:
-    async def both(asked: Asked) -> None:
+def test_programs_and_objects_share_the_places(kube):
+    async def both(asked):
         await asyncio.sleep(0.02)
         await (running() if "/exec" in asked.line else answering())(asked)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
@@ -14,22 +14,19 @@ from rke2_acceptance.asking.requests import Response, Silence
 from rke2_acceptance.reach.errors import LinkError
 from rke2_acceptance.reach.kube.pages import whole
 
-if TYPE_CHECKING:
-    from selftests.reach.kube_stand import Asked, KubeStand
-
 CAP = 1_000_000
 
 
 class Pages:
     """An API whose list has so many items on each page."""
 
-    def __init__(self, *sizes: int) -> None:
+    def __init__(self, *sizes):
         self.sizes = sizes
         self.paths: list[str] = []
         self.replaced: dict[int, tuple[int, bytes]] = {}
         self.changes: dict[str, Any] = {}
 
-    def ask(self, path: str, room: int) -> tuple[int, bytes]:
+    def ask(self, path, room):
         """One page."""
         self.paths.append(path)
         token = parse_qs(urlsplit(path).query).get("continue", ["0"])[0]
@@ -46,7 +43,7 @@ class Pages:
 
 
 @given(st.lists(st.integers(0, 5), min_size=1, max_size=6))
-def test_all_items_are_there_in_their_order(sizes: list[int]) -> None:
+def test_all_items_are_there_in_their_order(sizes):
     pages = Pages(*sizes)
     status, body = whole(pages.ask, "/api/v1/nodes?labelSelector=a%3Db", CAP)
     document = json.loads(body)
@@ -73,7 +70,7 @@ def test_all_items_are_there_in_their_order(sizes: list[int]) -> None:
         "/api/v1/pods?watch=1",
     ],
 )
-def test_what_is_no_list_is_asked_as_it_is(path: str) -> None:
+def test_what_is_no_list_is_asked_as_it_is(path):
     pages = Pages(1, 1)
     assert whole(pages.ask, path, CAP)[0] == 200
     assert pages.paths == [path]
@@ -89,7 +86,7 @@ def test_what_is_no_list_is_asked_as_it_is(path: str) -> None:
         "/apis/cilium.io/v2/namespaces/x/ciliumendpoints",
     ],
 )
-def test_lists_are_asked_by_pages(path: str) -> None:
+def test_lists_are_asked_by_pages(path):
     pages = Pages(1)
     whole(pages.ask, path, CAP)
     assert pages.paths == [f"{path}?limit=500"]
@@ -111,9 +108,7 @@ def test_lists_are_asked_by_pages(path: str) -> None:
         (200, b'{"metadata": {"resourceVersion": "7"}, "items": []' + b" " * 2000, "longer than"),
     ],
 )
-def test_a_page_that_does_not_fit_makes_the_list_unknown(
-    status: int, body: bytes, word: str
-) -> None:
+def test_a_page_that_does_not_fit_makes_the_list_unknown(status, body, word):
     pages = Pages(2, 2, 2)
     pages.replaced[1] = status, body
     with pytest.raises(LinkError) as caught:
@@ -122,7 +117,7 @@ def test_a_page_that_does_not_fit_makes_the_list_unknown(
 
 
 @pytest.mark.parametrize("status", [401, 403, 500, 503])
-def test_a_refusal_in_the_middle_is_the_answer(status: int) -> None:
+def test_a_refusal_in_the_middle_is_the_answer(status):
     pages = Pages(2, 2)
     pages.replaced[1] = status, b"no"
     assert whole(pages.ask, "/api/v1/nodes", CAP) == (status, b"no")
@@ -132,14 +127,14 @@ def test_a_refusal_in_the_middle_is_the_answer(status: int) -> None:
     "body",
     [b"", b"null", b"[]", b"{}", b'{"items": []}', b'{"metadata": 3, "items": []}', b"[" * 9999],
 )
-def test_what_is_no_list_stays_as_it_came(body: bytes) -> None:
+def test_what_is_no_list_stays_as_it_came(body):
     pages = Pages(1)
     pages.replaced[0] = 200, body
     assert whole(pages.ask, "/api/v1/nodes", CAP) == (200, body)
 
 
-def test_pages_share_one_limit_and_one_connection(kube: KubeStand) -> None:
-    async def page(asked: Asked) -> None:
+def test_pages_share_one_limit_and_one_connection(kube):
+    async def page(asked):
         number = int(parse_qs(urlsplit(asked.line).query).get("continue", ["0"])[0])
         metadata = {"resourceVersion": "7"} | ({"continue": str(number + 1)} if number < 3 else {})
         await asked.answer({"metadata": metadata, "items": [number]})
@@ -151,10 +146,10 @@ def test_pages_share_one_limit_and_one_connection(kube: KubeStand) -> None:
     assert (len(api.asked), api.connections) == (4, 1)
 
 
-def test_pages_that_never_end_are_silence_within_the_limit(kube: KubeStand) -> None:
+def test_pages_that_never_end_are_silence_within_the_limit(kube):
     count = 0
 
-    async def page(asked: Asked) -> None:
+    async def page(asked):
         nonlocal count
         count += 1
         metadata = {"resourceVersion": "7", "continue": str(count)}
@@ -166,8 +161,8 @@ def test_pages_that_never_end_are_silence_within_the_limit(kube: KubeStand) -> N
     assert 0.4 <= answer.seconds < 1.5
 
 
-def test_six_thousand_pods_are_read_without_what_nobody_judges() -> None:
-    def ask(path: str, _room: int) -> tuple[int, bytes]:
+def test_six_thousand_pods_are_read_without_what_nobody_judges():
+    def ask(path, _room):
         status, body = pages.ask(path, CAP)
         env = f'"name": "a", "image": "b", "env": "{"x" * 4000}", "n"'
         return status, body.replace(b'"n"', env.encode())

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 from itertools import pairwise
-from typing import TYPE_CHECKING
 
 import asyncssh
 import pytest
@@ -21,12 +20,6 @@ from selftests.reach.sockets import (
     silent,
 )
 
-if TYPE_CHECKING:
-    import asyncio
-
-    from rke2_acceptance.reach.asker import RemoteAsker
-    from selftests.reach.conftest import Site
-
 ALL = (BASTION, "rke-cp01", "rke-cp02")
 AT_THE_DOOR = {
     "reset": reset,
@@ -39,21 +32,19 @@ AT_THE_DOOR = {
 }
 
 
-def connect(asker: RemoteAsker, host: str) -> None:
+def connect(asker, host):
     """Log in there without a hurry, before what is asked with a short limit."""
     request = HostCommand(host, "exit 0", 20)
     assert isinstance(asker.ask([request])[request], Output)
 
 
 @pytest.fixture(params=AT_THE_DOOR.values(), ids=AT_THE_DOOR.keys())
-def rude(request: pytest.FixtureRequest) -> Behaviour:
+def rude(request):
     behaviour: Behaviour = request.param
     return behaviour
 
 
-def test_one_rebuff_at_the_bastion_s_door_is_answered_by_waiting_and_one_more_try(
-    site: Site, rude: Behaviour
-) -> None:
+def test_one_rebuff_at_the_bastion_s_door_is_answered_by_waiting_and_one_more_try(site, rude):
     relay = site.behind_relay(Relay(site.bastion.port, greetings=[rude]))
     # The command's limit has room for both connections, each with the whole of its own.
     asker = site.asker(connect=4, command=30)
@@ -65,7 +56,7 @@ def test_one_rebuff_at_the_bastion_s_door_is_answered_by_waiting_and_one_more_tr
     )
 
 
-def test_two_rebuffs_are_silence_for_the_rest_of_the_batch(site: Site, rude: Behaviour) -> None:
+def test_two_rebuffs_are_silence_for_the_rest_of_the_batch(site, rude):
     raw = site.replaced_by(RawServer([rude]))
     asker = site.asker(connect=0.3, command=5)
     first = asker.ask([HostCommand(host, f"exit {n}", 5) for host in ALL for n in range(5)])
@@ -77,10 +68,10 @@ def test_two_rebuffs_are_silence_for_the_rest_of_the_batch(site: Site, rude: Beh
     assert max(answer.seconds for answer in later.values()) < 0.3
 
 
-def test_the_next_batch_may_try_again_but_not_sooner_than_the_back_off(site: Site) -> None:
+def test_the_next_batch_may_try_again_but_not_sooner_than_the_back_off(site):
     times: list[float] = []
 
-    async def note(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def note(reader, writer):
         times.append(time.monotonic())
         await reset(reader, writer)
 
@@ -94,7 +85,7 @@ def test_the_next_batch_may_try_again_but_not_sooner_than_the_back_off(site: Sit
     assert min(after - before for before, after in pairwise(times)) >= 0.2
 
 
-def test_a_port_that_nobody_listens_on_is_one_sentence(site: Site) -> None:
+def test_a_port_that_nobody_listens_on_is_one_sentence(site):
     site.bastion.stop()
     answer = site.ask(site.asker(), "exit 0")
     assert isinstance(answer, Silence)
@@ -102,9 +93,7 @@ def test_a_port_that_nobody_listens_on_is_one_sentence(site: Site) -> None:
 
 
 @pytest.mark.parametrize("greeting", [silent, saying(b"SSH-2.0-OpenSSH_9.2\r\n")])
-def test_a_silent_bastion_is_silence_within_the_command_s_limit(
-    site: Site, greeting: Behaviour
-) -> None:
+def test_a_silent_bastion_is_silence_within_the_command_s_limit(site, greeting):
     site.replaced_by(RawServer([greeting]))
     answer = site.ask(site.asker(connect=30, command=0.4), "exit 0")
     assert isinstance(answer, Silence)
@@ -126,9 +115,7 @@ def test_a_silent_bastion_is_silence_within_the_command_s_limit(
         (None, "rke-cp01 does not answer on SSH (10.72.0.21, waited 1.5 s)"),
     ],
 )
-def test_a_node_that_cannot_be_reached_is_silence_and_the_others_answer(
-    site: Site, forward: asyncssh.ChannelOpenError | None, word: str
-) -> None:
+def test_a_node_that_cannot_be_reached_is_silence_and_the_others_answer(site, forward, word):
     site.bastion.forwards["10.72.0.21", 22] = forward
     asker = site.asker(connect=1.5, command=20)
     answers = asker.ask([HostCommand(host, "exit 0", 20) for host in ALL])
@@ -140,9 +127,7 @@ def test_a_node_that_cannot_be_reached_is_silence_and_the_others_answer(
 
 
 @pytest.mark.parametrize("greeting", [silent, saying(b"SSH-2.0-OpenSSH_9.2\r\n"), reset])
-def test_a_node_that_says_nothing_does_not_hold_up_the_others(
-    site: Site, greeting: Behaviour
-) -> None:
+def test_a_node_that_says_nothing_does_not_hold_up_the_others(site, greeting):
     raw = RawServer([greeting]).start()
     site.bastion.forwards["10.72.0.21", 22] = raw.port
     asker = site.asker(connect=1.5, command=20)
@@ -155,7 +140,7 @@ def test_a_node_that_says_nothing_does_not_hold_up_the_others(
     raw.stop()
 
 
-def test_a_bastion_that_freezes_when_a_session_is_opened(site: Site) -> None:
+def test_a_bastion_that_freezes_when_a_session_is_opened(site):
     relay = site.behind_relay(Relay(site.bastion.port))
     asker = site.asker(connect=5, command=0.4)
     connect(asker, "rke-cp01")
@@ -166,7 +151,7 @@ def test_a_bastion_that_freezes_when_a_session_is_opened(site: Site) -> None:
     assert "did not open a session within 0.4 s" in answer.reason
 
 
-def test_a_bastion_that_freezes_in_mid_command(site: Site) -> None:
+def test_a_bastion_that_freezes_in_mid_command(site):
     relay = site.behind_relay(Relay(site.bastion.port))
     asker = site.asker(command=0.4)
     connect(asker, BASTION)
@@ -177,7 +162,7 @@ def test_a_bastion_that_freezes_in_mid_command(site: Site) -> None:
     assert "`freeze` did not end within 0.4 s" in answer.reason
 
 
-def test_a_peer_that_dies_while_nothing_is_asked_is_noticed(site: Site) -> None:
+def test_a_peer_that_dies_while_nothing_is_asked_is_noticed(site):
     relay = site.behind_relay(Relay(site.bastion.port))
     asker = site.asker(connect=1.5)
     site.ask(asker, "exit 0", BASTION)
@@ -192,14 +177,14 @@ def test_a_peer_that_dies_while_nothing_is_asked_is_noticed(site: Site) -> None:
     assert asker.bastion.connections == 2
 
 
-def test_a_quiet_but_living_connection_is_kept(site: Site) -> None:
+def test_a_quiet_but_living_connection_is_kept(site):
     asker = site.asker(connect=1.5, command=20)
     answer = site.ask(asker, "sleep 3.5", "rke-cp01")
     assert isinstance(answer, Output)
     assert asker.bastion.connections == 1
 
 
-def test_a_lost_bastion_is_silence_for_what_ran_and_is_renewed_for_what_comes(site: Site) -> None:
+def test_a_lost_bastion_is_silence_for_what_ran_and_is_renewed_for_what_comes(site):
     relay = site.behind_relay(Relay(site.bastion.port))
     asker = site.asker(command=5)
     site.ask(asker, "exit 0")
@@ -213,7 +198,7 @@ def test_a_lost_bastion_is_silence_for_what_ran_and_is_renewed_for_what_comes(si
     assert asker.bastion.connections == 2
 
 
-def test_a_connection_that_is_lost_again_and_again_is_renewed_once_per_batch(site: Site) -> None:
+def test_a_connection_that_is_lost_again_and_again_is_renewed_once_per_batch(site):
     relay = site.behind_relay(Relay(site.bastion.port))
     asker = site.asker(command=5)
     reasons = []
@@ -228,7 +213,7 @@ def test_a_connection_that_is_lost_again_and_again_is_renewed_once_per_batch(sit
     assert isinstance(site.ask(asker, "exit 0", BASTION), Output)
 
 
-def test_a_connection_lost_between_two_questions_is_renewed_without_a_word(site: Site) -> None:
+def test_a_connection_lost_between_two_questions_is_renewed_without_a_word(site):
     asker = site.asker(command=5)
     site.ask(asker, "exit 0")
     site.cp01.drop_connections()
@@ -237,7 +222,7 @@ def test_a_connection_lost_between_two_questions_is_renewed_without_a_word(site:
     assert asker.bastion.connections == 1
 
 
-def test_closing_ends_everything_and_says_so(site: Site) -> None:
+def test_closing_ends_everything_and_says_so(site):
     asker = site.asker()
     site.ask(asker, "exit 0")
     asker.close()

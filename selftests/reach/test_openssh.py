@@ -1,7 +1,5 @@
 """The same promises kept with an OpenSSH server instead of a Python one."""
 
-from __future__ import annotations
-
 import getpass
 import os
 import shutil
@@ -9,7 +7,6 @@ import socket
 import subprocess
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -19,11 +16,6 @@ from rke2_acceptance.reach.errors import ChannelRefusedError
 from rke2_acceptance.reach.ssh.bastion import BastionLink
 from selftests.reach.conftest import BASTION, known_line, new_key
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from selftests.reach.conftest import Site
-
 pytestmark = pytest.mark.external
 
 MIB = 1024 * 1024
@@ -32,7 +24,7 @@ MIB = 1024 * 1024
 class Sshd:
     """A bastion played by sshd, as the user who runs the tests."""
 
-    def __init__(self, site: Site, folder: Path) -> None:
+    def __init__(self, site, folder):
         self._site = site
         self.log = folder / "sshd.log"
         with socket.create_server(("127.0.0.1", 0)) as probe:
@@ -63,14 +55,14 @@ class Sshd:
         )
         self.await_log("Server listening")
 
-    def await_log(self, text: str) -> str:
+    def await_log(self, text):
         """The server's log once it has `text`."""
         while text not in (log := self.log.read_text() if self.log.exists() else ""):
             assert self.process.poll() is None
             os.sched_yield()
         return log
 
-    def asker(self, **limits: float) -> RemoteAsker:
+    def asker(self, **limits):
         cluster = self._site.cluster(**limits)
         bastion = replace(cluster.bastion, port=self.port, user=getpass.getuser())
         link = BastionLink(replace(cluster, bastion=bastion))
@@ -78,20 +70,20 @@ class Sshd:
         return RemoteAsker(link.cluster, link)
 
 
-def server() -> Path:
+def server():
     found = shutil.which("sshd") or "/usr/sbin/sshd"
     return Path(found)
 
 
 @pytest.fixture
-def sshd(site: Site, tmp_path: Path) -> Iterator[Sshd]:
+def sshd(site, tmp_path):
     running = Sshd(site, tmp_path)
     yield running
     running.process.terminate()
     running.process.wait(10)
 
 
-def ask(asker: RemoteAsker, command: str, limit: float = 10) -> Output | Silence:
+def ask(asker, command, limit=10):
     request = HostCommand(BASTION, command, limit)
     answer = asker.ask([request])[request]
     assert isinstance(answer, Output | Silence)
@@ -102,13 +94,13 @@ def ask(asker: RemoteAsker, command: str, limit: float = 10) -> Output | Silence
     ("command", "rc"),
     [("true", 0), ("exit 255", 255), ("kill -9 $$", 137), ("cat", 0)],
 )
-def test_exit_codes(sshd: Sshd, command: str, rc: int) -> None:
+def test_exit_codes(sshd, command, rc):
     answer = ask(sshd.asker(), command)
     assert isinstance(answer, Output)
     assert answer.rc == rc
 
 
-def test_big_streams_and_many_commands_over_one_connection(sshd: Sshd) -> None:
+def test_big_streams_and_many_commands_over_one_connection(sshd):
     asker = sshd.asker()
     big = ask(asker, f"head -c {4 * MIB} /dev/zero >&2; head -c {20 * MIB} /dev/zero", 30)
     assert isinstance(big, Output)
@@ -121,7 +113,7 @@ def test_big_streams_and_many_commands_over_one_connection(sshd: Sshd) -> None:
     assert asker.bastion.connections == 1
 
 
-def test_a_process_that_never_ends(sshd: Sshd) -> None:
+def test_a_process_that_never_ends(sshd):
     asker = sshd.asker()
     silence = ask(asker, "sleep 3600", 0.5)
     assert isinstance(silence, Silence)
@@ -130,7 +122,7 @@ def test_a_process_that_never_ends(sshd: Sshd) -> None:
     assert asker.bastion.connections == 1
 
 
-def test_a_wrong_key_is_one_failed_attempt_in_the_server_s_log(sshd: Sshd, site: Site) -> None:
+def test_a_wrong_key_is_one_failed_attempt_in_the_server_s_log(sshd, site):
     site.user_key = new_key()
     site.write_key()
     asker = sshd.asker()
@@ -144,7 +136,7 @@ def test_a_wrong_key_is_one_failed_attempt_in_the_server_s_log(sshd: Sshd, site:
     assert sshd.await_log("Failed publickey").count("Failed publickey") == 1
 
 
-def test_the_reason_of_a_refused_channel_is_the_system_s(sshd: Sshd) -> None:
+def test_the_reason_of_a_refused_channel_is_the_system_s(sshd):
     asker = sshd.asker()
     link = asker.bastion
     with socket.create_server(("127.0.0.1", 0)) as probe:

@@ -1,10 +1,7 @@
 """`--ping`: reachable or why not, sudo, clocks."""
 
-from __future__ import annotations
-
 import time
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
 
 import asyncssh
 import pytest
@@ -16,12 +13,8 @@ from rke2_acceptance.asking.requests import HostCommand, Output
 from rke2_acceptance.reach.ping import ping
 from selftests.reach.conftest import BASTION
 
-if TYPE_CHECKING:
-    from selftests.reach.conftest import Site
-    from selftests.reach.hosts import SshHost
 
-
-def healthy(host: SshHost, name: str, ahead: float = 0.0) -> None:
+def healthy(host, name, ahead=0.0):
     host.answers = {
         "sudo -n true": (0, b"", b""),
         "cat /etc/machine-id": (0, b"0123456789abcdef\n", b""),
@@ -31,7 +24,7 @@ def healthy(host: SshHost, name: str, ahead: float = 0.0) -> None:
 
 
 @pytest.fixture
-def up(site: Site) -> Site:
+def up(site):
     healthy(site.bastion, BASTION)
     healthy(site.cp01, "rke-cp01")
     healthy(site.cp02, "rke-cp02")
@@ -39,7 +32,7 @@ def up(site: Site) -> Site:
     return site
 
 
-def test_every_host_in_inventory_order(up: Site) -> None:
+def test_every_host_in_inventory_order(up):
     asker = up.asker(command=20)
     hosts = list(ping(asker.cluster, asker))
     assert [host.name for host in hosts] == [BASTION, "rke-cp01", "rke-cp02"]
@@ -50,7 +43,7 @@ def test_every_host_in_inventory_order(up: Site) -> None:
     assert asker.bastion.connections == 1
 
 
-def test_what_is_wrong_is_said_host_by_host(up: Site) -> None:
+def test_what_is_wrong_is_said_host_by_host(up):
     healthy(up.bastion, BASTION, ahead=-60)
     up.cp01.answers["sudo -n true"] = (1, b"", b"sudo: a password is required\n")
     up.cp01.answers["hostname"] = (0, b"rke-cp09\x1b[2J\n", b"")
@@ -69,7 +62,7 @@ def test_what_is_wrong_is_said_host_by_host(up: Site) -> None:
 
 
 @given(st.floats(-1e6, 1e6), st.floats(0.001, 30))
-def test_the_clock_is_compared_with_the_middle_of_the_round_trip(ahead: float, took: float) -> None:
+def test_the_clock_is_compared_with_the_middle_of_the_round_trip(ahead, took):
     at = datetime(2026, 11, 30, 12, tzinfo=UTC)
     remote = at.timestamp() + took / 2 + ahead
     request = HostCommand(BASTION, "date -u +%s.%N", 5)
@@ -81,13 +74,13 @@ def test_the_clock_is_compared_with_the_middle_of_the_round_trip(ahead: float, t
 
 
 @pytest.mark.parametrize("stdout", [b"", b"yesterday\n", b"12\n", b"\xff\n", b"1e9\n", b"nan\n"])
-def test_what_is_no_time_is_none(stdout: bytes) -> None:
+def test_what_is_no_time_is_none(stdout):
     request = HostCommand(BASTION, "date -u +%s.%N", 5)
     at = datetime(2026, 11, 30, 12, tzinfo=UTC)
     assert measured_skew(Output(request, 0, stdout, b"", at, 0.1)) is None
 
 
-def test_a_skew_within_the_uncertainty_is_not_called_one() -> None:
+def test_a_skew_within_the_uncertainty_is_not_called_one():
     assert Skew(5.0, 0.1).beyond(2)
     assert Skew(-5.0, 0.1).beyond(2)
     assert not Skew(5.0, 4.0).beyond(2)

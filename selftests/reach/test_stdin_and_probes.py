@@ -1,9 +1,5 @@
 """What a command reads, and whether an address accepts connections."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import asyncssh
 import pytest
 
@@ -12,49 +8,42 @@ from rke2_acceptance.asking.requests import HostCommand, Opened, Output, Refusal
 from selftests.reach.conftest import BASTION
 from selftests.reach.sockets import RawServer, silent
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.asking.requests import Answer
-    from rke2_acceptance.reach.asker import RemoteAsker
-    from selftests.reach.conftest import Site
-
 NODE = "10.72.0.22"
 MIB = 1024 * 1024
 
 
-def fed(site: Site, line: str, stdin: bytes, host: str = BASTION, limit: float = 5) -> Answer:
+def fed(site, line, stdin, host=BASTION, limit=5):
     request = HostCommand(host, line, limit, stdin=stdin)
     return site.asker().ask([request])[request]
 
 
 @pytest.mark.parametrize("host", [BASTION, "rke-cp01"])
 @pytest.mark.parametrize("stdin", [b"", b"one\ntwo\x00\xff", b"x" * MIB])
-def test_a_command_reads_its_stdin_to_the_end(site: Site, host: str, stdin: bytes) -> None:
+def test_a_command_reads_its_stdin_to_the_end(site, host, stdin):
     answer = fed(site, "cat", stdin, host, 10)
     assert isinstance(answer, Output)
     assert (answer.rc, answer.stdout) == (0, stdin)
 
 
-def test_without_stdin_a_command_reads_nothing(site: Site) -> None:
+def test_without_stdin_a_command_reads_nothing(site):
     answer = site.ask(site.asker(), "cat", BASTION)
     assert isinstance(answer, Output)
     assert answer.stdout == b""
 
 
-def test_a_command_that_never_reads_is_answered_all_the_same(site: Site) -> None:
+def test_a_command_that_never_reads_is_answered_all_the_same(site):
     answer = fed(site, "exit 3", b"x" * 4 * MIB)
     assert isinstance(answer, Output)
     assert answer.rc == 3
 
 
-def test_a_command_that_takes_no_input_is_silence_in_time(site: Site) -> None:
+def test_a_command_that_takes_no_input_is_silence_in_time(site):
     answer = fed(site, "hold", b"x" * 8 * MIB, limit=0.4)
     assert isinstance(answer, Silence)
     assert "`hold` did not take its input within 0.4 s" in answer.reason
 
 
-def test_stdin_is_shown_nowhere(site: Site) -> None:
+def test_stdin_is_shown_nowhere(site):
     request = HostCommand(BASTION, "exit 0", 5, stdin=b"hush")
     asker = site.asker()
     asker.ask([request])
@@ -62,7 +51,7 @@ def test_stdin_is_shown_nowhere(site: Site) -> None:
     assert "hush" not in repr(evidence.of(asker.used(), 1000))
 
 
-def test_a_command_is_another_one_with_another_stdin(site: Site) -> None:
+def test_a_command_is_another_one_with_another_stdin(site):
     asker = site.asker()
     for stdin in (b"one", b"two"):
         request = HostCommand(BASTION, "cat", 5, stdin=stdin)
@@ -72,18 +61,18 @@ def test_a_command_is_another_one_with_another_stdin(site: Site) -> None:
 
 
 @pytest.fixture
-def door() -> Iterator[RawServer]:
+def door():
     server = RawServer([silent]).start()
     yield server
     server.stop()
 
 
-def probed(site: Site, asker: RemoteAsker | None = None, limit: float = 1.0) -> Answer:
+def probed(site, asker=None, limit=1.0):
     request = TcpProbe(NODE, 2379, limit)
     return (asker or site.asker()).ask([request])[request]
 
 
-def test_an_open_port(site: Site, door: RawServer) -> None:
+def test_an_open_port(site, door):
     site.bastion.forwards[NODE, 2379] = door.port
     answer = probed(site)
     assert isinstance(answer, Opened)
@@ -98,7 +87,7 @@ def test_an_open_port(site: Site, door: RawServer) -> None:
 
 
 @pytest.mark.parametrize("word", ["Connection refused", "No route to host", "Connection timed out"])
-def test_a_refusal_has_the_bastion_s_own_words(site: Site, word: str) -> None:
+def test_a_refusal_has_the_bastion_s_own_words(site, word):
     site.bastion.forwards[NODE, 2379] = asyncssh.ChannelOpenError(
         asyncssh.OPEN_CONNECT_FAILED, word
     )
@@ -109,7 +98,7 @@ def test_a_refusal_has_the_bastion_s_own_words(site: Site, word: str) -> None:
     assert (entry["refused"], entry["opened"]) == (word, False)
 
 
-def test_a_forward_that_is_forbidden_says_nothing_about_the_port(site: Site) -> None:
+def test_a_forward_that_is_forbidden_says_nothing_about_the_port(site):
     site.bastion.forwards[NODE, 2379] = asyncssh.ChannelOpenError(
         asyncssh.OPEN_ADMINISTRATIVELY_PROHIBITED, "open failed"
     )
@@ -118,7 +107,7 @@ def test_a_forward_that_is_forbidden_says_nothing_about_the_port(site: Site) -> 
     assert f"refuses the connection to {NODE} port 2379" in answer.reason
 
 
-def test_a_dropped_connection_attempt_is_silence_in_time(site: Site) -> None:
+def test_a_dropped_connection_attempt_is_silence_in_time(site):
     site.bastion.forwards[NODE, 2379] = None
     answer = probed(site, limit=0.3)
     assert isinstance(answer, Silence)
@@ -127,14 +116,14 @@ def test_a_dropped_connection_attempt_is_silence_in_time(site: Site) -> None:
     assert entry["unanswered"] == answer.reason
 
 
-def test_an_unreachable_bastion_is_silence(site: Site) -> None:
+def test_an_unreachable_bastion_is_silence(site):
     site.bastion.stop()
     answer = probed(site)
     assert isinstance(answer, Silence)
     assert BASTION in answer.reason
 
 
-def test_a_probe_can_be_repeated(site: Site, door: RawServer) -> None:
+def test_a_probe_can_be_repeated(site, door):
     asker = site.asker()
     assert isinstance(probed(site, asker), Refusal)
     site.bastion.forwards[NODE, 2379] = door.port

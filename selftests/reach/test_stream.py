@@ -16,19 +16,15 @@ from selftests.reach.copies import NAME, SIZE, Sites
 from selftests.reach.sockets import Relay
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
     from rke2_acceptance.asking.requests import HostCommand
-    from selftests.reach.conftest import Site
 
 
 @pytest.fixture
-def sites(site: Site, tmp_path: Path) -> Iterator[Sites]:
+def sites(site, tmp_path):
     return Sites(site, tmp_path)
 
 
-def test_a_copy_is_whole_and_private(sites: Sites) -> None:
+def test_a_copy_is_whole_and_private(sites):
     copied = sites.run()
     assert sites.is_whole()
     assert (copied.sent, copied.resumed) == (SIZE, False)
@@ -36,7 +32,7 @@ def test_a_copy_is_whole_and_private(sites: Sites) -> None:
     assert [told[0] for told in sites.told] == sorted(told[0] for told in sites.told)
 
 
-def test_what_changes_something_is_told_before_it_is_sent(sites: Sites) -> None:
+def test_what_changes_something_is_told_before_it_is_sent(sites):
     sites.run()
     copy = sites.copy
     changes = [
@@ -49,7 +45,7 @@ def test_what_changes_something_is_told_before_it_is_sent(sites: Sites) -> None:
 
 
 @pytest.mark.parametrize("which", ["bastion", "cp01"])
-def test_a_cut_connection_is_resumed_once(sites: Sites, which: str) -> None:
+def test_a_cut_connection_is_resumed_once(sites, which):
     getattr(sites, which).cut_after = 1024 * 1024
     copied = sites.run()
     assert sites.is_whole()
@@ -58,12 +54,12 @@ def test_a_cut_connection_is_resumed_once(sites: Sites, which: str) -> None:
 
 
 @pytest.mark.parametrize("cuts", [1, 2])
-def test_a_link_to_the_bastion_that_is_cut(sites: Sites, cuts: int) -> None:
+def test_a_link_to_the_bastion_that_is_cut(sites, cuts):
     """Once is resumed; twice is an error, and the next run goes on where it ended."""
     relay = sites.site.behind_relay(Relay(sites.bastion.port))
     cut: list[HostCommand] = []
 
-    def before(request: HostCommand) -> None:
+    def before(request):
         if "dd of" in request.command and len(cut) < cuts:
             cut.append(request)
             relay.cut_soon()
@@ -79,8 +75,8 @@ def test_a_link_to_the_bastion_that_is_cut(sites: Sites, cuts: int) -> None:
     assert sites.is_whole()
 
 
-def test_a_copy_that_somebody_else_writes_to_gets_no_name(sites: Sites) -> None:
-    def before(request: HostCommand) -> None:
+def test_a_copy_that_somebody_else_writes_to_gets_no_name(sites):
+    def before(request):
         if request == sites.copy.writing():
             sites.put(sites.part, b"x")
 
@@ -89,20 +85,20 @@ def test_a_copy_that_somebody_else_writes_to_gets_no_name(sites: Sites) -> None:
     assert not (sites.folder / NAME).exists()
 
 
-def test_an_original_that_cannot_be_read(sites: Sites) -> None:
+def test_an_original_that_cannot_be_read(sites):
     with pytest.raises(Undecided, match=r"rke-cp01: .* ended with rc 1: dd: failed to open"):
         sites.run(replace(sites.copy, path="/nowhere/x"))
     assert not (sites.folder / NAME).exists()
 
 
-def test_an_original_that_is_shorter_than_it_was(sites: Sites) -> None:
+def test_an_original_that_is_shorter_than_it_was(sites):
     sites.original.write_bytes(b"x" * 100)
     with pytest.raises(Undecided, match="has 100 bytes"):
         sites.run()
     assert not (sites.folder / NAME).exists()
 
 
-def test_a_target_that_takes_no_more(sites: Sites) -> None:
+def test_a_target_that_takes_no_more(sites):
     sites.folder.mkdir(mode=0o700)
     sites.part.symlink_to("/dev/full")
     copy = sites.copy
@@ -112,13 +108,13 @@ def test_a_target_that_takes_no_more(sites: Sites) -> None:
         sites.run(copy)
 
 
-def test_a_folder_that_cannot_be_made(sites: Sites) -> None:
+def test_a_folder_that_cannot_be_made(sites):
     sites.folder.write_text("a file")
     with pytest.raises(Undecided, match=r"mkdir|Not a directory|not a piece|look at it"):
         sites.run()
 
 
-def test_the_limit_is_for_everything(sites: Sites) -> None:
+def test_the_limit_is_for_everything(sites):
     sites.replace(sites.cp01, "dd", "echo half; exec sleep 30")
     with pytest.raises(LinkError, match="was not copied within 1 s; what arrived stays in"):
         sites.run(replace(sites.copy, limit=1.0))
@@ -129,6 +125,6 @@ def test_the_limit_is_for_everything(sites: Sites) -> None:
     ("folder", "name"),
     [("~/a b", "x"), ("rel", "x"), ("~/a", "a/b"), ("~/a", "-x"), ("~/a", ""), ("~/a;b", "x")],
 )
-def test_a_name_that_would_need_quoting_is_never_sent(folder: str, name: str) -> None:
+def test_a_name_that_would_need_quoting_is_never_sent(folder, name):
     with pytest.raises(ValueError, match="not a plain folder and name"):
         Copy("rke-cp01", "/x", 1, BASTION, folder, name, 1.0, 1.0)

@@ -1,9 +1,5 @@
 """What a copy finds on the target counts only if it is this file's; nothing else is lost."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 
 from rke2_acceptance.inventory.verdicts import Undecided
@@ -11,20 +7,13 @@ from rke2_acceptance.reach.stream import Streamer
 from selftests.reach.conftest import BASTION
 from selftests.reach.copies import NAME, SIZE, Sites
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
-    from rke2_acceptance.asking.requests import HostCommand
-    from selftests.reach.conftest import Site
-
 
 @pytest.fixture
-def sites(site: Site, tmp_path: Path) -> Iterator[Sites]:
+def sites(site, tmp_path):
     return Sites(site, tmp_path)
 
 
-def test_a_whole_copy_is_left_alone(sites: Sites) -> None:
+def test_a_whole_copy_is_left_alone(sites):
     sites.run()
     sites.sent.clear()
     sites.noted.clear()
@@ -37,7 +26,7 @@ def test_a_whole_copy_is_left_alone(sites: Sites) -> None:
 
 
 @pytest.mark.parametrize("size", [0, 11, SIZE - 1, SIZE, SIZE + 1])
-def test_another_file_of_the_copys_name_is_kept_beside_it(sites: Sites, size: int) -> None:
+def test_another_file_of_the_copys_name_is_kept_beside_it(sites, size):
     """Two saves of one second have one name, and an etcd database seldom changes its size."""
     olders = [bytes(size), b"x" * size]
     for older in olders:
@@ -51,7 +40,7 @@ def test_another_file_of_the_copys_name_is_kept_beside_it(sites: Sites, size: in
 
 
 @pytest.mark.parametrize("there", [0, 1, 1024 * 1024, SIZE - 1, SIZE])
-def test_a_part_of_an_earlier_try_is_continued(sites: Sites, there: int) -> None:
+def test_a_part_of_an_earlier_try_is_continued(sites, there):
     sites.put(sites.part, sites.original.read_bytes()[:there])
     sites.part.chmod(0o600)
     assert sites.run().sent == SIZE - there
@@ -59,7 +48,7 @@ def test_a_part_of_an_earlier_try_is_continued(sites: Sites, there: int) -> None
 
 
 @pytest.mark.parametrize("there", [1, 1024 * 1024, SIZE, SIZE + 1])
-def test_a_piece_of_another_file_is_started_anew(sites: Sites, there: int) -> None:
+def test_a_piece_of_another_file_is_started_anew(sites, there):
     own = sites.original.read_bytes()[: there - 1]
     sites.put(sites.part, own + bytes([sites.original.read_bytes()[len(own) % SIZE] ^ 1]))
     sites.part.chmod(0o644)
@@ -72,7 +61,7 @@ def test_a_piece_of_another_file_is_started_anew(sites: Sites, there: int) -> No
 
 @pytest.mark.parametrize("renamed", [True, False])
 @pytest.mark.parametrize("older", [b"", b"x" * SIZE])
-def test_a_cut_while_the_copy_gets_its_name(sites: Sites, older: bytes, *, renamed: bool) -> None:
+def test_a_cut_while_the_copy_gets_its_name(sites, older, *, renamed):
     """Whether it got it or not: the next attempt finds out, and keeps an older file once."""
     if older:
         sites.put(sites.folder / NAME, older)
@@ -80,7 +69,7 @@ def test_a_cut_while_the_copy_gets_its_name(sites: Sites, older: bytes, *, renam
     move = '/bin/mv "$@"; ' if renamed else ""
     sites.replace(sites.bastion, "mv", f'rm "$0"; {move}echo renaming')
 
-    def before(request: HostCommand) -> None:
+    def before(request):
         if request == sites.copy.renaming():
             sites.sent.append(request)
             if len(sites.sent) == 1:
@@ -103,18 +92,16 @@ def test_a_cut_while_the_copy_gets_its_name(sites: Sites, older: bytes, *, renam
         ("head", "echo 'head: error reading x: Input/output error' >&2; exit 1", f"{NAME}.part"),
     ],
 )
-def test_what_cannot_be_compared_is_left_as_it_is(
-    sites: Sites, host: str, tool: str, script: str, there: str
-) -> None:
+def test_what_cannot_be_compared_is_left_as_it_is(sites, host, tool, script, there):
     sites.put(sites.folder / there, sites.original.read_bytes())
     sites.replace(sites.bastion if host == BASTION else sites.cp01, tool, script)
-    with pytest.raises(Undecided, match=rf"{host}: .*{tool}.* is not known; next: repair that"):
+    with pytest.raises(Undecided, match=rf"{host}: .*{tool}.* is not known\); next: repair that"):
         sites.run()
     assert [path.name for path in sites.folder.iterdir()] == [there]
     assert sites.copy.removing() not in sites.sent
 
 
-def test_a_remark_of_sudo_is_no_trouble(sites: Sites) -> None:
+def test_a_remark_of_sudo_is_no_trouble(sites):
     sites.put(sites.part, sites.original.read_bytes()[:100])
     sites.part.chmod(0o600)
     remark = "echo 'sudo: unable to resolve host rke-cp01: Name or service not known' >&2"
@@ -124,9 +111,9 @@ def test_a_remark_of_sudo_is_no_trouble(sites: Sites) -> None:
 
 
 @pytest.mark.parametrize("where", [NAME, f"{NAME}.part"])
-def test_what_is_no_file_is_left_alone(sites: Sites, where: str) -> None:
+def test_what_is_no_file_is_left_alone(sites, where):
     sites.folder.mkdir(mode=0o700)
     (sites.folder / where).symlink_to("elsewhere")
-    with pytest.raises(Undecided, match=r"symbolic link .*; look at it by hand"):
+    with pytest.raises(Undecided, match=r"symbolic link .*; next: on .*: stat "):
         sites.run()
     assert (sites.folder / where).is_symlink()

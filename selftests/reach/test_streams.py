@@ -1,9 +1,6 @@
 """Streams through the bastion that live longer than one request, and signs of life beside them."""
 
-from __future__ import annotations
-
 import threading
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -15,15 +12,10 @@ from rke2_acceptance.reach.kube.wire import Wire
 from selftests.reach.conftest import BASTION
 from selftests.reach.sockets import RawServer, Relay
 
-if TYPE_CHECKING:
-    import asyncio
-
-    from selftests.reach.conftest import Site
-
 VIP = ("10.72.0.20", 6443)
 
 
-def test_a_round_trip_leaves_no_trace(site: Site) -> None:
+def test_a_round_trip_leaves_no_trace(site):
     link = site.link(connect=10)
     for _ in range(3):
         link.round_trip(10)
@@ -32,7 +24,7 @@ def test_a_round_trip_leaves_no_trace(site: Site) -> None:
     assert site.bastion.commands == []
 
 
-def test_many_round_trips_at_once_all_come_back(site: Site) -> None:
+def test_many_round_trips_at_once_all_come_back(site):
     link = site.link(connect=10)
     link.round_trip(10)
     threads = [threading.Thread(target=link.round_trip, args=(10,)) for _ in range(20)]
@@ -45,7 +37,7 @@ def test_many_round_trips_at_once_all_come_back(site: Site) -> None:
     assert not connection._signs
 
 
-def test_a_short_silence_is_told_and_ends_nothing(site: Site) -> None:
+def test_a_short_silence_is_told_and_ends_nothing(site):
     relay = site.behind_relay(Relay(site.bastion.port))
     link = site.link(connect=10)
     link.round_trip(10)
@@ -60,7 +52,7 @@ def test_a_short_silence_is_told_and_ends_nothing(site: Site) -> None:
     assert link.connections == 1
 
 
-def test_a_long_silence_ends_the_connection(site: Site) -> None:
+def test_a_long_silence_ends_the_connection(site):
     relay = site.behind_relay(Relay(site.bastion.port))
     link = site.link(connect=2)
     link.round_trip(10)
@@ -73,7 +65,7 @@ def test_a_long_silence_ends_the_connection(site: Site) -> None:
     assert not connection.is_active()
 
 
-def test_a_round_trip_after_a_cut_uses_a_new_connection(site: Site) -> None:
+def test_a_round_trip_after_a_cut_uses_a_new_connection(site):
     relay = site.behind_relay(Relay(site.bastion.port))
     link = site.link(connect=10)
     link.round_trip(10)
@@ -82,10 +74,10 @@ def test_a_round_trip_after_a_cut_uses_a_new_connection(site: Site) -> None:
     assert link.connections == 2
 
 
-def test_a_stream_that_opens_too_late_is_closed(site: Site) -> None:
+def test_a_stream_that_opens_too_late_is_closed(site):
     opened, ended = threading.Event(), threading.Event()
 
-    async def note(reader: asyncio.StreamReader, _writer: asyncio.StreamWriter) -> None:
+    async def note(reader, _writer):
         opened.set()
         await reader.read()
         ended.set()
@@ -160,14 +152,14 @@ def test_an_answer_with_two_lengths_is_none():
         (b"HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\nok", True, False),
     ],
 )
-def test_which_answers_leave_the_stream_usable(answer: bytes, keep: bool, kept: bool) -> None:
+def test_which_answers_leave_the_stream_usable(answer, keep, kept):
     for said in ([answer], [answer[n : n + 1] for n in range(len(answer))]):
         stream = Scripted(*said)
         assert ask(stream, keep=keep) == (200, b"ok", kept)
         assert (b"Connection: keep-alive" in stream.sent) is keep
 
 
-def test_two_requests_over_one_stream() -> None:
+def test_two_requests_over_one_stream():
     stream = Scripted(
         b"HTTP/1.1 500 X\r\nContent-Length: 3\r\n\r\nbad",
         b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok",
@@ -186,6 +178,6 @@ def test_two_requests_over_one_stream() -> None:
         b"",
     ],
 )
-def test_an_answer_cut_short_is_told_apart(answer: bytes) -> None:
+def test_an_answer_cut_short_is_told_apart(answer):
     with pytest.raises(CutShortError):
         ask(Scripted(answer), keep=True)

@@ -1,7 +1,5 @@
 """Remote text in sentences."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -10,9 +8,7 @@ from rke2_acceptance.reach.text import printable, quoted
 
 
 @given(st.text() | st.binary(), st.integers(0, 50))
-def test_whatever_a_host_says_becomes_one_short_printable_line(
-    remote: str | bytes, cap: int
-) -> None:
+def test_whatever_a_host_says_becomes_one_short_printable_line(remote, cap):
     text = printable(remote, cap)
     assert text.isprintable()
     assert len(text) <= cap + 1
@@ -27,9 +23,9 @@ def test_whatever_a_host_says_becomes_one_short_printable_line(
         ("\u202egnp.exe", "\\u202egnp.exe"),
     ],
 )
-def test_what_cannot_be_shown_is_escaped(remote: str | bytes, text: str) -> None:
+def test_what_cannot_be_shown_is_escaped(remote, text):
     assert printable(remote) == text
 
 
-def test_a_long_command_is_shortened() -> None:
+def test_a_long_command_is_shortened():
     assert quoted("x" * 500) == f"`{'x' * 120}…`"

@@ -71,11 +71,11 @@ class Kubeconfig:
             seen = f"{self.where} has mode {self.mode}"
             look = f"on {host}: chmod {_MODE} {path}"
             risk = "if others could read it for long, replace the credentials"
-            raise LinkError(Finding(seen, right=f"must be {_MODE}", look=look, rows=[risk]))
+            raise LinkError(Finding(seen, right=f"it must be {_MODE}", look=look, rows=[risk]))
         if self.admin.server != server:
             seen = f"{self.where} leads to {printable(self.admin.server)}"
             look = "repair `server:` in it (runbook 0 item 9)"
-            raise LinkError(Finding(seen, right=f"must lead to the VIP, {server}", look=look))
+            raise LinkError(Finding(seen, right=f"it must lead to the VIP, {server}", look=look))
         self.admin.require_current()
 
 

@@ -23,6 +23,7 @@ from rke2_acceptance.reach.errors import (
     LinkError,
     RefusedError,
     SilentError,
+    TooMuchError,
     UntrustedError,
     completed,
     reworded,
@@ -41,6 +42,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.reach.ssh.bastion import BastionLink
 
 _CHECK: Final = "check the VIP and the API behind it: pytest --gate=C.2,C.3"
+_RAISE: Final = "raise that limit in the inventory"
 _WHOSE: Final = "is that of another cluster, or of before the restore (E.0)? Else C.2, C.3"
 
 
@@ -211,8 +213,8 @@ class KubeLink:
             why = reworded(error, f"{printable(line_of(request))}, {place}")
             if isinstance(error, UntrustedError):
                 why = Finding(f"{why}; asked with the CA in {self.kubeconfig.where}", look=_WHOSE)
-            elif isinstance(error, RefusedError):
-                why = Finding(why, look=_CHECK)
+            elif not why.look:
+                why = Finding(why, look=_RAISE if isinstance(error, TooMuchError) else _CHECK)
         # A program that takes its time says nothing of the API.
         silent = isinstance(error, SilentError) and not isinstance(request, KubeExec)
         return completed(why, address, f"the API at {address} does not answer" if silent else "")

@@ -7,20 +7,21 @@ import re
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote
 
-from rke2_acceptance.reach.errors import LinkError
-from rke2_acceptance.reach.kube.wire import TooMuchError
+from rke2_acceptance.reach.errors import LinkError, TooMuchError
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
 PAGE: Final = 500
+"""Objects of one page: kubectl's own chunk size."""
 LONGER: Final = 64
 """A slim list may be so many read caps long: 1 GiB, some 60,000 pods."""
-"""Objects of one page: kubectl's own chunk size."""
 
 _CHANGED: Final = "the list changed while it was read"
 _GONE: Final = 410
 _OF_A_PAGE: Final = ("continue", "remainingItemCount")
+# Only a page that may have this key, in whatever spelling of JSON, is worth parsing here.
+_MAY_GO_ON: Final = (b'"continue"', b"\\u006", b"\\u007", b"\0")
 _LIST = re.compile(r"/(?:api/v1|apis/[^/?]+/[^/?]+)/(?:namespaces/[^/?]+/)?[^/?]+(?:\?.*)?")
 
 
@@ -43,7 +44,8 @@ def whole(
         return ask(path, cap)
     paged = f"{path}{'&' if '?' in path else '?'}limit={PAGE}"
     status, body = ask(paged, cap)
-    first = _list_of(body, slim=slim) if status == 200 else None
+    more = status == 200 and any(sign in body for sign in _MAY_GO_ON)
+    first = _list_of(body, slim=slim) if more else None
     if first is None or not (token := _token(first)):
         return status, body
     items, seen, size = list(first["items"]), {token}, len(body)

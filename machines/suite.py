@@ -53,7 +53,7 @@ def run(selection: Sequence[str], *, reports: Path, output: Path, **env: str) ->
     before = len(_log(reports))
     command = [
         *network.enter(network.CONTROLLER),
-        *(sys.executable, "-m", "pytest", "-p", "no:cacheprovider"),
+        *(sys.executable, "-m", "pytest", "-vv", "-p", "no:cacheprovider"),
         *("-p", "selftests.machines.unasked"),
         *(f"--inventory={lab.inventory_path()}", f"--reports={reports}", *selection),
     ]
@@ -79,7 +79,7 @@ def run(selection: Sequence[str], *, reports: Path, output: Path, **env: str) ->
         for line in lines
         if line.get("kind") in {"gate", "check"}
     }
-    return SuiteRun(done.returncode, verdicts, lines, done.stdout)
+    return SuiteRun(done.returncode, verdicts, lines, done.stdout.replace("\n" + " " * 12, " "))
 
 
 def record_unasked(reports: Path, gates: Sequence[str]) -> None:

@@ -146,6 +146,10 @@ def answered(asker: Asker, asking: Asking[T], *, anew: bool = False) -> T:
             answers = _ask(asker, rounds.send(answers))
     except StopIteration as end:
         return cast("T", end.value)
+    except Undecided:
+        if not isinstance(asker, Draft):
+            raise
+        return cast("T", NotAsked())
     # What a reader makes of blank answers says nothing, its failures neither.
     with suppress(Exception):
         while True:
@@ -213,27 +217,3 @@ class BoundQuestion(Generic[ObserverT, P, T]):
             return (first.pop() if first else self.again)(*args, **kwargs)
 
         return sample
-
-
-def observation(
-    requests: Callable[Concatenate[Cluster, P], Sequence[Request]],
-    *,
-    then: Callable[Concatenate[Cluster, P], Sequence[Request]] | None = None,
-) -> Callable[
-    [Callable[Concatenate[ObserverT, Mapping[Request, Answer], P], T]], Question[ObserverT, P, T]
-]:
-    """A question whose requests are declared apart from its reading."""
-
-    def declare(read: Any) -> Any:
-        def method(self: Observer, /, *args: Any, **kwargs: Any) -> Asking[Any]:
-            answers = yield by_request(requests(self.cluster, *args, **kwargs))
-            if not isinstance(self.asker, Draft):
-                return read(self, answers, *args, **kwargs)
-            yield list(then(self.cluster, *args, **kwargs)) if then else None
-            return NotAsked()
-
-        method.takes = requests  # type: ignore[attr-defined]
-        method.__doc__ = read.__doc__
-        return Question(method)
-
-    return declare

@@ -9,7 +9,7 @@ from rke2_acceptance import gates
 from rke2_acceptance.applylog.counting import history
 from rke2_acceptance.applylog.counting.undos import UNDO
 from rke2_acceptance.applylog.visible import one_line
-from rke2_acceptance.asking.findings import Finding
+from rke2_acceptance.asking.findings import Finding, names
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report import advice
@@ -66,7 +66,7 @@ def listed(value: object) -> list[Any]:
 
 def stated(found: Finding) -> str:
     """Where, what is seen and what is right, without details and advice."""
-    in_rows = all(each in " ".join(found.rows) for each in found.where.split(", "))
+    in_rows = names(" ".join(found.rows), found.where)
     return Finding(found.seen, where="" if in_rows else found.where, right=found.right)
 
 

@@ -19,7 +19,7 @@ from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.verdicts import Undecided, Verdict
 from rke2_acceptance.session.anchoring import anchor
 from rke2_acceptance.session.batch import asked_ahead
-from rke2_acceptance.session.leftovers import namespaces, secrets, unfinished_drills
+from rke2_acceptance.session.leftovers import objects, unfinished_drills
 from rke2_acceptance.session.order import attesting, blocked, deviations
 from rke2_acceptance.session.order.prerequisites import by_role
 from rke2_acceptance.session.outcomes import Attempt, NotRun
@@ -132,16 +132,16 @@ class Run:
         self.asker.forget()
         if first:
             unfinished_drills.tell(self)
-            secrets.sweep(self)
+            objects.sweep_secrets(self)
         gates = [(gate, node) for gate, node, _ in self.selected if gate.phase is phase]
         requests: dict[Request, None] = dict.fromkeys(asked_first(self.cluster))
         for gate, node in gates:
             requests.update(dict.fromkeys(asked_ahead(gate, node, self.cluster)))
-        sweeps = () if self._swept else namespaces.requests(phase, self.cluster)
+        sweeps = () if self._swept else objects.namespace_requests(phase, self.cluster)
         self.asker.ask([*requests, *sweeps])
         if sweeps:
             self._swept = True
-            if namespaces.sweep(self):
+            if objects.sweep_namespaces(self):
                 self.asker.forget()
                 self.asker.ask(list(requests))
         if first:

@@ -95,7 +95,7 @@ def test_after_sigkill_the_stop_stands_and_a_run_that_looks_sends_nothing(tmp_pa
             assert states(runners) == ["set"], runners.struck
             if at == 1:
                 # What the killed gate said before does not count for others.
-                assert "needs G.4 (no verdict)" in runners.run("--gate=G.5").text
+                assert "waits for G.4 (not run yet)" in runners.run("--gate=G.5").text
             looked = runners.run(LOOK)
             assert looked.status == 1
             assert "CLEANUP STOP stands since" in looked.text

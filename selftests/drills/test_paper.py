@@ -102,7 +102,7 @@ def test_observations_are_blank_and_looks_go_on() -> None:
 def test_what_may_be_asked_next_is_conditional() -> None:
     _, asker = paper()
     Rke2(CLUSTER, asker).configuration()
-    sure, maybe = (entry for entry in asker.taken() if isinstance(entry, Asked))
+    sure, maybe, _ = (entry for entry in asker.taken() if isinstance(entry, Asked))
     assert sure.only_if is None
     assert maybe.only_if == "earlier answers call for it"
 

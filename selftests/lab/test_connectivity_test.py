@@ -10,8 +10,12 @@ import pytest
 
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.subjects.cilium.traffic.connectivity import Reader, Report, command
-from rke2_acceptance.subjects.cilium.traffic.connectivity_judge import everything_passed
+from rke2_acceptance.subjects.cilium.traffic.connectivity import (
+    Reader,
+    Report,
+    command,
+    everything_passed,
+)
 from selftests.lab.running import lab_at, run
 from selftests.scenarios.replay import ROOT
 

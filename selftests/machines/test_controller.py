@@ -14,21 +14,19 @@ from rke2_acceptance.asking.findings import all_of
 from rke2_acceptance.asking.requests import CONTROLLER, HostCommand
 from rke2_acceptance.inventory import file as inventory_file
 from rke2_acceptance.reach import controller as commands
-from rke2_acceptance.subjects.preconditions.ansible_hosts import AnsibleHosts
-from rke2_acceptance.subjects.preconditions.ansible_hosts_judge import reaches_all
+from rke2_acceptance.subjects.preconditions.ansible_hosts import AnsibleHosts, reaches_all
 from rke2_acceptance.subjects.preconditions.bastion import tools
-from rke2_acceptance.subjects.preconditions.checkouts import Checkouts
-from rke2_acceptance.subjects.preconditions.controller_judge import (
+from rke2_acceptance.subjects.preconditions.checkouts import (
+    Checkouts,
     decisions_merged,
     infrastructure_reviewed,
-    token_private,
 )
-from rke2_acceptance.subjects.preconditions.group_variables import GroupVariablesOf
-from rke2_acceptance.subjects.preconditions.group_variables_judge import (
+from rke2_acceptance.subjects.preconditions.group_variables import (
+    GroupVariablesOf,
     facts_agree,
     variables_agree,
 )
-from rke2_acceptance.subjects.preconditions.token_file import TokenFiles
+from rke2_acceptance.subjects.preconditions.token_file import TokenFiles, token_private
 from selftests.subjects.ceph.real_plans import Commands
 
 if TYPE_CHECKING:

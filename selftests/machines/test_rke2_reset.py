@@ -16,12 +16,12 @@ from machines.guest import (
 from machines.guest import balancer, bootstrap, etcd, reset
 from rke2_acceptance.asking.log_lines import parse_line
 from rke2_acceptance.drills.units import Transient
-from rke2_acceptance.subjects.restore.reset import ResetRun
-from rke2_acceptance.subjects.restore.reset_judge import (
+from rke2_acceptance.subjects.restore.reset import (
     ASIDE,
     FLAGGED,
     UNTOUCHED,
     Ending,
+    ResetRun,
     ending_of,
 )
 from selftests.machines.control_plane import CONFIG, FIRST, furnish

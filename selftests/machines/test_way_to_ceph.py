@@ -10,8 +10,8 @@ from machines.errors import LabError
 from machines.expectations import AFTER_FLIP, BEFORE_FLIP, NOT_FLIPPED, ROUTED
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.statements import Statement
+from rke2_acceptance.subjects.ceph.network.address_claims import allocation
 from rke2_acceptance.subjects.ceph.network.ceph_routing import parse_switch
-from rke2_acceptance.subjects.ceph.network.routes_judge import allocation
 
 REAL = load(CHECKOUT / "inventories" / "wetopi.yaml")
 

@@ -36,7 +36,7 @@ from rke2_acceptance.gates import Phase, of_phase
 from rke2_acceptance.inventory import file as inventory_file
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.session.order.prerequisites import missing
-from rke2_acceptance.subjects.pods import components_judge as components
+from rke2_acceptance.subjects.pods import components
 from selftests.machines import unasked
 
 if TYPE_CHECKING:

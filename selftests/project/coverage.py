@@ -13,8 +13,6 @@ from selftests.project.tree import ROOT
 if TYPE_CHECKING:
     from pathlib import Path
 
-    pass
-
 SCENARIOS = ROOT / "lab" / "scenarios"
 REHEARSAL = ROOT / ".ci" / "rehearse"
 GREEN = ("PASS", "ATTESTED", "DEFERRED")

@@ -20,7 +20,7 @@ from rke2_acceptance.lab.__main__ import _parser as lab_parser
 from rke2_acceptance.lab.subjects.ceph.storage import FSID
 from rke2_acceptance.report.command import NO_LOG
 from rke2_acceptance.report.command import main as applylog
-from rke2_acceptance.subjects.preconditions.proxmox_judge import names_the_rest
+from rke2_acceptance.subjects.preconditions.proxmox import names_the_rest
 from selftests.project.commands import PAGES, commands, of_blocks
 from selftests.project.tree import ROOT
 from selftests.session.suite import WETOPI, log_lines, suite

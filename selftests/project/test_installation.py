@@ -69,9 +69,7 @@ def test_from_the_wheel_to_the_log(tmp_path):
         return told
 
     assert "no target" in typed(4, "-m", "gate_c")
-    assert "type first: rke2-acceptance -" in typed(
-        1, "--lab", "--reports", "other", "tests/phase_b"
-    )
+    assert "next    rke2-acceptance -" in typed(1, "--lab", "--reports", "other", "tests/phase_b")
     by = ("--authorize=Ana", "--operator=Ana", "--attest=0.3=it was looked at")
     assert "C.6" in typed(0, "--lab", "-m", "gate_0 or gate_b or gate_c", *by)
     assert "next: rke2-acceptance -" in typed(0, "log", "status")
@@ -82,7 +80,7 @@ def test_from_the_wheel_to_the_log(tmp_path):
     (folder / "test_own.py").write_text(OWN)
     (folder / "test_twin.py").write_text("def test_other_package(): assert 1 == 2")
     (folder / "helper.py").write_text("def running(h, unit): assert h.service(unit).is_running")
-    told = typed(1, "--lab", "test_own.py", "test_twin.py")
+    told = typed(1, "--lab", "test_own.py", "test_twin.py", "-v")
     assert "5 selected: 1 FAIL, 4 PASS" in told
     assert "4 of 4 checks PASS" in typed(
         0, "-m", "pytest", "--lab", "test_own.py", program="python"

@@ -61,7 +61,7 @@ def test_a_restore_that_was_not_done_opens_the_way_and_proves_nothing(tmp_path):
 def test_a_drill_that_failed_here_is_not_talked_away(tmp_path):
     fell(pass_all_before(tmp_path, Phase.F6), "C.5")
     assert run(tmp_path, ADOPT).status == 1
-    assert status(tmp_path)[0].startswith("worst: C.5 is FAIL")
+    assert status(tmp_path)[0].startswith("STOP  C.5")
 
 
 def test_an_empty_log_is_told_the_way_and_no_drill(tmp_path):

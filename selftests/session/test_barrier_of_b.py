@@ -73,7 +73,7 @@ def next_command(ledger: Ledger) -> str | None:
 
 @pytest.mark.parametrize("gate", B)
 def test_every_gate_of_b_needs_the_six_rows(ledger: Ledger, gate: str) -> None:
-    assert in_the_way(ledger, gate, None) == [f"{row} (no verdict)" for row in ROWS]
+    assert in_the_way(ledger, gate, None) == [f"{row} (not run yet)" for row in ROWS]
     decide(ledger, *ROWS)
     assert in_the_way(ledger, gate, None) == []
 
@@ -81,7 +81,7 @@ def test_every_gate_of_b_needs_the_six_rows(ledger: Ledger, gate: str) -> None:
 @pytest.mark.parametrize("row", ROWS)
 def test_one_row_without_a_verdict_bars_b(ledger: Ledger, row: str) -> None:
     decide(ledger, *(each for each in [*ROWS, *OTHERS] if each != row))
-    assert in_the_way(ledger, identity=None) == [f"{row} (no verdict)"]
+    assert in_the_way(ledger, identity=None) == [f"{row} (not run yet)"]
     assert first_of_all(FIRST, None, CLUSTER, standing(ledger, None)) == [f"--gate={row}"]
 
 
@@ -153,7 +153,7 @@ def test_a_restore_stales_b_and_what_is_encrypted_but_not_the_controller(ledger:
     decide(ledger, *B, "0.8")
     restore(ledger)
     assert in_the_way(ledger) == []
-    assert in_the_way(ledger, "C.1") == [f"{gate} (no verdict)" for gate in B]
+    assert in_the_way(ledger, "C.1") == [f"{gate} (not run yet)" for gate in B]
     decide(ledger, "F6-3")
     found = {each.key: each for each in standings(ledger.read())}
     assert [key for key in [*ROWS, *OTHERS] if not found[key].holds] == ["0.8"]
@@ -174,7 +174,7 @@ def test_a_cluster_that_cannot_be_identified_does_not_bar_b(ledger: Ledger) -> N
     bind(ledger)
     decide(ledger, *B)
     assert in_the_way(ledger, identity=None) == []
-    assert in_the_way(ledger, "C.1", None) == [f"{gate} (no verdict)" for gate in B]
+    assert in_the_way(ledger, "C.1", None) == [f"{gate} (not run yet)" for gate in B]
 
 
 def test_another_clusters_apply_begins_with_its_own_phase_0(ledger: Ledger) -> None:
@@ -182,9 +182,9 @@ def test_another_clusters_apply_begins_with_its_own_phase_0(ledger: Ledger) -> N
     bind(ledger)
     decide(ledger, *ROWS)
     bind(ledger, OTHER)
-    assert in_the_way(ledger, identity=OTHER) == [f"{row} (no verdict)" for row in ROWS]
+    assert in_the_way(ledger, identity=OTHER) == [f"{row} (not run yet)" for row in ROWS]
     bind(ledger)
-    assert in_the_way(ledger) == [f"{row} (no verdict)" for row in ROWS]
+    assert in_the_way(ledger) == [f"{row} (not run yet)" for row in ROWS]
 
 
 def test_phase_0_after_the_old_cluster_was_rolled_back_is_the_new_ones(ledger: Ledger) -> None:
@@ -232,8 +232,8 @@ def test_a_red_row_is_seen_in_the_run_that_asks_it_and_in_the_next(tmp_path: Pat
     said = verdicts(reports)
     assert said["0.4"] == "FAIL"
     assert {said[gate] for gate in B} == {"BLOCKED"}
-    again = f"needs 0.4 (FAIL); type first: pytest --gate=0.4 {' '.join(target)}"
-    assert again in red.text
+    again = f"waits for 0.4 (FAIL)\n  next    pytest --gate=0.4 {' '.join(target)}"
+    assert "STOP  0.4" in red.text
 
     blocked = suite(*target, "--gate=B.4,C.4")
     assert again in blocked.text

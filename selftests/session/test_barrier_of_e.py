@@ -81,16 +81,16 @@ def test_what_was_repeated_before_the_last_restore_is_missing(
     passed(ledger, *RESTORED)
     restored(ledger)
     passed(ledger, "F6-3", "F6-3.journal", *late)
-    older = [f"{name} (no verdict)" for name in ("F6-1R", "F6-2R") if name not in late]
+    older = [f"{name} (not run yet)" for name in ("F6-1R", "F6-2R") if name not in late]
     assert in_the_way(ledger, RUN[0]) == older
-    assert in_the_way(ledger, RUN[1]) == [*older, "E.0 (no verdict)"]
+    assert in_the_way(ledger, RUN[1]) == [*older, "E.0 (not run yet)"]
 
 
 def test_a_restore_that_was_begun_and_not_judged_is_newer_too(ledger: Ledger) -> None:
     passed(ledger, *RESTORED, "E.0")
     assert in_the_way(ledger, RUN[1]) == []
     restored(ledger)
-    assert in_the_way(ledger, RUN[1]) == [f"{name} (no verdict)" for name in [*RESTORED, "E.0"]]
+    assert in_the_way(ledger, RUN[1]) == [f"{name} (not run yet)" for name in [*RESTORED, "E.0"]]
 
 
 def test_what_is_repeated_after_it_counts(ledger: Ledger) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.session.order.earlier import held
-from rke2_acceptance.subjects.secrets.at_rest_judge import CLOCK, FELL
+from rke2_acceptance.subjects.secrets.at_rest import CLOCK, FELL
 from selftests.applylog.story import AT, IDENTITY, Story
 
 OTHER = "cd" * 32

@@ -98,7 +98,7 @@ def test_a_wait_whose_last_sample_could_not_be_asked_is_unknown() -> None:
         raised_in("paramiko.transport", AssertionError("library")),
         raised_in("testinfra.modules.service", AssertionError("module")),
         raised_in(
-            "rke2_acceptance.subjects.ceph.tofu.plan_judge", AssertionError("a bare assert of ours")
+            "rke2_acceptance.subjects.ceph.tofu.plan", AssertionError("a bare assert of ours")
         ),
     ],
     ids=repr,
@@ -133,8 +133,8 @@ def test_a_teardown_error_makes_green_unknown_and_keeps_red() -> None:
 @pytest.mark.parametrize("verdict", [Verdict.BLOCKED, Verdict.UNAUTHORIZED])
 def test_a_gate_that_was_not_admitted_keeps_its_reason(verdict: Verdict) -> None:
     made = attempt(setup=pytest.skip.Exception("x"))
-    made.not_run = NotRun(verdict, "needs B.1 (FAIL)")
-    assert decide(made) == (verdict, "needs B.1 (FAIL)")
+    made.not_run = NotRun(verdict, "waits for B.1 (FAIL)")
+    assert decide(made) == (verdict, "waits for B.1 (FAIL)")
     made.raised["teardown"] = RuntimeError("broken")
     assert decide(made)[0] is Verdict.UNKNOWN
 

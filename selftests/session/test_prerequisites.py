@@ -83,17 +83,16 @@ def test_pass_satisfies_and_so_does_what_the_gate_can_be_besides(
 
 
 def test_a_gate_nobody_asked_about_is_missing() -> None:
-    assert missing(["B.1", "B.2"], {"B.2": Verdict.PASS}) == ["B.1 (no verdict)"]
+    assert missing(["B.1", "B.2"], {"B.2": Verdict.PASS}) == ["B.1 (not run yet)"]
 
 
 def test_what_many_nodes_lack_is_told_in_short() -> None:
     names = [f"D.1[w{number}]" for number in range(1, 105)]
     standing = {"D.1[w2]": Verdict.FAIL}
     assert in_short(missing(["E.0", *names, "D.2"], standing)) == (
-        "E.0 (no verdict), D.1[w1] (no verdict), D.1[w3] (no verdict), D.1[w4] (no verdict) and "
-        "100 more of D.1 (no verdict), D.1[w2] (FAIL), D.2 (no verdict)"
+        "E.0, D.1 x 103, D.2 (not run yet), D.1[w2] (FAIL)"
     )
-    assert in_short(missing(names[:3], {})).count("no verdict") == 3
+    assert in_short(missing(names[:2], {})) == "D.1[w1], D.1[w2] (not run yet)"
     assert in_short([]) == ""
 
 

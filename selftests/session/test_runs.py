@@ -36,13 +36,8 @@ def test_phase_by_phase_as_on_a_real_cluster(tmp_path: Path) -> None:
     blocked = lab(tmp_path, "-m", "gate_b or gate_c")
     assert blocked.status == 1
     assert set(verdicts(tmp_path).values()) == {"BLOCKED"}
-    assert "needs 0.2 (no verdict), 0.4 (no verdict)" in blocked.text
-    assert "needs B.1 (no verdict)" in blocked.text
-    assert "B.8 (no verdict)" in blocked.text
-    told = [line for line in blocked.text.splitlines() if line.startswith("BLOCKED ")]
-    assert len(told) == 1
-    assert told[0].endswith(f"type first: pytest -m gate_0 --lab --reports={tmp_path}")
-    assert blocked.text.count("; type first: pytest -m gate_0 --lab") == 8 + 10 + 1
+    assert "waits for 0.2, 0.4, 0.5, 0.6, 0.7, 0.9 (not run yet)" in blocked.text
+    assert blocked.text.count(f"next    pytest -m gate_0 --lab --reports={tmp_path}") == 1
 
     before = lab(tmp_path, "-m", "gate_0")
     assert before.status == 1
@@ -57,9 +52,7 @@ def test_phase_by_phase_as_on_a_real_cluster(tmp_path: Path) -> None:
     said = verdicts(tmp_path)
     assert {key: said[key] for key in READ_ONLY_C} == dict.fromkeys(READ_ONLY_C, "PASS")
     assert (said["C.5"], said["C.6"]) == ("UNAUTHORIZED", "UNAUTHORIZED")
-    summary = [line for line in second.text.splitlines() if line.startswith("UNAUTHORIZED:")]
-    assert len(summary) == 1
-    assert "pytest -m 'gate_c and not drill'" in summary[0]
+    assert "2 drills are still due" in second.text
 
     again = lab(tmp_path, "-m", "gate_c and not drill")
     assert again.status == 0, again.text
@@ -85,7 +78,7 @@ def test_a_later_red_supersedes_an_earlier_green(tmp_path: Path, reports: Path) 
     assert red.status == 1, red.text
     blocked = lab(reports, "--gate=C.1")
     assert blocked.status == 1
-    assert "needs B.4 (FAIL)" in blocked.text
+    assert "waits for B.4 (FAIL)" in blocked.text
 
 
 def test_first_failure_options_end_the_run_and_it_is_never_green(
@@ -99,7 +92,7 @@ def test_first_failure_options_end_the_run_and_it_is_never_green(
     ended = with_plugin(source, "--lab", f"--reports={reports}", "-m", "gate_b", "-x")
     assert ended.status == 1
     assert verdicts(reports) == {"B.1": "PASS", "B.2": "UNKNOWN"}
-    assert "6 not reached" in ended.text
+    assert "6 gates not reached" in ended.text
 
 
 def test_a_runner_that_breaks_is_exit_1_and_not_the_logs_3(
@@ -200,7 +193,7 @@ def test_a_killed_run_leaves_a_log_that_verifies_and_the_next_tells(
 def test_pytests_own_options_work_as_its_users_expect(reports: Path) -> None:
     assert lab(reports, "-m", "gate_b", "-q").status == 0
     verbose = lab(reports, "-v", "-m", "gate_b")
-    assert "test_ping_to_the_vip_loses_nothing PASS" in verbose.text
+    assert "PASS  B.4" in verbose.text
     keyword = lab(reports, "-k", "ping", "-m", "gate_b")
     assert keyword.status == 0
     assert "1 of 1 read-only gate PASS" in keyword.text
@@ -262,7 +255,7 @@ def test_a_log_that_cannot_be_written_any_more_is_exit_3(
     )
     ended = with_plugin(source, "--lab", f"--reports={reports}", "-m", "gate_b")
     assert ended.status == 3, ended.text
-    assert "STOPPED: the apply log cannot be written" in ended.text
+    assert "INCOMPLETE  the apply log cannot be written" in ended.text
     assert "Traceback" not in ended.text
 
 

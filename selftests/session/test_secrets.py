@@ -56,7 +56,7 @@ def test_the_search_finds_each_of_them(planted: Planted) -> None:
 
 def test_nothing_is_told_by_red_gates(planted: Planted) -> None:
     pass_all_before(planted.reports, Phase.B)
-    ended = planted.run("-m", "gate_b", f"--scenario={planted.scenario(RED)}", "-v")
+    ended = planted.run("-m", "gate_b", f"--scenario={planted.scenario(RED)}", "-vv")
     assert ended.status == 1, ended.text
     assert "[redacted]" in ended.text
     assert "[redacted]" in (planted.reports / "junit.xml").read_text()

@@ -193,7 +193,11 @@ def test_the_embedded_suite_is_untouched_by_the_gates_rules() -> None:
 
 @pytest.mark.parametrize(
     ("typed", "status", "said"),
-    [(["-k", "0.7"], 0, "1 PASS"), (["C.1"], 4, "--gate=C.1"), (["-m", "nonsense"], 4, "nonsense")],
+    [
+        (["-k", "0.7"], 0, "PASS  0.7"),
+        (["C.1"], 4, "--gate=C.1"),
+        (["-m", "nonsense"], 4, "nonsense"),
+    ],
 )
 def test_a_gate_is_found_as_people_type_it(tmp_path, typed, status, said):
     ended = suite("--lab", f"--reports={tmp_path}", *typed)

@@ -15,7 +15,7 @@ from rke2_acceptance.session.leftovers.objects import (
     sort_out,
 )
 from rke2_acceptance.short_lived.removal import ADOPT
-from rke2_acceptance.subjects.ceph.csi.claimed import CLAIMED
+from rke2_acceptance.subjects.ceph.csi.volumes import CLAIMED
 
 AT = datetime(2026, 11, 30, 12, 0, tzinfo=UTC)
 

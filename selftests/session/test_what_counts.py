@@ -39,8 +39,7 @@ def test_no_drill_on_top_of_a_known_red(tmp_path, phase, gates):
     ended = run(tmp_path, f"--gate={gates}", "--authorize=Ana")
     assert set(verdicts(tmp_path).values()) == {"BLOCKED"}
     assert (
-        "stale: B.7, which it stands on, is FAIL since); type first: pytest --gate=B.7"
-        in ended.text
+        "stale: B.7, which it stands on, is FAIL since)\n  next    pytest --gate=B.7" in ended.text
     )
 
 
@@ -63,7 +62,7 @@ def test_two_holders_of_the_vip_come_before_a_missing_statement(tmp_path):
     run(tmp_path, "-m", "gate_0 and not creates or gate_b", phase="c", faults=two)
     worst, *_, step = status(tmp_path)
     assert step.startswith("next: pytest --gate=B.3 ")
-    assert worst.startswith("worst: B.3 is FAIL")
+    assert worst.startswith("STOP  B.3")
 
 
 def test_a_login_shell_that_begins_to_speak_makes_no_other_cluster(tmp_path):
@@ -87,7 +86,7 @@ def test_a_restore_by_hand_is_noticed(tmp_path):
 
 def test_a_missing_vm_snapshot_bars_b_until_workers_have_joined(reports):
     fell(reports, "0.6")
-    assert "needs 0.6 (FAIL)" in run(reports, "--gate=B.4").text
+    assert "waits for 0.6 (FAIL)" in run(reports, "--gate=B.4").text
     assert run(reports, "--gate=B.4", phase="d2").status == 0
 
 
@@ -122,10 +121,7 @@ def test_a_sub_folder_has_the_projects_log(tmp_path):
 def test_a_failed_undo_says_what_to_type_and_a_failed_drill_that_all_is_back(tmp_path):
     drill = (pass_all_before(tmp_path, Phase.F6), "--authorize=Ana")
     ended = run(*drill, "--gate=C.5", faults=["vip-moves-to-the-wrong-peer"])
-    assert "the control planes are healthy" in ended.text
+    assert "UNDONE     keepalived runs on 3 of 3" in ended.text
     soon = [{"limit": {"name": each, "value": 0.3}} for each in ("peer_rejoin", "outage_watch")]
     run(*drill, "--gate=C.6", faults=["server-start-fails", *soon])
-    assert (
-        "on rke-cp02; type there: `sudo systemctl --no-block start rke2-server"
-        in status(tmp_path)[0]
-    )
+    assert "sudo systemctl --no-block start rke2-server" in " ".join(status(tmp_path))

@@ -21,8 +21,8 @@ from rke2_acceptance.subjects.cilium.ciliumnodes import parse_ciliumnodes
 from rke2_acceptance.subjects.etcd.etcd import parse_health, parse_listing
 from rke2_acceptance.subjects.nodes.api import parse_readyz
 from rke2_acceptance.subjects.nodes.identity import parse_uid
-from rke2_acceptance.subjects.nodes.leases import parse_lease, parse_leases
 from rke2_acceptance.subjects.nodes.network import parse_ping
+from rke2_acceptance.subjects.nodes.node_heartbeat import parse_lease, parse_leases
 from rke2_acceptance.subjects.nodes.rke2_config import merged, parse_config
 from rke2_acceptance.subjects.pods.dns import parse_nslookup
 from rke2_acceptance.subjects.vip.keepalived_config import config_of

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.asking.findings import all_of, require_none
 from rke2_acceptance.asking.waiting import clears, joining, readiness
 from rke2_acceptance.session.marks import gate
-from rke2_acceptance.subjects.nodes.readiness_judge import Staying
-from rke2_acceptance.subjects.nodes.units_judge import running, stays_up
-from rke2_acceptance.subjects.workers.joined_judge import (
+from rke2_acceptance.subjects.nodes.readiness import Staying
+from rke2_acceptance.subjects.nodes.units import running, stays_up
+from rke2_acceptance.subjects.workers.agents import (
     control_planes_tainted,
     joined,
     labelled_exactly,

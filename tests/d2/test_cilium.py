@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.asking.findings import all_of, require_none
 from rke2_acceptance.asking.waiting import clears, starting
 from rke2_acceptance.session.marks import gate
-from rke2_acceptance.subjects.cilium.status_judge import counted, good, on_every_node
-from rke2_acceptance.subjects.cilium.traffic import connectivity_judge as tried
-from rke2_acceptance.subjects.cilium.traffic import hubble_judge as seen
-from rke2_acceptance.subjects.cilium.traffic.connectivity_trial import connectivity
+from rke2_acceptance.subjects.cilium.status import counted, good, on_every_node
+from rke2_acceptance.subjects.cilium.traffic import connectivity as tried
+from rke2_acceptance.subjects.cilium.traffic import hubble as seen
+from rke2_acceptance.subjects.cilium.traffic.connectivity import connectivity
 from rke2_acceptance.subjects.pods.rollouts import Rollouts, rollout_ends
 
 if TYPE_CHECKING:

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.asking.findings import all_of, require_none
 from rke2_acceptance.asking.waiting import clears, readiness, settling
 from rke2_acceptance.session.marks import gate
-from rke2_acceptance.subjects.cilium.ciliumnodes_judge import allocated, one_for_each_node
-from rke2_acceptance.subjects.nodes.readiness_judge import Staying, registered_exactly
-from rke2_acceptance.subjects.nodes.registration_judge import registered_as_planned
-from rke2_acceptance.subjects.nodes.units_judge import all_running, stay_up
-from rke2_acceptance.subjects.pods.components_judge import (
+from rke2_acceptance.subjects.cilium.ciliumnodes import allocated, one_for_each_node
+from rke2_acceptance.subjects.nodes.readiness import Staying, registered_exactly
+from rke2_acceptance.subjects.nodes.registration import registered_as_planned
+from rke2_acceptance.subjects.nodes.units import all_running, stay_up
+from rke2_acceptance.subjects.pods.components import (
     AGENT,
     AUTOSCALER,
     COREDNS,
@@ -25,7 +25,7 @@ from rke2_acceptance.subjects.pods.components_judge import (
     runs,
 )
 from rke2_acceptance.subjects.pods.rollouts import Rollouts, rollout_ends
-from rke2_acceptance.subjects.workers.joined_judge import labelled_exactly
+from rke2_acceptance.subjects.workers.agents import labelled_exactly
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -9,8 +9,7 @@ from rke2_acceptance.asking.findings import require_none
 from rke2_acceptance.session.marks import gate
 from rke2_acceptance.short_lived.scheduling import on_platform_workers, places
 from rke2_acceptance.subjects.cilium.traffic.isolation_trial import Isolation
-from rke2_acceptance.subjects.pods.dns import KUBERNETES_SERVICE, SHORT
-from rke2_acceptance.subjects.pods.dns_judge import facts, resolves_to_services
+from rke2_acceptance.subjects.pods.dns import KUBERNETES_SERVICE, SHORT, facts, resolves_to_services
 
 if TYPE_CHECKING:
     from collections.abc import Callable

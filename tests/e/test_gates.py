@@ -7,32 +7,20 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.asking.findings import all_of, require_none
 from rke2_acceptance.asking.waiting import clears, starting
 from rke2_acceptance.session.marks import gate
-from rke2_acceptance.subjects.cilium.agents_judge import members, served
-from rke2_acceptance.subjects.cilium.cni_judge import (
+from rke2_acceptance.subjects.cilium.agents import members, served
+from rke2_acceptance.subjects.cilium.cni import (
     before_cilium,
     decided_by,
     installed,
     no_other_network,
 )
-from rke2_acceptance.subjects.cilium.endpoints_judge import (
-    each_pod_has_its_endpoint,
-    on_the_pod_network,
-)
-from rke2_acceptance.subjects.cilium.lan_judge import lets_cilium_through, once_tried, ways
-from rke2_acceptance.subjects.cilium.release_judge import as_designed, released
-from rke2_acceptance.subjects.cilium.status_judge import counted, good
-from rke2_acceptance.subjects.pods.components_judge import (
-    AGENT,
-    OPERATOR,
-    one_on_each,
-    places,
-    runs,
-)
+from rke2_acceptance.subjects.cilium.endpoints import each_pod_has_its_endpoint, on_the_pod_network
+from rke2_acceptance.subjects.cilium.lan import lets_cilium_through, once_tried, ways
+from rke2_acceptance.subjects.cilium.release import as_designed, released
+from rke2_acceptance.subjects.cilium.status import counted, good
+from rke2_acceptance.subjects.pods.components import AGENT, OPERATOR, one_on_each, places, runs
 from rke2_acceptance.subjects.pods.rollouts import Rollouts, rollout_ends
-from rke2_acceptance.subjects.preconditions.bastion.provisioning_judge import (
-    found_there,
-    provisioned,
-)
+from rke2_acceptance.subjects.preconditions.bastion.provisioning import found_there, provisioned
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

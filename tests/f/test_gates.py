@@ -33,7 +33,7 @@ from rke2_acceptance.subjects.ceph.network.rp_filter import (
 from rke2_acceptance.subjects.ceph.network.tcp_probe import TcpProbes, ports_open
 from rke2_acceptance.subjects.ceph.tofu.changes import names_the_plan, told
 from rke2_acceptance.subjects.ceph.tofu.new_nic import adds_one_nic
-from rke2_acceptance.subjects.preconditions.checkout_judge import clean_main
+from rke2_acceptance.subjects.preconditions.checkout import clean_main
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence

@@ -9,23 +9,21 @@ from rke2_acceptance.asking.findings import all_of, require_none
 from rke2_acceptance.asking.waiting import clears, csi_starts
 from rke2_acceptance.inventory.statements import Statement
 from rke2_acceptance.session.marks import gate
-from rke2_acceptance.subjects.ceph.csi.settings_judge import (
+from rke2_acceptance.subjects.ceph.csi.settings import (
     dedicated,
     filled_in,
     names_the_monitors,
     names_used,
     names_what_is_used,
 )
-from rke2_acceptance.subjects.ceph.csi.storage_class_judge import facts as class_facts
-from rke2_acceptance.subjects.ceph.csi.storage_class_judge import is_as_designed
-from rke2_acceptance.subjects.pods.components import CSI
-from rke2_acceptance.subjects.pods.components_judge import csi_runs, places
+from rke2_acceptance.subjects.ceph.csi.storage_class import facts as class_facts
+from rke2_acceptance.subjects.ceph.csi.storage_class import is_as_designed
+from rke2_acceptance.subjects.pods.components import CSI, csi_runs, places
 from rke2_acceptance.subjects.pods.rollouts import Rollouts, rollout_ends
-from rke2_acceptance.subjects.preconditions.checkout_judge import clean_main
-from rke2_acceptance.subjects.secrets.at_rest import ceph_secret
-from rke2_acceptance.subjects.secrets.at_rest_judge import CLOCK, came_before
-from rke2_acceptance.subjects.secrets.cleanup_judge import ceph
-from rke2_acceptance.subjects.secrets.encryption_judge import protected, settled
+from rke2_acceptance.subjects.preconditions.checkout import clean_main
+from rke2_acceptance.subjects.secrets.at_rest import CLOCK, came_before, ceph_secret
+from rke2_acceptance.subjects.secrets.cleanup_stop import ceph
+from rke2_acceptance.subjects.secrets.encryption import protected, settled
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence

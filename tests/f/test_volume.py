@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.asking.findings import require_none
 from rke2_acceptance.session.marks import gate
-from rke2_acceptance.subjects.ceph.csi.logs_judge import counts, unresolved
+from rke2_acceptance.subjects.ceph.csi.logs import counts, unresolved
 
 if TYPE_CHECKING:
     from collections.abc import Callable

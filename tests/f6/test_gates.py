@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.asking.findings import all_of, require_none
 from rke2_acceptance.session.marks import gate
-from rke2_acceptance.subjects.etcd.etcd_judge import voters_on_every_control_plane
-from rke2_acceptance.subjects.restore.journal_judge import ceases
+from rke2_acceptance.subjects.etcd.etcd import voters_on_every_control_plane
+from rke2_acceptance.subjects.restore.journal import ceases
 from rke2_acceptance.subjects.restore.snapshot.quorum import prove
 
 if TYPE_CHECKING:

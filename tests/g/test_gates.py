@@ -9,27 +9,21 @@ from rke2_acceptance.asking.answers import known
 from rke2_acceptance.asking.findings import all_of, require_none
 from rke2_acceptance.asking.waiting import clears
 from rke2_acceptance.session.marks import gate
-from rke2_acceptance.subjects.argocd.application_judge import (
+from rke2_acceptance.subjects.argocd.application import (
     in_order,
     sync_told,
     synced_once,
     syncing,
     told,
 )
-from rke2_acceptance.subjects.argocd.argocd import CONTROLLER, SERVER
-from rke2_acceptance.subjects.argocd.argocd_judge import (
-    active,
-    connected,
-    pinned_versions,
-    pods_told,
-    reviewed_manifest,
-    seven_pods,
-    versions_told,
-)
-from rke2_acceptance.subjects.preconditions.checkout_judge import clean_main
-from rke2_acceptance.subjects.secrets.at_rest_judge import CLOCK, came_before
-from rke2_acceptance.subjects.secrets.cleanup_judge import initial_admin, repository
-from rke2_acceptance.subjects.secrets.encryption_judge import protected, settled
+from rke2_acceptance.subjects.argocd.argocd import CONTROLLER, SERVER, active, pods_told, seven_pods
+from rke2_acceptance.subjects.argocd.cli import pinned_versions, versions_told
+from rke2_acceptance.subjects.argocd.manifest import reviewed_manifest
+from rke2_acceptance.subjects.argocd.repository import connected
+from rke2_acceptance.subjects.preconditions.checkout import clean_main
+from rke2_acceptance.subjects.secrets.at_rest import CLOCK, came_before
+from rke2_acceptance.subjects.secrets.cleanup_stop import initial_admin, repository
+from rke2_acceptance.subjects.secrets.encryption import protected, settled
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence

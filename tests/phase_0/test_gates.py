@@ -6,23 +6,23 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.asking.findings import all_of, require_none
 from rke2_acceptance.session.marks import gate
-from rke2_acceptance.subjects.preconditions.ansible_hosts_judge import reaches_all
-from rke2_acceptance.subjects.preconditions.checkout_judge import recorded
-from rke2_acceptance.subjects.preconditions.controller_judge import (
-    controller_ready,
+from rke2_acceptance.subjects.preconditions.ansible_hosts import reaches_all
+from rke2_acceptance.subjects.preconditions.checkout import recorded
+from rke2_acceptance.subjects.preconditions.checkouts import (
     decisions_merged,
     infrastructure_reviewed,
-    token_private,
 )
-from rke2_acceptance.subjects.preconditions.group_variables_judge import (
+from rke2_acceptance.subjects.preconditions.controller import controller_ready
+from rke2_acceptance.subjects.preconditions.group_variables import (
     compared,
     facts_agree,
     variables_agree,
 )
-from rke2_acceptance.subjects.preconditions.proxmox_judge import names_the_rest, old_enough
-from rke2_acceptance.subjects.preconditions.proxmox_judge import recorded as dated
-from rke2_acceptance.subjects.secrets.at_rest_judge import encrypted
-from rke2_acceptance.subjects.secrets.encryption_judge import nothing_to_encrypt, protected, settled
+from rke2_acceptance.subjects.preconditions.proxmox import names_the_rest, old_enough
+from rke2_acceptance.subjects.preconditions.proxmox import recorded as dated
+from rke2_acceptance.subjects.preconditions.token_file import token_private
+from rke2_acceptance.subjects.secrets.at_rest import encrypted
+from rke2_acceptance.subjects.secrets.encryption import nothing_to_encrypt, protected, settled
 
 if TYPE_CHECKING:
     from collections.abc import Callable

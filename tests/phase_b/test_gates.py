@@ -6,17 +6,14 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.asking.findings import require_none, wait_for
 from rke2_acceptance.session.marks import gate
-from rke2_acceptance.subjects.etcd.etcd_judge import voters_where_applied
-from rke2_acceptance.subjects.nodes.api_judge import ready
-from rke2_acceptance.subjects.nodes.network_judge import lost_nothing
-from rke2_acceptance.subjects.nodes.registration_judge import (
-    ready_states,
-    registered_as_planned,
-)
-from rke2_acceptance.subjects.nodes.rke2_judge import matches_facts
-from rke2_acceptance.subjects.nodes.units_judge import running, stays_up
-from rke2_acceptance.subjects.vip.keepalived_judge import as_designed
-from rke2_acceptance.subjects.vip.vip_judge import held_by_the_best, places, stays_there
+from rke2_acceptance.subjects.etcd.etcd import voters_where_applied
+from rke2_acceptance.subjects.nodes.api import ready
+from rke2_acceptance.subjects.nodes.network import lost_nothing
+from rke2_acceptance.subjects.nodes.registration import ready_states, registered_as_planned
+from rke2_acceptance.subjects.nodes.rke2 import matches_facts
+from rke2_acceptance.subjects.nodes.units import running, stays_up
+from rke2_acceptance.subjects.vip.design import as_designed
+from rke2_acceptance.subjects.vip.vip import held_by_the_best, places, stays_there
 
 if TYPE_CHECKING:
     from collections.abc import Callable

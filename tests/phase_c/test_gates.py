@@ -6,22 +6,18 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.asking.findings import all_of, require_none, wait_for
 from rke2_acceptance.session.marks import gate
-from rke2_acceptance.subjects.etcd.etcd_judge import voters_on_every_control_plane
-from rke2_acceptance.subjects.etcd.status_judge import of_the_pinned_version
-from rke2_acceptance.subjects.nodes.api_judge import ready
-from rke2_acceptance.subjects.nodes.registration_judge import (
+from rke2_acceptance.subjects.etcd.etcd import voters_on_every_control_plane
+from rke2_acceptance.subjects.etcd.status import of_the_pinned_version
+from rke2_acceptance.subjects.nodes.api import ready
+from rke2_acceptance.subjects.nodes.registration import (
     ready_states,
     registered,
     registered_as_planned,
     taints,
 )
-from rke2_acceptance.subjects.nodes.units_judge import running, stays_up
-from rke2_acceptance.subjects.pods.placement_judge import (
-    finished,
-    no_platform_workload,
-    not_registered,
-)
-from rke2_acceptance.subjects.vip.vip_judge import held_by_the_best, places, stays_there
+from rke2_acceptance.subjects.nodes.units import running, stays_up
+from rke2_acceptance.subjects.pods.placement import finished, no_platform_workload, not_registered
+from rke2_acceptance.subjects.vip.vip import held_by_the_best, places, stays_there
 
 if TYPE_CHECKING:
     from collections.abc import Callable

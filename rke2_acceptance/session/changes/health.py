@@ -6,8 +6,7 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.drills.health import HealthChecks
 from rke2_acceptance.subjects.control_plane.health import unhealthy
-from rke2_acceptance.subjects.restore.workloads_before_restore import Occupied
-from rke2_acceptance.subjects.restore.workloads_judge import control_planes_only
+from rke2_acceptance.subjects.restore.workloads_before_restore import Occupied, control_planes_only
 
 if TYPE_CHECKING:
     from rke2_acceptance.asking.findings import Findings

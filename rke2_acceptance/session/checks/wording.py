@@ -33,6 +33,8 @@ def told(error: BaseException) -> str:
     said = [line if len(line) <= _WIDTH else f"{line[:_WIDTH]}…" for line in kept[:12]]
     if frames:
         (last,) = traceback.StackSummary.extract(iter(frames[-1:]))
+        if said and said[0] in {"assert False", "assert not True"}:
+            said[0] = f"not true: {redact(last.line or '').rpartition('assert ')[2]}"
         said.append(f"at {os.path.relpath(last.filename)}:{last.lineno}: {last.line}")
     return Finding("".join(said[:1]), rows=said[1:])
 

@@ -20,12 +20,8 @@ from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.reach.copying import Copy
 from rke2_acceptance.session.batch import questions_of, requests_of
 from rke2_acceptance.session.changes.health import HEALTH
-from rke2_acceptance.session.leftovers import (
-    changed_objects,
-    namespaces,
-    unfinished_drills,
-    volumes,
-)
+from rke2_acceptance.session.leftovers import changed_objects, unfinished_drills
+from rke2_acceptance.session.leftovers.objects import namespace_requests, volume_requests
 from rke2_acceptance.session.marks import gate_of, key_of, node_of
 from rke2_acceptance.session.observers import OBSERVERS, RENAMED, observer
 from rke2_acceptance.short_lived.dry_run import PaperTrial, draft_removal
@@ -139,7 +135,7 @@ class _Drafting:
         The first one from E on also tells what dead runs left.
         """
         self._asker.forget()
-        sweeps = [] if self._swept else namespaces.requests(phase, self._cluster)
+        sweeps = [] if self._swept else namespace_requests(phase, self._cluster)
         self._asker.ask([*asked_first(self._cluster), *sweeps])
         begun = Section(None, f"phase {phase.value} begins: which cluster it is", self._requests())
         if needed := barrier(phase):
@@ -149,7 +145,7 @@ class _Drafting:
             with self._asker.only_if("a dead run of this log left its namespace"):
                 draft_removal(self._cluster, self._asker, word("leftover"))
             with self._asker.only_if("a dead run of this log claimed a volume"):
-                self._asker.ask(volumes.requests(self._cluster))
+                self._asker.ask(volume_requests(self._cluster))
         begun.entries = self._asker.taken()
         return begun
 

@@ -101,7 +101,7 @@ def _clear(run: Run, flags: Locks) -> dict[str, Any]:
     """The latch is a human's to clear; that all is back is for a look to say."""
     from rke2_acceptance.session.leftovers import seals, unfinished_drills
     from rke2_acceptance.session.leftovers.changed_objects import context_of, undo_edit
-    from rke2_acceptance.session.leftovers.namespaces import may_live
+    from rke2_acceptance.session.leftovers.objects import may_live
 
     cluster, drills = run.cluster, unfinished_drills.of_others(run)
     held = flags.content("latch") if "latch" in flags.names() else "it was not set"
@@ -121,8 +121,7 @@ def _clear(run: Run, flags: Locks) -> dict[str, Any]:
 def _standing(cluster: Cluster, asker: Asker, flags: Locks) -> str:
     """What of the CLEANUP STOPs is to be said beside it: no option ends one."""
     from rke2_acceptance.inventory.verdicts import Undecided
-    from rke2_acceptance.subjects.secrets.cleanup_judge import Event, credentials
-    from rke2_acceptance.subjects.secrets.cleanup_stop import PREFIX, SharedStop
+    from rke2_acceptance.subjects.secrets.cleanup_stop import PREFIX, Event, SharedStop, credentials
 
     stand, names = [], flags.names()
     for gate in (each.gate for each in credentials(cluster) if f"{PREFIX}{each.gate}" in names):

@@ -21,9 +21,13 @@ from rke2_acceptance.gates.gate import Phase
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.short_lived.removal import ADOPT, Adoption, Doomed
 from rke2_acceptance.short_lived.trial import Trial
-from rke2_acceptance.subjects.ceph.csi.claimed import CLAIMED, left_in, nothing_to_wait_for
-from rke2_acceptance.subjects.ceph.csi.volumes import Volumes
-from rke2_acceptance.subjects.ceph.csi.volumes_judge import left_behind
+from rke2_acceptance.subjects.ceph.csi.volumes import (
+    CLAIMED,
+    Volumes,
+    left_behind,
+    left_in,
+    nothing_to_wait_for,
+)
 from rke2_acceptance.subjects.secrets.own_secret import MAKE, REMOVE, SPACE, OwnSecret
 
 if TYPE_CHECKING:

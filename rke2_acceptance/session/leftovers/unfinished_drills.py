@@ -16,13 +16,13 @@ from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.session.leftovers import seals
 from rke2_acceptance.session.leftovers.changed_objects import context_of, undo_dead, undo_edit
-from rke2_acceptance.session.leftovers.namespaces import may_live
+from rke2_acceptance.session.leftovers.objects import may_live
 from rke2_acceptance.subjects.control_plane.health import unhealthy
 from rke2_acceptance.subjects.nodes.node_heartbeat import NodeHeartbeat
-from rke2_acceptance.subjects.nodes.readiness_judge import ready
+from rke2_acceptance.subjects.nodes.readiness import ready
 from rke2_acceptance.subjects.restore.seal import by_hand
 from rke2_acceptance.subjects.vip.vip import Vip
-from rke2_acceptance.subjects.workers.cordon_judge import schedulable
+from rke2_acceptance.subjects.workers.cordon import schedulable
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence

@@ -135,7 +135,7 @@ class Screen:
                 servers=len(self._run.cluster.control_planes), nodes=nodes, holder=holder
             )
         if record.verdict is Verdict.ATTESTED and said:
-            return f"{title}: stated by {said.name}"
+            return f"{title}: stated by {said.name} at {said.at}"
         more = answer.outage(record.facts) or ("" if nodes in title else nodes)
         return f"{title}: {more}" if more else title
 
@@ -144,7 +144,8 @@ class Screen:
         run, report = self._run, self._config.option.htmlpath
         for records in self._decided.values():
             self._rows(records)
-        run.notes += self._config.stash[REPORT_TROUBLE]
+        trouble = self._config.stash[REPORT_TROUBLE]
+        run.notes += trouble
         self.notes()
         end = ending.of(self._config)
         worst = end.cards[0]

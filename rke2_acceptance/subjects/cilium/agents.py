@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.asking.findings import Finding, Findings
-from rke2_acceptance.subjects.nodes.readiness_judge import AGENT_NOT_READY
+from rke2_acceptance.subjects.nodes.readiness import AGENT_NOT_READY
 from rke2_acceptance.subjects.pods.placement import unregistered
 
 if TYPE_CHECKING:

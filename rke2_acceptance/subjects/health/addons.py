@@ -12,11 +12,9 @@ from rke2_acceptance.asking.kube import objects
 from rke2_acceptance.asking.kube.nodes import Nodes
 from rke2_acceptance.asking.requests import Output
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.subjects.cilium.status import CiliumStatus
-from rke2_acceptance.subjects.cilium.status_judge import good
+from rke2_acceptance.subjects.cilium.status import CiliumStatus, good
 from rke2_acceptance.subjects.health.look import Found, Look, Remark, at, describe, named
-from rke2_acceptance.subjects.secrets.encryption import Encryption
-from rke2_acceptance.subjects.secrets.encryption_judge import protected
+from rke2_acceptance.subjects.secrets.encryption import Encryption, protected
 
 _FULL: Final = 0.8
 _IDENTITIES: Final = 65_535

@@ -19,8 +19,8 @@ from rke2_acceptance.subjects.restore.snapshot.files import (
     SnapshotFile,
     parse_size,
     parse_trailer,
+    sound,
 )
-from rke2_acceptance.subjects.restore.snapshot.snapshots_judge import sound
 
 _SCHEDULED: Final = timedelta(hours=13)
 """RKE2 saves one at 00:00 and at 12:00."""

@@ -14,8 +14,7 @@ from rke2_acceptance.asking.kube import objects
 from rke2_acceptance.asking.kube.pod import pod_of
 from rke2_acceptance.asking.requests import KubeGet
 from rke2_acceptance.subjects.health.look import Found, Look, Remark, at, describe, named, quietly
-from rke2_acceptance.subjects.pods.components import Components
-from rke2_acceptance.subjects.pods.components_judge import csi_runs
+from rke2_acceptance.subjects.pods.components import Components, csi_runs
 from rke2_acceptance.subjects.pods.health import state_of
 
 _STUCK: Final = timedelta(minutes=15)

@@ -11,7 +11,7 @@ from rke2_acceptance.asking.answers import excerpt
 from rke2_acceptance.asking.findings import Finding, Findings, Wait
 from rke2_acceptance.asking.question import Asking, Observer, question
 from rke2_acceptance.asking.waiting import Lag, clears
-from rke2_acceptance.subjects.nodes.registration_judge import pinned
+from rke2_acceptance.subjects.nodes.registration import pinned
 from rke2_acceptance.subjects.pods.components import NAMESPACE, Components
 from rke2_acceptance.subjects.pods.daemonsets import DaemonSet, DaemonSets
 

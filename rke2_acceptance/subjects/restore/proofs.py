@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.asking.answers import Unknown, excerpt
 from rke2_acceptance.asking.findings import Finding, all_of
 from rke2_acceptance.asking.host.machine import DB, Machine, Remains
-from rke2_acceptance.subjects.etcd.etcd_judge import listing_of, voters_on_every_control_plane
+from rke2_acceptance.subjects.etcd.etcd import listing_of, voters_on_every_control_plane
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.subjects.nodes.readiness_judge import not_registered
+from rke2_acceptance.subjects.nodes.readiness import not_registered
 from rke2_acceptance.subjects.workers.agents import about, untainted
 
 if TYPE_CHECKING:

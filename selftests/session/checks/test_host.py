@@ -19,7 +19,7 @@ def test_each_control_plane_has_its_verdict(folder):
     assert ended.status == 0, ended.text
     assert folder.verdicts == {f"test_a[rke-cp0{n}]": "PASS" for n in (1, 2, 3)}
     faults = [{"keepalived-stopped": {"node": "rke-cp02"}}, {"ssh-refused": {"host": "rke-cp03"}}]
-    ended = folder.run("--lab", faults=faults)
+    ended = folder.run("--lab", "-vv", faults=faults)
     assert ended.status == 1
     assert list(folder.verdicts.values()) == ["PASS", "FAIL", "UNKNOWN"]
     assert "rke-cp02 $ systemctl is-active keepalived" in ended.text

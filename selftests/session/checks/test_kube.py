@@ -26,7 +26,7 @@ def sent(folder):
 
 def test_it_reads_and_refuses_the_rest(folder):
     pod = "'etcd-rke-cp01', 'kube-system'"
-    ended = folder.decides(
+    folder.decides(
         [
             ("v1(kube).delete_node('rke-cp01')", "UNKNOWN", "refused: DELETE"),
             ("v1(kube).patch_node('rke-cp01', {})", "UNKNOWN", "refused: PATCH"),
@@ -80,7 +80,10 @@ def test_it_reads_and_refuses_the_rest(folder):
             {"api-cuts": {"request": "nodes/cut"}},
         ],
     )
-    assert "the Kubernetes API GET /api/v1/nodes\n    status 200" in ended.text
+    assert (
+        "the Kubernetes API GET /api/v1/nodes\\n    status 200"
+        in max(folder.path.glob("reports/lab/2*.html")).read_text()
+    )
     assert "GET /api/v1/nodes" in sent(folder)
     assert not any(word in sent(folder) for word in ("DELETE", "PATCH", "/exec", "/proxy"))
 

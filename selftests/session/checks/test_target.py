@@ -56,7 +56,7 @@ def test_an_exported_inventory_counts_once_a_test_asks_the_cluster(folder):
         ended = folder.run(RKE2_INVENTORY=str(lab.inventory))
     finally:
         lab.stop()
-    assert "6 of 6 checks PASS" in ended.text, ended.text
+    assert "PASS  test_mine.py::test_a  a: 6 of 6" in ended.text, ended.text
     assert "(from $RKE2_INVENTORY)" in ended.text
     assert ended.status == 1
     (page,) = folder.path.glob("reports/lab/2*.html")
@@ -105,4 +105,4 @@ def test_a_gate_of_each_node_may_take_its_host(folder):
         def test_a(node, host): assert host.check_output("hostname") == node.name
     """)
     ended = folder.run("--lab")
-    assert "3 of 3 checks PASS" in ended.text, ended.text
+    assert "3 of 3 read-only gates PASS" in ended.text, ended.text

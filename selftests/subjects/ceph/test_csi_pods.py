@@ -9,7 +9,7 @@ from rke2_acceptance.asking.kube.pods import parse_selected
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.ceph.csi.logs import require_same_pods
-from rke2_acceptance.subjects.pods.components_judge import csi_runs
+from rke2_acceptance.subjects.pods.components import csi_runs
 from selftests.subjects.world import wetopi
 
 CLUSTER = wetopi()

@@ -9,7 +9,7 @@ from rke2_acceptance.subjects.ceph.network.ceph_routing import (
     Switch,
     order_facts,
 )
-from rke2_acceptance.subjects.secrets.at_rest_judge import FELL
+from rke2_acceptance.subjects.secrets.at_rest import FELL
 from selftests.subjects.answering import Answering
 from selftests.subjects.captured import Captured
 from selftests.subjects.world import wetopi

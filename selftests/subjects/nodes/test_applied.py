@@ -3,7 +3,7 @@
 import pytest
 
 from rke2_acceptance.subjects.nodes.rke2 import Rke2
-from rke2_acceptance.subjects.secrets.encryption_judge import nothing_to_encrypt
+from rke2_acceptance.subjects.secrets.encryption import nothing_to_encrypt
 from selftests.subjects.deciding import decide
 from selftests.subjects.texts import CPS, FIND_CONFIG, SHOW_SERVER, unit
 from selftests.subjects.world import Reply, healthy

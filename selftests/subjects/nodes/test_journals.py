@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.nodes.journal import parse_clock, parse_journal, parse_pod_log
-from rke2_acceptance.subjects.restore.journal_judge import clean
+from rke2_acceptance.subjects.restore.journal import clean
 from selftests.subjects.restore.test_journal import LIMITS, POD, START, STARTED, entry, judged, read
 from selftests.subjects.world import Reply
 

@@ -10,7 +10,7 @@ from rke2_acceptance.subjects.ceph.network.ceph_routing import ADDRESS, Flip
 from rke2_acceptance.subjects.ceph.network.routes import Interface, NoRoute, Paths, lan_interface
 from rke2_acceptance.subjects.ceph.notes import Notes, weigh
 from rke2_acceptance.subjects.ceph.site import ceph_network, ceph_of, gateway_of
-from rke2_acceptance.subjects.preconditions.group_variables_judge import facts_agree
+from rke2_acceptance.subjects.preconditions.group_variables import facts_agree
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

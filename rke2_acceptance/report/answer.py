@@ -12,7 +12,7 @@ from rke2_acceptance.applylog.visible import one_line
 from rke2_acceptance.gates.done import Kind
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report import advice
-from rke2_acceptance.report.cards import RED, Card, cards, listed
+from rke2_acceptance.report.cards import RED, Card, cards, listed, named
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -84,6 +84,8 @@ def _green(records: Sequence[GateRecord], log: Log) -> Card:
         "",
         f"{said}, {others}." if others else f"{said}.",
     )
+    if held and not adopted and not _whole({each.gate for each in records}):
+        card.word, card.about = "GREEN", named(each for each in records if each.key in held)
     if remarks := sum(len(listed(each.facts.get("remarks"))) for each in records):
         card.headline += f" {several(remarks, 'remark')}."
     step = advice.next_step(found, log) if noun != "check" else None
@@ -104,6 +106,12 @@ def _green(records: Sequence[GateRecord], log: Log) -> Card:
             card.rows["why"] = why[:1]
     card.rows |= {"next": [step]} if step else {}
     return card
+
+
+def _whole(ids: set[str]) -> bool:
+    """Whether all of their phases was asked, drills apart: else no phase is called green."""
+    phases = {each.phase for each in map(gates.find, ids) if each}
+    return all(each.id in ids for each in gates.GATES if each.phase in phases and not each.drill)
 
 
 def _due(drills: Sequence[gates.Gate]) -> str:

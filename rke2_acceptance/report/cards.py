@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 from rke2_acceptance import gates
 from rke2_acceptance.applylog.counting import history
 from rke2_acceptance.applylog.counting.undos import UNDO
-from rke2_acceptance.applylog.visible import one_line
+from rke2_acceptance.applylog.visible import one_line, visible
 from rke2_acceptance.asking.findings import Finding, names
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.verdicts import Verdict
@@ -51,7 +51,7 @@ def findings_of(record: GateRecord) -> list[Finding]:
                 part: one_line(str(each.get(part, "")))
                 for part in ("seen", "where", "right", "look", "cause")
             },
-            rows=(one_line(str(row)) for row in listed(each.get("rows"))),
+            rows=(visible(str(row)).replace("\n", " ").strip() for row in listed(each.get("rows"))),
         )
         for each in listed(record.found.get("findings"))
         if isinstance(each, dict)

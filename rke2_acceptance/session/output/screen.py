@@ -107,7 +107,7 @@ class Screen:
         worst = min(records, key=lambda each: answer.ORDER.index(each.verdict))
         alike = sum(each.verdict is worst.verdict for each in records)
         nodes = f"{alike} of {self._wanted[worst.gate]}" if worst.node else ""
-        margin = f"  {worst.verdict}  {worst.gate:<{self._width}}  "
+        margin = f"  {worst.verdict}  {worst.gate}  ".ljust(self._width + 10)
         if worst.verdict.satisfies:
             self._write(layout.wrapped(margin, self._held(worst, nodes)))
         else:

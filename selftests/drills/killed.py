@@ -1,19 +1,10 @@
 """What the tests of killed runners share: which drill is how selected, and what is seen after."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.model.phase import Phase
 from selftests.drills.outliving import Outliving
-from selftests.drills.runners import Kill, Runners
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
-    from selftests.session.suite import Ended
+from selftests.drills.runners import Runners
 
 SELECTED = {
     "P2": "--gate=P1,P2",
@@ -30,9 +21,7 @@ SELECTED = {
 
 
 @contextmanager
-def lab_and_runners(
-    folder: Path, *, phase: Phase = Phase.C, nodes: int = 3, **limits: float
-) -> Iterator[tuple[Outliving, Runners]]:
+def lab_and_runners(folder, *, phase=Phase.C, nodes=3, **limits):
     """A lab that outlives its runners, and what makes those."""
     (folder / "lab").mkdir()
     lab = Outliving(folder / "lab", phase=phase, nodes=nodes, **limits)
@@ -40,12 +29,12 @@ def lab_and_runners(
         yield lab, Runners(lab, folder)
 
 
-def drill(runners: Runners, kill: Kill) -> Ended:
+def drill(runners, kill):
     """Run that drill, and end it so."""
     return runners.run(SELECTED[kill.gate], "--authorize=ada", kill=kill)
 
 
-def kinds(runners: Runners, gate: str) -> dict[str, int]:
+def kinds(runners, gate):
     """The kinds of step lines of a healthy run, each with the number of the first of its kind."""
     ended = runners.run(SELECTED[gate], "--authorize=ada")
     assert ended.status == 0, ended.text

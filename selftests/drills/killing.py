@@ -6,8 +6,6 @@ signal's name; `raise`, a defect of ours; `full`, a disk without room; or an ord
 which `KILL_CONTROL` is the socket of: `cut` and the seconds it lasts, `stop`, `hold`.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import signal
@@ -15,24 +13,23 @@ import socket
 import subprocess
 from itertools import count
 from pathlib import Path
-from typing import Any
 
 from rke2_acceptance.applylog import ledger
 from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.applylog.record import Kind, Line
+from rke2_acceptance.applylog.record import Kind
 from rke2_acceptance.asking.milestones import LOOKED_AFTER
 
 _write = Ledger.append
 _steps = count(1)
 
 
-def pytest_configure() -> None:
+def pytest_configure():
     """Look at every line that is written."""
     if "KILL_GATE" in os.environ:
-        Ledger.append = _append  # type: ignore[method-assign]
+        Ledger.append = _append
 
 
-def _append(self: Ledger, kind: Kind, /, **fields: Any) -> Line:
+def _append(self, kind, /, **fields):
     line = _write(self, kind, **fields)
     wanted, at = os.environ["KILL_GATE"], os.environ["KILL_AT"]
     told = kind in {Kind.STEP, Kind.LATCH} and fields.get("gate") == wanted
@@ -43,7 +40,7 @@ def _append(self: Ledger, kind: Kind, /, **fields: Any) -> Line:
     return line
 
 
-def _strike(step: str) -> None:
+def _strike(step):
     Path(os.environ["KILL_NOTE"]).write_text(step)
     means = os.environ["KILL_WITH"]
     if means.startswith("SIG"):
@@ -58,11 +55,11 @@ def _strike(step: str) -> None:
         _order(means)
 
 
-def _no_room(*_: object) -> None:
+def _no_room(*_):
     raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
 
-def _order(means: str) -> None:
+def _order(means):
     with socket.socket(socket.AF_UNIX) as control:
         control.connect(os.environ["KILL_CONTROL"])
         control.sendall(means.encode())

@@ -1,14 +1,12 @@
 """A lab that outlives the runners: in this process, behind a link that can be cut."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import threading
 import time
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Self, TypeVar
+from typing import TypeVar
 
 from rke2_acceptance.lab import inventory
 from rke2_acceptance.lab.model.host import Link
@@ -20,14 +18,6 @@ from rke2_acceptance.lab.shell.streams import Streams
 from rke2_acceptance.lab.subjects.nodes import taints
 from rke2_acceptance.lab.subjects.preconditions import controller
 from rke2_acceptance.subjects.restore.seal import MARKS
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from pathlib import Path
-
-    from rke2_acceptance.lab.api.objects import Store
-    from rke2_acceptance.lab.model.host import Host
-    from rke2_acceptance.lab.model.world import World
 
 T = TypeVar("T")
 
@@ -84,7 +74,7 @@ class Relay:
         server = await asyncio.start_server(self._carry, "127.0.0.1", 0)
         self.port = server.sockets[0].getsockname()[1]
 
-    def cut(self, seconds: float) -> None:
+    def cut(self, seconds):
         """Drop every connection, and each new one for so long."""
         self.open = False
         for stream in self._streams:
@@ -92,7 +82,7 @@ class Relay:
         if math.isfinite(seconds):
             asyncio.get_running_loop().call_later(seconds, self.mend)
 
-    def mend(self) -> None:
+    def mend(self):
         """Carry again."""
         self.open = True
 
@@ -128,9 +118,7 @@ class Outliving:
         holding: a runner was told to wait, and waits for `go`.
     """
 
-    def __init__(
-        self, folder: Path, *, phase: Phase = Phase.C, nodes: int = 3, **limits: float
-    ) -> None:
+    def __init__(self, folder, *, phase=Phase.C, nodes=3, **limits):
         self.lab = Lab(Settings(folder / "labs", phase=phase, nodes=nodes))
         self.relay = Relay()
         self.control = folder / "control"
@@ -141,12 +129,12 @@ class Outliving:
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, daemon=True)
 
-    def __enter__(self) -> Self:
+    def __enter__(self):
         self._thread.start()
         asyncio.run_coroutine_threadsafe(self._start(), self._loop).result(20)
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, *_):
         asyncio.run_coroutine_threadsafe(self.lab.stop(), self._loop).result(20)
         self._loop.call_soon_threadsafe(self._loop.stop)
         self._thread.join(20)
@@ -176,11 +164,11 @@ class Outliving:
         writer.close()
 
     @property
-    def world(self) -> World:
+    def world(self):
         """As it is now."""
         return self.lab.world
 
-    def inside(self, action: Callable[[], T]) -> T:
+    def inside(self, action):
         """Do something between two events of the world."""
 
         async def act() -> T:
@@ -188,32 +176,32 @@ class Outliving:
 
         return asyncio.run_coroutine_threadsafe(act(), self._loop).result(20)
 
-    def repair(self) -> None:
+    def repair(self):
         """Somebody has brought everything back by hand."""
 
-        def repair() -> None:
+        def repair():
             self.relay.mend()
             self.lab.renew()
             self.world.pace = PACE
 
         self.inside(repair)
 
-    def release(self) -> None:
+    def release(self):
         """Somebody has looked, and released the lock of a dead run."""
         self.inside(lambda: self.world.bastion.files.remove(LOCK))
 
-    def hurry(self) -> None:
+    def hurry(self):
         """Let so much time pass that every timer has fired."""
         self.inside(self.world.timeline.hurry)
 
-    def eventually(self, look: Callable[[], list[str]], within: float = 8.0) -> list[str]:
+    def eventually(self, look, within=8.0):
         """What a look inside still finds when it finds nothing, or when the time is over."""
         end = time.monotonic() + within
         while (found := self.inside(look)) and time.monotonic() < end:
             time.sleep(0.02)
         return found
 
-    def unhealthy(self) -> list[str]:
+    def unhealthy(self):
         """What a drill may not leave; call it inside."""
         world = self.world
         found = [each for host in world.control_planes for each in _of(host)]
@@ -230,7 +218,7 @@ class Outliving:
             found.append(f"etcd votes on {voters}")
         return found
 
-    def stopped(self) -> list[str]:
+    def stopped(self):
         """The control planes whose server does not run."""
         return [
             each.name
@@ -238,24 +226,24 @@ class Outliving:
             if not each.active("rke2-server.service")
         ]
 
-    def type(self, host: str, line: str) -> int:
+    def type(self, host, line):
         """What root types there; its exit status."""
         typed = Shell.login(self.world, self.world.hosts[host], "root").run_line(line, Streams())
         return asyncio.run_coroutine_threadsafe(typed, self._loop).result(20)
 
-    def latched(self) -> tuple[bool, bool]:
+    def latched(self):
         """Whether the bastion and the first control plane have a latch."""
         first = self.world.first_control_plane
         return self.world.bastion.files.has(LATCH), any(
             each.startswith(("reset-", "restored-")) for each in first.files.children(MARKS)
         )
 
-    def locked(self) -> bool:
+    def locked(self):
         """Whether a run has the lock."""
         return self.world.bastion.files.has(LOCK)
 
 
-def _of(host: Host) -> Iterator[str]:
+def _of(host):
     for name in ("keepalived.service", "rke2-server.service"):
         unit = host.units[name]
         if (unit.active, unit.masked, unit.file_state) != ("active", False, "enabled"):
@@ -263,7 +251,7 @@ def _of(host: Host) -> Iterator[str]:
     yield from _left_on(host)
 
 
-def _of_worker(host: Host, store: Store) -> Iterator[str]:
+def _of_worker(host, store):
     # For a while a node is Ready whose machine is away.
     if host.link is not Link.UP or not host.active("rke2-agent.service"):
         yield f"{host.name} is away, or its agent does not run"
@@ -278,7 +266,7 @@ def _of_worker(host: Host, store: Store) -> Iterator[str]:
     yield from _left_on(host)
 
 
-def _left_on(host: Host) -> Iterator[str]:
+def _left_on(host):
     for name in host.units:
         if name.startswith(("rke2-undo-", "rke2-drill-")):
             yield f"{host.name}: {name} is left"

@@ -1,13 +1,7 @@
 """What a plan printed, and whether what was sent afterwards is that plan."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Sequence
 
 _HOST = r"[\w<>-]+"
 _BEGINS = re.compile(r"(?P<name>phase|at the end|[A-Z][\w.-]*)(?:\[\S+\]|:)?  ?\S.*")
@@ -34,18 +28,18 @@ class Block:
     stretch: int = 0
 
     @property
-    def optional(self) -> bool:
+    def optional(self):
         return self.how.startswith("only if")
 
     @property
-    def repeated(self) -> bool:
+    def repeated(self):
         return "repeat until" in self.how
 
-    def only(self, wanted: Callable[[str], bool]) -> Block:
+    def only(self, wanted):
         return replace(self, sent=frozenset(filter(wanted, self.sent)))
 
 
-def blocks(text: str) -> list[Block]:
+def blocks(text):
     """The blocks of a printed plan, in the order in which they are sent.
 
     What the gates of a phase ask at once when it begins is one block, where the phase begins.
@@ -61,7 +55,7 @@ def blocks(text: str) -> list[Block]:
     return [each for each in found if not each.how.startswith(("at once", "already asked"))]
 
 
-def _printed(lines: Iterable[str]) -> Iterator[Block]:
+def _printed(lines):
     of, how, stretch, sent = "", "", 0, set[str]()
     for line in [*lines, ""]:
         match = _SENT.fullmatch(line)
@@ -78,7 +72,7 @@ def _printed(lines: Iterable[str]) -> Iterator[Block]:
             how, stretch = under["how"], stretch + 1
 
 
-def differences(plan: Sequence[Block], sent: Sequence[str]) -> list[str]:
+def differences(plan, sent):
     """Where what was sent leaves the plan; empty if it is the plan but for repeats.
 
     Every block is sent whole, in its order. Of one that is optional any part may be left out. A
@@ -108,18 +102,18 @@ class _Place:
 class _Walk:
     """Every place of the plan where what was sent so far can have led to."""
 
-    def __init__(self, plan: Sequence[Block]) -> None:
+    def __init__(self, plan):
         self._plan = plan
         self._places = self._reached({self._at(0)})
 
     @property
-    def over(self) -> bool:
+    def over(self):
         return any(place.block == len(self._plan) for place in self._places)
 
-    def expected(self) -> set[str]:
+    def expected(self):
         return {each for place in self._places for each in place.left}
 
-    def take(self, sent: str) -> bool:
+    def take(self, sent):
         """Go on by one command; False if it is none of the plan's next ones."""
         found = {
             replace(place, left=place.left - {sent}) for place in self._places if sent in place.left
@@ -128,7 +122,7 @@ class _Walk:
             self._places = self._reached(found)
         return bool(found)
 
-    def _reached(self, found: set[_Place]) -> set[_Place]:
+    def _reached(self, found):
         reached, queue = set(found), list(found)
         while queue:
             for further in self._after(queue.pop()):
@@ -137,7 +131,7 @@ class _Walk:
                     queue.append(further)
         return reached
 
-    def _after(self, place: _Place) -> Iterator[_Place]:
+    def _after(self, place):
         if place.block == len(self._plan):
             return
         block, number = self._plan[place.block], place.block + 1
@@ -155,9 +149,9 @@ class _Walk:
             if last:
                 yield self._at(self._first_of(block))
 
-    def _first_of(self, block: Block) -> int:
+    def _first_of(self, block):
         return next(n for n, each in enumerate(self._plan) if each.stretch == block.stretch)
 
-    def _at(self, block: int, *, cut: bool = False) -> _Place:
+    def _at(self, block, *, cut=False):
         there = block < len(self._plan)
         return _Place(block, self._plan[block].sent if there else frozenset(), cut)

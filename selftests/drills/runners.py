@@ -1,13 +1,10 @@
 """Runners of drills, in processes of their own, and what they leave in their log."""
 
-from __future__ import annotations
-
 import contextlib
 import io
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from itertools import count
-from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.applylog.counting.log import Log
 from rke2_acceptance.applylog.ledger import Ledger
@@ -17,13 +14,7 @@ from rke2_acceptance.gates import GATES
 from rke2_acceptance.report.command import main as applylog
 from rke2_acceptance.report.console import status_lines
 from selftests.passed import CONTROL_PLANES, RUN, write
-from selftests.session.suite import Ended, begin, log_lines
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
-    from selftests.drills.outliving import Outliving
+from selftests.session.suite import begin, log_lines
 
 
 @dataclass(frozen=True)
@@ -38,26 +29,26 @@ class Kill:
 class Runners:
     """Makes runners against one lab, with one reports folder."""
 
-    def __init__(self, lab: Outliving, folder: Path) -> None:
+    def __init__(self, lab, folder):
         self.lab = lab
         self.folder = folder
         self._numbers = count(1)
         self.reports = folder
         self.begin_log()
 
-    def begin_log(self) -> None:
+    def begin_log(self):
         """A new log, in which everything but what each run must prove itself has passed."""
         self.reports = self.folder / f"reports-{next(self._numbers)}"
         workers = [machine.name for machine in self.lab.world.layout.workers]
         nodes = {"control-plane": CONTROL_PLANES, "worker": workers}
         write(Ledger.open(self.reports, "lab", run=RUN), GATES, nodes)
 
-    def run(self, *arguments: str, kill: Kill | None = None) -> Ended:
+    def run(self, *arguments, kill=None):
         """`pytest …` as its own process; the step at which it was killed is in `struck`."""
         self.begin(*arguments, kill=kill)
         return self.end()
 
-    def begin(self, *arguments: str, kill: Kill | None = None) -> None:
+    def begin(self, *arguments, kill=None):
         """Start one; `end` waits for it."""
         number = next(self._numbers)
         self._note = self.folder / f"note-{number}"
@@ -78,50 +69,50 @@ class Runners:
             **environment,
         )
 
-    def end(self) -> Ended:
+    def end(self):
         """Wait for the one that was begun."""
         return self._end()
 
     @property
-    def struck(self) -> str | None:
+    def struck(self):
         """The step at which the last one was killed; None if it had not so many."""
         return self._note.read_text() if self._note.exists() else None
 
     @property
-    def lines(self) -> list[dict[str, Any]]:
+    def lines(self):
         """The log."""
         return log_lines(self.reports)
 
     @property
-    def last_run(self) -> str:
+    def last_run(self):
         """The run that wrote the last line."""
         return str(self.lines[-1]["run"])
 
-    def last_lines(self, kind: str, **fields: object) -> Iterator[dict[str, Any]]:
+    def last_lines(self, kind, **fields):
         """The last run's lines of a kind, with these fields."""
         lines = self.lines
         wanted = {"run": lines[-1]["run"], "kind": kind, **fields}
         return (line for line in lines if wanted.items() <= line.items())
 
-    def steps(self, gate: str) -> list[dict[str, Any]]:
+    def steps(self, gate):
         """The last run's step lines of that gate's drill."""
         lines = self.last_lines("step", gate=gate)
         return [line for line in lines if line["step"] != LOOKED_AFTER]
 
-    def titles(self, gate: str) -> list[str]:
+    def titles(self, gate):
         """Their steps and states."""
         return [f"{line['step']}: {line['state']}" for line in self.steps(gate)]
 
-    def timeline(self, gate: str) -> list[str]:
+    def timeline(self, gate):
         """What they say to a person."""
         return [f"{line['mark']} {line['said']}" for line in self.steps(gate) if "said" in line]
 
     @property
-    def undone(self) -> str:
+    def undone(self):
         """What the last run's recovery says is true again."""
         return next(self.last_lines("step", step="recovery", state="done"))["undone"]
 
-    def told_of(self, run: str) -> dict[str, Any]:
+    def told_of(self, run):
         """What the last run told of an unfinished drill of that run, before it did anything."""
         mine = [each for each in self.lines if each["run"] == self.last_run]
         told = next(
@@ -135,22 +126,22 @@ class Runners:
         return told
 
     @property
-    def undos(self) -> list[str]:
+    def undos(self):
         """What the log says is not known to be brought back."""
         return [f"{each.key} {each.verdict}" for each in Log.of(read(self.reports / "lab")).undos]
 
-    def owed(self, gate: str) -> list[str]:
+    def owed(self, gate):
         """The same, as the last run's steps have it, which was killed."""
         titles = self.titles(gate)
         sent = [each for each in titles if each.endswith(": sending")]
         changed = len(sent) > 1 and "recovery: done" not in titles
         return [f"{gate}.undo UNKNOWN"] if changed else []
 
-    def status(self) -> list[str]:
+    def status(self):
         """The lines of `applylog status`."""
         return list(status_lines(Log.of(read(self.reports / "lab")), datetime.now(UTC)))
 
-    def verify(self) -> None:
+    def verify(self):
         """The log holds."""
         said = io.StringIO()
         with contextlib.redirect_stdout(said), contextlib.redirect_stderr(said):

@@ -1,7 +1,5 @@
 """The Kubernetes API on paper: credentials come first, and answers let a drill go on."""
 
-from __future__ import annotations
-
 from rke2_acceptance.asking.requests import (
     ApiGet,
     Executed,
@@ -24,11 +22,11 @@ GONE = KubeChange("DELETE", "/api/v1/namespaces/x", 5)
 RUN = KubeExec("kube-system", "etcd-rke-cp01", "etcd", ("etcdctl",), 5)
 
 
-def entries(asker: PaperAsker) -> list[Asked]:
+def entries(asker):
     return [entry for entry in asker.taken() if isinstance(entry, Asked)]
 
 
-def test_the_kubeconfig_is_read_once_and_before_what_needs_it() -> None:
+def test_the_kubeconfig_is_read_once_and_before_what_needs_it():
     asker = PaperAsker(CLUSTER)
     asker.ask([HostCommand("rke-cp01", "true", 1)])
     asker.ask([NODES, RUN])
@@ -41,7 +39,7 @@ def test_the_kubeconfig_is_read_once_and_before_what_needs_it() -> None:
     assert READING not in fourth.requests
 
 
-def test_who_asks_for_the_kubeconfig_has_it_for_what_follows() -> None:
+def test_who_asks_for_the_kubeconfig_has_it_for_what_follows():
     assert READING is not None
     asker = PaperAsker(CLUSTER)
     asker.ask([NODES, READING])
@@ -52,7 +50,7 @@ def test_who_asks_for_the_kubeconfig_has_it_for_what_follows() -> None:
     assert second.requests == (RUN,)
 
 
-def test_changes_are_marked_and_answered_as_if_they_had_succeeded() -> None:
+def test_changes_are_marked_and_answered_as_if_they_had_succeeded():
     asker = PaperAsker(CLUSTER)
     answers = asker.ask([NODES, MADE, GONE, RUN])
     assert isinstance(answers[NODES], Silence)
@@ -62,7 +60,7 @@ def test_changes_are_marked_and_answered_as_if_they_had_succeeded() -> None:
     assert entries(asker)[0].change == "change objects of the API"
 
 
-def test_what_was_announced_is_the_changes_title() -> None:
+def test_what_was_announced_is_the_changes_title():
     asker = PaperAsker(CLUSTER)
     asker.announce("make a namespace", "POST /api/v1/namespaces")
     asker.ask([MADE])

@@ -1,7 +1,5 @@
 """The units of a drill, as systemd tells them."""
 
-from __future__ import annotations
-
 import pytest
 
 from rke2_acceptance.asking.answers import Misread
@@ -32,12 +30,12 @@ SHOW_UNDO = f"systemctl show -p Id,LoadState,ActiveState,SubState {UNDO}.timer {
 LEFTOVERS = "systemctl list-units --all --plain --no-legend 'rke2-undo-*' 'rke2-drill-*'"
 
 
-def shown(name: str, load: str, active: str, sub: str, **more: str) -> str:
+def shown(name, load, active, sub, **more):
     values = {"Id": name, "LoadState": load, "ActiveState": active, "SubState": sub} | more
     return "".join(f"{key}={value}\n" for key, value in values.items())
 
 
-def test_services() -> None:
+def test_services():
     world = drilled()
     both = unit("keepalived.service") + "\n" + unit("rke2-server.service", ActiveState="failed")
     world.say(HOST, SHOW_SERVICES, Reply(both))
@@ -45,7 +43,7 @@ def test_services() -> None:
     assert (services.keepalived.active, services.server.active) == ("active", "failed")
 
 
-def test_a_masked_server_is_told_apart_from_a_missing_one() -> None:
+def test_a_masked_server_is_told_apart_from_a_missing_one():
     masked = {"LoadState": "masked", "ActiveState": "inactive", "UnitFileState": "masked"}
     services = parse_services(
         unit("keepalived.service") + "\n" + unit("rke2-server.service", **masked)
@@ -62,7 +60,7 @@ def test_a_masked_server_is_told_apart_from_a_missing_one() -> None:
         unit("keepalived.service") + unit("rke2-server.service"),
     ],
 )
-def test_other_units_are_refused(text: str) -> None:
+def test_other_units_are_refused(text):
     with pytest.raises(Misread):
         parse_services(text)
 
@@ -82,7 +80,7 @@ def test_other_units_are_refused(text: str) -> None:
         ("not-found inactive dead", "success", "0", Progress.ABSENT),
     ],
 )
-def test_the_course_of_a_step(states: str, result: str, status: str, course: Progress) -> None:
+def test_the_course_of_a_step(states, result, status, course):
     world = drilled()
     text = shown(f"{NAME}.service", *states.split(), Result=result, ExecMainStatus=status)
     world.say(HOST, SHOW_STEP, Reply(text))
@@ -104,7 +102,7 @@ TIMER, SERVICE = f"{UNDO}.timer", f"{UNDO}.service"
         ("loaded inactive dead", "not-found inactive dead", False, False),
     ],
 )
-def test_an_undo(timer: str, service: str, armed: bool, gone: bool) -> None:
+def test_an_undo(timer, service, armed, gone):
     world = drilled()
     text = shown(TIMER, *timer.split()) + "\n" + shown(SERVICE, *service.split())
     world.say(HOST, SHOW_UNDO, Reply(text))
@@ -122,20 +120,20 @@ def test_an_undo(timer: str, service: str, armed: bool, gone: bool) -> None:
         "Failed to connect to bus\n",
     ],
 )
-def test_what_is_no_such_unit_is_refused(text: str) -> None:
+def test_what_is_no_such_unit_is_refused(text):
     with pytest.raises(Misread):
         parse_transients(text, f"{NAME}.service")
 
 
 @pytest.mark.parametrize("name", ["", "a b", "a;reboot", "-x", "a.service", "a\n"])
-def test_a_name_that_is_none_is_never_sent(name: str) -> None:
+def test_a_name_that_is_none_is_never_sent(name):
     world = drilled()
     with pytest.raises(ValueError, match="not a unit's name"):
         DrillUnits(world.cluster, world).step(node(), name)
     assert not world.sent
 
 
-def test_leftovers() -> None:
+def test_leftovers():
     world = drilled()
     listed = (
         f"{UNDO}.timer loaded active waiting /usr/bin/systemctl --no-block start x\n"
@@ -149,22 +147,22 @@ def test_leftovers() -> None:
     ]
 
 
-def test_no_leftovers_is_an_answer() -> None:
+def test_no_leftovers_is_an_answer():
     assert parse_leftovers("") == ()
 
 
 @pytest.mark.parametrize("line", ["0 loaded units listed.", "ssh.service loaded active running x"])
-def test_what_is_no_leftover_is_refused(line: str) -> None:
+def test_what_is_no_leftover_is_refused(line):
     with pytest.raises(Misread):
         parse_leftovers(line)
 
 
-def test_a_silent_node_is_undecided() -> None:
+def test_a_silent_node_is_undecided():
     world = drilled()
     world.say(HOST, SHOW_STEP, Reply(silent="rke-cp02: no answer"))
     with pytest.raises(Undecided, match="rke-cp02: no answer"):
         DrillUnits(world.cluster, world).step(node(), NAME)
 
 
-def test_a_unit_without_a_known_status_is_judged_by_its_state() -> None:
+def test_a_unit_without_a_known_status_is_judged_by_its_state():
     assert Transient("a.service", "loaded", "active", "exited").course is Progress.DONE

@@ -1,26 +1,18 @@
 """Runners of drills that restore their node, ended at any step: nothing stays broken."""
 
-from __future__ import annotations
-
 from itertools import count
-from typing import TYPE_CHECKING
 
 import pytest
 
 from selftests.drills.killed import drill, kinds, lab_and_runners
 from selftests.drills.runners import Kill
 
-if TYPE_CHECKING:
-    from pathlib import Path
-
 pytestmark = pytest.mark.thorough
 
 
 @pytest.mark.parametrize("first", [1, 2])
 @pytest.mark.parametrize("gate", ["C.5", "C.6", "F6-2", "F6-2R"])
-def test_after_sigkill_the_node_restores_itself_and_the_next_run_tells(
-    tmp_path: Path, gate: str, first: int
-) -> None:
+def test_after_sigkill_the_node_restores_itself_and_the_next_run_tells(tmp_path, gate, first):
     with lab_and_runners(tmp_path) as (lab, runners):
         killed = ""
         for at in count(first, 2):
@@ -45,7 +37,7 @@ def test_after_sigkill_the_node_restores_itself_and_the_next_run_tells(
         assert lab.eventually(lab.unhealthy) == []
 
 
-def test_a_snapshot_may_be_killed_at_any_step(tmp_path: Path) -> None:
+def test_a_snapshot_may_be_killed_at_any_step(tmp_path):
     with lab_and_runners(tmp_path) as (lab, runners):
         for at in count(1):
             ended = drill(runners, Kill("P2", at))
@@ -61,7 +53,7 @@ def test_a_snapshot_may_be_killed_at_any_step(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("gate", ["C.5", "C.6"])
-def test_after_a_signal_all_is_undone_at_once(tmp_path: Path, gate: str) -> None:
+def test_after_a_signal_all_is_undone_at_once(tmp_path, gate):
     with lab_and_runners(tmp_path) as (lab, runners):
         own = kinds(runners, gate)
         # C.6 differs from C.5 in what it stops and starts.
@@ -86,7 +78,7 @@ def test_after_a_signal_all_is_undone_at_once(tmp_path: Path, gate: str) -> None
 
 
 @pytest.mark.parametrize("gate", ["C.5", "C.6"])
-def test_after_a_short_cut_the_undo_takes_a_new_connection(tmp_path: Path, gate: str) -> None:
+def test_after_a_short_cut_the_undo_takes_a_new_connection(tmp_path, gate):
     with lab_and_runners(tmp_path) as (lab, runners):
         own = kinds(runners, gate)
         for kind, at in own.items():
@@ -101,7 +93,7 @@ def test_after_a_short_cut_the_undo_takes_a_new_connection(tmp_path: Path, gate:
             runners.verify()
 
 
-def test_after_a_long_cut_the_timer_restores_the_node(tmp_path: Path) -> None:
+def test_after_a_long_cut_the_timer_restores_the_node(tmp_path):
     with lab_and_runners(tmp_path, undo_failover=3.0) as (lab, runners):
         own = kinds(runners, "C.5")
         for kind in ("arm the undo: done", "stop keepalived: done", "start keepalived: sending"):

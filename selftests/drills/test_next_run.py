@@ -1,17 +1,11 @@
 """What a drill leaves, and what the next run makes of it; what else can end or forbid a drill."""
 
-from __future__ import annotations
-
 import xml.etree.ElementTree as ET
-from typing import TYPE_CHECKING
 
 import pytest
 
 from selftests.drills.killed import drill, kinds, lab_and_runners
 from selftests.drills.runners import Kill, Runners
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 pytestmark = pytest.mark.thorough
 
@@ -20,7 +14,7 @@ STOPPED = 8
 """The step line of C.5 that says that keepalived is stopped."""
 
 
-def test_the_lock_of_a_dead_run_is_never_taken_silently(tmp_path: Path) -> None:
+def test_the_lock_of_a_dead_run_is_never_taken_silently(tmp_path):
     with lab_and_runners(tmp_path) as (lab, runners):
         drill(runners, Kill("C.5", STOPPED))
         assert runners.struck == "stop keepalived: done"
@@ -61,7 +55,7 @@ def test_the_lock_of_a_dead_run_is_never_taken_silently(tmp_path: Path) -> None:
         runners.verify()
 
 
-def test_a_stop_file_ends_the_run_before_its_next_change(tmp_path: Path) -> None:
+def test_a_stop_file_ends_the_run_before_its_next_change(tmp_path):
     with lab_and_runners(tmp_path) as (lab, runners):
         kill = Kill("C.5", STOPPED - 2, "stop")
         ended = runners.run("--gate=C.5,C.6", "--authorize=ada", kill=kill)
@@ -79,11 +73,9 @@ def test_a_stop_file_ends_the_run_before_its_next_change(tmp_path: Path) -> None
         assert "a colleague stopped the drills" in again.text
 
 
-def test_of_two_runs_at_once_the_second_is_refused(tmp_path: Path) -> None:
+def test_of_two_runs_at_once_the_second_is_refused(tmp_path):
     (tmp_path / "elsewhere").mkdir()
-    with (
-        lab_and_runners(tmp_path) as (lab, runners),
-    ):
+    with lab_and_runners(tmp_path) as (lab, runners):
         others = Runners(lab, tmp_path / "elsewhere")
         runners.begin(*C5, kill=Kill("C.5", STOPPED, "hold"))
         assert lab.holding.wait(20)
@@ -98,7 +90,7 @@ def test_of_two_runs_at_once_the_second_is_refused(tmp_path: Path) -> None:
         assert others.titles("C.6") == ["take the lock: sending"]
 
 
-def test_a_defect_of_ours_is_undone(tmp_path: Path) -> None:
+def test_a_defect_of_ours_is_undone(tmp_path):
     with lab_and_runners(tmp_path) as (lab, runners):
         ended = drill(runners, Kill("C.5", STOPPED, "raise"))
         assert ended.status == 1
@@ -117,7 +109,7 @@ def test_a_defect_of_ours_is_undone(tmp_path: Path) -> None:
         assert lab.eventually(lab.unhealthy) == []
 
 
-def test_a_full_disk_does_not_stop_an_undo(tmp_path: Path) -> None:
+def test_a_full_disk_does_not_stop_an_undo(tmp_path):
     with lab_and_runners(tmp_path) as (lab, runners):
         ended = drill(runners, Kill("C.5", STOPPED, "full"))
         assert ended.status == 3, ended.text
@@ -126,7 +118,7 @@ def test_a_full_disk_does_not_stop_an_undo(tmp_path: Path) -> None:
         runners.verify()
 
 
-def test_a_failed_undo_is_a_red_row_of_its_own_and_latches(tmp_path: Path) -> None:
+def test_a_failed_undo_is_a_red_row_of_its_own_and_latches(tmp_path):
     junit = tmp_path / "junit.xml"
     with lab_and_runners(tmp_path, peer_rejoin=1.0) as (lab, runners):
         lab.inside(lambda: lab.world.trouble.start_fails.add("rke-cp02"))
@@ -157,7 +149,7 @@ def test_a_failed_undo_is_a_red_row_of_its_own_and_latches(tmp_path: Path) -> No
         assert lab.inside(lab.latched) == (False, False)
 
 
-def test_what_was_proved_too_long_ago_is_proved_again_before_a_stop(tmp_path: Path) -> None:
+def test_what_was_proved_too_long_ago_is_proved_again_before_a_stop(tmp_path):
     p1, p3 = "quorum and API (P1)", "both copies of the snapshot (P3)"
     with lab_and_runners(tmp_path, p1_max_age=0.001, p3_max_age=0.001) as (_, runners):
         # The restore proves both copies in any case.

@@ -1,9 +1,5 @@
 """How a plan is made: the asker that only writes down, the context that goes on, what stands in."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -23,16 +19,12 @@ from rke2_acceptance.subjects.workers.drain_drill import WorkerDrain
 from rke2_acceptance.subjects.workers.reboot_drill import WorkerReboot
 from selftests.subjects.world import wetopi
 
-if TYPE_CHECKING:
-    from rke2_acceptance.asking.findings import Findings
-    from rke2_acceptance.subjects.workers.worker_drill import WorkerDrill
-
 CLUSTER = wetopi()
 CP02 = CLUSTER.node("rke-cp02")
 ONE, TWO = (HostCommand("rke-cp01", name, 1.0) for name in ("one", "two"))
 
 
-def sent(asker: PaperAsker) -> list[str]:
+def sent(asker):
     return [
         each.command
         for entry in asker.taken()
@@ -42,12 +34,12 @@ def sent(asker: PaperAsker) -> list[str]:
     ]
 
 
-def paper() -> tuple[Paper, PaperAsker]:
+def paper():
     asker = PaperAsker(CLUSTER)
     return Paper(CLUSTER, asker, "C.6"), asker
 
 
-def changes(drill: type[WorkerDrill], gate: str) -> list[tuple[str | None, str | None]]:
+def changes(drill, gate):
     """Title and host of each change that a drill on a worker certainly makes, in order."""
     asker = PaperAsker(CLUSTER)
     run_drill(
@@ -55,10 +47,10 @@ def changes(drill: type[WorkerDrill], gate: str) -> list[tuple[str | None, str |
         PaperWatch(CLUSTER, asker),
     )
     asked = [each for each in asker.taken() if isinstance(each, Asked) and not each.only_if]
-    return [(each.change, each.requests[0].host) for each in asked if each.change]  # type: ignore[union-attr]
+    return [(each.change, each.requests[0].host) for each in asked if each.change]
 
 
-def test_the_drills_on_workers_are_planned_whole() -> None:
+def test_the_drills_on_workers_are_planned_whole():
     assert changes(WorkerDrain, "W-1")[1:] == [
         ("arm the undo", "rke-cp01"),
         ("start the drain", "rke-cp01"),
@@ -68,7 +60,7 @@ def test_the_drills_on_workers_are_planned_whole() -> None:
     assert changes(WorkerReboot, "W-2")[1:] == [("reboot", "rke-platform02")]
 
 
-def test_what_is_known_is_not_asked_again_until_it_is_forgotten() -> None:
+def test_what_is_known_is_not_asked_again_until_it_is_forgotten():
     asker = PaperAsker(CLUSTER)
     asker.ask([ONE])
     asker.ask([ONE, TWO])
@@ -78,18 +70,18 @@ def test_what_is_known_is_not_asked_again_until_it_is_forgotten() -> None:
     assert sent(asker) == ["one", "two", "one", "two"]
 
 
-def test_the_administrator_s_certificate_is_read_once() -> None:
+def test_the_administrator_s_certificate_is_read_once():
     asker = PaperAsker(CLUSTER)
     for path in ("/readyz", "/livez"):
         asker.ask([ApiGet("10.72.0.20", path, 1.0)])
     assert sent(asker) == ["sudo -n cat /etc/rancher/rke2/rke2.yaml"]
 
 
-def test_observations_are_blank_and_looks_go_on() -> None:
+def test_observations_are_blank_and_looks_go_on():
     context, asker = paper()
     machines = Machines(CLUSTER, asker)
 
-    def look() -> Findings:
+    def look():
         first, second = machines.named(CP02), machines.remains(CP02)
         assert isinstance(first, NotAsked)
         return (str(len(second.processes) / 0),)
@@ -99,7 +91,7 @@ def test_observations_are_blank_and_looks_go_on() -> None:
     assert sent(asker)[-1] == "pgrep -a etcd"
 
 
-def test_what_may_be_asked_next_is_conditional() -> None:
+def test_what_may_be_asked_next_is_conditional():
     _, asker = paper()
     Rke2(CLUSTER, asker).configuration()
     sure, maybe = (entry for entry in asker.taken() if isinstance(entry, Asked))
@@ -107,19 +99,19 @@ def test_what_may_be_asked_next_is_conditional() -> None:
     assert maybe.only_if == "earlier answers call for it"
 
 
-def test_a_value_stands_for_what_would_be_learnt() -> None:
+def test_a_value_stands_for_what_would_be_learnt():
     context, _ = paper()
 
-    def ask() -> str:
+    def ask():
         raise Undecided("nothing answers")
 
     assert context.learn(ask, "stand-in") == "stand-in"
 
 
-def test_an_undo_is_planned_beside_what_it_undoes() -> None:
+def test_an_undo_is_planned_beside_what_it_undoes():
     context, asker = paper()
 
-    def undo(_failure: BaseException | None) -> None:
+    def undo(_failure):
         context.change(starting(CP02, CLUSTER), recovering=True)
 
     with context.undone_by(undo, "it fails"):
@@ -137,10 +129,10 @@ def test_an_undo_is_planned_beside_what_it_undoes() -> None:
     assert units == ["1", "2", "3", "3"]
 
 
-def test_a_wait_is_one_look_that_is_repeated() -> None:
+def test_a_wait_is_one_look_that_is_repeated():
     context, asker = paper()
 
-    def look() -> Findings:
+    def look():
         asker.ask([ONE])
         return ("never",)
 
@@ -151,30 +143,30 @@ def test_a_wait_is_one_look_that_is_repeated() -> None:
     assert (entry.repeat.until, entry.repeat.within) == ("it holds", 10.0)
 
 
-def test_a_named_target_is_itself_and_another_a_placeholder() -> None:
+def test_a_named_target_is_itself_and_another_a_placeholder():
     context, _ = paper()
     assert ControlPlaneOutage(context, "rke-cp02").ready() == CP02
     assert ControlPlaneOutage(context).ready().name == word("target")
 
 
-def test_placeholders_are_shown_for_names_and_addresses() -> None:
+def test_placeholders_are_shown_for_names_and_addresses():
     node = stand_in("vip-owner")
     said = f"{node.name} {node.address}:2379 {word('run')}-1 @999999999999"
     assert shown(said) == "<vip-owner> <vip-owner>:2379 <run>-1 @<epoch>"
 
 
 @given(st.text())
-def test_other_text_is_shown_as_it_is(text: str) -> None:
+def test_other_text_is_shown_as_it_is(text):
     if "xx-" not in text and "203.0.113." not in text and "9" * 12 not in text:
         assert shown(text) == text
 
 
-def test_a_node_nobody_knows_has_no_stand_in() -> None:
+def test_a_node_nobody_knows_has_no_stand_in():
     with pytest.raises(KeyError):
         stand_in("anybody")
 
 
-def test_what_the_api_may_feel_is_remarked() -> None:
+def test_what_the_api_may_feel_is_remarked():
     context, asker = paper()
     context.log("begin", state="ready", expected=["one gap"])
     assert asker.taken() == [Remark("one gap", outage=True)]

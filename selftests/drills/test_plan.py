@@ -1,10 +1,7 @@
 """A plan is what is run: compared with what the embedded lab was really sent."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
 
 import pytest
 
@@ -14,16 +11,13 @@ from selftests.passed import pass_all_before
 from selftests.session.suite import log_lines, suite, verdicts
 from selftests.subjects.world import wetopi
 
-if TYPE_CHECKING:
-    from pathlib import Path
-
 ALL = "gate_b or gate_c or destructive"
 
 
 class Told:
     """What the placeholders of a plan stood for, by the log of the run."""
 
-    def __init__(self, log: list[dict[str, Any]]) -> None:
+    def __init__(self, log):
         steps = [line for line in log if line["kind"] == "step"]
         begun = {line["gate"]: line["host"] for line in steps if line["step"] == "begin"}
         (p2,) = (line for line in log if line["kind"] == "gate" and line["gate"] == "P2")
@@ -35,16 +29,16 @@ class Told:
             "<snapshot>": p2["facts"]["snapshot"]["name"],
         }
 
-    def fill(self, block: Block) -> Block:
+    def fill(self, block):
         return replace(block, sent=frozenset(map(self._filled, block.sent)))
 
-    def _filled(self, text: str) -> str:
+    def _filled(self, text):
         for word, value in self._words.items():
             text = text.replace(word, value)
         return text.replace("<epoch>", str(self._clocks.get(text.partition(" ")[0]))).lower()
 
 
-def commands(reports: Path) -> list[str]:
+def commands(reports):
     """What the lab's hosts were sent, in the order in which it ended."""
     (log,) = (reports / ".lab" / "runs").glob("*/commands.jsonl")
     lines = [json.loads(line) for line in log.read_text("utf-8").splitlines()]
@@ -53,11 +47,11 @@ def commands(reports: Path) -> list[str]:
     return [each.lower() for each in sent if "$ GET " not in each]
 
 
-def is_command(sent: str) -> bool:
+def is_command(sent):
     return " $ " in sent
 
 
-def connections(log: list[dict[str, Any]], gate: str) -> set[str]:
+def connections(log, gate):
     """What a gate's evidence holds of what no host's shell is sent: TCP and HTTP."""
     (line,) = (each for each in log if each["kind"] == "gate" and each["gate"] == gate)
     names = {str(node.address): node.name for node in wetopi().nodes}
@@ -73,7 +67,7 @@ def connections(log: list[dict[str, Any]], gate: str) -> set[str]:
 
 
 @pytest.mark.thorough
-def test_what_is_sent_is_what_was_planned(tmp_path: Path) -> None:
+def test_what_is_sent_is_what_was_planned(tmp_path):
     planned = suite("--plan", "--lab", f"--reports={tmp_path / 'plan'}", "-m", ALL)
     assert planned.status == 0, planned.text
     assert "depends on the answers" not in planned.text
@@ -119,7 +113,7 @@ WAIT = [
 ]
 
 
-def test_no_peer_gives_up_its_database_before_the_copy_is_proved_again(tmp_path: Path) -> None:
+def test_no_peer_gives_up_its_database_before_the_copy_is_proved_again(tmp_path):
     """The snapshots lie in the folder that is moved, so the copy off that node must be whole now.
 
     Nothing of a database is ever removed by the drill itself.
@@ -139,17 +133,17 @@ def test_no_peer_gives_up_its_database_before_the_copy_is_proved_again(tmp_path:
 @pytest.mark.parametrize(
     "sent", ["ABCDA", "BACDA", "ABCDBA", "ABCDCDA", "ABCCDA", "ABCDCCDBA"], ids=str
 )
-def test_repeats_and_conditions_are_no_differences(sent: str) -> None:
+def test_repeats_and_conditions_are_no_differences(sent):
     assert differences(PLAN, [f"host $ {each.lower()}" for each in sent]) == []
 
 
 @pytest.mark.parametrize("sent", ["AD", "ABCD", "ACBCBD", "ABCBCCBD"], ids=str)
-def test_a_wait_that_may_not_be_needed_is_repeated_as_often_as_it_takes(sent: str) -> None:
+def test_a_wait_that_may_not_be_needed_is_repeated_as_often_as_it_takes(sent):
     assert differences(WAIT, [f"host $ {each.lower()}" for each in sent]) == []
 
 
 @pytest.mark.parametrize(
     "sent", ["ABCD", "ACDA", "ABDA", "ABCA", "ABDCA", "ABCDAA", "ABCDBBA", "CABDA"], ids=str
 )
-def test_what_is_missing_or_out_of_order_is_a_difference(sent: str) -> None:
+def test_what_is_missing_or_out_of_order_is_a_difference(sent):
     assert differences(PLAN, [f"host $ {each.lower()}" for each in sent])

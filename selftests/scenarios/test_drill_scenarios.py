@@ -1,18 +1,10 @@
 """Drills and the restore end as each scenario says, and leave what it leaves."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 
 from rke2_acceptance.lab.scenario import load
 from selftests.scenarios.comparing import cases, compare, expected
 from selftests.scenarios.replay import SCENARIOS, replay
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
 
 DRILLS = sorted((SCENARIOS / "drills").glob("*.yaml"))
 RESTORES = sorted((SCENARIOS / "restore").glob("*.yaml"))
@@ -23,14 +15,14 @@ SNAPSHOT = "F6-1,P1,P2,P3,P4"
 
 
 @pytest.mark.parametrize("path", cases(DRILLS))
-def test_drill(path: Path, reports_after_drills: Path) -> None:
+def test_drill(path, reports_after_drills):
     listed = [gate for gate in load(path).expect if not gate.endswith(".undo")]
     gates = GATES.get(path.stem) or ",".join(listed)
     check(path, reports_after_drills, gates)
 
 
 @pytest.mark.parametrize("path", cases(RESTORES))
-def test_restore(path: Path, reports_after_drills: Path) -> None:
+def test_restore(path, reports_after_drills):
     gates = SNAPSHOT
     if not path.stem.startswith("snapshot-"):
         gates += ",F6-3"
@@ -39,7 +31,7 @@ def test_restore(path: Path, reports_after_drills: Path) -> None:
     check(path, reports_after_drills, gates)
 
 
-def check(path: Path, reports: Path, gates: str) -> None:
+def check(path, reports, gates):
     scenario = load(path)
     options = ["--authorize=Ana", *OPTIONS.get(path.stem, [])]
     # Its own faults come after the general ones, and count for more.

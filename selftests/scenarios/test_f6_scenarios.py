@@ -1,9 +1,6 @@
 """Single gates of F6, and statements nobody made: each as its scenario says."""
 
-from __future__ import annotations
-
 import shutil
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -14,14 +11,11 @@ from selftests.scenarios.comparing import cases, compare, expected
 from selftests.scenarios.conftest import SHORT
 from selftests.scenarios.replay import SCENARIOS, replay
 
-if TYPE_CHECKING:
-    from pathlib import Path
-
 FILES = sorted((SCENARIOS / "f6").glob("*.yaml"))
 
 
 @pytest.fixture(scope="module")
-def passed(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def passed(tmp_path_factory):
     """Reports in which everything before E was passed, once."""
     reports = tmp_path_factory.mktemp("f6")
     pass_all_before(reports, Phase.E)
@@ -30,7 +24,7 @@ def passed(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.mark.parametrize("path", cases(FILES))
-def test_scenario(path: Path, passed: Path, tmp_path: Path) -> None:
+def test_scenario(path, passed, tmp_path):
     scenario = load(path)
     gates = [gate for gate in scenario.expect if not gate.endswith(".undo")]
     reports = shutil.copytree(passed, tmp_path / "reports")

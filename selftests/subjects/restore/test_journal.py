@@ -1,10 +1,7 @@
 """F6-3.journal: what is damage, what has ceased, and what nobody can know yet."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
 
 import pytest
 from hypothesis import given
@@ -20,10 +17,6 @@ from selftests.subjects.drilling import drilled, node
 from selftests.subjects.texts import unit
 from selftests.subjects.world import Reply, wetopi
 
-if TYPE_CHECKING:
-    from rke2_acceptance.asking.findings import Findings
-    from rke2_acceptance.subjects.nodes.journal import Journal
-
 HOST = "rke-cp02"
 START = 1796044800
 NOW = START + 600.5
@@ -32,7 +25,7 @@ CLOCK = "date -u +%s.%N"
 LIMITS = Limits()
 
 
-def entry(message: Any, at: float = 10, **changes: Any) -> str:
+def entry(message, at=10, **changes):
     row = {
         "MESSAGE": message,
         "__REALTIME_TIMESTAMP": str(int((START + at) * 1e6)),
@@ -43,7 +36,7 @@ def entry(message: Any, at: float = 10, **changes: Any) -> str:
     return json.dumps({key: value for key, value in (row | changes).items() if value is not None})
 
 
-def logged(level: str, message: str) -> str:
+def logged(level, message):
     return f'time="2026-11-30T13:22:42Z" level={level} msg={json.dumps(message)}'
 
 
@@ -51,9 +44,7 @@ STARTED = entry(logged("info", "Starting rke2 v1.36.3+rke2r1"))
 ETCD = '2026-11-30T13:24:00.123456789Z stderr F {"level":"info","msg":"ready"}\n'
 
 
-def read(
-    *entries: str, etcd: Reply | None = None, restarts: int = 0, journal: Reply | None = None
-) -> Journal:
+def read(*entries, etcd=None, restarts=0, journal=None):
     world = drilled()
     server = unit("rke2-server.service", NRestarts=str(restarts))
     world.say(HOST, SHOW_SERVICES, Reply(unit("keepalived.service") + "\n" + server))
@@ -63,7 +54,7 @@ def read(
     return Journals(world.cluster, world).of(node(), START)
 
 
-def judged(*entries: str, etcd: str = "", restarts: int = 0) -> Findings:
+def judged(*entries, etcd="", restarts=0):
     journal = read(STARTED, *entries, etcd=Reply(ETCD + etcd), restarts=restarts)
     return clean(journal, LIMITS, 0)
 
@@ -80,7 +71,7 @@ def judged(*entries: str, etcd: str = "", restarts: int = 0) -> Findings:
         "goroutine 1 [running]:",
     ],
 )
-def test_what_is_no_error(line: str) -> None:
+def test_what_is_no_error(line):
     assert judged(entry(line, at=599)) == ()
 
 
@@ -95,14 +86,14 @@ CEASED = [
 
 
 @pytest.mark.parametrize("line", CEASED)
-def test_an_error_that_ceased_is_clean(line: str) -> None:
+def test_an_error_that_ceased_is_clean(line):
     assert judged(*(entry(line, at) for at in (20, 30, 40))) == ()
     assert judged(etcd=ETCD.replace('{"level":"info","msg":"ready"}', line)) == ()
 
 
 @pytest.mark.parametrize("line", CEASED)
 @pytest.mark.parametrize("times", [1, 3])
-def test_an_error_that_may_recur_is_undecided_and_counted(line: str, times: int) -> None:
+def test_an_error_that_may_recur_is_undecided_and_counted(line, times):
     with pytest.raises(Undecided) as raised:
         judged(*(entry(line, 590 + n) for n in range(times)))
     text = str(raised.value)
@@ -111,7 +102,7 @@ def test_an_error_that_may_recur_is_undecided_and_counted(line: str, times: int)
     assert "s before the journal was read" in text
 
 
-def test_errors_that_differ_only_in_numbers_are_one_kind() -> None:
+def test_errors_that_differ_only_in_numbers_are_one_kind():
     lines = [entry(logged("error", f"error ID {n}: 10.72.0.{n}:{n}"), 599) for n in range(100, 105)]
     with pytest.raises(Undecided, match="5 times"):
         judged(*lines)
@@ -141,7 +132,7 @@ def test_errors_that_differ_only_in_numbers_are_one_kind() -> None:
     ],
 )
 @pytest.mark.parametrize("at", [15, 599])
-def test_damage_is_a_failure_whenever_it_was(line: str, says: str, at: float) -> None:
+def test_damage_is_a_failure_whenever_it_was(line, says, at):
     (finding,) = judged(entry(line, at))
     assert finding.startswith("rke-cp02: rke2-server: ")
     assert says in finding
@@ -157,26 +148,26 @@ def test_damage_is_a_failure_whenever_it_was(line: str, says: str, at: float) ->
         '{"level":"fatal","msg":"x"}',
     ],
 )
-def test_damage_in_etcd_s_own_log_is_a_failure(line: str) -> None:
+def test_damage_in_etcd_s_own_log_is_a_failure(line):
     (finding,) = judged(etcd=f"2026-11-30T13:25:00Z stdout F {line}\n")
     assert finding.startswith("rke-cp02: etcd: ")
 
 
-def test_damage_as_bytes_that_are_no_text() -> None:
+def test_damage_as_bytes_that_are_no_text():
     message = list(b"panic: \xff\xfe")
     assert judged(entry(message))
 
 
-def test_what_happened_before_the_window_is_not_judged() -> None:
+def test_what_happened_before_the_window_is_not_judged():
     assert judged(etcd="2026-11-30T13:00:00Z stderr F panic: old\n") == ()
 
 
 @pytest.mark.parametrize(("at", "fails"), [(100, False), (129, False), (131, True)])
-def test_persisting_may_fail_for_two_minutes_after_the_start(at: float, fails: bool) -> None:
+def test_persisting_may_fail_for_two_minutes_after_the_start(at, fails):
     assert bool(judged(entry(logged("warning", "failed to start persisting x"), at))) is fails
 
 
-def test_the_two_minutes_begin_anew_with_each_start() -> None:
+def test_the_two_minutes_begin_anew_with_each_start():
     second = {"_SYSTEMD_INVOCATION_ID": "two"}
     persisting = logged("info", "failed to start persisting x")
     assert judged(entry("start", 400, **second), entry(persisting, 450, **second)) == ()
@@ -184,7 +175,7 @@ def test_the_two_minutes_begin_anew_with_each_start() -> None:
     assert "130 s after its start" in finding
 
 
-def test_a_restart_by_systemd_is_a_failure() -> None:
+def test_a_restart_by_systemd_is_a_failure():
     (finding,) = judged(restarts=2)
     assert "NRestarts is 2, it was 0" in finding
 
@@ -201,7 +192,7 @@ def test_a_restart_by_systemd_is_a_failure() -> None:
         (Reply(f"{STARTED}\n{entry(7).replace(': 7', ': null')}\n"), "too long"),
     ],
 )
-def test_a_journal_that_proves_nothing(journal: Reply, says: str) -> None:
+def test_a_journal_that_proves_nothing(journal, says):
     with pytest.raises(Undecided, match=says):
         clean(read(journal=journal), LIMITS, 0)
 
@@ -216,23 +207,23 @@ def test_a_journal_that_proves_nothing(journal: Reply, says: str) -> None:
         Reply(silent="rke-cp02: no answer"),
     ],
 )
-def test_etcd_s_log_is_needed_too(etcd: Reply) -> None:
+def test_etcd_s_log_is_needed_too(etcd):
     with pytest.raises(Undecided, match="etcd"):
         clean(read(STARTED, etcd=etcd), LIMITS, 0)
 
 
-def test_damage_is_found_although_etcd_s_log_cannot_be_read() -> None:
+def test_damage_is_found_although_etcd_s_log_cannot_be_read():
     assert clean(read(STARTED, entry("panic: x"), etcd=Reply("")), LIMITS, 0)
 
 
-def test_a_log_of_etcd_that_does_not_reach_back_is_undecided() -> None:
+def test_a_log_of_etcd_that_does_not_reach_back_is_undecided():
     reply = Reply(ETCD * (8_000_000 // len(ETCD) + 1))
     journal = read(STARTED, etcd=reply)
     with pytest.raises(Undecided, match="more than 8,000,000 bytes"):
         clean(journal, LIMITS, 0)
 
 
-def test_a_clean_restore_as_it_was_captured() -> None:
+def test_a_clean_restore_as_it_was_captured():
     """The error lines of a clean restore run, ten minutes later; one artefact of that build."""
     table = k3s.text("logs").partition("level tables: clean restore run no. 2")[2]
     lines = [
@@ -251,7 +242,7 @@ def test_a_clean_restore_as_it_was_captured() -> None:
         "panic: tocommit(640) is out of range",
     ],
 )
-def test_captured_damage(piece: str) -> None:
+def test_captured_damage(piece):
     found = [
         line for name in ("reset", "logs") for line in k3s.text(name).splitlines() if piece in line
     ]
@@ -260,7 +251,7 @@ def test_captured_damage(piece: str) -> None:
         assert judged(entry(line)), line
 
 
-def test_the_quiet_time_is_a_limit() -> None:
+def test_the_quiet_time_is_a_limit():
     journal = read(STARTED, entry(logged("error", "x"), 590))
     assert clean(journal, replace(LIMITS, journal_quiet=5.0), 0) == ()
     with pytest.raises(Undecided):
@@ -268,6 +259,6 @@ def test_the_quiet_time_is_a_limit() -> None:
 
 
 @given(st.text(max_size=60))
-def test_hostile_lines_stay_harmless(text: str) -> None:
+def test_hostile_lines_stay_harmless(text):
     findings = judged(entry(logged("error", f"the db {text} is damaged \x1b[2J")))
     assert all(finding.isprintable() for finding in findings)

@@ -1,20 +1,14 @@
 """Whether anybody but the control planes lives on the cluster."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING, Any
 
 import pytest
 
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.restore.workloads_before_restore import Occupied, control_planes_only
-from selftests.subjects.drilling import Drilled, drilled, node
+from selftests.subjects.drilling import drilled, node
 from selftests.subjects.texts import CPS, KUBECTL, items, node_object
 from selftests.subjects.world import Reply
-
-if TYPE_CHECKING:
-    from rke2_acceptance.asking.findings import Findings
 
 HOST = "rke-cp02"
 NODES = f"{KUBECTL} get nodes -o json"
@@ -26,22 +20,22 @@ NO_TYPE = 'error: the server doesn\'t have a resource type "ciliumnodes"\n'
 BUILT_IN = ("default", "kube-node-lease", "kube-public", "kube-system")
 
 
-def thing(kind: str, name: str, namespace: str = "", **more: Any) -> dict[str, Any]:
+def thing(kind, name, namespace="", **more):
     metadata = {"name": name} | ({"namespace": namespace} if namespace else {})
     return {"kind": kind, "metadata": metadata} | more
 
 
-def daemonset(name: str, *folders: str) -> dict[str, Any]:
+def daemonset(name, *folders):
     volumes = [{"name": "v", "hostPath": {"path": folder}} for folder in folders]
     template = {"spec": {"volumes": [*volumes, {"name": "c", "configMap": {}}]}}
     return thing("DaemonSet", name, "kube-system", spec={"template": template})
 
 
-def namespaces(*names: str) -> str:
+def namespaces(*names):
     return items(thing("Namespace", name) for name in names)
 
 
-def world(**replies: Reply) -> Drilled:
+def world(**replies):
     world = drilled()
     for command, reply in {
         NODES: Reply(items(node_object(each) for each in CPS)),
@@ -56,68 +50,63 @@ def world(**replies: Reply) -> Drilled:
     return world
 
 
-def judged(world: Drilled, own: frozenset[str] = frozenset()) -> Findings:
+def judged(world, own=frozenset()):
     return control_planes_only(Occupied(world.cluster, world).seen_from(node()), world.cluster, own)
 
 
-def test_control_planes_alone() -> None:
+def test_control_planes_alone():
     assert judged(world()) == ()
 
 
-def test_no_cilium_node_is_none_although_the_type_exists() -> None:
+def test_no_cilium_node_is_none_although_the_type_exists():
     assert judged(world(CILIUM=Reply(items([])))) == ()
 
 
 @pytest.mark.parametrize(
-    ("changed", "says"),
+    ("asked", "text", "says"),
     [
         (
-            {"NODES": Reply(items(node_object(each) for each in (*CPS, "rke-platform01")))},
+            "NODES",
+            items(node_object(each) for each in (*CPS, "rke-platform01")),
             "registered beside the control planes: `rke-platform01`",
         ),
+        ("NODES", items(node_object(each) for each in CPS[:2]), "not registered: `rke-cp03`"),
+        ("DAEMONSETS", items([daemonset("cilium")]), "DaemonSet kube-system/cilium"),
+        ("DAEMONSETS", items([daemonset("rke2-canal")]), "a CNI is installed"),
+        ("DAEMONSETS", items([daemonset("kube-flannel-ds")]), "a CNI is installed"),
+        ("DAEMONSETS", items([daemonset("x", "/etc/cni/net.d")]), "a CNI is installed"),
+        ("DAEMONSETS", items([daemonset("x", "/opt/cni")]), "a CNI is installed"),
         (
-            {"NODES": Reply(items(node_object(each) for each in CPS[:2]))},
-            "not registered: `rke-cp03`",
-        ),
-        ({"DAEMONSETS": Reply(items([daemonset("cilium")]))}, "DaemonSet kube-system/cilium"),
-        ({"DAEMONSETS": Reply(items([daemonset("rke2-canal")]))}, "a CNI is installed"),
-        ({"DAEMONSETS": Reply(items([daemonset("kube-flannel-ds")]))}, "a CNI is installed"),
-        ({"DAEMONSETS": Reply(items([daemonset("x", "/etc/cni/net.d")]))}, "a CNI is installed"),
-        ({"DAEMONSETS": Reply(items([daemonset("x", "/opt/cni")]))}, "a CNI is installed"),
-        (
-            {"CILIUM": Reply(items([thing("CiliumNode", "rke-cp01")]))},
+            "CILIUM",
+            items([thing("CiliumNode", "rke-cp01")]),
             "Cilium knows nodes: `CiliumNode rke-cp01`",
         ),
         (
-            {"VOLUMES": Reply(items([thing("PersistentVolume", "pvc-1")]))},
+            "VOLUMES",
+            items([thing("PersistentVolume", "pvc-1")]),
             "storage in use: `PersistentVolume pvc-1`",
         ),
         (
-            {"VOLUMES": Reply(items([thing("PersistentVolumeClaim", "data", "app")]))},
+            "VOLUMES",
+            items([thing("PersistentVolumeClaim", "data", "app")]),
             "PersistentVolumeClaim app/data",
         ),
-        (
-            {"NAMESPACES": Reply(namespaces(*BUILT_IN, "argocd"))},
-            "namespaces beyond RKE2's own: `argocd`",
-        ),
-        (
-            {"NAMESPACES": Reply(namespaces(*BUILT_IN, *(f"n{n:02}" for n in range(20))))},
-            "and 12 more",
-        ),
+        ("NAMESPACES", namespaces(*BUILT_IN, "argocd"), "namespaces beyond RKE2's own: `argocd`"),
+        ("NAMESPACES", namespaces(*BUILT_IN, *(f"n{n:02}" for n in range(20))), "and 12 more"),
     ],
 )
-def test_what_blocks(changed: dict[str, Reply], says: str) -> None:
-    found = judged(world(**changed))
+def test_what_blocks(asked, text, says):
+    found = judged(world(**{asked: Reply(text)}))
     assert any(says in finding for finding in found), found
     assert all("whatever the options" in finding for finding in found)
 
 
 @pytest.mark.parametrize("name", ["rke2-ingress-nginx-controller", "my-ciliumish", "svclb-x"])
-def test_a_daemonset_that_is_no_cni(name: str) -> None:
+def test_a_daemonset_that_is_no_cni(name):
     assert judged(world(DAEMONSETS=Reply(items([daemonset(name, "/etc/cnix")])))) == ()
 
 
-def test_a_namespace_that_the_run_made_itself() -> None:
+def test_a_namespace_that_the_run_made_itself():
     reply = Reply(namespaces(*BUILT_IN, "rke2-acceptance-1"))
     assert judged(world(NAMESPACES=reply), frozenset({"rke2-acceptance-1"})) == ()
     assert judged(world(NAMESPACES=reply))
@@ -136,7 +125,7 @@ REFUSED = "The connection to the server 127.0.0.1:6443 was refused\n"
         Reply(json.dumps({"kind": "List", "items": [{"kind": 7}]})),
     ],
 )
-def test_what_could_not_be_asked_is_never_nothing(name: str, reply: Reply) -> None:
+def test_what_could_not_be_asked_is_never_nothing(name, reply):
     with pytest.raises(Undecided, match="rke-cp02"):
         judged(world(**{name: reply}))
 
@@ -158,7 +147,7 @@ NOT_LISTED = "couldn't get resource list for {}: the server cannot handle the re
     ],
 )
 @pytest.mark.parametrize("after", [False, True])
-def test_what_stands_beside_the_answer_does_not_hide_it(beside: str, after: bool) -> None:
+def test_what_stands_beside_the_answer_does_not_hide_it(beside, after):
     """Without a CNI, nothing serves `metrics.k8s.io`: kubectl says so each time it is asked."""
     stderr = NO_TYPE + beside if after else beside * 3 + NO_TYPE
     assert judged(world(CILIUM=Reply(stderr=stderr, rc=1))) == ()
@@ -180,16 +169,16 @@ def test_what_stands_beside_the_answer_does_not_hide_it(beside: str, after: bool
         KLOG + NOT_LISTED.format("metrics.k8s.io/v1beta1") + "\n",
     ],
 )
-def test_only_the_api_itself_can_say_that_there_is_no_such_type(stderr: str) -> None:
+def test_only_the_api_itself_can_say_that_there_is_no_such_type(stderr):
     with pytest.raises(Undecided):
         judged(world(CILIUM=Reply(stderr=stderr, rc=1)))
 
 
-def test_a_list_without_kube_system_is_not_complete() -> None:
+def test_a_list_without_kube_system_is_not_complete():
     with pytest.raises(Undecided, match="kube-system is not in the list"):
         judged(world(NAMESPACES=Reply(namespaces("default"))))
 
 
-def test_a_finding_stands_beside_what_is_unknown() -> None:
+def test_a_finding_stands_beside_what_is_unknown():
     replies = {"NODES": Reply(silent="x"), "NAMESPACES": Reply(namespaces(*BUILT_IN, "argocd"))}
     assert judged(world(**replies))

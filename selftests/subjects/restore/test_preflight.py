@@ -1,11 +1,8 @@
 """What must be so before the first stop of a restore."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -17,10 +14,6 @@ from rke2_acceptance.subjects.restore.preflight import plain, room_for_databases
 from rke2_acceptance.subjects.restore.server_setup import ServerSetup, resettable, same_token
 from selftests.subjects.drilling import node
 from selftests.subjects.world import wetopi
-
-if TYPE_CHECKING:
-    from rke2_acceptance.asking.findings import Findings
-    from rke2_acceptance.subjects.nodes.rke2_config import Values
 
 HOST = "rke-cp01"
 UNIT = """# /usr/local/lib/systemd/system/rke2-server.service
@@ -49,15 +42,11 @@ DIGEST = hashlib.sha256(SECRET.encode()).hexdigest()
         ("/var/lib/rancher/rke2/server/db/snapshots/x.zip", False),
     ],
 )
-def test_a_restore_path(path: str, good: bool) -> None:
+def test_a_restore_path(path, good):
     assert (plain(path) == ()) is good
 
 
-def judged(
-    unit: str = UNIT,
-    variables: frozenset[str] = frozenset(),
-    values: Values | Unknown | None = None,
-) -> Findings:
+def judged(unit=UNIT, variables=frozenset(), values=None):
     settings = Settings(HOST, None, {"cni": ("none",)} if values is None else values)
     configuration = Configuration((settings,), Applied(frozenset({HOST})))
     return resettable(configuration, ServerSetup(HOST, unit, variables, DIGEST), node(HOST))
@@ -74,7 +63,7 @@ def judged(
         UNIT.replace("rke2 server\n", "rke2 \\\n  server\n"),
     ],
 )
-def test_a_server_that_is_started_plainly(unit: str) -> None:
+def test_a_server_that_is_started_plainly(unit):
     assert judged(unit) == ()
 
 
@@ -88,7 +77,7 @@ def test_a_server_that_is_started_plainly(unit: str) -> None:
         (UNIT + "EnvironmentFile=/etc/other\n", "reads `/etc/other`"),
     ],
 )
-def test_what_the_reset_would_not_get(unit: str, says: str) -> None:
+def test_what_the_reset_would_not_get(unit, says):
     (finding,) = judged(unit)
     assert says in finding
     assert finding.startswith("rke-cp01: ")
@@ -103,7 +92,7 @@ def test_what_the_reset_would_not_get(unit: str, says: str) -> None:
         (frozenset({"AWS_ACCESS_KEY_ID"}), False),
     ],
 )
-def test_variables_that_make_the_reset_another_one(variables: frozenset[str], good: bool) -> None:
+def test_variables_that_make_the_reset_another_one(variables, good):
     assert (judged(variables=variables) == ()) is good
 
 
@@ -116,13 +105,13 @@ def test_variables_that_make_the_reset_another_one(variables: frozenset[str], go
         ({"server": ()}, ""),
     ],
 )
-def test_keys_that_make_the_reset_another_one(values: Values, says: str) -> None:
+def test_keys_that_make_the_reset_another_one(values, says):
     found = judged(values=values)
     assert bool(found) is bool(says)
     assert says in "".join(found)
 
 
-def test_what_could_not_be_read_is_undecided() -> None:
+def test_what_could_not_be_read_is_undecided():
     with pytest.raises(Undecided, match="no answer"):
         judged(values=Unknown("rke-cp01: no answer"))
     with pytest.raises(Undecided, match="nothing in it starts anything"):
@@ -135,13 +124,13 @@ def test_what_could_not_be_read_is_undecided() -> None:
 
 
 @pytest.mark.parametrize("text", [f"K10abc::server:{SECRET}\n", f"{SECRET}\n", SECRET])
-def test_the_same_token_in_either_form(tmp_path: Path, text: str) -> None:
+def test_the_same_token_in_either_form(tmp_path, text):
     file = tmp_path / "node-token"
     file.write_text(text)
     assert same_token(ServerSetup(HOST, UNIT, frozenset(), DIGEST), file) == ()
 
 
-def test_another_token(tmp_path: Path) -> None:
+def test_another_token(tmp_path):
     file = tmp_path / "node-token"
     file.write_text("K10abc::server:other")
     setup = ServerSetup(HOST, UNIT, frozenset(), DIGEST)
@@ -152,7 +141,7 @@ def test_another_token(tmp_path: Path) -> None:
     assert "is empty" in same_token(empty, file)[0]
 
 
-def test_no_token_to_compare_with_is_undecided(tmp_path: Path) -> None:
+def test_no_token_to_compare_with_is_undecided(tmp_path):
     setup = ServerSetup(HOST, UNIT, frozenset(), DIGEST)
     os.mkfifo(tmp_path / "pipe")
     for path in (None, tmp_path / "absent", tmp_path, tmp_path / "pipe", Path("/dev/zero")):
@@ -160,14 +149,14 @@ def test_no_token_to_compare_with_is_undecided(tmp_path: Path) -> None:
             same_token(setup, path)
 
 
-def progress(size: int) -> ProgressFrom:
+def progress(size):
     member = MemberStatus(
         "https://10.72.0.21:2379", 1, 2, 2, 3, 4, 4, size, "3.6.14", learner=False
     )
     return ProgressFrom(HOST, Progress(HOST, (member,)))
 
 
-def test_room_for_three_databases() -> None:
+def test_room_for_three_databases():
     free = {"rke-cp01": 300, "rke-cp02": 299}
     seen = (progress(50), progress(100), ProgressFrom("rke-cp03", Unknown("x")))
     (finding,) = room_for_databases(free, seen, wetopi())
@@ -176,6 +165,6 @@ def test_room_for_three_databases() -> None:
         room_for_databases(free, (ProgressFrom(HOST, Unknown("x")),), wetopi())
 
 
-def test_a_unit_file_whose_quotes_are_open_is_refused() -> None:
+def test_a_unit_file_whose_quotes_are_open_is_refused():
     with pytest.raises(Undecided, match="a quote is not closed"):
         judged(f'{UNIT}Environment="A=b\n')

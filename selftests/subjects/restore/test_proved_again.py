@@ -1,10 +1,7 @@
 """No server is stopped on an old proof: it is made again, and the log says so."""
 
-from __future__ import annotations
-
 import time
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any
 
 import pytest
 
@@ -21,9 +18,6 @@ from rke2_acceptance.subjects.restore.snapshot import quorum
 from rke2_acceptance.subjects.restore.snapshot.memory import Memory
 from selftests.subjects.world import healthy, wetopi
 
-if TYPE_CHECKING:
-    from selftests.subjects.world import World
-
 LIMIT = 300.0
 TITLE = "prove quorum and API (P1) again"
 
@@ -31,7 +25,7 @@ TITLE = "prove quorum and API (P1) again"
 class Stage:
     """A context in a world of answers, and its log."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world):
         self.world = world
         self.memory = Memory()
         self.steps: list[tuple[str, str, str]] = []
@@ -53,19 +47,19 @@ class Stage:
             note=lambda _text: None,
         )
 
-    def _log(self, what: str, /, **fields: Any) -> bool:
+    def _log(self, what, /, **fields):
         self.steps.append((what, fields["state"], fields["why"]))
         return True
 
-    def proved(self, seconds: float | None) -> None:
+    def proved(self, seconds):
         """P1 passed so long ago."""
         self.memory.quorum = None if seconds is None else time.monotonic() - seconds
 
-    def look(self) -> None:
+    def look(self):
         quorum.still_proved(self.context, self.memory)
 
     @property
-    def asked(self) -> list[str]:
+    def asked(self):
         """The hosts whose member list was asked for, and the API."""
         return [
             "API" if isinstance(each, ApiGet) else each.host
@@ -75,14 +69,14 @@ class Stage:
 
 
 @pytest.fixture
-def stage() -> Stage:
+def stage():
     return Stage(healthy())
 
 
 EVERYBODY = ["rke-cp01", "rke-cp02", "rke-cp03", "API"]
 
 
-def test_p1_remembers_when_it_asked(stage: Stage) -> None:
+def test_p1_remembers_when_it_asked(stage):
     cluster = wetopi()
     etcd, api = Etcd(cluster, stage.world), Api(cluster, stage.world)
     etcd.membership()
@@ -93,7 +87,7 @@ def test_p1_remembers_when_it_asked(stage: Stage) -> None:
     assert sorted(stage.asked) == sorted([*EVERYBODY, *EVERYBODY[:3]])
 
 
-def test_a_red_p1_is_no_proof(stage: Stage) -> None:
+def test_a_red_p1_is_no_proof(stage):
     stage.world.readyz(500, b"etcd failed")
     with pytest.raises(AssertionError, match="500"):
         quorum.prove(Etcd(wetopi(), stage.world), Api(wetopi(), stage.world), stage.memory)
@@ -101,7 +95,7 @@ def test_a_red_p1_is_no_proof(stage: Stage) -> None:
 
 
 @pytest.mark.parametrize("seconds", [0.0, LIMIT - 5])
-def test_a_young_proof_is_enough(stage: Stage, seconds: float) -> None:
+def test_a_young_proof_is_enough(stage, seconds):
     stage.proved(seconds)
     stage.look()
     assert (stage.asked, stage.steps) == ([], [])
@@ -114,7 +108,7 @@ def test_a_young_proof_is_enough(stage: Stage, seconds: float) -> None:
         (None, "this run has not proved it"),
     ],
 )
-def test_an_old_proof_is_made_again(stage: Stage, seconds: float | None, why: str) -> None:
+def test_an_old_proof_is_made_again(stage, seconds, why):
     stage.proved(seconds)
     before = time.monotonic()
     stage.look()
@@ -126,7 +120,7 @@ def test_an_old_proof_is_made_again(stage: Stage, seconds: float | None, why: st
     assert len(stage.steps) == 1
 
 
-def test_what_does_not_hold_any_more_is_said(stage: Stage) -> None:
+def test_what_does_not_hold_any_more_is_said(stage):
     stage.proved(LIMIT + 1)
     old = stage.memory.quorum
     stage.world.readyz(500, b"etcd failed")
@@ -139,7 +133,7 @@ def test_what_does_not_hold_any_more_is_said(stage: Stage) -> None:
     assert stage.memory.quorum == old
 
 
-def test_what_nobody_answers_is_asked_once_more_and_then_not_known(stage: Stage) -> None:
+def test_what_nobody_answers_is_asked_once_more_and_then_not_known(stage):
     stage.proved(LIMIT + 1)
     stage.world.mute("10.72.0.20: no answer within 5 s")
     with pytest.raises(Undecided, match="no answer within 5 s"):
@@ -148,7 +142,7 @@ def test_what_nobody_answers_is_asked_once_more_and_then_not_known(stage: Stage)
     assert [step[:2] for step in stage.steps] == [(TITLE, "failed")]
 
 
-def test_a_plan_has_it_as_what_may_be_and_counts_on_nothing_of_it() -> None:
+def test_a_plan_has_it_as_what_may_be_and_counts_on_nothing_of_it():
     asker = PaperAsker(wetopi())
     context = Paper(wetopi(), asker, "F6-2")
     quorum.still_proved(context, Memory(quorum=time.monotonic()))

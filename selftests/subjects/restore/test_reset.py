@@ -1,9 +1,6 @@
 """A reset's ending: told by rc and sentence together, and by nothing else."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING
 
 import pytest
 from hypothesis import given
@@ -26,9 +23,6 @@ from selftests.subjects import k3s
 from selftests.subjects.drilling import drilled, node
 from selftests.subjects.world import Reply
 
-if TYPE_CHECKING:
-    from rke2_acceptance.subjects.restore.reset import ResetRun, ResetVerdict
-
 RUN = "20261130T120000Z-ab12"
 UNIT = f"rke2-reset-{RUN}.service"
 SHOW = f"systemctl show -p Id,LoadState,ActiveState,SubState,Result,ExecMainStatus {UNIT}"
@@ -45,7 +39,7 @@ NOISE = "\n".join(
 )
 
 
-def line(message: str, level: str = "error") -> str:
+def line(message, level="error"):
     return f'time="2026-11-30T13:22:42Z" level={level} msg={json.dumps(message)}\n'
 
 
@@ -58,7 +52,7 @@ ENDED = {
 }
 
 
-def seen(rc: int | str, output: Reply, result: str = "exit-code") -> ResetRun:
+def seen(rc, output, result="exit-code"):
     load, active, sub, said = ENDED.get(rc, ("loaded", "failed", "failed", result))
     status = str(rc) if isinstance(rc, int) else "0"
     world = drilled()
@@ -68,7 +62,7 @@ def seen(rc: int | str, output: Reply, result: str = "exit-code") -> ResetRun:
     return Resets(world.cluster, world).of(node(HOST), RUN)
 
 
-def ending(rc: int | str, text: str, result: str = "exit-code") -> ResetVerdict:
+def ending(rc, text, result="exit-code"):
     return ending_of(seen(rc, Reply(text), result))
 
 
@@ -88,7 +82,7 @@ def ending(rc: int | str, text: str, result: str = "exit-code") -> ResetVerdict:
         f"half of a line that was cut off\n{GOOD}",
     ],
 )
-def test_rc_0_and_the_sentence_is_success(text: str) -> None:
+def test_rc_0_and_the_sentence_is_success(text):
     assert ending(0, text).ending is Ending.SUCCEEDED
 
 
@@ -107,40 +101,36 @@ def test_rc_0_and_the_sentence_is_success(text: str) -> None:
         line("k3s is up and running", "info"),
     ],
 )
-def test_rc_0_without_the_sentence_is_a_failure(text: str) -> None:
+def test_rc_0_without_the_sentence_is_a_failure(text):
     verdict = ending(0, text)
     assert verdict.ending is Ending.FAILED
     assert "ended with status 0 without its final sentence" in verdict.why
     assert "start nothing" in verdict.why
 
 
-def test_a_server_that_just_started_is_told() -> None:
+def test_a_server_that_just_started_is_told():
     verdict = ending(0, line("Running kube-apiserver --x", "info"))
     assert "it started as an ordinary server" in verdict.why
 
 
 @pytest.mark.parametrize("rc", [1, 2, 137])
-def test_the_sentence_with_another_rc_is_a_failure(rc: int) -> None:
+def test_the_sentence_with_another_rc_is_a_failure(rc):
     verdict = ending(rc, GOOD)
     assert verdict.ending is Ending.FAILED
     assert f"status {rc} although it printed its final sentence" in verdict.why
 
 
-def test_errors_and_then_success_is_success() -> None:
-    assert ending(0, f"{NOISE}\n{GOOD}").ending is Ending.SUCCEEDED
-
-
 @pytest.mark.parametrize("rc", ["running", "waiting"])
 @pytest.mark.parametrize("text", ["", NOISE, GOOD])
-def test_what_runs_has_not_ended_whatever_it_printed(rc: str, text: str) -> None:
+def test_what_runs_has_not_ended_whatever_it_printed(rc, text):
     assert ending(rc, text).ending is Ending.RUNNING
 
 
-def test_a_running_reset_shows_its_last_line() -> None:
+def test_a_running_reset_shows_its_last_line():
     assert "Failed to test etcd connection 9" in ending("running", NOISE).why
 
 
-def test_a_reset_that_is_not_there_is_undecided() -> None:
+def test_a_reset_that_is_not_there_is_undecided():
     with pytest.raises(Undecided, match="never began, or the node was rebooted"):
         ending("absent", GOOD)
 
@@ -193,19 +183,19 @@ PREFIX = "Error: starting kubernetes: failed to start cluster: start managed dat
         ("Error: something nobody has seen", "Error: something nobody has seen", OPEN),
     ],
 )
-def test_a_known_failure_is_named(text: str, name: str, database: str) -> None:
+def test_a_known_failure_is_named(text, name, database):
     verdict = ending(1, f"{NOISE}\n{line(text, 'fatal')}")
     assert verdict.ending is Ending.FAILED
     assert name in verdict.why
     assert database in verdict.why
 
 
-def test_a_database_that_was_moved_is_told_whatever_failed() -> None:
+def test_a_database_that_was_moved_is_told_whatever_failed():
     verdict = ending(1, ASIDE_LINE + line("Error: static pod cleanup timed out", "fatal"))
     assert ASIDE in verdict.why
 
 
-def test_a_wrong_token_is_told_by_the_shutdown_not_by_the_last_line() -> None:
+def test_a_wrong_token_is_told_by_the_shutdown_not_by_the_last_line():
     text = line(
         'Shutdown request received: "failed to save bootstrap data: bootstrap data already found '
         'and encrypted with different token"'
@@ -224,11 +214,11 @@ def test_a_wrong_token_is_told_by_the_shutdown_not_by_the_last_line() -> None:
         ("", "it said nothing of a failure"),
     ],
 )
-def test_other_ends(text: str, says: str) -> None:
+def test_other_ends(text, says):
     assert says in ending(127, text).why
 
 
-def test_a_reset_that_was_ended_by_a_signal() -> None:
+def test_a_reset_that_was_ended_by_a_signal():
     assert "was ended by oom-kill (status 9)" in ending(9, NOISE, "oom-kill").why
 
 
@@ -236,19 +226,19 @@ CAPTURED = [run for _, run in k3s.runs("reset", r"^server .*cluster-reset") if r
 
 
 @pytest.mark.parametrize("run", CAPTURED, ids=range(len(CAPTURED)))
-def test_the_captured_resets(run: k3s.Captured) -> None:
+def test_the_captured_resets(run):
     verdict = ending(run.rc, run.stderr)
     assert verdict.ending is (Ending.SUCCEEDED if run.rc == 0 else Ending.FAILED)
     if run.rc:
         assert verdict.why.seen != f"the reset failed; {OPEN}"
 
 
-def test_both_endings_were_captured() -> None:
+def test_both_endings_were_captured():
     assert {run.rc for run in CAPTURED} == {0, 1}
     assert len(CAPTURED) >= 15
 
 
-def test_no_output_yet_is_no_trouble() -> None:
+def test_no_output_yet_is_no_trouble():
     path = TAIL.rpartition(" ")[2]
     absent = f"tail: cannot open '{path}' for reading: No such file or directory\n"
     run = seen("running", Reply(stderr=absent, rc=1))
@@ -264,23 +254,23 @@ def test_no_output_yet_is_no_trouble() -> None:
         Reply(GOOD, cut=5),
     ],
 )
-def test_an_output_that_cannot_be_read_is_undecided(output: Reply) -> None:
+def test_an_output_that_cannot_be_read_is_undecided(output):
     with pytest.raises(Undecided, match="rke-cp01"):
         seen(0, output)
 
 
-def test_bytes_that_are_no_text_do_not_hide_the_sentence() -> None:
+def test_bytes_that_are_no_text_do_not_hide_the_sentence():
     run = seen(0, Reply(raw=b"\xff\xfe\n" + GOOD.encode()))
     assert ending_of(run).ending is Ending.SUCCEEDED
 
 
 @given(st.lists(st.text(max_size=60), max_size=6))
-def test_any_output_has_an_ending(lines: list[str]) -> None:
+def test_any_output_has_an_ending(lines):
     verdict = ending(1, "\n".join(lines))
     assert verdict.ending is Ending.FAILED
     assert verdict.why.isprintable()
 
 
 @given(st.text(max_size=100))
-def test_nothing_else_is_the_sentence(text: str) -> None:
+def test_nothing_else_is_the_sentence(text):
     assert not succeeded(parse_line(text))

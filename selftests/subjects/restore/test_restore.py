@@ -1,10 +1,8 @@
 """What proves a restore: markers, identity, members, units, and what really runs."""
 
-from __future__ import annotations
-
 import json
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
@@ -21,6 +19,7 @@ from rke2_acceptance.subjects.restore.proofs import (
     rejoined,
     restored,
     same_cluster,
+    voters_are,
 )
 from rke2_acceptance.subjects.restore.runtime import Runtime, agrees
 from rke2_acceptance.subjects.restore.snapshot import markers
@@ -28,9 +27,6 @@ from rke2_acceptance.subjects.restore.snapshot.markers import Marker, Markers
 from selftests.subjects.drilling import Drilled, drilled, node
 from selftests.subjects.texts import ADDRESSES, CPS, GET_PODS, KUBECTL, items, pod_object, unit
 from selftests.subjects.world import Reply, wetopi
-
-if TYPE_CHECKING:
-    from rke2_acceptance.asking.findings import Findings
 
 RUN = "20261130T120000Z-AB12"
 NAME = "rke2-acceptance-marker-1-20261130t120000z-ab12"
@@ -42,31 +38,22 @@ HOST = "rke-cp02"
 OLD = frozenset(f"{name}-{'0' * 8}" for name in CPS)
 
 
-def config_map(uid: str = "u1", **changes: Any) -> str:
-    item = {
-        "kind": "ConfigMap",
-        "data": {"run": RUN},
-        "metadata": {
-            "name": NAME,
-            "namespace": "default",
-            "uid": uid,
-            "creationTimestamp": "2026-11-30T13:15:09Z",
-        },
-    }
-    return json.dumps(item | changes)
+def config_map(**changes):
+    metadata = {"name": NAME, "uid": "u1", "creationTimestamp": "2026-11-30T13:15:09Z"}
+    return json.dumps({"kind": "ConfigMap", "data": {"run": RUN}, "metadata": metadata} | changes)
 
 
-def marker(uid: str = "u1", name: str = NAME) -> Marker:
+def marker(uid="u1", name=NAME):
     return Marker(name, uid, datetime(2026, 11, 30, 13, 15, 9, tzinfo=UTC), RUN)
 
 
-def seen(reply: Reply) -> Marker | None:
+def seen(reply):
     world = drilled()
     world.say(HOST, GET, reply)
     return Markers(world.cluster, world).seen_from(node(), RUN, 1)
 
 
-def test_a_marker_is_made_read_and_removed_by_name() -> None:
+def test_a_marker_is_made_read_and_removed_by_name():
     world = drilled()
     request = markers.create(world.cluster, node(), RUN, 1)
     assert request.command == CREATE
@@ -76,7 +63,7 @@ def test_a_marker_is_made_read_and_removed_by_name() -> None:
     assert markers.delete(world.cluster, node(), RUN, 1).command == DELETE
 
 
-def test_a_marker_that_the_api_does_not_have() -> None:
+def test_a_marker_that_the_api_does_not_have():
     assert seen(Reply(stderr=ABSENT, rc=1)) is None
     remark = "sudo: unable to resolve host rke-cp02: Name or service not known\n"
     assert seen(Reply(stderr=remark + ABSENT, rc=1)) is None
@@ -96,18 +83,18 @@ def test_a_marker_that_the_api_does_not_have() -> None:
         Reply(config_map(metadata={"name": NAME, "uid": "u", "creationTimestamp": "today"})),
     ],
 )
-def test_an_error_is_not_a_missing_marker(reply: Reply) -> None:
+def test_an_error_is_not_a_missing_marker(reply):
     with pytest.raises(Undecided, match="rke-cp02"):
         seen(reply)
 
 
 @pytest.mark.parametrize("run", ["", "a b", "a;b", "ä"])
-def test_a_run_id_that_is_none_is_never_sent(run: str) -> None:
+def test_a_run_id_that_is_none_is_never_sent(run):
     with pytest.raises(ValueError, match="not a run id"):
         markers.create(wetopi(), node(), run, 1)
 
 
-def test_a_restore_brings_back_marker_1_and_takes_marker_2() -> None:
+def test_a_restore_brings_back_marker_1_and_takes_marker_2():
     assert restored(marker(), marker(), None) == ()
 
 
@@ -119,13 +106,13 @@ def test_a_restore_brings_back_marker_1_and_takes_marker_2() -> None:
         (marker(), marker("u2", "marker-2"), "marker-2 from after the snapshot is still there"),
     ],
 )
-def test_what_is_no_restore(first: Marker | None, second: Marker | None, says: str) -> None:
+def test_what_is_no_restore(first, second, says):
     (finding,) = restored(marker(), first, second)
     assert says in finding
     assert "STOP" in finding
 
 
-def test_both_markers_are_needed_before() -> None:
+def test_both_markers_are_needed_before():
     assert both_there(marker(), marker("u2")) == ()
     assert [finding[:8] for finding in both_there(None, None)] == ["marker 1", "marker 2"]
 
@@ -134,11 +121,11 @@ def test_both_markers_are_needed_before() -> None:
     ("before", "after", "same"),
     [("a:1", "a:1", True), ("a:1", "a:2", False), ("a:1", None, False), (None, None, False)],
 )
-def test_identity(before: str | None, after: str | None, same: bool) -> None:
+def test_identity(before, after, same):
     assert (same_cluster(before, after) == ()) is same
 
 
-def member(host: str, suffix: str = "1" * 8, **changes: Any) -> Member:
+def member(host, suffix="1" * 8, **changes):
     values: dict[str, Any] = {
         "id": CPS.index(host) + 1,
         "name": f"{host}-{suffix}",
@@ -149,7 +136,7 @@ def member(host: str, suffix: str = "1" * 8, **changes: Any) -> Member:
     return Member(**(values | changes))
 
 
-def membership(*members: Member, clusters: tuple[int, ...] = (9, 9, 9)) -> Membership:
+def membership(*members, clusters=(9, 9, 9)):
     health = tuple(Health(url, healthy=True) for each in members for url in each.client_urls)
     views = tuple(
         View(name, Listing(cluster, members), health)
@@ -158,7 +145,7 @@ def membership(*members: Member, clusters: tuple[int, ...] = (9, 9, 9)) -> Membe
     return Membership(views, Applied(frozenset(CPS)))
 
 
-def test_the_restored_node_is_alone_under_a_new_name() -> None:
+def test_the_restored_node_is_alone_under_a_new_name():
     assert alone(membership(member("rke-cp01")), node("rke-cp01"), OLD) == ()
 
 
@@ -172,12 +159,12 @@ def test_the_restored_node_is_alone_under_a_new_name() -> None:
         ((member("rke-cp01", learner=True),), "has not started as a voter"),
     ],
 )
-def test_what_is_not_alone(members: tuple[Member, ...], says: str) -> None:
+def test_what_is_not_alone(members, says):
     (finding,) = alone(membership(*members), node("rke-cp01"), OLD)
     assert says in finding
 
 
-def test_an_unknown_member_list_is_undecided() -> None:
+def test_an_unknown_member_list_is_undecided():
     view = View("rke-cp01", Unknown("rke-cp01: no answer"), Unknown("x"))
     with pytest.raises(Undecided, match="rke-cp01: no answer"):
         alone(Membership((view,), Applied(frozenset())), node("rke-cp01"), OLD)
@@ -185,22 +172,30 @@ def test_an_unknown_member_list_is_undecided() -> None:
         alone(Membership((), Applied(frozenset())), node("rke-cp01"), OLD)
 
 
-def test_three_new_voters_in_one_cluster() -> None:
+def test_a_peer_has_rejoined_only_as_a_voter_and_without_a_third():
+    first, second, third = map(member, CPS)
+    nodes = [node("rke-cp01"), node()]
+    assert voters_are(membership(first, second), nodes[0], nodes) == ()
+    for others in ([], [third], [member(HOST, learner=True)], [second, member(CPS[2], name="")]):
+        assert voters_are(membership(first, *others), nodes[0], nodes)
+
+
+def test_three_new_voters_in_one_cluster():
     assert rejoined(membership(*map(member, CPS)), OLD, wetopi()) == ()
 
 
-def test_two_clusters_that_both_look_healthy() -> None:
+def test_two_clusters_that_both_look_healthy():
     found = rejoined(membership(*map(member, CPS), clusters=(9, 8, 8)), OLD, wetopi())
     assert any("there are 2 etcd clusters" in finding for finding in found)
 
 
-def test_peers_that_never_left_the_old_cluster() -> None:
+def test_peers_that_never_left_the_old_cluster():
     members = (member("rke-cp01"), member("rke-cp02", "0" * 8), member("rke-cp03"))
     found = rejoined(membership(*members), OLD, wetopi())
     assert any("kept their names" in finding and "rke-cp02" in finding for finding in found)
 
 
-def services(**server: str) -> Any:
+def services(**server):
     return parse_services(unit("keepalived.service") + "\n" + unit("rke2-server.service", **server))
 
 
@@ -212,7 +207,7 @@ def services(**server: str) -> Any:
         {"ActiveState": "activating", "SubState": "start"},
     ],
 )
-def test_units_are_put_back_as_they_were(server: dict[str, str]) -> None:
+def test_units_are_put_back_as_they_were(server):
     assert as_before(HOST, services(), services()) == ()
     (finding,) = as_before(HOST, services(), services(**server))
     assert finding.startswith("rke-cp02: rke2-server.service is ")
@@ -226,12 +221,12 @@ CRICTL = (
 )
 
 
-def sandbox(name: str, uid: str, state: str = "SANDBOX_READY") -> dict[str, Any]:
+def sandbox(name, uid, state="SANDBOX_READY"):
     metadata = {"name": name, "uid": uid, "namespace": "kube-system", "attempt": 0}
     return {"id": "x", "metadata": metadata, "state": state, "createdAt": "1"}
 
 
-def mirror(name: str, known_as: str) -> Any:
+def mirror(name, known_as):
     pod = pod_object(name, HOST, mirror=True)
     pod["metadata"]["annotations"]["kubernetes.io/config.mirror"] = known_as
     return pod
@@ -251,7 +246,7 @@ SANDBOXES = [
 ]
 
 
-def compared(pods: list[Any], sandboxes: list[Any]) -> Findings:
+def compared(pods, sandboxes):
     world: Drilled = drilled()
     world.say("rke-cp01", GET_PODS, Reply(items(pods)))
     world.say(HOST, CRICTL, Reply(json.dumps({"items": sandboxes})))
@@ -259,7 +254,7 @@ def compared(pods: list[Any], sandboxes: list[Any]) -> Findings:
     return agrees(HOST, running, Pods(world.cluster, world).everywhere())
 
 
-def test_api_and_runtime_agree_by_uid() -> None:
+def test_api_and_runtime_agree_by_uid():
     assert compared(PODS, SANDBOXES) == ()
 
 
@@ -278,18 +273,18 @@ def test_api_and_runtime_agree_by_uid() -> None:
         ),
     ],
 )
-def test_where_they_differ(pods: list[Any], sandboxes: list[Any], says: str) -> None:
+def test_where_they_differ(pods, sandboxes, says):
     (finding,) = compared(pods, sandboxes)
     assert says in finding
 
 
-def test_a_runtime_that_runs_nothing_is_not_complete() -> None:
+def test_a_runtime_that_runs_nothing_is_not_complete():
     with pytest.raises(Undecided, match="lists no pod that runs"):
         compared(PODS, [])
 
 
 @pytest.mark.parametrize("text", ["{}", '{"items": 7}', '{"items": [{}]}', "[]", ""])
-def test_what_is_no_list_of_sandboxes_is_undecided(text: str) -> None:
+def test_what_is_no_list_of_sandboxes_is_undecided(text):
     world = drilled()
     world.say(HOST, CRICTL, Reply(text))
     with pytest.raises(Undecided):

@@ -1,11 +1,8 @@
 """P2 and P3: what is a saved, sound, private and distant snapshot, and what is not."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, datetime
 from ipaddress import IPv4Address
-from typing import Any
 
 import pytest
 
@@ -44,15 +41,20 @@ SNAPSHOT = Saved(NAME, BASE, NODE, 1796044509, compressed=False)
 HASH = "a" * 64
 
 
+def only_if_it_says(found, says):
+    assert bool(found) is bool(says)
+    assert says in "".join(found)
+
+
 @pytest.mark.parametrize("folder", ["~/rke2-snapshots", "/srv/backup/rke2", "~/a.b/c-d_e"])
-def test_the_inventory_says_where_the_copy_is_kept(folder: str) -> None:
+def test_the_inventory_says_where_the_copy_is_kept(folder):
     assert folder_on_bastion(wetopi()) == "~/rke2-snapshots"
     assert folder_on_bastion(replace(wetopi(), operations={"snapshots": folder})) == folder
     assert folder_on_bastion(replace(wetopi(), operations={})) == "~/rke2-snapshots"
 
 
 @pytest.mark.parametrize("folder", ["", "snapshots", "~", "/", "/a b", "~/x;rm -rf ~", "/a/$HOME"])
-def test_a_folder_that_is_no_plain_path_is_undecided(folder: str) -> None:
+def test_a_folder_that_is_no_plain_path_is_undecided(folder):
     with pytest.raises(Undecided, match=r"operations\.snapshots is "):
         folder_on_bastion(replace(wetopi(), operations={"snapshots": folder}))
 
@@ -71,10 +73,8 @@ def test_a_folder_that_is_no_plain_path_is_undecided(folder: str) -> None:
         (1, (NAME,), "", "rc 1"),
     ],
 )
-def test_a_save(rc: int, names: tuple[str, ...], said: str, says: str) -> None:
-    found = saved(Save(NODE, BASE, rc, names, said))
-    assert bool(found) is bool(says)
-    assert says in "".join(found)
+def test_a_save(rc, names, said, says):
+    only_if_it_says(saved(Save(NODE, BASE, rc, names, said)), says)
 
 
 @pytest.mark.parametrize(
@@ -85,12 +85,12 @@ def test_a_save(rc: int, names: tuple[str, ...], said: str, says: str) -> None:
         "Error: see server log for details: not authorized",
     ],
 )
-def test_a_save_of_which_nobody_knows(said: str) -> None:
+def test_a_save_of_which_nobody_knows(said):
     with pytest.raises(Undecided, match="is not known"):
         saved(Save(NODE, BASE, 1, (), said))
 
 
-def row(**changes: Any) -> Listed:
+def row(**changes):
     values = {"name": NAME, "node": NODE, "location": f"file://{PATH}", "size": 544, "ready": True}
     return Listed(**(values | changes))
 
@@ -113,28 +113,19 @@ def row(**changes: Any) -> Listed:
         ([row(location="file://relative")], "must be a plain path"),
     ],
 )
-def test_a_list(rows: list[Listed], says: str) -> None:
-    found = listed(rows, SNAPSHOT)
-    assert bool(found) is bool(says)
-    assert says in "".join(found)
+def test_a_list(rows, says):
+    only_if_it_says(listed(rows, SNAPSHOT), says)
 
 
 @pytest.mark.parametrize(("seconds", "good"), [(0, True), (5, True), (-1, False)])
-def test_the_snapshot_holds_the_marker_only_if_it_is_not_older(seconds: int, good: bool) -> None:
+def test_the_snapshot_holds_the_marker_only_if_it_is_not_older(seconds, good):
     created = datetime.fromtimestamp(SNAPSHOT.seconds - seconds, UTC)
     assert (taken_after(SNAPSHOT, Marker("m", "u", created, "r")) == ()) is good
 
 
-def file(host: str = NODE, path: str = PATH, **changes: Any) -> SnapshotFile:
-    values = {
-        "kind": "regular file",
-        "size": 651296,
-        "modified": 1,
-        "sha256": "b" * 64,
-        "body_sha256": HASH,
-        "trailer": HASH,
-    }
-    return SnapshotFile(host, path, **(values | changes))
+def file(host=NODE, path=PATH, **changes):
+    whole = SnapshotFile(host, path, "regular file", 651296, 1, "b" * 64, HASH, HASH)
+    return replace(whole, **changes)
 
 
 @pytest.mark.parametrize(
@@ -152,10 +143,8 @@ def file(host: str = NODE, path: str = PATH, **changes: Any) -> SnapshotFile:
         (file(path=f"{PATH}.zip"), "is compressed"),
     ],
 )
-def test_a_sound_file(seen: SnapshotFile | None, says: str) -> None:
-    found = sound(seen, NODE, PATH)
-    assert bool(found) is bool(says)
-    assert says in "".join(found)
+def test_a_sound_file(seen, says):
+    only_if_it_says(sound(seen, NODE, PATH), says)
 
 
 @pytest.mark.parametrize(
@@ -166,17 +155,17 @@ def test_a_sound_file(seen: SnapshotFile | None, says: str) -> None:
         (file("ops01", size=544), False),
     ],
 )
-def test_both_digests_are_equal(copy: SnapshotFile, good: bool) -> None:
+def test_both_digests_are_equal(copy, good):
     found = equal(file(), copy)
     assert (found == ()) is good
     assert good or "rke-cp01" in found[0]
 
 
-def test_two_files_without_a_digest_are_not_equal() -> None:
+def test_two_files_without_a_digest_are_not_equal():
     assert equal(file(sha256=""), file(sha256=""))
 
 
-def facts(mode: int, kind: str, user: str = "ubuntu") -> FileFacts:
+def facts(mode, kind, user="ubuntu"):
     return FileFacts(mode, user, user, kind)
 
 
@@ -195,17 +184,15 @@ FOLDER, COPY = facts(0o700, "directory"), facts(0o600, "regular file")
         (FOLDER, None, "is not there"),
     ],
 )
-def test_a_copy_is_private(folder: FileFacts | None, copy: FileFacts | None, says: str) -> None:
-    found = private(Privacy("ops01", "~/rke2-snapshots/x", folder, copy))
-    assert bool(found) is bool(says)
-    assert says in "".join(found)
+def test_a_copy_is_private(folder, copy, says):
+    only_if_it_says(private(Privacy("ops01", "~/rke2-snapshots/x", folder, copy)), says)
 
 
-def test_the_bastion_of_this_cluster_is_outside() -> None:
+def test_the_bastion_of_this_cluster_is_outside():
     assert outside(wetopi()) == ()
 
 
-def test_a_control_plane_takes_no_copy() -> None:
+def test_a_control_plane_takes_no_copy():
     cluster = wetopi()
     lan = replace(cluster.bastion, lan_address=IPv4Address("10.72.0.22"))
     assert "rke-cp02, a control plane" in outside(replace(cluster, bastion=lan))[0]
@@ -213,7 +200,7 @@ def test_a_control_plane_takes_no_copy() -> None:
     assert outside(replace(cluster, bastion=named))
 
 
-def test_the_same_proxmox_node_is_a_remark() -> None:
+def test_the_same_proxmox_node_is_a_remark():
     cluster = wetopi()
     first = cluster.first_control_plane.vm
     assert first is not None
@@ -223,18 +210,18 @@ def test_the_same_proxmox_node_is_a_remark() -> None:
     assert f"runs on {first.proxmox_node} like rke-cp01" in finding
 
 
-def test_an_unknown_proxmox_node_is_a_remark() -> None:
+def test_an_unknown_proxmox_node_is_a_remark():
     cluster = wetopi()
     assert "`proxmox_node`" in too_near(replace(cluster, bastion=replace(cluster.bastion, vm=None)))
 
 
 @pytest.mark.parametrize(("free", "good"), [(100, True), (99, False)])
-def test_room(free: int, good: bool) -> None:
+def test_room(free, good):
     found = room(free, 100, "ops01", "~/rke2-snapshots")
     assert (found == ()) is good
 
 
-def test_nothing_is_left_in_tmp() -> None:
+def test_nothing_is_left_in_tmp():
     assert nothing_left((), NODE) == ()
     (finding,) = nothing_left(("/tmp/a", "/tmp/b"), NODE)
     assert "`/tmp/a, /tmp/b`" in finding

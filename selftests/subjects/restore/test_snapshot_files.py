@@ -1,7 +1,5 @@
 """Snapshot files, each measured by the host that has it."""
 
-from __future__ import annotations
-
 import hashlib
 
 import pytest
@@ -17,7 +15,7 @@ from rke2_acceptance.subjects.restore.snapshot.files import (
     parse_size,
     parse_trailer,
 )
-from selftests.subjects.drilling import Drilled, drilled, node
+from selftests.subjects.drilling import drilled, node
 from selftests.subjects.world import Reply
 
 FOLDER = "/var/lib/rancher/rke2/server/db/snapshots"
@@ -29,7 +27,7 @@ WHOLE = hashlib.sha256(CONTENT + TRAILER).hexdigest()
 OD = "\n".join("".join(f" {byte:02x}" for byte in TRAILER[start : start + 16]) for start in (0, 16))
 
 
-def answering(host: str, sudo: str, path: str, **changed: Reply) -> Drilled:
+def measured(host="rke-cp01", sudo="sudo -n ", path=PATH, **changed):
     world = drilled()
     replies = {
         "stat": (f"{sudo}stat -c '%F %s %Y' {path}", Reply("regular file 544 1796044509\n")),
@@ -39,31 +37,28 @@ def answering(host: str, sudo: str, path: str, **changed: Reply) -> Drilled:
     }
     for name, (command, reply) in replies.items():
         world.say(host, command, changed.get(name, reply))
-    return world
+    return SnapshotFiles(world.cluster, world).measured(host, path)
 
 
 @pytest.mark.parametrize(
     ("host", "sudo", "path"), [("rke-cp01", "sudo -n ", PATH), ("wetopi-ops01", "", COPY)]
 )
-def test_a_file_is_measured_by_its_own_host(host: str, sudo: str, path: str) -> None:
-    world = answering(host, sudo, path)
-    file = SnapshotFiles(world.cluster, world).measured(host, path)
+def test_a_file_is_measured_by_its_own_host(host, sudo, path):
+    file = measured(host, sudo, path)
     assert file is not None
     assert (file.kind, file.size, file.modified) == ("regular file", 544, 1796044509)
     assert (file.sha256, file.body_sha256, file.trailer) == (WHOLE, TRAILER.hex(), TRAILER.hex())
 
 
-def test_a_file_that_is_not_there() -> None:
+def test_a_file_that_is_not_there():
     reply = Reply(stderr=f"stat: cannot statx '{PATH}': No such file or directory\n", rc=1)
-    world = answering("rke-cp01", "sudo -n ", PATH, stat=reply)
-    assert SnapshotFiles(world.cluster, world).measured("rke-cp01", PATH) is None
+    assert measured(stat=reply) is None
 
 
-def test_what_is_no_file_has_no_digest() -> None:
+def test_what_is_no_file_has_no_digest():
     reply = Reply("directory 4096 1796044509\n")
     failed = Reply(stderr=f"sha256sum: {PATH}: Is a directory\n", rc=1)
-    world = answering("rke-cp01", "sudo -n ", PATH, stat=reply, whole=failed)
-    file = SnapshotFiles(world.cluster, world).measured("rke-cp01", PATH)
+    file = measured(stat=reply, whole=failed)
     assert file is not None
     assert (file.kind, file.sha256) == ("directory", "")
 
@@ -80,19 +75,17 @@ def test_what_is_no_file_has_no_digest() -> None:
         {"stat": Reply("regular file\n")},
     ],
 )
-def test_what_cannot_be_measured_is_undecided(changed: dict[str, Reply]) -> None:
-    world = answering("rke-cp01", "sudo -n ", PATH, **changed)
+def test_what_cannot_be_measured_is_undecided(changed):
     with pytest.raises(Undecided, match="rke-cp01"):
-        SnapshotFiles(world.cluster, world).measured("rke-cp01", PATH)
+        measured(**changed)
 
 
-def test_a_host_that_cannot_resolve_its_own_name_still_answers() -> None:
+def test_a_host_that_cannot_resolve_its_own_name_still_answers():
     reply = Reply(f"{TRAILER.hex()}  -\n", "sudo: unable to resolve host rke-cp01: x\n")
-    world = answering("rke-cp01", "sudo -n ", PATH, body=reply)
-    assert SnapshotFiles(world.cluster, world).measured("rke-cp01", PATH)
+    assert measured(body=reply)
 
 
-def test_small_answers() -> None:
+def test_small_answers():
     assert parse_size("regular empty file 0 1\n") == ("regular empty file", 0, 1)
     assert parse_digest(f"\\{'a' * 64}  a\\nb\n") == "a" * 64
     assert parse_trailer("\n") == ""
@@ -109,7 +102,7 @@ def test_small_answers() -> None:
 
 
 @given(st.text(max_size=80))
-def test_any_answer_is_read_or_refused(text: str) -> None:
+def test_any_answer_is_read_or_refused(text):
     for parse in (parse_available, parse_size, parse_trailer, parse_digest):
         try:
             parse(text)
@@ -117,7 +110,7 @@ def test_any_answer_is_read_or_refused(text: str) -> None:
             continue
 
 
-def test_free_space_leftovers_and_modes() -> None:
+def test_free_space_leftovers_and_modes():
     world = drilled()
     files = SnapshotFiles(world.cluster, world)
     world.say("wetopi-ops01", "df -B1 --output=avail ~/rke2-snapshots", Reply("Avail\n7\n"))
@@ -142,5 +135,5 @@ def test_free_space_leftovers_and_modes() -> None:
     ("path", "line"),
     [("~/a b", "~/'a b'"), ("/a;b", "'/a;b'"), ("~root/x", "'~root/x'"), ("/x~/y", "'/x~/y'")],
 )
-def test_a_path_is_typed_so_that_only_the_home_folder_is_expanded(path: str, line: str) -> None:
+def test_a_path_is_typed_so_that_only_the_home_folder_is_expanded(path, line):
     assert typed(path) == line

@@ -1,11 +1,8 @@
 """Snapshots as the real tool told of them."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any
 
 import pytest
 from hypothesis import given
@@ -29,21 +26,18 @@ from selftests.subjects import k3s
 from selftests.subjects.drilling import drilled, node
 from selftests.subjects.world import Reply
 
-if TYPE_CHECKING:
-    from rke2_acceptance.subjects.restore.snapshot.snapshots import Save
-
 AT = datetime(2026, 11, 30, tzinfo=UTC)
 FOLDER = "/var/lib/rancher/rke2/server/db/snapshots"
 SAVE = "sudo -n /usr/local/bin/rke2 etcd-snapshot save --name pre-addons-fase6"
 LIST = "sudo -n /usr/local/bin/rke2 etcd-snapshot ls -o json"
 
 
-def told(stderr: str, rc: int = 0, base: str = "pre-addons-fase6") -> Save:
+def told(stderr, rc=0, base="pre-addons-fase6"):
     request = HostCommand("rke-cp01", SAVE, 1)
     return parse_save(Output(request, rc, b"", stderr.encode(), AT, 0.1), "rke-cp01", base)
 
 
-def test_a_good_save_among_warnings() -> None:
+def test_a_good_save_among_warnings():
     ((host, run),) = k3s.runs("snapshot", r"^etcd-snapshot save --name pre-addons-fase6$")
     assert host == "rke-cp01"
     snapshot = told(run.stderr, run.rc).snapshot
@@ -53,7 +47,7 @@ def test_a_good_save_among_warnings() -> None:
 
 
 @pytest.mark.parametrize("base", ["fulldisk", "readonly", "a/b"])
-def test_a_save_that_fails_without_a_word(base: str) -> None:
+def test_a_save_that_fails_without_a_word(base):
     ((_, run),) = k3s.runs("snapshot", rf"^etcd-snapshot save --name {base}$")
     save = told(run.stderr, run.rc, base)
     assert (save.rc, save.names, save.said, save.snapshot) == (0, (), "", None)
@@ -69,7 +63,7 @@ def test_a_save_that_fails_without_a_word(base: str) -> None:
         ("save --nam x", "flag provided but not defined"),
     ],
 )
-def test_a_save_that_says_why_it_failed(command: str, says: str) -> None:
+def test_a_save_that_says_why_it_failed(command, says):
     ((_, run),) = k3s.runs("snapshot", rf"^etcd-snapshot {command}$")
     save = told(run.stderr, run.rc)
     assert save.rc == 1
@@ -77,14 +71,14 @@ def test_a_save_that_says_why_it_failed(command: str, says: str) -> None:
     assert save.snapshot is None
 
 
-def test_a_compressed_save() -> None:
+def test_a_compressed_save():
     run = k3s.runs("snapshot", r"save --name zipped --snapshot-compress")[0][1]
     snapshot = told(run.stderr, run.rc, "zipped").snapshot
     assert snapshot is not None
     assert snapshot.compressed
 
 
-def test_a_save_on_a_terminal() -> None:
+def test_a_save_on_a_terminal():
     line = (
         "\x1b[36mINFO\x1b[0m[0000] Snapshot pre-addons-fase6-rke-cp01-1796045898 saved.      \r\n"
     )
@@ -106,16 +100,16 @@ def test_a_save_on_a_terminal() -> None:
         ),
     ],
 )
-def test_what_names_no_snapshot_of_this_run(stderr: str) -> None:
+def test_what_names_no_snapshot_of_this_run(stderr):
     assert told(stderr).snapshot is None
 
 
 @given(st.text(max_size=60))
-def test_any_name_is_read(name: str) -> None:
+def test_any_name_is_read(name):
     parse_name(name, "pre-addons-fase6", "rke-cp01")
 
 
-def test_saving_is_one_command_on_the_first_control_plane() -> None:
+def test_saving_is_one_command_on_the_first_control_plane():
     world = drilled()
     request = save(world.cluster)
     assert (request.host, request.command) == ("rke-cp01", SAVE)
@@ -129,13 +123,13 @@ def test_saving_is_one_command_on_the_first_control_plane() -> None:
         saved_by(world.cluster, world.ask([request]))
 
 
-def listed(reply: Reply) -> tuple[Listed, ...]:
+def listed(reply):
     world = drilled()
     world.say("rke-cp01", LIST, reply)
     return Snapshots(world.cluster, world).on(node("rke-cp01"))
 
 
-def test_the_real_list() -> None:
+def test_the_real_list():
     run = k3s.runs("snapshot", r"^etcd-snapshot ls -o json$")[0][1]
     name = "pre-addons-fase6-rke-cp01-1796044509"
     (row,) = listed(Reply(run.stdout, run.stderr))
@@ -143,7 +137,7 @@ def test_the_real_list() -> None:
     assert row.path == f"{FOLDER}/{name}"
 
 
-def item(**status: Any) -> dict[str, Any]:
+def item(**status):
     return {
         "kind": "ETCDSnapshotFile",
         "metadata": {"name": "local-x"},
@@ -152,18 +146,13 @@ def item(**status: Any) -> dict[str, Any]:
     }
 
 
-def test_a_failed_one_and_one_elsewhere() -> None:
+def test_a_failed_one_and_one_elsewhere():
     failed = item(size="0", readyToUse=False, error={"message": "no space left on device"})
     (row,) = listed(Reply(json.dumps({"kind": "List", "items": [failed]})))
-    assert (row.size, row.ready, row.error, row.path) == (
-        0,
-        False,
-        "no space left on device",
-        None,
-    )
+    assert (row.size, row.ready, row.error, row.path) == (0, False, "no space left on device", None)
 
 
-def test_the_flat_list_of_older_releases() -> None:
+def test_the_flat_list_of_older_releases():
     old = {
         "name": "x",
         "location": "file:///x",
@@ -179,7 +168,7 @@ def test_the_flat_list_of_older_releases() -> None:
     )
 
 
-def test_an_empty_list_is_an_answer() -> None:
+def test_an_empty_list_is_an_answer():
     assert listed(Reply('{"kind": "List", "items": []}')) == ()
     assert parse_rows("[]") == ()
 
@@ -194,7 +183,7 @@ def test_an_empty_list_is_an_answer() -> None:
         Reply(silent="rke-cp01: no answer"),
     ],
 )
-def test_what_is_no_list_is_undecided(reply: Reply) -> None:
+def test_what_is_no_list_is_undecided(reply):
     with pytest.raises(Undecided, match="rke-cp01"):
         listed(reply)
 
@@ -203,12 +192,12 @@ def test_what_is_no_list_is_undecided(reply: Reply) -> None:
     ("text", "size"),
     [("0", 0), ("651296", 651296), ("4608Ki", 4718592), ("4M", 4000000), ("5k", 5000)],
 )
-def test_a_quantity(text: str, size: int) -> None:
+def test_a_quantity(text, size):
     assert quantity(text) == size
 
 
 @pytest.mark.parametrize("value", ["", "4.5Mi", "-1", "1m", "4 Ki", "K", 4, None])
-def test_what_is_no_quantity(value: object) -> None:
+def test_what_is_no_quantity(value):
     with pytest.raises(Misread):
         quantity(value)
 
@@ -225,11 +214,11 @@ def test_what_is_no_quantity(value: object) -> None:
         (f"{FOLDER}x/y", False),
     ],
 )
-def test_a_path_below_a_folder(path: str, below: bool) -> None:
+def test_a_path_below_a_folder(path, below):
     assert is_below(path, FOLDER) is below
 
 
 @given(st.text(max_size=80))
-def test_any_answer_is_read_or_refused(text: str) -> None:
+def test_any_answer_is_read_or_refused(text):
     with suppress(Misread):
         parse_rows(text)

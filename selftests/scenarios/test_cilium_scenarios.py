@@ -53,5 +53,5 @@ def test_a_restore_newer_than_what_was_repeated_after_the_last_one_bars_all(pass
     assert list(ended.verdicts) == GATES, ended.console
     for verdict, summary in ended.verdicts.values():
         assert verdict == "BLOCKED", ended.console
-        assert "F6-1R (not run yet)" in summary
+        assert summary.startswith("waits for F6-1R")
         assert "F6-2R" not in summary

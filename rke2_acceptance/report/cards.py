@@ -42,6 +42,12 @@ class Card:
     last: str = ""
     records: Sequence[GateRecord] = ()
 
+    @property
+    def urgent(self) -> bool:
+        """Whether somebody must act on each of its lines, so that none may be left out."""
+        exposed = any("CLEANUP STOP" in each.summary for each in self.records)
+        return exposed or self.word == "NOT UNDONE"
+
 
 def findings_of(record: GateRecord) -> list[Finding]:
     """Its findings, safe to show; of a record without parts, its summary as one."""
@@ -85,7 +91,9 @@ def cards(records: Sequence[GateRecord], log: Log) -> list[Card]:
     undos = {each.gate: each for each in (*log.undos, *records) if each.gate.endswith(UNDO)}
     frozen = {each.gate for each in log.owed.frozen}
     found = [(_frozen if key in frozen else _not_undone)(each, log) for key, each in undos.items()]
-    rest = [each for each in records if each.gate.removesuffix(UNDO) + UNDO not in undos]
+    # An undo's card stands for its own drill, and for no later verdict of that gate.
+    told = {(key.removesuffix(UNDO), each.run) for key, each in undos.items()}
+    rest = [each for each in records if (each.gate.removesuffix(UNDO), each.run) not in told]
     groups: dict[object, list[GateRecord]] = {}
     for each in rest:
         if each.verdict in RED:
@@ -104,7 +112,11 @@ def cards(records: Sequence[GateRecord], log: Log) -> list[Card]:
         card.rows = {label: kept for label, rows in card.rows.items() if (kept := _once(rows))}
     return sorted(
         found,
-        key=lambda e: (_WORST_FIRST.index(e.word), not gates.about_cluster(e.records[0].gate)),
+        key=lambda e: (
+            _WORST_FIRST.index(e.word),
+            not e.urgent,
+            not gates.about_cluster(e.records[0].gate),
+        ),
     )
 
 

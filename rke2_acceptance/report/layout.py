@@ -57,7 +57,7 @@ def card_lines(card: Card, *, whole: bool = False) -> Iterator[str]:
     """Headline and rows; of very many rows the first, unless it is wanted whole."""
     yield from headline(card)
     for label, rows in card.rows.items():
-        most = len(rows) if whole else _ROWS.get(label, len(rows))
+        most = len(rows) if whole or card.urgent else _ROWS.get(label, len(rows))
         shown = (
             [*rows[:most], f"and {len(rows) - most} more: see the report"]
             if rows[most + 1 :]

@@ -157,7 +157,7 @@ def test_a_peer_that_is_lost_while_it_is_sealed(tmp_path):
         lab.go.set()
         ended = runners.end()
         assert not {CP01, CP03} & set(lab.inside(lab.stopped))
-        assert f"sudo {command('free', runners.last_run)}" in runners.status()[0], ended.text
+        assert f"sudo {command('free', runners.last_run)}" in " ".join(runners.status()), ended.text
         lab.world.hosts[CP02].link = Link.UP
         timers_heal(lab)
 

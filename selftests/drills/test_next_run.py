@@ -23,7 +23,7 @@ def test_the_lock_of_a_dead_run_is_never_taken_silently(tmp_path):
 
         refused = runners.run(*C5)
         assert refused.status == 1
-        assert "C.5  BLOCKED" in refused.text
+        assert "BLOCKED  C.5" in refused.text
         assert f"held by ada (run {dead}, since 20" in refused.text
         assert '--release-lock="NAME: reason"' in refused.text
         told = runners.told_of(dead)
@@ -42,7 +42,7 @@ def test_the_lock_of_a_dead_run_is_never_taken_silently(tmp_path):
         assert runners.undos == ["C.5.undo UNKNOWN"], "the lock is not what it changed"
 
         too_early = runners.run(*C5)
-        assert "C.5  BLOCKED" in too_early.text
+        assert "BLOCKED  C.5" in too_early.text
         assert f"rke2-undo-{dead}-C-5.timer (loaded, active, waiting) is left" in too_early.text
 
         lab.hurry()
@@ -61,15 +61,15 @@ def test_a_stop_file_ends_the_run_before_its_next_change(tmp_path):
         ended = runners.run("--gate=C.5,C.6", "--authorize=ada", kill=kill)
         assert runners.struck == "arm the undo: done"
         assert ended.status == 2, ended.text
-        assert "C.5  UNKNOWN" in ended.text
+        assert "UNKNOWN  C.5" in ended.text
         assert "a colleague stopped the drills" in ended.text
         assert "grace: not now" in ended.text
-        assert "1 not reached" in ended.text
+        assert "1 gate not reached" in ended.text
         assert "stop keepalived: sending" not in runners.titles("C.5")
         assert lab.inside(lab.unhealthy) == []
         assert not lab.inside(lab.locked)
         again = runners.run(*C5)
-        assert "C.5  BLOCKED" in again.text
+        assert "BLOCKED  C.5" in again.text
         assert "a colleague stopped the drills" in again.text
 
 
@@ -83,7 +83,7 @@ def test_of_two_runs_at_once_the_second_is_refused(tmp_path):
         lab.go.set()
         first = runners.end()
         assert second.status == 1
-        assert "C.6  BLOCKED" in second.text
+        assert "BLOCKED  C.6" in second.text
         assert f"held by ada (run {runners.last_run}, since 20" in second.text
         assert first.status == 0, first.text
         assert not lab.inside(lab.locked)
@@ -103,7 +103,7 @@ def test_a_defect_of_ours_is_undone(tmp_path):
         at = kinds(runners, "C.5")["disarm the undo: sending"]
         ended = drill(runners, Kill("C.5", at, "raise"))
         assert ended.status == 1
-        assert "C.5.undo" in ended.text
+        assert "NOT UNDONE  C.5" in ended.text
         assert lab.inside(lab.latched) == (True, False)
         lab.hurry()
         assert lab.eventually(lab.unhealthy) == []
@@ -142,7 +142,7 @@ def test_a_failed_undo_is_a_red_row_of_its_own_and_latches(tmp_path):
         assert "C.6.undo" in page
 
         latched = runners.run(*C5)
-        assert "C.5  BLOCKED" in latched.text
+        assert "BLOCKED  C.5" in latched.text
         assert "the latch is set (C.6: the undo failed" in latched.text
         cleared = runners.run("--clear-latch=grace: cp02 is back")
         assert (cleared.status, runners.undos) == (1, ["C.6.undo FAIL"])

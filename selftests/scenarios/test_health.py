@@ -157,7 +157,7 @@ def test_restarts_count_since_the_last_look_and_are_not_forgotten_by_the_next(tm
     ("place", "until", "status", "words"),
     [
         ("rke-cp*", "2099-01-01", 0, "(accepted by rehearsal until 2099-01-01)"),
-        (CP, "2020-01-01", 1, "(was accepted by rehearsal until 2020-01-01)"),
+        (CP, "2020-01-01", 1, "was accepted by rehearsal until 2020-01-01"),
         (WORKER, "2099-01-01", 1, "20 days left"),
     ],
 )

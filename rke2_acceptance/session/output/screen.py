@@ -151,7 +151,14 @@ class Screen:
         worst = end.cards[0]
         blocked = [each for each in run.records if each.verdict is Verdict.BLOCKED]
         if blocked and worst.word != "BLOCKED" and not self._verbose:
-            self._write(layout.wrapped("  BLOCKED  ", f"{named(blocked)}: not run"))
+            # That they wait for what is red goes without saying; a lock or a latch does not.
+            others = (
+                e.summary
+                for e in blocked
+                if not e.summary.startswith("waits") and worst.word != "FROZEN"
+            )
+            why = one_line(redact(next(others, "not run")))
+            self._write(layout.wrapped("  BLOCKED  ", f"{named(blocked)}: {why}"))
         if {e.phase for e, _, _ in run.selected if not e.own} == set(gates.Phase):
             self._write([f"dod: {answer.rows_met(done.of(end.log))}"])
         if self._verbose:

@@ -232,6 +232,8 @@ def _frozen(undo: GateRecord, log: Log) -> Card:
 
 def _not_undone(undo: GateRecord, log: Log) -> Card:
     headline, rows = _told([undo])
+    # What a gate would advise speaks against the undo.
+    rows["look"] = [each for each in rows["look"] if not each.startswith("change nothing")]
     rows["then"] = [advice.typing_for(log)("-m", gates.Phase.B.marker)]
     if undo not in log.owed.untold:
         rows["locked"] = [

@@ -32,7 +32,7 @@ def wrapped(margin: str, text: str, *, typed: bool = False) -> list[str]:
         return [margin + text]
     words = _WORD.findall(text) if typed else re.split(r" (?! )", text)
     if typed and "`" not in text and re.search(r" --?\w|ctl ", text):
-        words = re.split(r"(?<=;) ", text)
+        words = re.split(r"(?<=;) |(?<=by hand:) ", text)
     lines = [margin + "".join(words[:1])]
     for word in words[1:]:
         if len(lines[-1]) + 1 + len(word) > room:

@@ -71,7 +71,7 @@ def test_an_observation_carries_the_words_of_its_method() -> None:
     ("reply", "says"),
     [
         (Reply(silent="rke-cp01: the link is gone"), "rke-cp01: the link is gone"),
-        (Reply(stderr="sudo: a password is required\n", rc=1), "check the tool and the sudo rule"),
+        (Reply(stderr="sudo: a password is required\n", rc=1), "its NOPASSWD rule back"),
         (Reply(stderr="bash: systemctl: command not found\n", rc=127), "tool missing, rc 127"),
         (Reply(stderr="Failed to connect to bus\n", rc=1), "ended with rc 1: `Failed to connect"),
         (Reply("x" * 5000), "not Key=Value, seen `xxx"),

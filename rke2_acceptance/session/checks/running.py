@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from rke2_acceptance.asking.findings import message
 from rke2_acceptance.drills.locks import Refused
 from rke2_acceptance.inventory.verdicts import Undecided, Verdict
 from rke2_acceptance.session.guard import run_of
@@ -88,4 +89,4 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
     owed = item.config.stash.get(_OWED, {})
     of_fixtures = (why for name in getattr(item, "fixturenames", ()) for why in owed.get(name, ()))
     for why in (*run.asker.unanswered.values(), *of_fixtures):
-        raise Undecided(f"the test went on without an answer: {why}")
+        raise Undecided(message([why], "the test went on without an answer"))

@@ -106,7 +106,7 @@ def missed(many: Opened) -> list[str]:
 
 
 def _open(tab: Browser, folder: Path, entries: int) -> Opened:
-    log = logbook.write(folder, entries)
+    written = logbook.write(folder, entries)
     started = time.perf_counter()
     log = Log(Excerpt(most=None))
     for line in read(folder):
@@ -121,4 +121,4 @@ def _open(tab: Browser, folder: Path, entries: int) -> Opened:
         loaded.append(ready)
         reacted.append(reaction)
     size = page.stat().st_size
-    return Opened(entries, log, size, rendering, tuple(loaded), tuple(reacted))
+    return Opened(entries, written, size, rendering, tuple(loaded), tuple(reacted))

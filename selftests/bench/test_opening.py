@@ -1,6 +1,8 @@
 """The log that is opened is one that the suite could have written, and its figures are told."""
 
-from bench import logbook
+import pytest
+
+from bench import logbook, opening
 from bench.opening import Opened, missed, told
 from rke2_acceptance.applylog import anchors
 from rke2_acceptance.applylog.reading import read
@@ -32,3 +34,9 @@ def test_a_missed_goal_is_named():
     assert missed(opened(10_000, 0.5, 6_000_000)) == [
         "apply-log.html of 10,000 entries: below 6 MB"
     ]
+
+
+@pytest.mark.external
+def test_a_page_is_measured_and_told(monkeypatch):
+    monkeypatch.setattr(opening, "ENTRIES", opening.FEW)
+    assert "MB of a log of" in opening.told(*opening.measured())[0]

@@ -84,3 +84,13 @@ def test_a_drill_tells_its_steps_what_ctrl_c_does_and_that_it_is_undone(tmp_path
     assert "s away so far.  Ctrl-C once = stop safely and undo." in text
     assert re.search(r"allowed [\d.]+ s. Undone: yes", page(tmp_path))
     assert {"allowed", "outage"} <= set(re.findall(r'<rect class="(\w+)"', page(tmp_path)))
+
+
+def test_a_failed_drill_says_that_it_is_undone_also_when_quiet(tmp_path):
+    scenario = tmp_path / "wrong.yaml"
+    scenario.write_text("{name: wrong, faults: [vip-moves-to-the-wrong-peer]}")
+    words = ("--gate=C.5", "--authorize=ops", f"--scenario={scenario}", "-q")
+    ended = run(tmp_path, None, *words, phase=Phase.F6)
+    assert len(ended.screen.splitlines()) <= 40
+    assert "  UNDONE     keepalived runs on 3 of 3" in ended.text
+    assert "  then    call the lead" in ended.text

@@ -30,7 +30,7 @@ _NOT_RUN: Final = {Verdict.BLOCKED, Verdict.UNAUTHORIZED}
 
 
 class Screen:
-    """`-q` is the answer alone; `-v` brings a row for each node, `-vv` the evidence."""
+    """`-q` leaves the rows out; `-v` brings a row for each node, `-vv` the evidence."""
 
     def __init__(self, config: pytest.Config, run: Run) -> None:
         self._config, self._run, self._write = config, run, run.live.show
@@ -88,14 +88,16 @@ class Screen:
         drill, live = self._run.drilling.narration, self._run.live
         self._write([""] if live.footer else [])
         self._run.drilling.narration = live.footer = None
-        if self._verbose < 0:
-            return
         record = ending.redacted(record)
-        if self._verbose:
+        if self._verbose > 0:
             self._write(
                 layout.wrapped(f"  {record.verdict}  {record.key}  ", one_line(record.summary))
             )
-        elif record.verdict not in _NOT_RUN and not record.gate.endswith(".undo"):
+        elif (
+            not self._verbose
+            and record.verdict not in _NOT_RUN
+            and not record.gate.endswith(".undo")
+        ):
             records = self._decided.setdefault(record.gate, [])
             records.append(record)
             if len(records) >= self._wanted[record.gate]:

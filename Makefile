@@ -33,7 +33,7 @@ test: .venv/.stamp ## the suite's own tests that need nothing but Python
 thorough: .venv/.stamp ## the long selftests: every drill scenario, a runner killed at every step
 	@.ci/step 'thorough selftests' $(selftests) $(workers) -m 'thorough and not external' $(if $(JUNIT),--junitxml='$(JUNIT)')
 
-external: .venv/.stamp ## the selftests that need Chromium or OpenSSH
+external: .venv/.bench ## the selftests that need Chromium, OpenSSH or Ansible
 	@.ci/step 'external selftests' $(selftests) -m external $(if $(JUNIT),--junitxml='$(JUNIT)')
 
 machines: .venv/.stamp ## as root on Linux: build the machines lab, run what it covers, stop it
@@ -56,7 +56,7 @@ clean: ## remove .venv and caches; reports/ is never touched
 .venv/.stamp: requirements-build.lock requirements.lock pyproject.toml .ci/venv
 	@.ci/step 'virtual environment from the lock files' .ci/venv '$(PYTHON)'
 
-# What only the benchmark needs goes on top, when it is asked for.
+# What only the benchmark and the external selftests need goes on top, when it is asked for.
 .venv/.bench: requirements-bench.lock .venv/.stamp
 	@.ci/step 'what the benchmark compares with' $(python) -m pip --disable-pip-version-check install --quiet --no-input \
 		--no-compile --require-hashes --no-build-isolation --requirement requirements-bench.lock

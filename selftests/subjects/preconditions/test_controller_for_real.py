@@ -37,8 +37,7 @@ def reached(folder, asker, address="ansible_host", **top):
     return verdict(lambda: reaches_all(AnsibleHosts(cluster, asker).rendered(), cluster))
 
 
-@pytest.mark.thorough
-@pytest.mark.skipif(not PLAYBOOK.exists(), reason="needs ansible-core")
+@pytest.mark.external
 @pytest.mark.parametrize(
     ("file", "text", "expected", "words"),
     [

@@ -45,6 +45,10 @@ class Carrier(Protocol):
             LinkLostError: the connection is gone.
         """
 
+    def answers(self) -> bool:
+        """Whether its peer is there."""
+        ...
+
     @property
     def mute(self) -> bool:
         """Whether the other end is gone, or owes a sign of life for long."""

@@ -118,7 +118,7 @@ class Connection(Heartbeat):
     def blame(self, seen: str) -> Finding:
         """The finding of an answer that did not come: the bastion's, if that is what failed."""
         way = self.sock
-        if isinstance(way, Channel) and (way.orphaned or way.connection.mute):
+        if isinstance(way, Channel) and (way.orphaned or not way.connection.answers()):
             return way.connection.peer.gone(seen)
         return self.peer.gone(seen)
 

@@ -62,6 +62,17 @@ class Heartbeat(paramiko.Transport):
         owes = bool(self._signs) and time.monotonic() - self.heard > self.patience / 2
         return owes or not self.is_active()
 
+    def answers(self) -> bool:
+        """Whether the peer is there; one that was quiet for long is asked now.
+
+        `watch` may not have asked: whatever is written to the peer puts its question off.
+        """
+        lately = time.monotonic() - self.heard <= self.patience / 2
+        try:
+            return not self.mute and (lately or self.ask().wait(min(1.0, self.patience / 2)))
+        except (EOFError, OSError, paramiko.SSHException):
+            return False
+
     def watch(self) -> None:
         """Ask the peer for a sign of life whenever the line is quiet; end the connection without.
 

@@ -84,7 +84,7 @@ def _green(records: Sequence[GateRecord], log: Log) -> Card:
         "",
         f"{said}, {others}." if others else f"{said}.",
     )
-    if held and not adopted and not _whole({each.gate for each in records}):
+    if held and not adopted and not _whole({each.key for each in records}, found):
         card.word, card.about = "GREEN", named(each for each in records if each.key in held)
     if remarks := sum(len(listed(each.facts.get("remarks"))) for each in records):
         card.headline += f" {several(remarks, 'remark')}."
@@ -108,10 +108,10 @@ def _green(records: Sequence[GateRecord], log: Log) -> Card:
     return card
 
 
-def _whole(ids: set[str]) -> bool:
+def _whole(keys: set[str], found: Sequence[Standing]) -> bool:
     """Whether all of their phases was asked, drills apart: else no phase is called green."""
-    phases = {each.phase for each in map(gates.find, ids) if each}
-    return all(each.id in ids for each in gates.GATES if each.phase in phases and not each.drill)
+    phases = {each.gate.phase for each in found if each.key in keys}
+    return all(e.key in keys for e in found if e.gate.phase in phases and not e.gate.drill)
 
 
 def _due(drills: Sequence[gates.Gate]) -> str:

@@ -94,3 +94,10 @@ def test_a_failed_drill_says_that_it_is_undone_also_when_quiet(tmp_path):
     assert len(ended.screen.splitlines()) <= 40
     assert "  UNDONE     keepalived runs on 3 of 3" in ended.text
     assert "  then    call the lead" in ended.text
+
+
+@pytest.mark.parametrize("chosen", ["not rke-cp02", "not C.2"])
+def test_a_part_of_a_phase_does_not_make_it_green(tmp_path, chosen):
+    text = run(tmp_path, None, "-m", "gate_c and not drill", "-k", chosen).text
+    assert "\nGREEN  C.1, " in text
+    assert "Phase C" not in page(tmp_path)

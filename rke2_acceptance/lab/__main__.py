@@ -1,24 +1,21 @@
 """The embedded lab alone, in the foreground; its faults; the runner's child."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
+import json
 import os
+import signal
 import sys
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import NoReturn
 
 from rke2_acceptance.inventory.installation import COMMAND, reports_folder
-from rke2_acceptance.lab import serving
 from rke2_acceptance.lab.faults.catalog import FAULTS
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.scenario import load
 from rke2_acceptance.lab.server import Lab, Settings, milliseconds
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from typing import NoReturn
 
 USAGE = 4
 
@@ -34,24 +31,25 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Run one of the commands; the exit status."""
     options = _parser().parse_args(arguments)
     if options.command == "faults":
-        return _faults()
-    try:
-        lab = Lab(_settings(options))
-    except OSError as error:
-        return _mistaken(f"{error.filename}: {error.strerror}" if error.filename else str(error))
-    except ValueError as error:
-        return _mistaken(str(error))
-    if options.command == "describe":
-        serving.say({"inventory": str(lab.describe().resolve())})
+        for name, fault in sorted(FAULTS.items()):
+            print(f"{name}: {fault.parameters}\n    {fault.summary}")
         return 0
-    if options.command == "serve":
-        return asyncio.run(serving.for_a_runner(lab))
-    return asyncio.run(serving.in_the_foreground(lab))
-
-
-def _mistaken(why: str) -> int:
-    sys.stderr.write(f"lab: {why}\n")
-    return USAGE
+    try:
+        scenarios = tuple(load(Path(path)) for path in options.scenario)
+        phase = Phase.named(options.phase) if options.phase else None
+        rtt = milliseconds(options.rtt)
+        lab = Lab(Settings(Path(options.reports), scenarios, options.nodes, phase, rtt))
+    except (OSError, ValueError) as error:
+        why = str(error)
+        if isinstance(error, OSError) and error.filename:
+            why = f"{error.filename}: {error.strerror}"
+        print(f"lab: {why}", file=sys.stderr)
+        return USAGE
+    if options.command == "describe":
+        _say(inventory=str(lab.describe().resolve()))
+    else:
+        asyncio.run(_for_a_runner(lab) if options.command == "serve" else _in_the_foreground(lab))
+    return 0
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -77,20 +75,62 @@ def _parser() -> argparse.ArgumentParser:
     return parser
 
 
-def _settings(options: argparse.Namespace) -> Settings:
-    return Settings(
-        reports=Path(options.reports),
-        scenarios=tuple(load(Path(path)) for path in options.scenario),
-        nodes=options.nodes,
-        phase=Phase.named(options.phase) if options.phase else None,
-        rtt=milliseconds(options.rtt),
+def _say(**message: object) -> None:
+    sys.stdout.write(json.dumps(message) + "\n")
+    sys.stdout.flush()
+
+
+async def _for_a_runner(lab: Lab) -> None:
+    """Say where the lab is, obey the orders on stdin, and end when stdin does."""
+    inventory = await lab.start()
+    # The runner decides when the lab ends; a Ctrl-C is the runner's to handle.
+    signal.signal(signal.SIGINT, signal.SIG_IGN)
+    obeying = asyncio.create_task(_obey(lab))
+    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, obeying.cancel)
+    _say(inventory=str(inventory.resolve()), port=lab.port)
+    await asyncio.wait({obeying})
+    await lab.stop()
+
+
+async def _obey(lab: Lab) -> None:
+    # Not every stdin can be polled: a thread of its own, which nobody waits for at the end.
+    loop, thread = asyncio.get_running_loop(), ThreadPoolExecutor(1)
+    while line := await loop.run_in_executor(thread, sys.stdin.buffer.readline):
+        try:
+            phase = str(json.loads(line)["apply"])
+            # Checks meet the whole cluster; a rehearsal in these reports goes on where it was.
+            checks = phase == "checks"
+            lab.apply(Phase.G if checks else Phase.named(phase), lasting=not checks)
+        except Exception as error:  # whatever it is, the runner must hear of it
+            _say(ok=False, error=f"{type(error).__name__}: {error}")
+        else:
+            _say(ok=True)
+
+
+async def _in_the_foreground(lab: Lab) -> None:
+    """Say how to get in with OpenSSH, and run until Ctrl-C."""
+    lab.apply(Phase.C)
+    stop = asyncio.Event()
+    for number in (signal.SIGINT, signal.SIGTERM):
+        asyncio.get_running_loop().add_signal_handler(number, stop.set)
+    inventory = await lab.start()
+    print(f"lab: {len(lab.layout.nodes)} nodes, applied up to phase {lab.world.phase.value}")
+    for scenario in lab.settings.scenarios:
+        print(f"scenario: {scenario.name} (faults: {', '.join(scenario.fault_names) or 'none'})")
+    options = (
+        f"-F none -i {lab.folder}/id_ed25519 -o IdentitiesOnly=yes -o StrictHostKeyChecking=yes "
+        f"-o UserKnownHostsFile={lab.folder}/known_hosts"
     )
-
-
-def _faults() -> int:
-    for name, fault in sorted(FAULTS.items()):
-        sys.stdout.write(f"{name}: {fault.parameters}\n    {fault.summary}\n")
-    return 0
+    jump = f"{options} -p {lab.port} ubuntu@127.0.0.1"
+    print(f"{lab.layout.bastion.name}:\n  ssh {jump}")
+    for node in lab.layout.nodes:
+        print(f"{node.name}:")
+        print(f'  ssh {options} -o ProxyCommand="ssh -W %h:%p {jump}" ubuntu@{node.address}')
+    print(f"every command is logged in {(lab.folder / 'commands.jsonl').resolve()}")
+    print(f"inventory: {inventory.resolve()}\nCtrl-C ends the lab.", flush=True)
+    await stop.wait()
+    await lab.stop()
+    print("\nlab: ended")
 
 
 if __name__ == "__main__":

@@ -1,9 +1,7 @@
 """Builds the world at a phase: what the runbook has applied by then."""
 
-from __future__ import annotations
-
-from datetime import timedelta
-from typing import TYPE_CHECKING
+from dataclasses import replace
+from datetime import datetime, timedelta
 
 from rke2_acceptance.lab.api import kinds
 from rke2_acceptance.lab.api.objects import Store
@@ -11,9 +9,10 @@ from rke2_acceptance.lab.cluster.manager import Manager
 from rke2_acceptance.lab.model import journal, provision
 from rke2_acceptance.lab.model.filesystem import FileSystem
 from rke2_acceptance.lab.model.host import Host, Unit, Vrrp
-from rke2_acceptance.lab.model.layout import Part
+from rke2_acceptance.lab.model.layout import Layout, Machine, Part
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.pki import Pki
+from rke2_acceptance.lab.model.seed import Seed
 from rke2_acceptance.lab.model.world import AGENT, KEEPALIVED, SERVER, World
 from rke2_acceptance.lab.subjects.argocd import gitops
 from rke2_acceptance.lab.subjects.ceph import storage
@@ -30,20 +29,17 @@ from rke2_acceptance.lab.subjects.pods.owners import owners
 from rke2_acceptance.lab.subjects.pods.workloads import Workloads, namespaces
 from rke2_acceptance.lab.subjects.preconditions import proxmox
 
-if TYPE_CHECKING:
-    from datetime import datetime
-
-    from rke2_acceptance.lab.api.objects import Object
-    from rke2_acceptance.lab.model.layout import Layout, Machine
-    from rke2_acceptance.lab.model.seed import Seed
+_OF_UBUNTU = (
+    Unit("ssh.service", "OpenBSD Secure Shell server", pid=812),
+    Unit("systemd-journald.service", "Journal Service", pid=391, file_state="static"),
+)
+_KEEPALIVED = Unit(KEEPALIVED, "Keepalive Daemon (LVS and VRRP)")
+_SERVER = Unit(SERVER, "Rancher Kubernetes Engine v2 (server)")
+_AGENT = Unit(AGENT, "Rancher Kubernetes Engine v2 (agent)")
 
 
 def world(seed: Seed, layout: Layout, phase: Phase, servers: int | None = None) -> World:
-    """A healthy world at that phase.
-
-    `servers` is how many control planes are applied, when it is not what the phase says (a phase C
-    that stopped half-way).
-    """
+    """A healthy world at that phase; fewer `servers` are a phase C that stopped half-way."""
     machines = (*layout.machines, *layout.hypervisors)
     hosts = {machine.name: _host(seed, machine) for machine in machines}
     if servers is None:
@@ -67,7 +63,10 @@ def world(seed: Seed, layout: Layout, phase: Phase, servers: int | None = None) 
     for order, host in enumerate(joined):
         _join_server(result, host, order)
     for host in agents:
-        _join_agent(result, host)
+        host.processes |= OF_AN_AGENT
+        host.units[AGENT] = _AGENT.running(seed.born - timedelta(minutes=12), 2510)
+        host.units[SERVER] = replace(_SERVER.stopped(), file_state="disabled")
+        provision.worker(result, host)
     if joined:
         _register(result, joined, agents)
     provision.bastion(result)
@@ -81,19 +80,10 @@ def world(seed: Seed, layout: Layout, phase: Phase, servers: int | None = None) 
 
 
 def _host(seed: Seed, machine: Machine) -> Host:
-    host = Host(
-        machine=machine,
-        files=FileSystem(),
-        machine_id=seed.hex("machine-id", machine.name, digits=32),
-        boot_id=seed.uuid("boot", machine.name),
-    )
-    booted = seed.born - timedelta(hours=2)
-    host.units["ssh.service"] = Unit(
-        "ssh.service", "OpenBSD Secure Shell server", started=booted, pid=812
-    )
-    host.units["systemd-journald.service"] = Unit(
-        "systemd-journald.service", "Journal Service", started=booted, pid=391, file_state="static"
-    )
+    machine_id = seed.hex("machine-id", machine.name, digits=32)
+    host = Host(machine, FileSystem(), machine_id, seed.uuid("boot", machine.name))
+    for unit in _OF_UBUNTU:
+        host.units[unit.name] = unit.running(seed.born - timedelta(hours=2), unit.pid)
     provision.system(host)
     return host
 
@@ -103,19 +93,10 @@ def _join_server(world: World, host: Host, order: int) -> None:
     started = since + timedelta(seconds=48)
     host.processes |= OF_THE_UNIT | OF_THE_SERVER
     host.vrrp = Vrrp(host.machine.priority or 0)
-    host.units[KEEPALIVED] = Unit(
-        KEEPALIVED, "Keepalive Daemon (LVS and VRRP)", started=since, pid=2301
-    )
-    host.units[SERVER] = Unit(
-        SERVER,
-        "Rancher Kubernetes Engine v2 (server)",
-        started=started,
-        pid=2877,
-    )
+    host.units[KEEPALIVED] = _KEEPALIVED.running(since, 2301)
+    host.units[SERVER] = _SERVER.running(started, 2877)
     # The tarball brings both units to every node; the other one is never started.
-    host.units[AGENT] = Unit(
-        AGENT, "Rancher Kubernetes Engine v2 (agent)", file_state="disabled"
-    ).stopped()
+    host.units[AGENT] = replace(_AGENT.stopped(), file_state="disabled")
     provision.control_plane(world, host, bootstrap=order == 0)
     # The server makes it when it starts for the first time.
     host.files.change(f"{provision.RKE2}/server", born=started.timestamp())
@@ -123,16 +104,6 @@ def _join_server(world: World, host: Host, order: int) -> None:
         if member.node == host.name:
             databases.create(host, world.etcd[0], member)
     journal.history(world, host, since)
-
-
-def _join_agent(world: World, host: Host) -> None:
-    since = world.seed.born - timedelta(minutes=12)
-    host.processes |= OF_AN_AGENT
-    host.units[AGENT] = Unit(AGENT, "Rancher Kubernetes Engine v2 (agent)", started=since, pid=2510)
-    host.units[SERVER] = Unit(
-        SERVER, "Rancher Kubernetes Engine v2 (server)", file_state="disabled"
-    ).stopped()
-    provision.worker(world, host)
 
 
 def _register(world: World, servers: list[Host], agents: list[Host]) -> None:
@@ -146,17 +117,11 @@ def _register(world: World, servers: list[Host], agents: list[Host]) -> None:
         server = host.machine.part is Part.CONTROL_PLANE
         created = first + timedelta(minutes=6 * index) if server else first + timedelta(minutes=28)
         pod_cidr = f"10.{64 + index // 256}.{index % 256}.0/24"
-        world.objects.put(
-            kinds.node(
-                seed,
-                host,
-                created,
-                ready=ready,
-                tainted=server and phase.reached(Phase.D),
-                member=members.get(host.name),
-                pod_cidr=pod_cidr,
-            )
+        tainted, member = server and phase.reached(Phase.D), members.get(host.name)
+        node = kinds.node(
+            seed, host, created, ready=ready, tainted=tainted, member=member, pod_cidr=pod_cidr
         )
+        world.objects.put(node)
         world.objects.put(kinds.lease(seed, host.name, created))
         if phase.reached(Phase.E):
             world.objects.put(networks.cilium_node(seed, host, pod_cidr, created))
@@ -178,10 +143,6 @@ def _populate(world: World, servers: list[Host], agents: list[Host], created: da
         store.put(item)
     for item in list(services.built_in(seed, phase, servers, created)):
         store.put(item)
-        made = services.endpoint_slice(seed, store, item, created) if _selects(item) else None
-        if made is not None:
+        selects = item["kind"] == "Service" and "selector" in item["spec"]
+        if selects and (made := services.endpoint_slice(seed, store, item, created)):
             store.put(made)
-
-
-def _selects(item: Object) -> bool:
-    return item["kind"] == "Service" and "selector" in item["spec"]

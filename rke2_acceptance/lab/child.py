@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 _START_LIMIT = 30.0
 _ORDER_LIMIT = 10.0
 _STOP_LIMIT = 5.0
+_PATHS = ("--reports", "--scenario")
 
 
 class LabFailed(Exception):  # noqa: N818
@@ -32,22 +33,14 @@ class LabFailed(Exception):  # noqa: N818
 
 @dataclass(slots=True)
 class Child:
-    """A running lab.
-
-    Attributes:
-        inventory: what to give a runner as its inventory.
-    """
+    """A running lab and its inventory; whatever goes wrong with it is a `LabFailed`."""
 
     process: subprocess.Popen[bytes]
     inventory: Path
 
     @classmethod
     def start(cls, arguments: Sequence[str]) -> Child:
-        """Start `python -m lab serve --control` with these arguments.
-
-        Raises:
-            LabFailed: it ended or stayed silent.
-        """
+        """Start `python -m lab serve --control` with these arguments."""
         # A file, because nobody reads a pipe once the lab runs.
         with tempfile.TemporaryFile() as complaints:
             process = _spawn(["serve", "--control", *arguments], complaints)
@@ -59,11 +52,7 @@ class Child:
 
     @staticmethod
     def describe(arguments: Sequence[str]) -> Path:
-        """Write the inventory of such a lab without starting one; its path.
-
-        Raises:
-            LabFailed: the arguments have a mistake.
-        """
+        """Write the inventory of such a lab without starting one; its path."""
         with tempfile.TemporaryFile() as complaints:
             process = _spawn(["describe", *arguments], complaints)
             output, _ = process.communicate()
@@ -72,11 +61,7 @@ class Child:
         return Path(json.loads(output)["inventory"])
 
     def apply(self, phase: str) -> None:
-        """Bring the cluster to a phase.
-
-        Raises:
-            LabFailed: the lab is gone or refuses.
-        """
+        """Bring the cluster to a phase."""
         assert self.process.stdin is not None
         try:
             self.process.stdin.write(json.dumps({"apply": phase}).encode() + b"\n")
@@ -94,12 +79,7 @@ class Child:
 
 def _spawn(arguments: Sequence[str], complaints: IO[bytes]) -> subprocess.Popen[bytes]:
     return subprocess.Popen(
-        [
-            sys.executable,
-            "-m",
-            "rke2_acceptance.lab",
-            *(_absolute(argument) for argument in arguments),
-        ],
+        [sys.executable, "-m", "rke2_acceptance.lab", *map(_absolute, arguments)],
         cwd=PACKAGE.parent,
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
@@ -115,20 +95,14 @@ def _absolute(argument: str) -> str:
     return f"{name}={Path(value).absolute()}" if mark and name in _PATHS else argument
 
 
-_PATHS = frozenset({"--reports", "--scenario"})
-
-
 def _hear(process: subprocess.Popen[bytes], limit: float) -> dict[str, Any]:
     """The next line the child says."""
     assert process.stdout is not None
-    ready, _, _ = select.select([process.stdout], [], [], limit)
-    if not ready:
+    if not select.select([process.stdout], [], [], limit)[0]:
         raise LabFailed(f"it said nothing within {limit:.0f} s")
-    line = process.stdout.readline()
-    if not line:
+    if not (line := process.stdout.readline()):
         raise LabFailed("it ended")
-    message: dict[str, Any] = json.loads(line)
-    return message
+    return dict(json.loads(line))
 
 
 def _end(process: subprocess.Popen[bytes]) -> None:

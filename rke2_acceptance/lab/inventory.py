@@ -1,139 +1,69 @@
 """Writes what a runner needs to meet the lab: inventory, known_hosts and the operator's key."""
 
-from __future__ import annotations
-
-import os
-from typing import TYPE_CHECKING, Any
+from pathlib import Path
+from typing import Any
 
 import yaml
 
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.layout import Machine, Part
-from rke2_acceptance.lab.ssh.keys import host_key, user_key
+from rke2_acceptance.lab.model.world import World
+from rke2_acceptance.lab.ssh.keys import key_pair
 from rke2_acceptance.lab.subjects.argocd import gitops
 from rke2_acceptance.lab.subjects.ceph import network as ceph_lan
 from rke2_acceptance.lab.subjects.ceph import plan, storage
 from rke2_acceptance.lab.subjects.preconditions import bastion as operations
 from rke2_acceptance.lab.subjects.preconditions import checkouts, controller, proxmox
 
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from rke2_acceptance.lab.model.world import World
-
-# Everything answers at once unless a fault says otherwise, so limits only bound the faults.
-_LIMITS = {
-    "connect": 5.0,
-    "command": 5.0,
-    "etcd": 5.0,
-    "kubectl": 5.0,
-    "api_request": 4.0,
-    "ping": 5.0,
-    "vip_settle": 1.0,
-    "vip_holds": 0.5,
-    "vip_poll": 0.1,
-    "reconnect_backoff": 0.2,
-    "dns_pod_ready": 5.0,
-    "dns_utils_ready": 5.0,
-    "netpol_probe": 1.0,
-    "dns_lookup": 3.0,
-    "ceph_port": 1.0,
-    "trial_settles": 3.0,
-    "trial_poll": 0.1,
-    "trial_removal": 10.0,
-    "trial_lives": 60.0,
-}
-# Scaled with the lab's own pace, so that a drill takes seconds; the undo must not fire in a drill
-# that goes well.
-_DRILL_LIMITS = {
-    "vip_failover": 3.0,
-    "api_port_open": 5.0,
-    "outage_longest": 1.2,
-    "outage_window": 1.6,
-    "outage_watch": 1.8,
-    "undo_failover": 20.0,
-    "undo_outage": 20.0,
-    "sampler_interval": 0.2,
-    "sampler_request": 2.0,
-    "sampler_baseline": 0.3,
-    "authorization_countdown": 0.1,
-    "snapshot_save": 5.0,
-    "snapshot_copy": 10.0,
-    "server_stop": 3.0,
-    "cluster_reset": 3.0,
-    "peer_rejoin": 5.0,
-    "persist_failure": 1.0,
-    "journal_quiet": 1.0,
-    "cilium_status": 3.0,
-    "drain": 3.0,
-    "replicas_back": 3.0,
-    "undo_drain": 20.0,
-    "reboot": 4.0,
-}
-# What joins or starts again is there at once unless a fault says otherwise.
-_JOIN_LIMITS = {
-    "worker_registered": 2.0,
-    "worker_registered_poll": 0.2,
-    "nodes_ready": 3.0,
-    "nodes_ready_poll": 0.2,
-    "ready_holds": 1.0,
-    "reboot_residue": 2.0,
-    "encryption_settles": 1.5,
-    "pvc_bound": 3.0,
-    "pod_ready": 5.0,
-}
-# A connectivity test of the lab takes a second, and its flows never pause.
-_CILIUM_LIMITS = {
-    "hubble": 5.0,
-    "argocd_sync": 2.0,
-    "argocd_self_heal": 3.0,
-    "hubble_growth": 1.5,
-    "hubble_growth_poll": 0.1,
-    "connectivity_test": 15.0,
-    "connectivity_end": 1.0,
-}
-_NOT_STRETCHED = (
-    "vip_poll",
-    "reconnect",
-    "sampler_interval",
-    "authorization",
-    "worker_registered_poll",
-    "nodes_ready_poll",
-    "hubble_growth_poll",
+# Seconds, scaled with the lab's own pace: everything answers at once unless a fault says otherwise,
+# a drill takes seconds, and its undo must not fire when it goes well.
+_ANSWERS = ("connect", "command", "etcd", "kubectl", "ping")
+_LIMITS = (
+    (0.1, ("trial_poll",)),
+    (0.3, ("sampler_baseline",)),
+    (0.5, ("vip_holds",)),
+    (1.0, ("vip_settle", "netpol_probe", "ceph_port", "persist_failure", "journal_quiet")),
+    (1.0, ("ready_holds", "connectivity_end")),
+    (1.2, ("outage_longest",)),
+    (1.5, ("encryption_settles", "hubble_growth")),
+    (1.6, ("outage_window",)),
+    (1.8, ("outage_watch",)),
+    (2.0, ("sampler_request", "worker_registered", "reboot_residue", "argocd_sync")),
+    (3.0, ("dns_lookup", "trial_settles", "vip_failover", "server_stop", "cluster_reset", "drain")),
+    (3.0, ("cilium_status", "replicas_back", "nodes_ready", "pvc_bound", "argocd_self_heal")),
+    (4.0, ("api_request", "reboot")),
+    (5.0, (*_ANSWERS, "dns_pod_ready", "dns_utils_ready", "api_port_open", "snapshot_save")),
+    (5.0, ("peer_rejoin", "pod_ready", "hubble")),
+    (10.0, ("trial_removal", "snapshot_copy")),
+    (15.0, ("connectivity_test",)),
+    (20.0, ("undo_failover", "undo_outage", "undo_drain")),
+    (60.0, ("trial_lives",)),
 )
-_SCENARIO_LIMITS = _LIMITS | {
-    "connect": 2.0,
-    "command": 2.0,
-    "etcd": 2.0,
-    "kubectl": 2.0,
-    "api_request": 2.0,
-    "ping": 2.0,
-    "vip_settle": 0.6,
-}
+_PAUSES = (
+    (0.1, ("vip_poll", "authorization_countdown", "hubble_growth_poll")),
+    (0.2, ("reconnect_backoff", "sampler_interval", "worker_registered_poll", "nodes_ready_poll")),
+)
+_IN_A_SCENARIO = ((2.0, (*_ANSWERS, "api_request")), (0.6, ("vip_settle",)))
 
 
 def write(world: World, folder: Path, port: int, *, scenario: bool, rtt: float) -> Path:
     """Write the files into `folder`; the inventory's path."""
-    key = user_key(world.seed)
-    _private(folder / "id_ed25519", key.private)
-    _private(folder / "id_ed25519.pub", f"{key.public} operator@lab\n".encode())
-    _private(folder / "known_hosts", _known_hosts(world, port).encode())
-    path = folder / "inventory.yaml"
-    document = _document(world, port, scenario=scenario, rtt=rtt)
-    text = yaml.safe_dump(document, sort_keys=False, default_flow_style=None, width=100)
-    _private(path, text.encode())
-    return path
-
-
-def _document(world: World, port: int, *, scenario: bool, rtt: float) -> dict[str, Any]:
-    bastion, gateway = world.layout.bastion, world.layout.gateway
-    limits = (_SCENARIO_LIMITS if scenario else _LIMITS) | _DRILL_LIMITS | _JOIN_LIMITS
-    limits |= _CILIUM_LIMITS
+    secret, public = key_pair(world.seed)
+    private(folder / "id_ed25519", secret.decode())
+    private(folder / "id_ed25519.pub", f"{public} operator@lab\n")
+    private(folder / "known_hosts", _known_hosts(world, port))
+    rows = (*_LIMITS, *(_IN_A_SCENARIO if scenario else ()))
     # A round trip more or less must not turn into a missed limit.
-    limits = {
-        name: value if name.startswith(_NOT_STRETCHED) else round(value + 20 * rtt, 6)
-        for name, value in limits.items()
-    } | world.limits
+    limits = {name: round(seconds + 20 * rtt, 6) for seconds, names in rows for name in names}
+    limits |= {name: seconds for seconds, names in _PAUSES for name in names}
+    document = _document(world, port) | {"limits": limits | world.limits}
+    text = yaml.safe_dump(document, sort_keys=False, default_flow_style=None, width=100)
+    return private(folder / "inventory.yaml", text)
+
+
+def _document(world: World, port: int) -> dict[str, Any]:
+    bastion, gateway = world.layout.bastion, world.layout.gateway
+    told = [each for each in world.layout.hypervisors if each.name not in world.proxmox.untold]
     return {
         "name": "lab",
         "rehearsal": True,
@@ -155,16 +85,10 @@ def _document(world: World, port: int, *, scenario: bool, rtt: float) -> dict[st
             "lan_address": bastion.address,
             "key": "id_ed25519",
             "known_hosts": "known_hosts",
-            "proxmox_node": bastion.proxmox_node,
-            "vm_id": bastion.vm_id,
+            **_vm(bastion),
         },
         "nodes": [_node(machine) for machine in world.layout.nodes],
-        "gateway": {
-            "name": gateway.name,
-            "address": gateway.address,
-            "proxmox_node": gateway.proxmox_node,
-            "vm_id": gateway.vm_id,
-        },
+        "gateway": {"name": gateway.name, "address": gateway.address, **_vm(gateway)},
         "network": {
             "vip": f"{layout.VIP}/{layout.VIP_PREFIX}",
             "node_lan": layout.NODE_LAN,
@@ -229,10 +153,9 @@ def _document(world: World, port: int, *, scenario: bool, rtt: float) -> dict[st
             "storage_class": storage.CLASS,
         },
         "tofu": plan.FACTS,
-        **_proxmox(world),
+        **({"proxmox": {each.name: {"address": each.address} for each in told}} if told else {}),
         "group_vars": checkouts.NAMES,
         "health": {"accept": world.trouble.accepted},
-        "limits": limits,
     }
 
 
@@ -241,34 +164,24 @@ def _node(machine: Machine) -> dict[str, Any]:
     node: dict[str, Any] = {"name": machine.name, "address": machine.address, "role": role}
     if machine.priority is not None:
         node["vip_priority"] = machine.priority
-    return node | {"proxmox_node": machine.proxmox_node, "vm_id": machine.vm_id}
+    return node | _vm(machine)
 
 
-def _proxmox(world: World) -> dict[str, Any]:
-    """How the Proxmox nodes are reached; nothing where a fault gives access to none."""
-    told = {
-        machine.name: {"address": machine.address}
-        for machine in world.layout.hypervisors
-        if machine.name not in world.proxmox.untold
-    }
-    return {"proxmox": told} if told else {}
+def _vm(machine: Machine) -> dict[str, Any]:
+    return {"proxmox_node": machine.proxmox_node, "vm_id": machine.vm_id}
 
 
 def _known_hosts(world: World, port: int) -> str:
-    lines: list[str] = []
-    for host in world.hosts.values():
-        if not host.key_known:
-            continue
-        at = (
-            f"[127.0.0.1]:{port},{host.machine.address}"
-            if host is world.bastion
-            else host.machine.address
-        )
-        lines.append(f"{at} {host_key(world.seed, host.name).public}\n")
-    return "".join(lines)
+    return "".join(
+        (f"[127.0.0.1]:{port}," if host is world.bastion else "")
+        + f"{host.machine.address} {key_pair(world.seed, host.name)[1]}\n"
+        for host in world.hosts.values()
+        if host.key_known
+    )
 
 
-def _private(path: Path, content: bytes) -> None:
-    handle = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-    with os.fdopen(handle, "wb") as file:
-        file.write(content)
+def private(path: Path, text: str) -> Path:
+    """Write a file for this user alone; its path."""
+    path.touch(mode=0o600)
+    path.write_text(text, encoding="utf-8")
+    return path

@@ -11,11 +11,14 @@ from typing import TYPE_CHECKING, Any
 import yaml
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator
+    from collections.abc import Collection
     from pathlib import Path
 
 _LARGEST = 1 << 20
 _Loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
+
+
+_KINDS = {dict: "a mapping", list: "a list", str: "text", bool: "a truth value"}
 
 
 class ScenarioError(ValueError):
@@ -33,64 +36,31 @@ class Marked:
     def error(self, problem: str) -> ScenarioError:
         """A mistake at this place."""
         where = f"{self.what}: " if self.what else ""
-        return ScenarioError(f"{self.path}:{self.line}: {where}{problem}")
+        return ScenarioError(f"{self.path}:{self.node.start_mark.line + 1}: {where}{problem}")
 
-    @property
-    def line(self) -> int:
-        """Line number, from 1."""
-        return int(self.node.start_mark.line) + 1
-
-    def plain(self) -> Any:
-        """The value as plain Python data."""
-        return _constructor().construct_document(self.node)
-
-    def text(self) -> str:
-        """A string.
-
-        Raises:
-            ScenarioError: something else.
-        """
-        value = self.plain()
-        if not isinstance(value, str):
-            raise self.error(f"must be text, not {_kind(value)}")
+    def plain(self, kind: type | None = None) -> Any:
+        """The value as plain Python data, which must be of that kind."""
+        loader: Any = yaml.SafeLoader("")
+        value = loader.construct_document(self.node)
+        if kind and type(value) is not kind:
+            found = "nothing" if value is None else _KINDS.get(type(value), f"`{value}`")
+            raise self.error(f"must be {_KINDS.get(kind, 'a whole number')}, not {found}")
         return value
 
-    def integer(self) -> int:
-        """A whole number.
+    def items(self) -> list[Marked]:
+        """The entries of a list."""
+        nodes = self.node.value if isinstance(self.node, yaml.SequenceNode) else self.plain(list)
+        return [Marked(self.path, node, f"{self.what}[{at}]") for at, node in enumerate(nodes)]
 
-        Raises:
-            ScenarioError: something else.
-        """
-        value = self.plain()
-        if not isinstance(value, int) or isinstance(value, bool):
-            raise self.error(f"must be a whole number, not {_kind(value)}")
-        return value
-
-    def items(self) -> Iterator[Marked]:
-        """The entries of a list.
-
-        Raises:
-            ScenarioError: not a list.
-        """
-        if not isinstance(self.node, yaml.SequenceNode):
-            raise self.error(f"must be a list, not {_kind(self.plain())}")
-        for index, node in enumerate(self.node.value):
-            yield Marked(self.path, node, f"{self.what}[{index}]")
-
-    def mapping(self, known: Collection[str] | None = None) -> dict[str, Marked]:
-        """The entries of a mapping; with `known`, no other keys.
-
-        Raises:
-            ScenarioError: not a mapping, an unknown key, a key twice.
-        """
-        if not isinstance(self.node, yaml.MappingNode):
-            raise self.error(f"must be a mapping, not {_kind(self.plain())}")
-        found: dict[str, Marked] = {}
-        for key_node, node in self.node.value:
+    def mapping(self, *known: str) -> Fields:
+        """The entries of a mapping; with `known`, no other keys."""
+        pairs = self.node.value if isinstance(self.node, yaml.MappingNode) else self.plain(dict)
+        found = Fields()
+        for key_node, node in pairs:
             key = Marked(self.path, key_node, self.what)
             # As it is written: YAML would read the key `on` as a truth value.
             name = str(key_node.value)
-            if known is not None and name not in known:
+            if known and name not in known:
                 raise key.error(f"unknown key `{name}`{_hint(name, known)}")
             if name in found:
                 raise key.error(f"`{name}` is there twice")
@@ -98,12 +68,20 @@ class Marked:
         return found
 
 
-def read(path: Path) -> Marked:
-    """The file's document.
+class Fields(dict[str, Marked]):
+    """A mapping's entries, any of which may be absent."""
 
-    Raises:
-        ScenarioError: it cannot be read or is not YAML.
-    """
+    def value(self, key: str, default: object = None, kind: type | None = str) -> Any:
+        """The entry as plain data."""
+        return self[key].plain(kind) if key in self else default
+
+    def entries(self, key: str) -> list[Marked]:
+        """The entry as a list."""
+        return self[key].items() if key in self else []
+
+
+def read(path: Path) -> Marked:
+    """The file's document."""
     try:
         text = _text(path)
         node = yaml.compose(text, Loader=_Loader)
@@ -133,19 +111,6 @@ def _text(path: Path) -> str:
     return data.decode("utf-8")
 
 
-def _constructor() -> Any:
-    return yaml.SafeLoader("")
-
-
 def _hint(name: str, known: Collection[str]) -> str:
     close = get_close_matches(name, known, n=1)
-    if close:
-        return f", did you mean `{close[0]}`?"
-    return f"; known: {', '.join(sorted(known))}"
-
-
-def _kind(value: object) -> str:
-    if value is None:
-        return "nothing"
-    names = {dict: "a mapping", list: "a list", str: "text", bool: "a truth value"}
-    return next((name for kind, name in names.items() if isinstance(value, kind)), f"`{value}`")
+    return f", did you mean `{close[0]}`?" if close else f"; known: {', '.join(sorted(known))}"

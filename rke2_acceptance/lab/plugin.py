@@ -47,15 +47,13 @@ def pytest_configure(config: pytest.Config) -> None:
 @pytest.hookimpl(specname="rke2_phase_starting", optionalhook=True)
 def pytest_rke2_phase_starting(config: pytest.Config, phase: str) -> None:
     """Apply the phase in the lab, as the operator would have done by now."""
-    child = config.stash.get(_CHILD, None)
-    if child is not None:
+    if child := config.stash.get(_CHILD, None):
         child.apply(phase)
 
 
 @pytest.hookimpl(trylast=True)
 def pytest_unconfigure(config: pytest.Config) -> None:
     """End the lab after everything that may still ask it."""
-    child = config.stash.get(_CHILD, None)
-    if child is not None:
+    if child := config.stash.get(_CHILD, None):
         del config.stash[_CHILD]
         child.stop()

@@ -1,16 +1,13 @@
-"""Wire-level answers: what one command answers, whatever the model says."""
+"""Wire-level answers: what one command answers, whatever the model says.
 
-from __future__ import annotations
+`host` and `pod` (`namespace/name`) are globs; `command` is searched in the line as it was sent.
+"""
 
 import asyncio
-import math
+import re
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from fnmatch import fnmatchcase
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    import re
 
 LOCALE_WARNING = b"bash: warning: setlocale: LC_ALL: cannot change locale (es_ES.UTF-8)\n"
 BLOCK = b"0123456789abcdef" * 4095 + b"0123456789abcde\n"
@@ -18,13 +15,7 @@ BLOCK = b"0123456789abcdef" * 4095 + b"0123456789abcde\n"
 
 @dataclass(frozen=True, slots=True)
 class Noise:
-    """What commands print on stderr beside their answer.
-
-    Attributes:
-        host: glob of host names.
-        command: searched in the command line as it was sent.
-        size: bytes in all; `block` is repeated as often as it fits, once at least.
-    """
+    """`size` bytes that commands print on stderr beside their answer; one `block` at least."""
 
     host: str
     command: re.Pattern[str]
@@ -47,13 +38,7 @@ class Cut(Enum):
 
 @dataclass(slots=True)
 class Severing:
-    """A link that breaks after a command has done its work, before its answer is sent.
-
-    Attributes:
-        host: glob of host names.
-        command: searched in the command line as it was sent.
-        times: how often it still happens.
-    """
+    """A link that breaks so many `times` after a command has done its work, before its answer."""
 
     host: str
     command: re.Pattern[str]
@@ -73,9 +58,6 @@ class Reply:
     """One answer (contract: design, section 2.6).
 
     Attributes:
-        host: glob of host names; None when `pod` is set.
-        pod: glob of `namespace/name` for what runs by exec inside a pod.
-        command: searched in the command line as it was sent.
         times: how many calls it still answers; None is all.
         after: seconds before the answer; infinity hangs.
         repeat: how often stdout and stderr are sent (floods without keeping them in memory).
@@ -111,7 +93,5 @@ class Reply:
     async def take(self) -> None:
         """Count this answer as given and wait as long as it wants."""
         self.used += 1
-        if math.isinf(self.after):
-            await asyncio.get_running_loop().create_future()
-        elif self.after:
+        if self.after:
             await asyncio.sleep(self.after)

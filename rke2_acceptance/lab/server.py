@@ -1,7 +1,6 @@
 """One running lab: its folder, its world, its SSH port."""
 
-from __future__ import annotations
-
+import json
 import math
 import os
 import re
@@ -11,26 +10,19 @@ import threading
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from rke2_acceptance.lab import build, inventory
 from rke2_acceptance.lab.api.front import ApiFront
-from rke2_acceptance.lab.made import Made
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.layout import Layout
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.seed import Seed
-from rke2_acceptance.lab.model.world import SSH_PORT
+from rke2_acceptance.lab.model.world import SSH_PORT, World
+from rke2_acceptance.lab.scenario import Scenario
 from rke2_acceptance.lab.shell.commands import CommandLog
 from rke2_acceptance.lab.ssh.hosts import Fleet
 from rke2_acceptance.lab.subjects.preconditions import controller
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from pathlib import Path
-
-    from rke2_acceptance.lab.model.world import World
-    from rke2_acceptance.lab.scenario import Scenario
 
 # Folders of labs that ended are evidence; so many of them are kept.
 _KEPT_RUNS = 20
@@ -38,14 +30,7 @@ _KEPT_RUNS = 20
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """How a lab was asked for.
-
-    Attributes:
-        reports: the reports folder; the lab lives in `.lab` below it.
-        phase: how far the cluster is applied at first; None is as far as the last lab of these
-            reports came.
-        rtt: added round-trip time, seconds.
-    """
+    """How a lab was asked for; without a `phase` it is as far as the last one of these reports."""
 
     reports: Path
     scenarios: tuple[Scenario, ...] = ()
@@ -55,12 +40,7 @@ class Settings:
 
 
 class Lab:
-    """The embedded lab as a server. Use `start`, then `stop`.
-
-    Attributes:
-        world: the state that commands read and change.
-        folder: this lab's own folder: inventory, key, known_hosts, command log.
-    """
+    """The embedded lab as a server, with a `folder` of its own. Use `start`, then `stop`."""
 
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
@@ -70,19 +50,16 @@ class Lab:
         self.seed = Seed.kept_in(self.home)
         self.layout = Layout.of(settings.nodes)
         self.folder = self._own_folder()
-        self._fixed = next(
-            (scenario.phase for scenario in settings.scenarios if scenario.phase), settings.phase
-        )
+        self._fixed = next((one.phase for one in settings.scenarios if one.phase), settings.phase)
         self.world = self._world(self._fixed or self._applied())
         self.port = 0
         self._fleet: Fleet | None = None
-        self._log: CommandLog | None = None
 
     async def start(self) -> Path:
         """Listen and write the inventory; its path."""
-        self._log = CommandLog(self.folder / "commands.jsonl")
-        front = ApiFront(self, self._log, self.folder)
-        self._fleet = Fleet(self, self._log, front, self.settings.rtt)
+        log = CommandLog(self.folder / "commands.jsonl")
+        front = ApiFront(self, log, self.folder)
+        self._fleet = Fleet(self, log, front, self.settings.rtt)
         self._enter(self.world)
         self.port = await self._fleet.listen()
         path = self._write(self.port)
@@ -97,23 +74,16 @@ class Lab:
         return path
 
     def _write(self, port: int) -> Path:
-        files = (file for scenario in self.settings.scenarios for file in scenario.files)
+        scenarios, rtt = self.settings.scenarios, self.settings.rtt
+        files = (file for scenario in scenarios for file in scenario.files)
         controller.lay_out(self.folder, self.world, port, files)
-        return inventory.write(
-            self.world,
-            self.folder,
-            port,
-            scenario=bool(self.settings.scenarios),
-            rtt=self.settings.rtt,
-        )
+        return inventory.write(self.world, self.folder, port, scenario=bool(scenarios), rtt=rtt)
 
     async def stop(self) -> None:
         """Drop all connections. The folder stays: it is evidence."""
         self.world.timeline.close()
         if self._fleet is not None:
             await self._fleet.close()
-        if self._log is not None:
-            self._log.close()
         with suppress(OSError):
             (self.folder / "pid").unlink()
 
@@ -127,7 +97,7 @@ class Lab:
         applied = self._applied()
         if phase.position > applied.position:
             if lasting:
-                self._remember(phase)
+                self._remember("applied", phase.value)
             applied = phase
         if {applied, self.world.phase} == {Phase.C, Phase.F6}:
             # F6 applies nothing: what C left, a lock or a stopped unit too, is what it finds.
@@ -145,7 +115,7 @@ class Lab:
         self.world.timeline.close()
         self.world = world
         if self._fleet is not None:
-            world.log = self._log
+            world.log = self._fleet.log
             world.begin()
             world.timeline.watch(self._fleet.follow)
 
@@ -155,8 +125,25 @@ class Lab:
             scenario.change(world)
         if not self.settings.scenarios:
             # What a scenario has made of the cluster is over with its run.
-            Made(self.home / "made.json").recall(world)
+            self._recall_secrets(world)
         return world
+
+    def _recall_secrets(self, world: World) -> None:
+        """Awaited Secrets that the operator made by hand stay made, from one run to the next."""
+
+        def made() -> dict[str, str]:
+            with suppress(OSError, ValueError):
+                return dict(json.loads((self.home / "made.json").read_bytes()))
+            return {}
+
+        def note(namespace: str, name: str, moment: str) -> None:
+            self._remember("made.json", json.dumps(made() | {f"{namespace}/{name}": moment}))
+
+        for key, moment in made().items():
+            if secret := world.storage.awaited.pop(key.partition("/")[::2], None):
+                secret["metadata"]["creationTimestamp"] = moment
+                world.objects.put(secret)
+        world.storage.note = note
 
     def _applied(self) -> Phase:
         try:
@@ -164,28 +151,18 @@ class Lab:
         except (OSError, ValueError):
             return Phase.ZERO
 
-    def _remember(self, phase: Phase) -> None:
-        draft = self.folder / "applied"
-        draft.touch(mode=0o600)
-        draft.write_text(phase.value + "\n", encoding="utf-8")
-        draft.replace(self.home / "applied")
+    def _remember(self, name: str, line: str) -> None:
+        inventory.private(self.folder / name, line + "\n").replace(self.home / name)
 
     def _own_folder(self) -> Path:
         runs = self.home / "runs"
         runs.mkdir(mode=0o700, exist_ok=True)
-        _prune(runs)
-        name = f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{os.getpid()}-{secrets.token_hex(3)}"
-        folder = runs / name
+        for ended in sorted(each for each in runs.iterdir() if not _alive(each))[:-_KEPT_RUNS]:
+            shutil.rmtree(ended, ignore_errors=True)
+        folder = runs / f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{os.getpid()}-{secrets.token_hex(3)}"
         folder.mkdir(mode=0o700)
-        (folder / "pid").touch(mode=0o600)
-        (folder / "pid").write_text(f"{os.getpid()}\n", encoding="utf-8")
+        inventory.private(folder / "pid", f"{os.getpid()}\n")
         return folder
-
-
-def _prune(runs: Path) -> None:
-    ended = sorted(folder for folder in runs.iterdir() if not _alive(folder))
-    for folder in ended[:-_KEPT_RUNS]:
-        shutil.rmtree(folder, ignore_errors=True)
 
 
 def _alive(folder: Path) -> bool:
@@ -197,29 +174,9 @@ def _alive(folder: Path) -> bool:
 
 
 def milliseconds(text: str) -> float:
-    """Seconds of `10ms`, `0.5s` or a bare number of milliseconds; at most ten seconds.
-
-    Raises:
-        ValueError: not such a time.
-    """
+    """Seconds of `10ms`, `0.5s` or a bare number of milliseconds; at most ten seconds."""
     match = re.fullmatch(r"(\d+(?:\.\d+)?)(ms|s|)", text)
     seconds = float(match[1]) * (1.0 if match[2] == "s" else 0.001) if match else math.inf
     if seconds > 10:
         raise ValueError(f"`{text}` is not a round-trip time such as 10ms")
     return seconds
-
-
-def ssh_lines(lab: Lab, names: Sequence[str]) -> list[str]:
-    """Ordinary OpenSSH command lines for the bastion and these hosts."""
-    key, known = lab.folder / "id_ed25519", lab.folder / "known_hosts"
-    options = (
-        f"-F none -i {key} -o IdentitiesOnly=yes -o StrictHostKeyChecking=yes "
-        f"-o UserKnownHostsFile={known}"
-    )
-    jump = f"ssh {options} -p {lab.port} ubuntu@127.0.0.1"
-    through = jump.replace("ssh ", "ssh -W %h:%p ", 1)
-    lines = [jump]
-    for name in names:
-        address = lab.world.hosts[name].machine.address
-        lines.append(f'ssh {options} -o ProxyCommand="{through}" ubuntu@{address}')
-    return lines

@@ -48,7 +48,7 @@ class Capture:
     rc: int
 
 
-def load(name: str) -> dict[str, Capture]:
+def load(name):
     """The captures of a file by their labels."""
     text = (FOLDER / f"{name}.txt").read_text(encoding="utf-8")
     pattern = r"## ([^\n]*)\n\$ ([^\n]*)\n--stdout\n(.*?)--stderr\n(.*?)--rc (\d+)\n"
@@ -58,7 +58,7 @@ def load(name: str) -> dict[str, Capture]:
     }
 
 
-def comparable(text: str) -> str:
+def comparable(text):
     """The text with everything that may differ replaced."""
     for pattern, replacement in _VARIABLE:
         text = re.sub(pattern, replacement, text)

@@ -1,21 +1,15 @@
 """A lab that runs in this process, and ways into it."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import asyncssh
 
 from rke2_acceptance.lab.faults.catalog import FAULTS
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.server import Lab, Settings
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Coroutine
-    from pathlib import Path
 
 
 @dataclass
@@ -26,16 +20,14 @@ class Running:
     bastion: asyncssh.SSHClientConnection
     options: dict[str, Any]
 
-    async def node(self, name: str) -> asyncssh.SSHClientConnection:
+    async def node(self, name):
         """A connection to a node through the bastion."""
         address = self.lab.world.hosts[name].machine.address
         return await asyncssh.connect(address, tunnel=self.bastion, **self.options)
 
 
 @asynccontextmanager
-async def lab_at(
-    reports: Path, phase: str, *faults: tuple[str, object], **settings: Any
-) -> AsyncIterator[Running]:
+async def lab_at(reports, phase, *faults, **settings):
     """A lab at that phase with these faults, connected to as an operator would."""
     async with (
         unconnected(reports, phase, *faults, **settings) as (lab, options),
@@ -45,9 +37,7 @@ async def lab_at(
 
 
 @asynccontextmanager
-async def unconnected(
-    reports: Path, phase: str, *faults: tuple[str, object], **settings: Any
-) -> AsyncIterator[tuple[Lab, dict[str, Any]]]:
+async def unconnected(reports, phase, *faults, **settings):
     """The same without a connection, and the options to connect with."""
     lab = Lab(Settings(reports, phase=Phase.named(phase), **settings))
     for name, parameters in faults:
@@ -67,10 +57,6 @@ async def unconnected(
         await lab.stop()
 
 
-def run(test: Coroutine[Any, Any, None], limit: float = 20.0) -> None:
+def run(test, limit=20.0):
     """Run a test within a limit."""
-
-    async def limited() -> None:
-        await asyncio.wait_for(test, limit)
-
-    asyncio.run(limited())
+    asyncio.run(asyncio.wait_for(test, limit))

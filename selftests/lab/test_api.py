@@ -1,29 +1,18 @@
 """The Kubernetes API through the bastion: TLS, certificates, statuses."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import ssl
 import tempfile
-from typing import TYPE_CHECKING
 
 import pytest
 
-from selftests.lab.running import Running, lab_at, run
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from rke2_acceptance.lab.model.pki import Issued
+from selftests.lab.running import lab_at, run
 
 VIP = "10.72.0.20"
 
 
-async def get(
-    running: Running, path: str, client: Issued | None = None, *, address: str = VIP,
-    name: str | None = None,
-) -> tuple[int, bytes]:  # fmt: skip
+async def get(running, path, client=None, *, address=VIP):
     """GET through a channel of the bastion, TLS verified for the address."""
     context = ssl.create_default_context(
         cadata=running.lab.world.pki.server_ca.certificate.decode()
@@ -36,7 +25,7 @@ async def get(
     listener = await running.bastion.forward_local_port("127.0.0.1", 0, address, 6443)
     try:
         reader, writer = await asyncio.open_connection(
-            "127.0.0.1", listener.get_port(), ssl=context, server_hostname=name or address
+            "127.0.0.1", listener.get_port(), ssl=context, server_hostname=address
         )
         writer.write(f"GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n".encode())
         answer = await reader.read()
@@ -47,8 +36,8 @@ async def get(
     return int(head.split()[1]), body
 
 
-def test_readyz_needs_a_certificate(tmp_path: Path) -> None:
-    async def test() -> None:
+def test_readyz_needs_a_certificate(tmp_path):
+    async def test():
         async with lab_at(tmp_path, "c") as running:
             pki = running.lab.world.pki
             assert await get(running, "/readyz", pki.admin()) == (200, b"ok")
@@ -61,8 +50,8 @@ def test_readyz_needs_a_certificate(tmp_path: Path) -> None:
     run(test())
 
 
-def test_a_dead_etcd_makes_it_fail(tmp_path: Path) -> None:
-    async def test() -> None:
+def test_a_dead_etcd_makes_it_fail(tmp_path):
+    async def test():
         async with lab_at(tmp_path, "c", ("api-not-ready", "rke-cp02")) as running:
             admin = running.lab.world.pki.admin()
             status, body = await get(running, "/readyz", admin, address="10.72.0.22")
@@ -81,10 +70,8 @@ def test_a_dead_etcd_makes_it_fail(tmp_path: Path) -> None:
         (("api-certificate-foreign", "rke-cp01"), "unable to get local issuer"),
     ],
 )
-def test_certificates_that_are_not_the_vips(
-    tmp_path: Path, fault: tuple[str, object], said: str
-) -> None:
-    async def test() -> None:
+def test_certificates_that_are_not_the_vips(tmp_path, fault, said):
+    async def test():
         async with lab_at(tmp_path, "c", fault) as running:
             with pytest.raises(ssl.SSLCertVerificationError, match=said):
                 await get(running, "/readyz", running.lab.world.pki.admin())
@@ -92,8 +79,8 @@ def test_certificates_that_are_not_the_vips(
     run(test())
 
 
-def test_resources(tmp_path: Path) -> None:
-    async def test() -> None:
+def test_resources(tmp_path):
+    async def test():
         async with lab_at(tmp_path, "d") as running:
             admin = running.lab.world.pki.admin()
             status, body = await get(running, "/api/v1/nodes", admin)

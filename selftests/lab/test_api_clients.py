@@ -1,11 +1,8 @@
 """The lab's API as the suite's own client meets it, faults included."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -27,46 +24,37 @@ from rke2_acceptance.reach.kube import pages
 from rke2_acceptance.reach.ssh.bastion import BastionLink
 from selftests.reach.loop import BACKGROUND
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.asking.requests import Answer, KubeRequest
-
 ETCD = ("kube-system", "etcd-rke-cp01", "etcd")
 
 
 class Met:
-    """A lab at phase D2 and an asker; `broken` is put right after each test."""
+    """A lab at phase D2 and an asker."""
 
-    def __init__(self, lab: Lab, asker: RemoteAsker) -> None:
+    def __init__(self, lab, asker):
         self.lab = lab
         self.asker = asker
 
-    def fault(self, name: str, parameters: object = None) -> None:
-        """Let something go wrong."""
+    def fault(self, name, parameters=None):
         BACKGROUND.call(FAULTS[name].apply, self.lab.world, parameters)
 
-    def ask(self, request: KubeRequest) -> Answer:
-        """Ask anew."""
+    def ask(self, request):
         return self.asker.refresh([request])[request]
 
-    def get(self, path: str, limit: float = 5) -> Answer:
-        """One GET."""
+    def get(self, path, limit=5):
         return self.ask(KubeGet(path, limit))
 
-    def execute(self, *argv: str, limit: float = 5) -> Answer:
+    def execute(self, *argv, limit=5):
         """One program in an etcd container."""
         return self.ask(KubeExec(*ETCD, argv, limit))
 
-    def logged(self) -> list[dict[str, object]]:
-        """What the lab wrote down."""
+    def logged(self):
         text = (self.lab.folder / "commands.jsonl").read_text(encoding="utf-8")
         return [json.loads(line) for line in text.splitlines()]
 
 
 @pytest.fixture(scope="module")
-def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Met]:
-    async def start() -> tuple[Lab, RemoteAsker]:
+def lab(tmp_path_factory):
+    async def start():
         lab = Lab(Settings(tmp_path_factory.mktemp("reports"), phase=Phase.D2))
         cluster = load(await lab.start())
         return lab, RemoteAsker(cluster, BastionLink(cluster))
@@ -78,20 +66,18 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Met]:
 
 
 @pytest.fixture
-def met(lab: Met) -> Iterator[Met]:
+def met(lab):
     yield lab
     lab.lab.world.api_rules.clear()
     lab.lab.world.replies.clear()
     lab.asker.forget()
 
 
-def test_the_whole_cluster_through_the_vip(met: Met) -> None:
-    answer = met.get("/api/v1/nodes")
-    assert isinstance(answer, Response)
-    assert len(json.loads(answer.body)["items"]) == 6
+def test_the_whole_cluster_through_the_vip(met):
+    assert len(json.loads(met.get("/api/v1/nodes").body)["items"]) == 6
 
 
-def test_a_program_as_kubectl_exec_runs_it(met: Met) -> None:
+def test_a_program_as_kubectl_exec_runs_it(met):
     answer = met.execute("etcdctl", "version-of-nothing")
     assert isinstance(answer, Executed)
     assert (answer.rc, answer.stdout) == (1, b"")
@@ -108,16 +94,13 @@ def test_a_program_as_kubectl_exec_runs_it(met: Met) -> None:
         ("etcd-rke-cp01", "none", 400, "container none is not valid for pod etcd-rke-cp01"),
     ],
 )
-def test_a_program_that_cannot_start(
-    met: Met, pod: str, container: str, status: int, said: str
-) -> None:
+def test_a_program_that_cannot_start(met, pod, container, status, said):
     answer = met.ask(KubeExec("kube-system", pod, container, ("env",), 5))
-    assert isinstance(answer, Response)
     assert answer.status == status
     assert said in answer.body.decode()
 
 
-def test_streams_codes_and_losses_of_programs(met: Met) -> None:
+def test_streams_codes_and_losses_of_programs(met):
     replies = met.lab.world.replies
     replies.append(Reply(re.compile("three"), pod="*", stdout=b"o\xff", stderr=b"e" * (4 << 20)))
     replies[-1].rc = 3
@@ -138,10 +121,9 @@ def test_streams_codes_and_losses_of_programs(met: Met) -> None:
         ("api-answers", {"request": "/leases", "status": 302}, 302),
     ],
 )
-def test_faults_that_answer(met: Met, fault: str, parameters: object, status: int) -> None:
+def test_faults_that_answer(met, fault, parameters, status):
     met.fault(fault, parameters)
     answer = met.get("/apis/coordination.k8s.io/v1/leases")
-    assert isinstance(answer, Response)
     assert answer.status == status
     if status == 403:
         assert json.loads(answer.body)["message"] == (
@@ -158,32 +140,30 @@ def test_faults_that_answer(met: Met, fault: str, parameters: object, status: in
         ("api-drips", {"request": "/leases", "seconds": 0.05}),
     ],
 )
-def test_faults_that_do_not_answer_in_time(met: Met, fault: str, parameters: object) -> None:
+def test_faults_that_do_not_answer_in_time(met, fault, parameters):
     met.fault(fault, parameters)
     answer = met.get("/apis/coordination.k8s.io/v1/leases", limit=0.4)
     assert isinstance(answer, Silence)
     assert "within 0.4 s" in answer.reason
 
 
-def test_a_slow_api_is_none_that_is_silent(met: Met) -> None:
+def test_a_slow_api_is_none_that_is_silent(met):
     met.fault("api-slow", {"seconds": 0.3})
     answer = met.get("/api/v1/nodes")
     assert isinstance(answer, Response)
     assert answer.seconds >= 0.3
 
 
-def test_an_answer_that_is_cut(met: Met) -> None:
+def test_an_answer_that_is_cut(met):
     met.fault("api-cuts", {"request": "/leases", "times": 1})
     assert not isinstance(met.get("/apis/coordination.k8s.io/v1/leases"), Response)
     assert isinstance(met.get("/apis/coordination.k8s.io/v1/leases"), Response)
 
 
-def test_a_list_in_pages_and_one_that_changes(met: Met, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_list_in_pages_and_one_that_changes(met, monkeypatch):
     whole = met.get("/api/v1/pods")
     monkeypatch.setattr(pages, "PAGE", 7)
     paged = met.get("/api/v1/pods")
-    assert isinstance(whole, Response)
-    assert isinstance(paged, Response)
     assert json.loads(whole.body)["items"] == json.loads(paged.body)["items"]
     met.fault("list-changes-midway")
     answer = met.get("/api/v1/pods")
@@ -191,24 +171,20 @@ def test_a_list_in_pages_and_one_that_changes(met: Met, monkeypatch: pytest.Monk
     assert "the list changed while it was read" in answer.reason
 
 
-def test_writes_reach_the_world(met: Met) -> None:
+def test_writes_reach_the_world(met):
     body = json.dumps({"metadata": {"name": "from-the-suite"}})
     path = "/api/v1/namespaces/default/configmaps"
-    made = met.ask(KubeChange("POST", path, 5, body))
-    assert isinstance(made, Response)
-    assert made.status == 201
+    assert met.ask(KubeChange("POST", path, 5, body)).status == 201
     assert met.lab.world.objects.get("ConfigMap", "default", "from-the-suite")
-    gone = met.ask(KubeChange("DELETE", f"{path}/from-the-suite", 5))
-    assert isinstance(gone, Response)
-    assert gone.status == 200
+    assert met.ask(KubeChange("DELETE", f"{path}/from-the-suite", 5)).status == 200
     assert met.lab.world.objects.get("ConfigMap", "default", "from-the-suite") is None
 
 
-def test_what_nobody_waits_for_any_more_is_given_up(met: Met) -> None:
+def test_what_nobody_waits_for_any_more_is_given_up(met):
     met.lab.world.replies.append(Reply(re.compile("hang"), pod="*", after=float("inf")))
     assert isinstance(met.execute("hang", limit=0.3), Silence)
 
-    async def settled() -> None:
+    async def settled():
         while not any("hang" in str(line["command"]) for line in met.logged()):
             await asyncio.sleep(0.02)
 
@@ -225,9 +201,7 @@ def test_what_nobody_waits_for_any_more_is_given_up(met: Met) -> None:
         ("ops-kubeconfig-missing", None, "No such file or directory"),
     ],
 )
-def test_a_kubeconfig_that_is_not_as_the_runbook_has_it(
-    met: Met, fault: str, parameters: object, said: str
-) -> None:
+def test_a_kubeconfig_that_is_not_as_the_runbook_has_it(met, fault, parameters, said):
     BACKGROUND.call(met.lab.renew)
     met.fault(fault, parameters)
     asker = RemoteAsker(met.asker.cluster, met.asker.bastion)
@@ -235,4 +209,4 @@ def test_a_kubeconfig_that_is_not_as_the_runbook_has_it(
     answer = asker.ask([request])[request]
     BACKGROUND.call(met.lab.renew)
     assert not isinstance(answer, Response)
-    assert said in answer.reason  # type: ignore[union-attr]
+    assert said in answer.reason

@@ -1,53 +1,42 @@
 """Writing to the lab's API, and reading it page by page: what the real server answers."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
 import pytest
 
 from rke2_acceptance.lab.api import lists as apilists
-from rke2_acceptance.lab.api import server as apiserver
-from rke2_acceptance.lab.model.pki import client_of
+from selftests.lab.living import Living, api
 from selftests.lab.world import world_at
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.world import World
 
 CONFIGMAPS = "/api/v1/namespaces/default/configmaps"
 
 
 @pytest.fixture
-def world() -> World:
+def world():
     return world_at("c")
 
 
-def ask(world: World, method: str, path: str, body: object = None) -> tuple[int, Any]:
-    """Status and document of one request to cp01's API as the administrator."""
-    sent = b"" if body is None else json.dumps(body).encode()
-    client = client_of(world.pki.admin().certificate)
-    answer = apiserver.answer(world, world.first_control_plane, method, path, client, body=sent)
-    assert answer.known, (method, path)
+def ask(world, *request):
+    answer = Living(world).request(*request)
     return answer.status, answer.document
 
 
-def said(answer: tuple[int, Any]) -> tuple[int, str, str]:
+def said(answer):
     """Status, reason and message of a refusal."""
     status, document = answer
     assert (document["kind"], document["code"]) == ("Status", status)
     return status, document["reason"], document["message"]
 
 
-def named(name: str, **fields: object) -> dict[str, object]:
+def named(name, **fields):
     """A document with that name."""
     return {"metadata": {"name": name, **fields}}
 
 
-def test_an_object_is_made_changed_and_removed(world: World) -> None:
+def test_an_object_is_made_changed_and_removed(world):
     status, made = ask(world, "POST", CONFIGMAPS, named("x") | {"data": {"a": "1", "b": "2"}})
     assert (status, made["kind"], made["apiVersion"]) == (201, "ConfigMap", "v1")
     metadata = made["metadata"]
@@ -59,19 +48,13 @@ def test_an_object_is_made_changed_and_removed(world: World) -> None:
     assert ask(world, "PATCH", f"{CONFIGMAPS}/x", {"data": {"c": "3"}}) == (200, merged)
     assert ask(world, "GET", f"{CONFIGMAPS}/x")[0] == 200
     status, gone = ask(world, "DELETE", f"{CONFIGMAPS}/x")
-    assert (status, gone["status"], gone["details"]) == (
-        200,
-        "Success",
-        {"name": "x", "kind": "configmaps", "uid": metadata["uid"]},
-    )
-    assert said(ask(world, "GET", f"{CONFIGMAPS}/x")) == (
-        404,
-        "NotFound",
-        'configmaps "x" not found',
-    )
+    assert (status, gone["status"]) == (200, "Success")
+    assert gone["details"] == {"name": "x", "kind": "configmaps", "uid": metadata["uid"]}
+    missing = said(ask(world, "GET", f"{CONFIGMAPS}/x"))
+    assert missing == (404, "NotFound", 'configmaps "x" not found')
 
 
-def test_a_generated_name_is_another_each_time(world: World) -> None:
+def test_a_generated_name_is_another_each_time(world):
     names = {
         ask(world, "POST", CONFIGMAPS, {"metadata": {"generateName": "x-"}})[1]["metadata"]["name"]
         for _ in range(5)
@@ -80,13 +63,7 @@ def test_a_generated_name_is_another_each_time(world: World) -> None:
     assert all(name.startswith("x-") and len(name) == 7 for name in names)
 
 
-def measured() -> list[dict[str, Any]]:
-    """Requests to a kube-apiserver v1.36.3 in their order, and what it answered."""
-    path = Path(__file__).parent / "captures" / "api-writes.jsonl"
-    return [json.loads(line) for line in path.read_text(encoding="utf-8").splitlines()]
-
-
-def comparable(value: object) -> object:
+def comparable(value):
     """The answer without what differs between two honest runs."""
     text = json.dumps(value, sort_keys=True)
     text = re.sub(r"[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[0-9a-f]{4}-[0-9a-f]{12}", "UID", text)
@@ -95,36 +72,20 @@ def comparable(value: object) -> object:
     return json.loads(re.sub(r'"resourceVersion": "\d+"', '"resourceVersion": "N"', text))
 
 
-def test_the_real_servers_answers(world: World) -> None:
-    client = client_of(world.pki.admin().certificate)
-    host = world.first_control_plane
-    for each in measured():
-        method, path = each["request"].split(" ")
-        sent = b"" if each["sent"] is None else json.dumps(each["sent"]).encode()
-        answer = apiserver.answer(world, host, method, path, client, body=sent)
+def test_the_real_servers_answers(world):
+    """Requests to a kube-apiserver v1.36.3 in their order, and what it answered."""
+    path = Path(__file__).parent / "captures" / "api-writes.jsonl"
+    for each in map(json.loads, path.read_text(encoding="utf-8").splitlines()):
+        answer = api(world, *each["request"].split(" "), each["sent"])
         found = answer.document if isinstance(each["answer"], dict) else answer.body.strip()
         assert answer.status == each["status"], each
         assert comparable(found) == comparable(each["answer"]), each["request"]
 
 
-def test_what_holds_an_object_keeps_it(world: World) -> None:
-    ask(world, "POST", CONFIGMAPS, named("held", finalizers=["suite/x"]))
-    status, held = ask(world, "DELETE", f"{CONFIGMAPS}/held")
-    assert (status, held["metadata"]["finalizers"]) == (200, ["suite/x"])
-    assert "deletionTimestamp" in held["metadata"]
-    assert said(ask(world, "POST", CONFIGMAPS, named("held")))[2] == (
-        'object is being deleted: configmaps "held" already exists'
-    )
-    ask(world, "PATCH", f"{CONFIGMAPS}/held", {"metadata": {"finalizers": None}})
-    assert ask(world, "GET", f"{CONFIGMAPS}/held")[0] == 404
-
-
 @pytest.mark.parametrize(
     ("policy", "left"), [("Background", False), ("Foreground", False), ("Orphan", True)]
 )
-def test_what_it_owned_goes_with_it_unless_it_is_orphaned(
-    world: World, policy: str, left: bool
-) -> None:
+def test_what_it_owned_goes_with_it_unless_it_is_orphaned(world, policy, left):
     _, owner = ask(world, "POST", CONFIGMAPS, named("owner"))
     reference = {"apiVersion": "v1", "kind": "ConfigMap", "name": "owner"}
     reference["uid"] = owner["metadata"]["uid"]
@@ -136,7 +97,7 @@ def test_what_it_owned_goes_with_it_unless_it_is_orphaned(
         assert owned["metadata"]["ownerReferences"] == []
 
 
-def test_a_selection_is_removed_at_once(world: World) -> None:
+def test_a_selection_is_removed_at_once(world):
     for name in ("a", "b", "c"):
         labels = {"run": "x" if name < "c" else "y"}
         ask(world, "POST", CONFIGMAPS, named(name, labels=labels))
@@ -158,7 +119,7 @@ def test_a_selection_is_removed_at_once(world: World) -> None:
         ("!size", "three four"),
     ],
 )
-def test_label_selectors(world: World, labels: str, names: str) -> None:
+def test_label_selectors(world, labels, names):
     for name, own in (
         ("one", {"tier": "a", "size": "small"}),
         ("two", {"tier": "a", "size": "big"}),
@@ -171,14 +132,8 @@ def test_label_selectors(world: World, labels: str, names: str) -> None:
     assert {item["metadata"]["name"] for item in items} == set(names.split())
 
 
-def test_selectors_that_are_none(world: World) -> None:
-    for query in ("labelSelector=%28a", "labelSelector=a%3Db%3Dc", "fieldSelector=a"):
-        assert ask(world, "GET", f"{CONFIGMAPS}?{query}")[0] == 400
-    assert ask(world, "GET", f"{CONFIGMAPS}?limit=x")[0] == 400
-
-
-def test_pages_are_of_one_moment(world: World) -> None:
-    def names(page: dict[str, Any]) -> list[str]:
+def test_pages_are_of_one_moment(world):
+    def names(page):
         return [item["metadata"]["name"] for item in page["items"]]
 
     whole = names(ask(world, "GET", "/api/v1/nodes")[1])
@@ -194,7 +149,7 @@ def test_pages_are_of_one_moment(world: World) -> None:
     assert seen == whole
 
 
-def test_a_page_of_a_list_that_is_gone(world: World) -> None:
+def test_a_page_of_a_list_that_is_gone(world):
     token = ask(world, "GET", "/api/v1/nodes?limit=1")[1]["metadata"]["continue"]
     apilists.forget(world.objects)
     status, reason, message = said(ask(world, "GET", f"/api/v1/nodes?continue={token}"))

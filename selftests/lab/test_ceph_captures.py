@@ -1,13 +1,11 @@
 """On the way to Ceph the lab's tools print what real ones printed in the same state."""
 
-from __future__ import annotations
-
 import re
 
 import pytest
 
 from selftests.lab.world import ask, world_at
-from selftests.subjects.captured import Captured, like
+from selftests.subjects.captured import like
 
 NODE, GATEWAY = "rke-cp01", "wetopi-natgw01"
 # What differs between two honest runs.
@@ -20,7 +18,7 @@ VARIABLE = (
 )
 
 
-def alike(text: str) -> str:
+def alike(text):
     """The text without times and hardware addresses."""
     for pattern, name in VARIABLE:
         text = re.sub(pattern, name, text)
@@ -48,9 +46,7 @@ def alike(text: str) -> str:
         (NODE, "ping", "nobody answers the gateway's ARP", "ceph-monitor-silent"),
     ],
 )
-def test_a_tool_prints_the_same(
-    host: str, command: str, note: str, fault: str | tuple[str, object] | None
-) -> None:
+def test_a_tool_prints_the_same(host, command, note, fault):
     (measured,) = like("ceph-way.out", rf"^{command}.*# {note}$")
     typed = measured.command.partition("  #")[0]
     root = "sudo -n " if host == GATEWAY else ""
@@ -60,17 +56,14 @@ def test_a_tool_prints_the_same(
     assert alike(said.err) == alike(measured.stderr)
 
 
-def test_a_missing_setting_is_told_beside_the_others() -> None:
+def test_a_missing_setting_is_told_beside_the_others():
     (measured,) = like("ceph-way.out", r"^sysctl")
-    assert isinstance(measured, Captured)
     said = ask(world_at("f"), GATEWAY, measured.command)
     assert (said.rc, said.err) == (measured.rc, measured.stderr)
-    assert [line.partition(" = ")[0] for line in said.out.splitlines()] == [
-        line.partition(" = ")[0] for line in measured.stdout.splitlines()
-    ]
+    assert re.sub(" = .*", "", said.out) == re.sub(" = .*", "", measured.stdout)
 
 
-def test_git_tells_when_the_flip_was_committed() -> None:
+def test_git_tells_when_the_flip_was_committed():
     world = world_at("f")
     host, path = next(iter(world.operations.repositories))
     line = f"git -C {path} log -1 --format=%ct -G'^natgw_ceph_routing_enabled:' HEAD"

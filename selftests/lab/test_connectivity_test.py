@@ -1,10 +1,7 @@
 """The lab's `cilium connectivity test`, run as the suite runs it and read as the suite reads it."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -12,23 +9,17 @@ from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.cilium.traffic.connectivity import (
     Reader,
-    Report,
     command,
     everything_passed,
 )
 from selftests.lab.running import lab_at, run
 from selftests.scenarios.replay import ROOT
 
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from selftests.lab.running import Running
-
 CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")
 SPACES = {"cilium-test-1", "cilium-test-ccnp1", "cilium-test-ccnp2"}
 
 
-async def followed(lab: Running, limit: float = 30.0) -> tuple[Report, list[float]]:
+async def followed(lab, limit=30.0):
     """The report, and when its lines came."""
     limits = replace(CLUSTER.limits, connectivity_test=limit, connectivity_end=1.0)
     line = command(replace(CLUSTER, limits=limits)).command
@@ -44,26 +35,26 @@ async def followed(lab: Running, limit: float = 30.0) -> tuple[Report, list[floa
         return reader.report(process.returncode), came
 
 
-def decided(reports: Path, *faults: tuple[str, object]) -> tuple[str, str, Report]:
-    found: list[Report] = []
+def decided(reports, fault, limit=30.0):
+    """Verdict, reason and exit status."""
+    found = []
 
-    async def test() -> None:
-        async with lab_at(reports, "d2", *faults) as lab:
-            found.append((await followed(lab))[0])
+    async def test():
+        async with lab_at(reports, "d2", fault) as lab:
+            found.append((await followed(lab, limit))[0])
             log = next((reports / ".lab" / "runs").glob("*/commands.jsonl")).read_text()
             assert '"known": false' not in log
 
     run(test())
-    (report,) = found
     try:
-        findings = everything_passed(report)
+        findings = everything_passed(found[0])
     except Undecided as undecided:
-        return "UNKNOWN", str(undecided), report
-    return ("FAIL" if findings else "PASS"), "; ".join(findings), report
+        return "UNKNOWN", str(undecided), found[0].rc
+    return ("FAIL" if findings else "PASS"), "; ".join(findings), found[0].rc
 
 
-def test_it_passes_line_by_line_and_leaves_its_namespaces(tmp_path: Path) -> None:
-    async def test() -> None:
+def test_it_passes_line_by_line_and_leaves_its_namespaces(tmp_path):
+    async def test():
         async with lab_at(tmp_path, "d2") as lab:
             report, came = await followed(lab)
             assert everything_passed(report) == ()
@@ -97,31 +88,17 @@ def test_it_passes_line_by_line_and_leaves_its_namespaces(tmp_path: Path) -> Non
         (("vip-held-by", []), "UNKNOWN", "connect: no route to host"),
     ],
 )
-def test_what_goes_wrong(
-    tmp_path: Path, fault: tuple[str, object], verdict: str, text: str
-) -> None:
+def test_what_goes_wrong(tmp_path, fault, verdict, text):
     found, why, _ = decided(tmp_path, fault)
     assert (found, text in why) == (verdict, True), why
 
 
-def test_one_that_hangs_is_stopped_by_its_own_limit(tmp_path: Path) -> None:
-    async def test() -> None:
-        async with lab_at(tmp_path, "d2", ("connectivity-hangs", "echo-ingress")) as lab:
-            report, _ = await followed(lab, limit=1.5)
-            assert report.rc == 124
-            with pytest.raises(Undecided, match="the last one `echo-ingress`"):
-                everything_passed(report)
-
-    run(test())
+def test_one_that_hangs_is_stopped_by_its_own_limit(tmp_path):
+    found, why, rc = decided(tmp_path, ("connectivity-hangs", "echo-ingress"), limit=1.5)
+    assert (found, rc, "the last one `echo-ingress`" in why) == ("UNKNOWN", 124, True)
 
 
-def test_pods_that_never_run_are_no_answer(tmp_path: Path) -> None:
-    async def test() -> None:
-        async with lab_at(tmp_path, "d2") as lab:
-            lab.lab.world.trouble.unpullable.append("alpine-curl")
-            report, _ = await followed(lab)
-            assert report.rc == 1
-            with pytest.raises(Undecided, match="waiting for deployment cilium-test-1/client to"):
-                everything_passed(report)
-
-    run(test())
+def test_pods_that_never_run_are_no_answer(tmp_path):
+    found, why, rc = decided(tmp_path, ("image-pull-fails", "alpine-curl"))
+    assert (found, rc) == ("UNKNOWN", 1)
+    assert "waiting for deployment cilium-test-1/client to" in why

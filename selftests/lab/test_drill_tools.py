@@ -1,21 +1,19 @@
 """The small tools that drills use: copies, flags, listings, journals."""
 
-from __future__ import annotations
-
 import json
 
 import pytest
 
-from selftests.lab.living import SERVER, Living, live
-from selftests.lab.world import world_at
+from selftests.lab.living import SERVER, live
+from selftests.lab.world import ask, world_at
 
 OPS, CP = "wetopi-ops01", "rke-cp01"
 FLAGS = "~/.rke2-acceptance/lab"
 LOCK = f"umask 077; mkdir -p {FLAGS} && mkdir {FLAGS}/lock && cat > {FLAGS}/lock/owner"
 
 
-def test_a_lock_is_taken_once_and_kept_private() -> None:
-    async def test(lab: Living) -> None:
+def test_a_lock_is_taken_once_and_kept_private():
+    async def test(lab):
         absent = await lab.ask(OPS, f"ls -1 {FLAGS}")
         assert (absent.rc, "No such file or directory" in absent.err) == (2, True)
         await lab.must(OPS, LOCK, b'{"run": "r"}')
@@ -30,8 +28,8 @@ def test_a_lock_is_taken_once_and_kept_private() -> None:
     live(test)
 
 
-def test_a_copy_goes_on_where_it_was_cut() -> None:
-    async def test(lab: Living) -> None:
+def test_a_copy_goes_on_where_it_was_cut():
+    async def test(lab):
         content = bytes(range(256)) * 1024
         lab.world.hosts[CP].files.file("/var/lib/snapshot", content, 0o600)
         await lab.must(OPS, "mkdir -m 700 -p ~/rke2-snapshots")
@@ -48,14 +46,8 @@ def test_a_copy_goes_on_where_it_was_cut() -> None:
         )
         facts = await lab.must(OPS, "stat -c '%F %s %a' rke2-snapshots/x")
         assert facts == f"regular file {len(content)} 600\n"
-        both = {
-            (await lab.must(host, f"{sudo}sha256sum {path}")).split()[0]
-            for host, sudo, path in (
-                (CP, "sudo -n ", "/var/lib/snapshot"),
-                (OPS, "", "rke2-snapshots/x"),
-            )
-        }
-        assert len(both) == 1
+        original = await lab.must(CP, "sudo -n sha256sum /var/lib/snapshot")
+        assert (await lab.must(OPS, "sha256sum rke2-snapshots/x"))[:64] == original[:64]
 
     live(test)
 
@@ -79,56 +71,37 @@ def test_a_copy_goes_on_where_it_was_cut() -> None:
         ("printf 'ab\\ncd\\n' | sed '/a/d;s/c/C/'", "Cd\n"),
     ],
 )
-def test_a_tool(line: str, out: str) -> None:
-    async def test(lab: Living) -> None:
-        assert (await lab.ask(CP, line)).out == out
-
-    live(test)
+def test_a_tool(line, out):
+    said = ask(world_at("c"), CP, line)
+    assert (said.out, said.known) == (out, True)
 
 
-def test_a_folder_is_moved_only_onto_nothing() -> None:
-    async def test(lab: Living) -> None:
-        await lab.must(CP, "mkdir -p a/b c/d && touch a/b/f")
-        said = await lab.ask(CP, "mv -T a c")
-        assert (said.rc, "Directory not empty" in said.err) == (1, True)
-        await lab.must(CP, "mv -T a e")
-        assert await lab.must(CP, "ls -1 e/b") == "f\n"
-
-    live(test)
-
-
-def test_what_a_rename_would_replace_is_numbered_and_kept() -> None:
-    async def test(lab: Living) -> None:
-        for content in ("a", "b", "c"):
-            await lab.must(OPS, f"umask 077; echo {content} > x.part")
-            await lab.must(OPS, "mv -T --backup=numbered x.part ~/x")
-        assert await lab.must(OPS, "cat x x.~1~ x.~2~") == "c\na\nb\n"
-        assert await lab.must(OPS, "stat -c %a x x.~1~ x.~2~") == "600\n600\n600\n"
-        await lab.must(OPS, "mkdir x.~7~ && echo d > x.part && mv -T --backup=numbered x.part x")
-        assert await lab.must(OPS, "cat x.~8~") == "c\n"
-        await lab.must(OPS, "mkdir d && touch d/f && mv -T --backup=numbered x d")
-        assert await lab.must(OPS, "cat d; ls -1 d.~1~") == "d\nf\n"
-
-    live(test)
+def test_a_rename_replaces_no_full_folder_and_numbers_what_it_keeps():
+    world, keep = world_at("0"), "mv -T --backup=numbered"
+    for line, out in (
+        ("mkdir -p a/b c/d && touch a/b/f; mv -T a c; echo $?", "1\n"),
+        ("mv -T a c 2>&1 | grep -c 'Directory not empty'; mv -T a e && ls -1 e/b", "1\nf\n"),
+        (f"umask 077; for c in a b c; do echo $c > x.part; {keep} x.part ~/x; done", ""),
+        ("cat x x.~1~ x.~2~; stat -c %a x x.~1~ x.~2~", "c\na\nb\n600\n600\n600\n"),
+        (f"mkdir x.~7~ && echo d > x.part && {keep} x.part x && cat x.~8~", "c\n"),
+        (f"mkdir d && touch d/f && {keep} x d && cat d && ls -1 d.~1~", "d\nf\n"),
+    ):
+        said = ask(world, OPS, line)
+        assert (said.rc, said.out, said.known) == (0, out, True), line
 
 
-def test_the_runtime_knows_static_pods_by_their_manifest() -> None:
-    async def test(lab: Living) -> None:
+def test_the_runtime_knows_static_pods_by_their_manifest():
+    async def test(lab):
         crictl = (
             "sudo -n /var/lib/rancher/rke2/bin/crictl --runtime-endpoint "
             "unix:///run/k3s/containerd/containerd.sock pods -o json"
         )
-        ready = {
-            row["metadata"]["uid"]
-            for row in json.loads(await lab.must(CP, crictl))["items"]
-            if row["state"] == "SANDBOX_READY"
-        }
-        pods = lab.world.objects.select("Pod", on=CP)
-        mirrors = {
-            pod["metadata"]["annotations"]["kubernetes.io/config.mirror"]
-            for pod in pods
-            if "annotations" in pod["metadata"]
-        }
+        rows = json.loads(await lab.must(CP, crictl))["items"]
+        ready = {row["metadata"]["uid"] for row in rows if row["state"] == "SANDBOX_READY"}
+        notes = [
+            pod["metadata"].get("annotations") for pod in lab.world.objects.select("Pod", on=CP)
+        ]
+        mirrors = {each["kubernetes.io/config.mirror"] for each in notes if each}
         assert mirrors <= ready
         await lab.stop(CP)
         said = await lab.ask(CP, crictl)
@@ -137,8 +110,8 @@ def test_the_runtime_knows_static_pods_by_their_manifest() -> None:
     live(test)
 
 
-def test_a_journal_is_told_since_a_moment() -> None:
-    async def test(lab: Living) -> None:
+def test_a_journal_is_told_since_a_moment():
+    async def test(lab):
         at = (await lab.must(CP, "date -u +%s")).strip()
         ask = f"sudo -n journalctl -u {SERVER} --since=@{at} -o json --all --no-pager"
         assert await lab.must(CP, ask) == ""
@@ -151,13 +124,11 @@ def test_a_journal_is_told_since_a_moment() -> None:
     live(test)
 
 
-def test_types_come_with_the_phase_that_installs_them() -> None:
-    async def test(lab: Living) -> None:
+def test_types_come_with_the_phase_that_installs_them():
+    async def test(lab):
         said = await lab.kubectl(CP, "get ciliumnodes.cilium.io -o json")
-        assert (said.rc, said.err) == (
-            1,
-            'error: the server doesn\'t have a resource type "ciliumnodes"\n',
-        )
+        assert said.rc == 1
+        assert said.err == 'error: the server doesn\'t have a resource type "ciliumnodes"\n'
         words = "get persistentvolumes,persistentvolumeclaims -A -o json"
         assert json.loads((await lab.kubectl(CP, words)).out)["items"] == []
         assert json.loads((await lab.kubectl(CP, "get daemonsets -A -o json")).out)["items"] == []
@@ -168,8 +139,8 @@ def test_types_come_with_the_phase_that_installs_them() -> None:
     assert {item["metadata"]["name"] for item in network.select("DaemonSet")} >= {"cilium"}
 
 
-def test_a_volume_is_seen_among_the_mounts() -> None:
-    async def test(lab: Living) -> None:
+def test_a_volume_is_seen_among_the_mounts():
+    async def test(lab):
         mounts = await lab.must("rke-cp02", "cat /proc/mounts")
         assert all(len(line.split(" ")) == 6 for line in mounts.splitlines())
         assert "/dev/rbd0 " in mounts

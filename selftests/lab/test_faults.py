@@ -1,14 +1,11 @@
 """Every fault can be applied at every phase, and says what is wrong with its parameters."""
 
-from __future__ import annotations
-
 import inspect
 
 import pytest
 
 from rke2_acceptance.lab.faults.catalog import FAULTS
 from rke2_acceptance.lab.faults.registry import FaultError
-from rke2_acceptance.lab.model.phase import Phase
 from selftests.lab.world import world_at
 
 SAMPLES: dict[str, object] = {
@@ -34,32 +31,17 @@ SAMPLES: dict[str, object] = {
 }
 
 
-def parameters(name: str) -> dict[str, object]:
-    """A value for each parameter the fault demands."""
-    wanted = list(inspect.signature(FAULTS[name].function).parameters.values())[1:]
-    return {
-        parameter.name: SAMPLES[parameter.name]
-        for parameter in wanted
-        if parameter.default is inspect.Parameter.empty and parameter.name in SAMPLES
-    }
-
-
-EARLY = [name for name in FAULTS if set(inspect.signature(FAULTS[name].function).parameters) <= {
-    "world", *SAMPLES}]  # fmt: skip
-
-
-@pytest.mark.parametrize("name", sorted(EARLY))
-def test_applies_at_every_phase(name: str) -> None:
-    for phase in (Phase.ZERO, Phase.B, Phase.C, Phase.G):
-        world_at(phase.value, (name, parameters(name) or None))
-
-
 @pytest.mark.parametrize("name", sorted(FAULTS))
-def test_says_what_it_does_in_one_line(name: str) -> None:
+def test_says_what_it_does_in_one_line_and_applies_at_every_phase(name):
     fault = FAULTS[name]
     assert "\n" not in fault.summary
     assert not fault.summary.endswith(".")
     assert fault.parameters
+    _, *wanted = inspect.signature(fault.function).parameters.values()
+    if all(each.name in SAMPLES for each in wanted):
+        given = {each.name: SAMPLES[each.name] for each in wanted if each.default is each.empty}
+        for phase in "0bcg":
+            world_at(phase, (name, given or None))
 
 
 @pytest.mark.parametrize(
@@ -77,7 +59,7 @@ def test_says_what_it_does_in_one_line(name: str) -> None:
         ("etcd-alarm", "FULL", "NOSPACE or CORRUPT"),
     ],
 )
-def test_mistakes(name: str, given: object, said: str) -> None:
+def test_mistakes(name, given, said):
     with pytest.raises(FaultError) as caught:
         world_at("c", (name, given))
     assert said in str(caught.value)

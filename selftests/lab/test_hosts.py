@@ -1,7 +1,5 @@
 """What operators meet on the hosts: permissions, missing tools, the runbook's own lines."""
 
-from __future__ import annotations
-
 import pytest
 
 from selftests.lab.world import ETCDCTL, KUBECTL, TLS, ask, world_at
@@ -15,49 +13,41 @@ RUNBOOK_ETCDCTL = (
 )
 
 
-def test_the_runbooks_etcdctl_fails_twice() -> None:
-    """Handbook 3.2: no `env` in the container, and no client.crt either."""
-    first = ask(C, "rke-cp01", f"sudo {RUNBOOK_ETCDCTL}")
-    assert first.rc == 1
-    assert 'exec: "env": executable file not found in $PATH' in first.err
-    second = ask(C, "rke-cp01", f"sudo {RUNBOOK_ETCDCTL.replace('env ETCDCTL_API=3 ', '')}")
-    assert second.rc == 128
-    assert f"Error: open {TLS}/etcd/client.crt: no such file or directory" in second.err
-    assert ask(C, "rke-cp01", f"sudo ls {TLS}/etcd/client.crt").rc == 0
+BUNDLED = "/var/lib/rancher/rke2/bin/kubectl get nodes"
+NO_CLIENT = f"Error: open {TLS}/etcd/client.crt: no such file or directory"
 
 
-def test_what_ubuntu_may_not_without_sudo() -> None:
-    """Handbook 3.1."""
-    assert ask(C, "rke-cp01", "kubectl get nodes").rc == 127
-    bundled = "/var/lib/rancher/rke2/bin/kubectl get nodes"
-    said = ask(C, "rke-cp01", f"KUBECONFIG=/etc/rancher/rke2/rke2.yaml {bundled}")
-    assert said.rc == 1
-    assert "permission denied" in said.err
-    said = ask(C, "rke-cp01", bundled)
-    assert said.rc == 1
-    assert "localhost:8080 was refused" in said.err
-    assert ask(C, "rke-cp01", "cat /etc/rancher/rke2/config.yaml").rc == 1
-    assert ask(C, "rke-cp01", f"cat {TLS}/server-ca.crt").rc == 1
+@pytest.mark.parametrize(
+    ("line", "rc", "complaint"),
+    [
+        # Handbook 3.2: no `env` in the container, and no client.crt either.
+        (f"sudo {RUNBOOK_ETCDCTL}", 1, 'exec: "env": executable file not found in $PATH'),
+        (f"sudo {RUNBOOK_ETCDCTL.replace('env ETCDCTL_API=3 ', '')}", 128, NO_CLIENT),
+        (f"sudo ls {TLS}/etcd/client.crt", 0, ""),
+        # Handbook 3.1: what ubuntu may not without sudo.
+        ("kubectl get nodes", 127, "command not found"),
+        (f"KUBECONFIG=/etc/rancher/rke2/rke2.yaml {BUNDLED}", 1, "permission denied"),
+        (BUNDLED, 1, "localhost:8080 was refused"),
+        ("cat /etc/rancher/rke2/config.yaml", 1, "Permission denied"),
+        (f"cat {TLS}/server-ca.crt", 1, "Permission denied"),
+        ("sudo -n kubectl get nodes", 1, "sudo: kubectl: command not found\n"),
+        ("sudo -n -u keepalived_script true", 1, "sudo: unknown user keepalived_script\n"),
+        ("systemctl stop keepalived", 1, "authentication required"),
+    ],
+)
+def test_what_is_refused(line, rc, complaint):
+    said = ask(C, "rke-cp01", line)
+    assert (said.rc, complaint in said.err) == (rc, True)
 
 
-def test_sudo_without_a_password() -> None:
-    assert ask(C, "rke-cp01", "sudo -n true").rc == 0
-    assert ask(C, "rke-cp01", "sudo -n whoami").out == "root\n"
-    assert ask(C, "rke-cp01", "sudo -n -u nobody whoami").out == "nobody\n"
-    said = ask(C, "rke-cp01", "sudo -n kubectl get nodes")
-    assert (said.rc, said.err) == (1, "sudo: kubectl: command not found\n")
-    said = ask(C, "rke-cp01", "sudo -n -u keepalived_script true")
-    assert (said.rc, said.err.splitlines()[0]) == (1, "sudo: unknown user keepalived_script")
-
-
-def test_sudo_denied() -> None:
+def test_sudo_denied():
     world = world_at("c", ("sudo-denied", "rke-cp02"))
     said = ask(world, "rke-cp02", "sudo -n true")
     assert (said.rc, said.err) == (1, "sudo: a password is required\n")
     assert ask(world, "rke-cp01", "sudo -n true").rc == 0
 
 
-def test_the_check_script_runs_for_real() -> None:
+def test_the_check_script_runs_for_real():
     line = "sudo -n /etc/keepalived/check_rke2_api.sh"
     assert ask(C, "rke-cp02", line).rc == 0
     for fault in ("api-refused", "api-not-ready", "supervisor-down"):
@@ -66,7 +56,7 @@ def test_the_check_script_runs_for_real() -> None:
     assert ask(C, "rke-cp02", unprivileged).rc == 1
 
 
-def test_the_token_never_leaves_the_host() -> None:
+def test_the_token_never_leaves_the_host():
     line = (
         "sudo -n sed -E "
         "'/^[[:space:]]*[\"'\"'\"']?(agent-)?token[\"'\"'\"']?[[:space:]]*:/d' "
@@ -78,7 +68,7 @@ def test_the_token_never_leaves_the_host() -> None:
     assert "server: https://10.72.0.20:9345" in said.out
 
 
-def test_before_anything_is_applied() -> None:
+def test_before_anything_is_applied():
     world = world_at("b")
     said = ask(world, "rke-cp02", "sudo -n find /etc/rancher/rke2 -maxdepth 1 -name config.yaml")
     assert said.rc == 1
@@ -91,36 +81,28 @@ def test_before_anything_is_applied() -> None:
 @pytest.mark.parametrize(
     ("line", "out", "rc"),
     [
-        ("systemctl is-active keepalived", "active\n", 0),
+        ("sudo -n true && sudo -n whoami && sudo -n -u nobody whoami", "root\nnobody\n", 0),
+        ("systemctl stop keepalived; systemctl is-active keepalived", "active\n", 0),
+        ("systemctl show -p SubState,Id,Result ssh | cut -d= -f1", "Result\nId\nSubState\n", 0),
+        ("systemctl show --value -p Id -p SubState ssh", "ssh.service\nrunning\n", 0),
+        ("systemctl --failed --no-legend", "", 0),
+        ("id -G; id -nG", "1000 27\nubuntu sudo\n", 0),
+        ("printf 'a\\nb\\nc\\nd\\n' | tail -n +2 | grep -m 2 -e b -e '[cd]'", "b\nc\n", 0),
         ("systemctl is-active rke2-agent", "inactive\n", 3),
         ("systemctl is-active nothing", "inactive\n", 4),
         ("systemctl is-active nothing keepalived", "inactive\nactive\n", 0),
         ("systemctl is-enabled rke2-server", "enabled\n", 0),
     ],
 )
-def test_systemctl_words(line: str, out: str, rc: int) -> None:
+def test_what_is_answered(line, out, rc):
     said = ask(C, "rke-cp01", line)
     assert (said.out, said.rc) == (out, rc)
-
-
-def test_systemctl_shows_in_the_managers_order() -> None:
-    said = ask(C, "rke-cp01", "systemctl show -p SubState,Id,Result keepalived.service")
-    assert [line.partition("=")[0] for line in said.out.splitlines()] == [
-        "Result", "Id", "SubState",
-    ]  # fmt: skip
-
-
-def test_systemctl_needs_root_to_change() -> None:
-    world = world_at("c")
-    said = ask(world, "rke-cp01", "systemctl stop keepalived")
-    assert said.rc == 1
-    assert "authentication required" in said.err.lower()
-    assert ask(world, "rke-cp01", "systemctl is-active keepalived").rc == 0
 
 
 @pytest.mark.parametrize(
     "line",
     [
+        *("cat -n /etc/hosts", "dd count=1 status=none", "mv -n a b", "trap : INT", "xargs -I x"),
         "curl --nonsense https://127.0.0.1:6443/",
         "ping -Z 10.72.0.20",
         "ip nonsense",
@@ -133,13 +115,13 @@ def test_systemctl_needs_root_to_change() -> None:
         f"{KUBECTL} get --raw /apis/frob",
     ],
 )
-def test_what_the_lab_does_not_know_is_logged(line: str) -> None:
+def test_what_the_lab_does_not_know_is_logged(line):
     said = ask(C, "rke-cp01", line)
     assert not said.known
     assert said.err or "?" in said.out
 
 
-def test_a_missing_tool_is_a_fact_not_a_gap() -> None:
+def test_a_missing_tool_is_a_fact_not_a_gap():
     world = world_at("c", ("tool-missing", {"host": "wetopi-ops01", "tool": "ping"}))
     said = ask(world, "wetopi-ops01", "ping -c 1 10.72.0.20")
     assert (said.rc, said.known) == (127, True)

@@ -1,27 +1,21 @@
 """The lab's Hubble, asked by the suite's own command lines, through a forward of their own."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING
 
 import pytest
 
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.subjects.cilium.traffic.hubble import parse_flows, parse_status
 from rke2_acceptance.subjects.cilium.traffic.hubble_relay import NO_FORWARD, through_relay
-from selftests.lab.world import Said, ask, world_at
+from selftests.lab.world import ask, world_at
 from selftests.scenarios.replay import ROOT
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.world import World
 
 CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")
 OPS01 = CLUSTER.bastion.name
 NODES = [node.name for node in CLUSTER.nodes]
 
 
-def through(world: World, question: str) -> Said:
+def through(world, question):
     said = ask(world, OPS01, through_relay(CLUSTER, question).command)
     assert said.known
     assert not world.flows.forwards, "the forward outlived its question"
@@ -29,29 +23,24 @@ def through(world: World, question: str) -> Said:
     return said
 
 
-def test_the_relay_is_connected_to_every_node_and_sees_more_and_more() -> None:
+def test_the_relay_is_connected_to_every_node_and_sees_more_and_more():
     world = world_at("d2")
-    first, second = (
-        parse_status(through(world, "status -o json").out),
-        parse_status(through(world, "status -o json").out),
-    )
+    first, second = (parse_status(through(world, "status -o json").out) for _ in range(2))
     assert (first.healthy, first.connected, first.unavailable) == (True, 6, 0)
     assert second.seen > first.seen
 
 
-def test_flows_have_identities_and_verdicts() -> None:
+def test_flows_have_identities_and_verdicts():
     seen = parse_flows(through(world_at("d2"), "observe --since 300s --last 20 -o jsonpb").out)
     assert len(seen.flows) == 6 * 20
     assert all(flow.identified and flow.verdict == "FORWARDED" for flow in seen.flows)
     assert {flow.node for flow in seen.flows} == {f"default/{name}" for name in NODES}
 
 
-def test_a_recorded_drop_is_seen_by_the_agent_of_the_destination() -> None:
+def test_a_recorded_drop_is_seen_by_the_agent_of_the_destination():
     world = world_at("d2")
-    dns, relay = (
-        next(iter(world.objects.select("Pod", "kube-system", {"k8s-app": app})))
-        for app in ("kube-dns", "hubble-relay")
-    )
+    dns = world.objects.select("Pod", labels={"k8s-app": "kube-dns"})[0]
+    relay = world.objects.select("Pod", labels={"k8s-app": "hubble-relay"})[0]
     dns["metadata"]["namespace"] = "elsewhere"
     world.flows.record(dns, relay, "DROPPED", "POLICY_DENIED")
     (flow,) = parse_flows(
@@ -63,7 +52,7 @@ def test_a_recorded_drop_is_seen_by_the_agent_of_the_destination() -> None:
     assert flow.node == f"default/{relay['spec']['nodeName']}"
 
 
-def test_nodes_that_are_missing_are_named_and_have_no_flows() -> None:
+def test_nodes_that_are_missing_are_named_and_have_no_flows():
     world = world_at("d2", ("hubble-unavailable-node", {"nodes": ["rke-platform02"]}))
     status = parse_status(through(world, "status -o json").out)
     assert (status.connected, status.unavailable, status.names) == (5, 1, ("rke-platform02",))
@@ -71,9 +60,14 @@ def test_nodes_that_are_missing_are_named_and_have_no_flows() -> None:
     seen = parse_flows(said.out, said.err)
     assert seen.missing == ("rke-platform02",)
     assert "default/rke-platform02" not in {flow.node for flow in seen.flows}
+    plain = through(world, "status").out.splitlines()
+    assert plain[0].startswith("Healthcheck (via 127.0.0.1:")
+    assert plain[3:] == ["Connected Nodes: 5/6", "Unavailable Nodes: 1", "  - rke-platform02"]
+    world.flows.apart.update(NODES)
+    assert "Connected Nodes: 0/6" in through(world, "status").out
 
 
-def test_frozen_and_empty() -> None:
+def test_frozen_and_empty():
     world = world_at("d2", "flows-frozen", "flows-empty")
     first, second = (through(world, "status -o json").out for _ in range(2))
     assert first == second
@@ -89,26 +83,19 @@ def test_frozen_and_empty() -> None:
         ("admin-certificate-expired", NO_FORWARD, "Unauthorized"),
     ],
 )
-def test_what_stands_in_the_way(fault: str | tuple[str, object], rc: int, text: str) -> None:
+def test_what_stands_in_the_way(fault, rc, text):
     said = through(world_at("d2", fault), "status -o json")
     assert (said.rc, text in said.err) == (rc, True)
 
 
-def test_without_a_forward_nothing_answers() -> None:
+def test_without_a_forward_nothing_answers():
     said = ask(world_at("d2"), OPS01, "~/bin/hubble status -o json")
     assert said.rc == 1
     assert "failed to connect to 'localhost:4245'" in said.err
     assert "dial tcp 127.0.0.1:4245: connect: connection refused" in said.err
 
 
-def test_the_words_of_the_plain_status() -> None:
-    world = world_at("d2", ("hubble-unavailable-node", {"nodes": ["rke-cp02"]}))
-    said = through(world, "status").out.splitlines()
-    assert said[0].startswith("Healthcheck (via 127.0.0.1:")
-    assert said[3:] == ["Connected Nodes: 5/6", "Unavailable Nodes: 1", "  - rke-cp02"]
-
-
-def test_the_status_is_protojson() -> None:
+def test_the_status_is_protojson():
     answer = json.loads(through(world_at("d2"), "status -o json").out)
     assert {type(answer[key]) for key in ("num_flows", "max_flows", "seen_flows")} == {str}
     assert answer["num_unavailable_nodes"] == 0

@@ -1,32 +1,22 @@
 """What an operator makes by hand between two runs of one lab."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.scenario import load
 from rke2_acceptance.lab.server import Lab, Settings
 from rke2_acceptance.lab.subjects.ceph.storage import SECRET, missed
 
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from rke2_acceptance.lab.api.objects import Object
-    from rke2_acceptance.lab.scenario import Scenario
-
 NAMESPACE, NAME = SECRET
 
 
-def lab(reports: Path, *scenarios: Scenario) -> Lab:
+def lab(reports, *scenarios):
     return Lab(Settings(reports, scenarios, phase=Phase.F))
 
 
-def seen(started: Lab) -> Object | None:
+def seen(started):
     return started.world.objects.get("Secret", NAMESPACE, NAME)
 
 
-def test_a_secret_that_was_made_is_there_in_the_next_run_with_its_time(tmp_path: Path) -> None:
+def test_a_secret_that_was_made_is_there_in_the_next_run_with_its_time(tmp_path):
     first = lab(tmp_path)
     assert seen(first) is None
     missed(first.world, first.world.objects, NAMESPACE, NAME)
@@ -36,7 +26,7 @@ def test_a_secret_that_was_made_is_there_in_the_next_run_with_its_time(tmp_path:
     assert (tmp_path / ".lab" / "made.json").stat().st_mode & 0o077 == 0
 
 
-def test_what_a_scenario_has_made_is_over_with_its_run(tmp_path: Path) -> None:
+def test_what_a_scenario_has_made_is_over_with_its_run(tmp_path):
     path = tmp_path / "anything.yaml"
     path.write_text("name: nothing of note\nfaults: []\n")
     first = lab(tmp_path, load(path))
@@ -45,7 +35,7 @@ def test_what_a_scenario_has_made_is_over_with_its_run(tmp_path: Path) -> None:
     assert seen(lab(tmp_path)) is None
 
 
-def test_a_file_that_is_not_whole_counts_as_none(tmp_path: Path) -> None:
+def test_a_file_that_is_not_whole_counts_as_none(tmp_path):
     home = tmp_path / ".lab"
     home.mkdir(mode=0o700)
     (home / "made.json").write_text('{"kube-')

@@ -1,9 +1,5 @@
 """What ops01 and the agents answer of Cilium's installation, asked by the suite's own commands."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 
 from rke2_acceptance.asking.host.git import parse_changes, parse_flag, parse_head
@@ -19,23 +15,18 @@ from selftests.lab.world import KUBECTL, ask, world_at
 from selftests.subjects import installed
 from selftests.subjects.installed import FIRST, OPS, knocking
 
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.world import World
-    from selftests.lab.world import Said
-
 CPS = ("rke-cp01", "rke-cp02", "rke-cp03")
 ADDRESSES = [installed.address(name) for name in CPS if name != FIRST]
 
 
-def known(world: World, line: str, host: str = OPS) -> Said:
+def known(world, line, host=OPS):
     said = ask(world, host, line)
     assert said.known, line
     return said
 
 
-def health(world: World, node: str) -> Said:
+def health(world, node):
     agent = agent_on(world.objects, world.hosts[node])
-    assert agent is not None
     name = agent["metadata"]["name"]
     line = f"{KUBECTL} -n kube-system exec {name} -c cilium-agent -- cilium-health status -o json"
     return known(world, line, FIRST)
@@ -51,13 +42,13 @@ def health(world: World, node: str) -> Said:
         (installed.HUBBLE, "hubble-cli", "v0.13.6"),
     ],
 )
-def test_every_program_tells_its_version(line: str, name: str, version: str) -> None:
+def test_every_program_tells_its_version(line, name, version):
     said = known(world_at("e"), line)
     assert (said.rc, said.err) == (0, "")
     assert parse_version(said.out, name) == version
 
 
-def test_nothing_is_provisioned_before_phase_e() -> None:
+def test_nothing_is_provisioned_before_phase_e():
     world = world_at("f6")
     assert known(world, installed.HELM).rc == 127
     assert known(world, installed.HEAD).rc == 128
@@ -76,7 +67,7 @@ def test_nothing_is_provisioned_before_phase_e() -> None:
         ("shallow", (0, 128, 0)),
     ],
 )
-def test_git_answers_of_the_checkout(how: str, codes: tuple[int, ...]) -> None:
+def test_git_answers_of_the_checkout(how, codes):
     world = world_at("e", *([("ops-checkout", how)] if how else []))
     contains = installed.CONTAINS.replace("d553643", infrastructure().wanted)
     lines = (installed.HEAD, contains, installed.REVIEWED)
@@ -88,7 +79,7 @@ def test_git_answers_of_the_checkout(how: str, codes: tuple[int, ...]) -> None:
     assert bool(parse_changes(known(world, installed.CHANGES).out)) is (how == "changed")
 
 
-def test_helm_lists_every_release_in_every_state() -> None:
+def test_helm_lists_every_release_in_every_state():
     world = world_at("e", ("cilium-release", {"status": "pending-upgrade"}))
     rows = parse_releases(known(world, installed.LIST).out)
     assert [each.status for each in rows if each.name == "cilium"] == ["pending-upgrade"]
@@ -96,21 +87,21 @@ def test_helm_lists_every_release_in_every_state() -> None:
     assert "cilium" not in {each.name for each in parse_releases(shown)}
 
 
-def test_an_api_that_does_not_answer_is_no_empty_list() -> None:
+def test_an_api_that_does_not_answer_is_no_empty_list():
     said = known(world_at("e", "vip-nowhere"), installed.LIST)
     assert (said.rc, said.out) == (1, "")
     assert "unreachable" in said.err
 
 
 @pytest.mark.parametrize(("phase", "nodes"), [("e", 3), ("d", 6)])
-def test_the_counts_are_of_the_nodes_that_are_there(phase: str, nodes: int) -> None:
+def test_the_counts_are_of_the_nodes_that_are_there(phase, nodes):
     status = parse_status(known(world_at(phase), installed.STATUS).out)
     (counts,) = (each for name, each in status.counts if name == "cilium")
     assert (counts.desired, counts.ready, counts.available) == (nodes, nodes, nodes)
 
 
 @pytest.mark.parametrize(("phase", "nodes"), [("e", 3), ("d", 6)])
-def test_each_agent_tells_of_every_node(phase: str, nodes: int) -> None:
+def test_each_agent_tells_of_every_node(phase, nodes):
     world = world_at(phase)
     for node in CPS:
         said = parse_health(health(world, node).out)
@@ -118,7 +109,7 @@ def test_each_agent_tells_of_every_node(phase: str, nodes: int) -> None:
         assert len(said.nodes) == nodes
 
 
-def test_without_its_socket_cilium_health_ends_otherwise() -> None:
+def test_without_its_socket_cilium_health_ends_otherwise():
     said = health(world_at("e", ("health-checking-off", "rke-cp02")), "rke-cp02")
     assert said.rc != 0
     assert said.out == ""
@@ -134,16 +125,14 @@ def test_without_its_socket_cilium_health_ends_otherwise() -> None:
         (("cilium-not-installed", None), (Door.REFUSED, Door.REFUSED)),
     ],
 )
-def test_a_port_nobody_answers_at_is_named(
-    fault: tuple[str, object] | None, ways: tuple[Door, ...]
-) -> None:
+def test_a_port_nobody_answers_at_is_named(fault, ways):
     world = world_at("e", *([fault] if fault else []))
     line = knocking(FIRST, CPS).replace("timeout 10", "timeout 0.2")
     found = parse_knocks(known(world, line, FIRST).out, ADDRESSES)
     assert tuple(found[address] for address in ADDRESSES) == ways
 
 
-def test_find_prints_what_was_left_and_only_that() -> None:
+def test_find_prints_what_was_left_and_only_that():
     world = world_at("e", ("left-in-tmp", {"name": "pre-addons-fase6-x"}))
     world.hosts[FIRST].files.file("/tmp/notes", b"")
     said = known(world, installed.FIND, FIRST)

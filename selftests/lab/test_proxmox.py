@@ -1,7 +1,5 @@
 """The lab's qm: trees and texts as Proxmox VE's source makes them; nobody has a capture of it."""
 
-from __future__ import annotations
-
 from rke2_acceptance.lab.subjects.preconditions.proxmox import NAME, first_start
 from rke2_acceptance.subjects.preconditions.first_start import FOLDER, parse_born
 from rke2_acceptance.subjects.preconditions.proxmox import parse_detail, parse_tree
@@ -11,7 +9,7 @@ FIRST = "ns3243421"
 CONFIG = f"sudo -n qm config 8011 --snapshot {NAME}"
 
 
-def test_a_tree_is_aligned_and_in_local_time() -> None:
+def test_a_tree_is_aligned_and_in_local_time():
     said = ask(world_at("0"), FIRST, "sudo -n qm listsnapshot 8011")
     # The second machine's is seven seconds after the bastion's and the gateway's: 10:10:14 UTC.
     assert said.out == (
@@ -22,7 +20,7 @@ def test_a_tree_is_aligned_and_in_local_time() -> None:
     assert parse_tree(said.out) == (NAME,)
 
 
-def test_the_time_of_a_snapshot_is_a_number_beside_others() -> None:
+def test_the_time_of_a_snapshot_is_a_number_beside_others():
     world = world_at("c", ("vm-snapshot-incomplete", "rke-cp01"), ("vm-snapshot-late", "rke-cp02"))
     said = ask(world, FIRST, f"{CONFIG} | grep -E '^(snapstate|snaptime):'")
     assert parse_detail(said.out).state == "prepare"
@@ -31,7 +29,7 @@ def test_the_time_of_a_snapshot_is_a_number_beside_others() -> None:
     assert parse_detail(late.out).taken > first_start(world.seed)
 
 
-def test_only_its_own_vms_are_known_and_only_to_root() -> None:
+def test_only_its_own_vms_are_known_and_only_to_root():
     world = world_at("c", ("vm-snapshot-missing", "rke-cp01"), ("vm-elsewhere", "rke-cp02"))
     gone = ask(world, "ns3226939", "sudo -n qm listsnapshot 8012")
     assert gone.rc == 2
@@ -47,7 +45,7 @@ def test_only_its_own_vms_are_known_and_only_to_root() -> None:
     assert not ask(world, FIRST, "sudo -n qm rollback 8011 x").known
 
 
-def test_the_servers_folder_is_as_old_as_the_first_start() -> None:
+def test_the_servers_folder_is_as_old_as_the_first_start():
     line = f"sudo -n stat -c '%W %F' {FOLDER}"
     assert ask(world_at("0"), "rke-cp01", line).rc == 1
     world = world_at("g")

@@ -1,25 +1,22 @@
 """`python -m lab` as a process: orders, mistakes, how it ends, several side by side."""
 
-from __future__ import annotations
-
 import json
 import os
+import re
 import select
+import shlex
 import signal
 import stat
 import subprocess
 import sys
+from itertools import takewhile
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
 
 import pytest
 
 from rke2_acceptance.lab.child import Child, LabFailed
 from rke2_acceptance.lab.model.seed import Seed
 from rke2_acceptance.lab.server import milliseconds
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 ROOT = Path(__file__).resolve().parents[2]
 _RUNNER = """
@@ -31,55 +28,44 @@ time.sleep(60)
 """
 
 
-def start(*arguments: str) -> subprocess.Popen[str]:
-    return subprocess.Popen(
-        [sys.executable, "-m", "lab", *arguments],
-        cwd=ROOT,
-        stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE,
-        text=True,
-        start_new_session=True,
-    )
+def start(*arguments, program=("-m", "lab")):
+    pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+    argv = [sys.executable, *program, *arguments]
+    return subprocess.Popen(argv, cwd=ROOT, text=True, start_new_session=True, **pipes)
 
 
-def hear(process: subprocess.Popen[str]) -> dict[str, Any]:
-    assert process.stdout is not None
-    message: dict[str, Any] = json.loads(process.stdout.readline())
-    return message
+def hear(process):
+    return json.loads(process.stdout.readline())
 
 
-def order(process: subprocess.Popen[str], **message: str) -> dict[str, Any]:
-    assert process.stdin is not None
-    process.stdin.write(json.dumps(message) + "\n")
-    process.stdin.flush()
+def order(process, **message):
+    print(json.dumps(message), file=process.stdin, flush=True)
     return hear(process)
 
 
 @pytest.fixture
-def served(tmp_path: Path) -> Iterator[subprocess.Popen[str]]:
-    process = start("serve", "--control", f"--reports={tmp_path}")
-    yield process
-    process.kill()
-    process.wait()
-    for stream in (process.stdin, process.stdout, process.stderr):
-        assert stream is not None
-        stream.close()
+def served(tmp_path):
+    with start("serve", "--control", f"--reports={tmp_path}") as process:
+        yield process
+        process.kill()
 
 
-def test_obeys_until_stdin_ends(served: subprocess.Popen[str], tmp_path: Path) -> None:
+def test_keeps_everything_private_and_obeys_until_stdin_ends(served, tmp_path):
     hello = hear(served)
-    assert Path(hello["inventory"]).is_relative_to(tmp_path)
+    folder = Path(hello["inventory"]).parent
+    assert folder.is_relative_to(tmp_path)
+    assert {stat.S_IMODE(each.stat().st_mode) for each in (folder, tmp_path / ".lab")} == {0o700}
+    for name in ("id_ed25519", "inventory.yaml", "known_hosts", "commands.jsonl"):
+        assert stat.S_IMODE((folder / name).stat().st_mode) == 0o600
     assert hello["port"] > 0
     assert order(served, apply="b") == {"ok": True}
     assert order(served, apply="z")["ok"] is False
     assert order(served, nonsense="b")["ok"] is False
-    assert served.stdin is not None
     served.stdin.close()
     assert served.wait(10) == 0
 
 
-def test_ctrl_c_is_the_runners(served: subprocess.Popen[str]) -> None:
+def test_ctrl_c_is_the_runners(served):
     hear(served)
     os.killpg(served.pid, signal.SIGINT)
     assert order(served, apply="c") == {"ok": True}
@@ -87,28 +73,16 @@ def test_ctrl_c_is_the_runners(served: subprocess.Popen[str]) -> None:
     assert served.wait(10) == 0
 
 
-def test_a_killed_runner_leaves_no_lab(tmp_path: Path) -> None:
-    runner = subprocess.Popen(
-        [
-            sys.executable,
-            "-c",
-            _RUNNER,
-            f"--reports={tmp_path}",
-        ],
-        cwd=ROOT,
-        stdout=subprocess.PIPE,
-        text=True,
-    )
-    assert runner.stdout is not None
-    lab = int(runner.stdout.readline())
-    watch = os.pidfd_open(lab)
+def test_a_killed_runner_leaves_no_lab(tmp_path):
+    runner = start(f"--reports={tmp_path}", program=("-c", _RUNNER))
+    watch = os.pidfd_open(hear(runner))
     runner.kill()
     runner.communicate()
     assert select.select([watch], [], [], 10)[0], "the lab outlived its runner"
     os.close(watch)
 
 
-def test_several_side_by_side(tmp_path: Path) -> None:
+def test_several_side_by_side(tmp_path):
     labs = [Child.start([f"--reports={tmp_path}"]) for _ in range(3)]
     try:
         inventories = {lab.inventory for lab in labs}
@@ -127,14 +101,6 @@ def test_several_side_by_side(tmp_path: Path) -> None:
         labs[0].apply("c")
 
 
-def test_everything_is_private(served: subprocess.Popen[str], tmp_path: Path) -> None:
-    folder = Path(hear(served)["inventory"]).parent
-    assert stat.S_IMODE((tmp_path / ".lab").stat().st_mode) == 0o700
-    assert stat.S_IMODE(folder.stat().st_mode) == 0o700
-    for name in ("id_ed25519", "inventory.yaml", "known_hosts", "commands.jsonl"):
-        assert stat.S_IMODE((folder / name).stat().st_mode) == 0o600
-
-
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [
@@ -147,7 +113,7 @@ def test_everything_is_private(served: subprocess.Popen[str], tmp_path: Path) ->
         (["frobnicate"], "invalid choice"),
     ],
 )
-def test_mistakes_end_with_one_line(arguments: list[str], said: str, tmp_path: Path) -> None:
+def test_mistakes_end_with_one_line(arguments, said, tmp_path):
     process = start(f"--reports={tmp_path}", *arguments)
     _, complaint = process.communicate(timeout=20)
     assert process.returncode == 4
@@ -155,7 +121,7 @@ def test_mistakes_end_with_one_line(arguments: list[str], said: str, tmp_path: P
     assert len(complaint.splitlines()) == 1
 
 
-def test_a_child_that_cannot_start_says_why(tmp_path: Path) -> None:
+def test_a_child_that_cannot_start_says_why(tmp_path):
     with pytest.raises(LabFailed, match="the scenario cannot be read"):
         Child.start([f"--reports={tmp_path}", "--scenario=/nowhere.yaml"])
     (tmp_path / "file").write_text("")
@@ -163,15 +129,38 @@ def test_a_child_that_cannot_start_says_why(tmp_path: Path) -> None:
         Child.start([f"--reports={tmp_path / 'file'}"])
 
 
-def test_the_foreground_says_how_to_get_in(tmp_path: Path) -> None:
+def greeting(process):
+    return "".join(takewhile(lambda line: not line.startswith("Ctrl-C"), process.stdout))
+
+
+@pytest.mark.external
+def test_openssh_gets_in_with_the_printed_lines(tmp_path):
+    with start(f"--reports={tmp_path}", "--phase=c") as lab:
+        ways_in = dict(re.findall(r"(.+):\n  ssh (.+)", greeting(lab)))
+
+        def ssh(host, *command, options=()):
+            argv = ["ssh", *options, *shlex.split(ways_in[host]), *command]
+            done = subprocess.run(argv, capture_output=True, text=True, timeout=20, check=False)
+            return done.returncode, done.stdout + done.stderr
+
+        try:
+            assert len(ways_in) == 7
+            for name in ways_in:
+                assert ssh(name, "hostname; exit 3") == (3, f"{name}\n")
+            assert ssh("rke-cp01", "sudo -n head -c 1 /etc/rancher/rke2/rke2.yaml") == (0, "a")
+            rc, text = ssh("wetopi-ops01", options=("-W", "10.72.0.99:22"))
+            assert (rc, "No route to host" in text) == (255, True)
+        finally:
+            lab.terminate()
+            lab.wait(10)
+    assert lab.returncode == 0
+
+
+def test_the_foreground_says_how_to_get_in(tmp_path):
     process = start("--nodes=4", f"--reports={tmp_path}", "--phase=b")
-    assert process.stdout is not None
-    lines = []
-    while not (lines and lines[-1].startswith("Ctrl-C")):
-        lines.append(process.stdout.readline())
+    text = greeting(process)
     process.send_signal(signal.SIGINT)
     rest, complaint = process.communicate(timeout=10)
-    text = "".join(lines)
     assert "4 nodes, applied up to phase b" in text
     assert text.count("\n  ssh -F none -i ") == 5
     assert text.count("ssh -W %h:%p ") == 4
@@ -181,14 +170,14 @@ def test_the_foreground_says_how_to_get_in(tmp_path: Path) -> None:
     assert "ended" in rest
 
 
-def test_the_faults_are_listed(tmp_path: Path) -> None:
+def test_the_faults_are_listed(tmp_path):
     process = start("faults")
     text, _ = process.communicate(timeout=20)
     assert process.returncode == 0
     assert "vip-held-by: {nodes}" in text
 
 
-def test_a_rehearsal_goes_on_where_it_was(tmp_path: Path) -> None:
+def test_a_rehearsal_goes_on_where_it_was(tmp_path):
     """Each run has a lab of its own, but the cluster does not shrink between runs."""
     for orders, expected in ((["c"], "c"), (["b"], "c"), ([], "c")):
         process = start("serve", "--control", f"--reports={tmp_path}")
@@ -199,14 +188,14 @@ def test_a_rehearsal_goes_on_where_it_was(tmp_path: Path) -> None:
         assert (tmp_path / ".lab" / "applied").read_text().strip() == expected
 
 
-def test_the_seed_is_drawn_once(tmp_path: Path) -> None:
+def test_the_seed_is_drawn_once(tmp_path):
     assert Seed.kept_in(tmp_path) == Seed.kept_in(tmp_path)
     (tmp_path / "seed.json").write_text("{}")
     with pytest.raises(ValueError, match="is not a seed of the lab"):
         Seed.kept_in(tmp_path)
 
 
-def test_round_trip_times() -> None:
+def test_round_trip_times():
     assert milliseconds("10ms") == milliseconds("10") == milliseconds("0.01s") == 0.01
     for text in ("x", "-1ms", "11s", ""):
         with pytest.raises(ValueError, match="round-trip time"):

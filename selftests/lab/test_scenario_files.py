@@ -1,7 +1,5 @@
 """Scenario files: what they may say, and one clear error with file and line for each mistake."""
 
-from __future__ import annotations
-
 import math
 import os
 from pathlib import Path
@@ -39,13 +37,13 @@ files:
 """
 
 
-def scenario(tmp_path: Path, text: str) -> Path:
+def scenario(tmp_path, text):
     path = tmp_path / "scenario.yaml"
     path.write_text(text, encoding="utf-8")
     return path
 
 
-def test_everything_the_format_has(tmp_path: Path) -> None:
+def test_everything_the_format_has(tmp_path):
     loaded = load(scenario(tmp_path, EVERYTHING))
     assert loaded.name == "two nodes hold the VIP"
     assert loaded.expect == {"B.3": "FAIL", "C.3[rke-cp02]": "FAIL"}
@@ -58,14 +56,13 @@ def test_everything_the_format_has(tmp_path: Path) -> None:
     world = world_at("c")
     loaded.change(world)
     node = world.objects.get("Node", "", "rke-cp02")
-    assert node is not None
     ready = {each["type"]: each["status"] for each in node["status"]["conditions"]}
     assert (ready["Ready"], ready["EtcdIsVoter"]) == ("Unknown", "True")
     assert world.objects.get("Pod", "kube-system", "etcd-rke-cp03") is None
     assert world.objects.get("Pod", "kube-system", "etcd-rke-cp02") is not None
 
 
-def test_replies_come_before_the_model(tmp_path: Path) -> None:
+def test_replies_come_before_the_model(tmp_path):
     text = """\
 name: x
 replies:
@@ -85,7 +82,7 @@ replies:
     assert etcdctl(world, "rke-cp02", "member list").rc == 0
 
 
-def test_an_object_comes_to_be_by_its_merge(tmp_path: Path) -> None:
+def test_an_object_comes_to_be_by_its_merge(tmp_path):
     text = """\
 name: x
 objects:
@@ -113,6 +110,7 @@ objects:
         ("name: x\nexpect: {nonsense: PASS}\n", 2, "`nonsense` is not a gate"),
         ("name: x\nfaults:\n  - vip-nowere\n", 3, "faults[0]: no fault `vip-nowere`"),
         ("name: x\nfaults:\n  - {a: 1, b: 2}\n", 3, "one an entry"),
+        ("name: x\nfaults:\n- vip-nowhere\n- ssh-silent: cp07\n", 4, "faults[1]: no host `cp07`"),
         ("name: x\nfaults: vip-nowhere\n", 2, "faults: must be a list, not text"),
         ("name: x\nreplies:\n  - {command: x}\n", 3, "either `host` or `pod`"),
         ("name: x\nreplies:\n  - {host: a, command: '('}\n", 3, "not a regular expression"),
@@ -124,30 +122,19 @@ objects:
         ("name: x\nfiles:\n  - {path: a, mode: 0999}\n", 3, "is not an octal mode"),
     ],
 )
-def test_mistakes(tmp_path: Path, text: str, line: int, said: str) -> None:
+def test_mistakes(tmp_path, text, line, said):
     path = scenario(tmp_path, text)
     with pytest.raises(ScenarioError) as caught:
-        load(path)
+        load(path).change(world_at("0"))
     assert str(caught.value).startswith(f"{path}:{line}: ")
     assert said in str(caught.value)
-
-
-def test_a_wrong_parameter_is_found_with_its_line(tmp_path: Path) -> None:
-    path = scenario(tmp_path, "name: x\nfaults:\n  - vip-nowhere\n  - ssh-silent: rke-cp07\n")
-    with pytest.raises(ScenarioError) as caught:
-        load(path).change(world_at("c"))
-    assert str(caught.value).startswith(f"{path}:4: faults[1]: no host `rke-cp07`")
-
-
-def test_a_file_that_is_not_there(tmp_path: Path) -> None:
-    with pytest.raises(ScenarioError, match="cannot be read: No such file"):
-        load(tmp_path / "none.yaml")
 
 
 @pytest.mark.parametrize(
     ("path", "said"),
     [
         ("/dev/zero", "it is no regular file"),
+        ("{}/none.yaml", "cannot be read: No such file"),
         ("{}/pipe", "it is no regular file"),
         ("{}", "cannot be read: Is a directory"),
         ("{}/large.yaml", "it is larger than 1 MiB"),
@@ -155,7 +142,7 @@ def test_a_file_that_is_not_there(tmp_path: Path) -> None:
         ("{}/latin-1.yaml", "it is not UTF-8"),
     ],
 )
-def test_what_is_no_scenario_is_refused_at_once(tmp_path: Path, path: str, said: str) -> None:
+def test_what_is_no_scenario_is_refused_at_once(tmp_path, path, said):
     """A device never ends, a pipe waits for whoever writes into it."""
     os.mkfifo(tmp_path / "pipe")
     (tmp_path / "large.yaml").write_bytes(b"#" * ((1 << 20) + 1))

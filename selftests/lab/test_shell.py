@@ -1,15 +1,12 @@
 """The lab's shell: what one-liners of the runbook need, with bash's own results."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rke2_acceptance.lab.shell.parser import parse
-from rke2_acceptance.lab.shell.syntax import UnknownSyntax
+from rke2_acceptance.lab.shell.parser import UnknownSyntax, parse
 from selftests.lab.world import ask, world_at
 
 WORLD = world_at("c")
@@ -74,7 +71,7 @@ SAID_BY_BASH = {
 
 
 @pytest.mark.parametrize("line", SAID_BY_BASH)
-def test_as_bash(line: str) -> None:
+def test_as_bash(line):
     said = ask(WORLD, "rke-cp01", line)
     assert said.out == SAID_BY_BASH[line]
     assert said.known
@@ -93,13 +90,13 @@ def test_as_bash(line: str) -> None:
         ("exit 255", 255, ""),
     ],
 )
-def test_complaints(line: str, rc: int, err: str) -> None:
+def test_complaints(line, rc, err):
     said = ask(WORLD, "rke-cp01", line)
     assert (said.rc, said.err) == (rc, err)
 
 
 @pytest.mark.parametrize("line", ["case x in y) ;; esac", "echo $((1+1))", "echo 'a"])
-def test_what_the_shell_does_not_know_is_said(line: str) -> None:
+def test_what_the_shell_does_not_know_is_said(line):
     said = ask(WORLD, "rke-cp01", line)
     assert said.rc == 2
     assert "syntax error" in said.err
@@ -107,16 +104,13 @@ def test_what_the_shell_does_not_know_is_said(line: str) -> None:
 
 
 @given(st.text(alphabet=" \t\na|&;<>()$`\\\"'#*?[]{}~=!0/-", max_size=40))
-def test_any_line_parses_or_is_refused(line: str) -> None:
+def test_any_line_parses_or_is_refused(line):
     with suppress(UnknownSyntax):
         parse(line)
 
 
 @given(st.lists(st.text(alphabet=st.characters(codec="ascii", exclude_characters="\0'\r")),
                 min_size=1, max_size=5))  # fmt: skip
-def test_quoted_words_arrive_unchanged(words: list[str]) -> None:
-    script = parse("x " + " ".join(f"'{word}'" for word in words))
-    (pipeline,) = [chain.first for chain in script.chains]
-    (command,) = pipeline.commands
-    arrived = ["".join(piece.text for piece in word) for word in command.words[1:]]  # type: ignore[union-attr]
-    assert arrived == words
+def test_quoted_words_arrive_unchanged(words):
+    said = ask(WORLD, "rke-cp01", "printf '%s\\0' " + " ".join(f"'{word}'" for word in words))
+    assert said.out.split("\0")[:-1] == words

@@ -1,10 +1,7 @@
 """Nodes of the lab that join, fall silent, flap and reboot."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING
 
 import asyncssh
 import pytest
@@ -12,135 +9,110 @@ import pytest
 from rke2_acceptance.lab.cluster import conditions
 from rke2_acceptance.lab.model.host import Link
 from rke2_acceptance.lab.subjects.nodes import taints
-from selftests.lab.cluster_api import Api
-from selftests.lab.living import Living, live
-from selftests.lab.running import Running, lab_at, run
+from selftests.lab.living import live, living
+from selftests.lab.running import lab_at, run
 from selftests.lab.world import world_at
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from rke2_acceptance.lab.api.objects import Object
-    from rke2_acceptance.lab.model.world import World
 
 NODE = "rke-platform02"
 REBOOT = "sudo -n systemctl reboot"
 
 
-def node(world: World, name: str = NODE) -> Object:
-    found = world.objects.get("Node", "", name)
-    assert found is not None
-    return found
+def ready(lab, name=NODE):
+    return conditions.of(lab.node(name), "Ready")
 
 
-def ready(world: World, name: str = NODE) -> str:
-    return conditions.of(node(world, name), "Ready")
-
-
-def agents(world: World, name: str = NODE) -> list[str]:
-    pods = world.objects.select("Pod", "kube-system", {"k8s-app": "cilium"}, name)
+def agents(lab):
+    pods = lab.store.select("Pod", "kube-system", {"k8s-app": "cilium"}, NODE)
     return [conditions.of(pod, "Ready") for pod in pods]
 
 
-def renewed(world: World, name: str = NODE) -> timedelta:
+def renewed(world, name=NODE):
     lease = world.objects.get("Lease", "kube-node-lease", name)
-    assert lease is not None
     return datetime.now(UTC) - datetime.fromisoformat(lease["spec"]["renewTime"])
 
 
-def keys(world: World, name: str = NODE) -> set[str]:
-    return {taint["key"] for taint in taints.of(node(world, name))}
+def keys(lab):
+    return {taint["key"] for taint in taints.of(lab.node(NODE))}
 
 
-def test_workers_join_not_ready_and_become_ready() -> None:
-    async def test(lab: Living) -> None:
-        assert ready(lab.world) == "False"
-        assert keys(lab.world) == {taints.NOT_READY, taints.AGENT_NOT_READY}
-        assert agents(lab.world) == ["False"]
-        await Api(lab).ready(NODE, "True")
-        await lab.until(lambda: keys(lab.world) == set())
-        assert agents(lab.world) == ["True"]
-
-    live(test, phase="d")
+@living(phase="d")
+async def test_workers_join_not_ready_and_become_ready(lab):
+    assert ready(lab) == "False"
+    assert keys(lab) == {taints.NOT_READY, taints.AGENT_NOT_READY}
+    assert agents(lab) == ["False"]
+    await lab.node_is(NODE, "True")
+    await lab.until(lambda: keys(lab) == set())
+    assert agents(lab) == ["True"]
 
 
-def test_a_node_that_is_unwell_does_not_join() -> None:
-    async def test(lab: Living) -> None:
-        await Api(lab).ready("rke-platform03", "True")
-        await lab.world.timeline.pause(2 * lab.world.pace.cni)
-        assert ready(lab.world) == "False"
-        assert taints.NOT_READY in keys(lab.world)
-
-    live(test, ("node-not-ready", NODE), phase="d")
+@living(("node-not-ready", NODE), phase="d")
+async def test_a_node_that_is_unwell_does_not_join(lab):
+    await lab.node_is("rke-platform03", "True")
+    await lab.world.timeline.pause(2 * lab.world.pace.cni)
+    assert ready(lab) == "False"
+    assert taints.NOT_READY in keys(lab)
 
 
-def test_slow_nodes_are_ready_in_the_end() -> None:
-    async def test(lab: Living) -> None:
-        assert ready(lab.world) == "False"
-        await lab.world.timeline.pause(0.1)
-        assert ready(lab.world) == "False"
-        await Api(lab).ready(NODE, "True")
-
-    live(test, ("nodes-ready-after", 0.2), phase="d2")
+@living(("nodes-ready-after", 0.2), phase="d2")
+async def test_slow_nodes_are_ready_in_the_end(lab):
+    assert ready(lab) == "False"
+    await lab.world.timeline.pause(0.1)
+    assert ready(lab) == "False"
+    await lab.node_is(NODE, "True")
 
 
-def test_leases_are_renewed_as_long_as_the_kubelet_runs() -> None:
+def test_leases_are_renewed_as_long_as_the_kubelet_runs():
     world = world_at("d2", ("lease-stale", "rke-cp03"))
     assert renewed(world) < timedelta(seconds=2)
     assert renewed(world, "rke-cp03") > timedelta(minutes=19)
     lease = world.objects.get("Lease", "kube-node-lease", NODE)
-    assert lease is not None
     assert (lease["spec"]["holderIdentity"], lease["spec"]["leaseDurationSeconds"]) == (NODE, 40)
 
-    async def test(lab: Living) -> None:
-        await lab.must(NODE, "sudo -n systemctl stop rke2-agent")
-        await Api(lab).ready(NODE, "Unknown")
-        assert keys(lab.world) == {taints.UNREACHABLE}
-        stopped = lab.world.objects.get("Lease", "kube-node-lease", NODE)
-        await lab.world.timeline.pause(0.2)
-        assert lab.world.objects.get("Lease", "kube-node-lease", NODE) == stopped
-        await lab.must(NODE, "sudo -n systemctl start rke2-agent")
-        await Api(lab).ready(NODE, "True")
-        assert keys(lab.world) == set()
 
-    live(test, phase="d2")
-
-
-def test_a_node_that_flaps() -> None:
-    async def test(lab: Living) -> None:
-        for status in ("False", "True", "False", "True"):
-            await Api(lab).ready(NODE, status)
-
-    live(test, ("node-flaps", {"node": NODE, "up": 0.03, "down": 0.03}), phase="w")
+@living(phase="d2")
+async def test_a_silent_kubelet_renews_no_lease(lab):
+    await lab.must(NODE, "sudo -n systemctl stop rke2-agent")
+    await lab.node_is(NODE, "Unknown")
+    assert keys(lab) == {taints.UNREACHABLE}
+    stopped = lab.store.get("Lease", "kube-node-lease", NODE)
+    await lab.world.timeline.pause(0.2)
+    assert lab.store.get("Lease", "kube-node-lease", NODE) == stopped
+    await lab.must(NODE, "sudo -n systemctl start rke2-agent")
+    await lab.node_is(NODE, "True")
+    assert keys(lab) == set()
 
 
-def test_a_reboot_has_a_boot_id_of_its_own_and_ends_well() -> None:
-    async def test(lab: Living) -> None:
-        before, host = node(lab.world), lab.world.hosts[NODE]
-        uids = {pod["metadata"]["uid"] for pod in lab.world.objects.select("Pod", on=NODE)}
-        unit = "sudo -n systemd-run --no-block --unit=u -- /usr/bin/sleep 60"
-        await lab.must(NODE, unit)
-        await lab.must(NODE, REBOOT)
-        await lab.until(lambda: host.link is Link.DOWN)
-        assert ready(lab.world) == "True"
-        await Api(lab).ready(NODE, "False")
-        assert keys(lab.world) == {taints.NOT_READY, taints.AGENT_NOT_READY}
-        after = node(lab.world)["status"]["nodeInfo"]["bootID"]
-        assert after == host.boot_id != before["status"]["nodeInfo"]["bootID"]
-        boot = await lab.must(NODE, "cat /proc/sys/kernel/random/boot_id")
-        assert boot.strip() == after
-        await Api(lab).ready(NODE, "True")
-        assert keys(lab.world) == set()
-        assert agents(lab.world) == ["True"]
-        assert (await lab.must(NODE, "systemctl is-active rke2-agent")) == "active\n"
-        assert (await lab.ask(NODE, "systemctl is-active u.service")).rc == 4
-        pods = lab.world.objects.select("Pod", on=NODE)
-        assert {pod["metadata"]["uid"] for pod in pods} == uids
-        assert all(conditions.of(pod, "Ready") == "True" for pod in pods)
-        assert {pod["status"]["containerStatuses"][0]["restartCount"] for pod in pods} == {1}
-        assert renewed(lab.world) < timedelta(seconds=2)
+@living(("node-flaps", {"node": NODE, "up": 0.03, "down": 0.03}), phase="w")
+async def test_a_node_that_flaps(lab):
+    for status in ("False", "True", "False", "True"):
+        await lab.node_is(NODE, status)
 
-    live(test, phase="w")
+
+@living(phase="w")
+async def test_a_reboot_has_a_boot_id_of_its_own_and_ends_well(lab):
+    before, host = lab.node(NODE), lab.world.hosts[NODE]
+    uids = {pod["metadata"]["uid"] for pod in lab.store.select("Pod", on=NODE)}
+    unit = "sudo -n systemd-run --no-block --unit=u -- /usr/bin/sleep 60"
+    await lab.must(NODE, unit)
+    await lab.must(NODE, REBOOT)
+    await lab.until(lambda: host.link is Link.DOWN)
+    assert ready(lab) == "True"
+    await lab.node_is(NODE, "False")
+    assert keys(lab) == {taints.NOT_READY, taints.AGENT_NOT_READY}
+    after = lab.node(NODE)["status"]["nodeInfo"]["bootID"]
+    assert after == host.boot_id != before["status"]["nodeInfo"]["bootID"]
+    boot = await lab.must(NODE, "cat /proc/sys/kernel/random/boot_id")
+    assert boot.strip() == after
+    await lab.node_is(NODE, "True")
+    assert keys(lab) == set()
+    assert agents(lab) == ["True"]
+    assert (await lab.must(NODE, "systemctl is-active rke2-agent")) == "active\n"
+    assert (await lab.ask(NODE, "systemctl is-active u.service")).rc == 4
+    pods = lab.store.select("Pod", on=NODE)
+    assert {pod["metadata"]["uid"] for pod in pods} == uids
+    assert all(conditions.of(pod, "Ready") == "True" for pod in pods)
+    assert {pod["status"]["containerStatuses"][0]["restartCount"] for pod in pods} == {1}
+    assert renewed(lab.world) < timedelta(seconds=2)
 
 
 @pytest.mark.parametrize(
@@ -154,23 +126,21 @@ def test_a_reboot_has_a_boot_id_of_its_own_and_ends_well() -> None:
         ("taint-stays", True, "True", True, "True", True),
     ],
 )
-def test_reboots_that_go_wrong(
-    how: str, *, new_boot: bool, status: str, label: bool, agent: str, taint: bool
-) -> None:
-    async def test(lab: Living) -> None:
+def test_reboots_that_go_wrong(how, *, new_boot, status, label, agent, taint):
+    async def test(lab):
         old = lab.world.hosts[NODE].boot_id
         await lab.must(NODE, REBOOT)
         pace = lab.world.pace
         await asyncio.sleep(pace.shutdown + pace.boot + pace.supervisor + pace.cni + 0.1)
 
-        def seen() -> tuple[bool, str, bool, list[str], bool]:
-            now = node(lab.world)
+        def seen():
+            now = lab.node(NODE)
             return (
                 now["status"]["nodeInfo"]["bootID"] != old,
-                ready(lab.world),
+                ready(lab),
                 now["metadata"]["labels"].get("wetopi.io/role") == "platform",
-                agents(lab.world),
-                bool(keys(lab.world)),
+                agents(lab),
+                bool(keys(lab)),
             )
 
         # On a busy machine it takes longer than that.
@@ -179,42 +149,36 @@ def test_reboots_that_go_wrong(
     live(test, ("reboot", {"how": how}), phase="w")
 
 
-def test_a_machine_that_never_comes_back() -> None:
-    async def test(lab: Living) -> None:
-        await lab.must(NODE, REBOOT)
-        await Api(lab).ready(NODE, "Unknown")
-        assert lab.world.hosts[NODE].link is Link.DOWN
-
-    live(test, ("reboot", {"how": "gone"}), phase="w")
+@living(("reboot", {"how": "gone"}), phase="w")
+async def test_a_machine_that_never_comes_back(lab):
+    await lab.must(NODE, REBOOT)
+    await lab.node_is(NODE, "Unknown")
+    assert lab.world.hosts[NODE].link is Link.DOWN
 
 
-def test_a_boot_that_takes_long_is_seen() -> None:
-    async def test(lab: Living) -> None:
-        await lab.must(NODE, "sudo -n reboot")
-        await Api(lab).ready(NODE, "Unknown")
-        await Api(lab).ready(NODE, "True")
-
-    live(test, ("boot-takes", 0.3), phase="w")
+@living(("boot-takes", 0.3), phase="w")
+async def test_a_boot_that_takes_long_is_seen(lab):
+    await lab.must(NODE, "sudo -n reboot")
+    await lab.node_is(NODE, "Unknown")
+    await lab.node_is(NODE, "True")
 
 
-def test_only_root_reboots() -> None:
-    async def test(lab: Living) -> None:
-        said = await lab.ask(NODE, "systemctl reboot")
-        assert (said.rc, said.out) == (1, "")
-        assert "Interactive authentication required." in said.err
-
-    live(test, phase="w")
+@living(phase="w")
+async def test_only_root_reboots(lab):
+    said = await lab.ask(NODE, "systemctl reboot")
+    assert (said.rc, said.out) == (1, "")
+    assert "Interactive authentication required." in said.err
 
 
-def test_a_reboot_ends_the_connections_to_the_machine(tmp_path: Path) -> None:
-    async def test() -> None:
+def test_a_reboot_ends_the_connections_to_the_machine(tmp_path):
+    async def test():
         async with lab_at(tmp_path, "w", ("pace", 0.2)) as running:
             await _lose(running)
 
     run(test())
 
 
-async def _lose(running: Running) -> None:
+async def _lose(running):
     other = await running.node("rke-platform01")
     connection = await running.node(NODE)
     assert (await connection.run(REBOOT)).exit_status in (0, None)
@@ -229,24 +193,18 @@ async def _lose(running: Running) -> None:
     assert (await again.run("true")).exit_status == 0
 
 
-def test_a_hundred_workers_join_quickly() -> None:
-    async def test(lab: Living) -> None:
-        names = [machine.name for machine in lab.world.layout.workers]
-        await lab.until(lambda: {ready(lab.world, name) for name in names} == {"True"}, limit=8.0)
-        assert len(lab.world.objects.select("CiliumNode")) == 103
-
-    live(test, phase="d", nodes=103)
+@living(phase="d", nodes=103)
+async def test_a_hundred_workers_join_quickly(lab):
+    names = [machine.name for machine in lab.world.layout.workers]
+    await lab.until(lambda: {ready(lab, name) for name in names} == {"True"}, limit=8.0)
+    assert len(lab.store.select("CiliumNode")) == 103
 
 
-def test_a_control_plane_reboots_too() -> None:
-    async def test(lab: Living) -> None:
-        await lab.must("rke-cp02", REBOOT)
-        await lab.until(lambda: not lab.ready("rke-cp02"))
-        await lab.until(lambda: lab.ready("rke-cp02"))
-        for kind in ("EtcdIsVoter", "Ready"):
-            await lab.until(
-                lambda kind=kind: conditions.of(node(lab.world, "rke-cp02"), kind) == "True"
-            )
-        assert lab.world.hosts["rke-cp02"].active("keepalived.service")
-
-    live(test, phase="w")
+@living(phase="w")
+async def test_a_control_plane_reboots_too(lab):
+    await lab.must("rke-cp02", REBOOT)
+    await lab.until(lambda: not lab.ready("rke-cp02"))
+    await lab.until(lambda: lab.ready("rke-cp02"))
+    for kind in ("EtcdIsVoter", "Ready"):
+        await lab.node_is("rke-cp02", "True", kind)
+    assert lab.world.hosts["rke-cp02"].active("keepalived.service")

@@ -1,7 +1,5 @@
 """Consequences: what is stopped, killed or cut has the effects it has on real machines."""
 
-from __future__ import annotations
-
 import json
 
 import pytest
@@ -9,14 +7,15 @@ import pytest
 from rke2_acceptance.lab.model.layout import Layout
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.world import KEEPALIVED
+from selftests.lab.living import condition
 from selftests.lab.world import KUBECTL, ask, etcdctl, world_at
 
 
-def holders(world: object) -> list[str]:
-    return [host.name for host in world.holders()]  # type: ignore[attr-defined]
+def holders(world):
+    return [host.name for host in world.holders()]
 
 
-def test_the_vip_follows_priority_and_health() -> None:
+def test_the_vip_follows_priority_and_health():
     assert holders(world_at("0")) == []
     assert holders(world_at("b")) == ["rke-cp01"]
     assert holders(world_at("c")) == ["rke-cp01"]
@@ -26,21 +25,21 @@ def test_the_vip_follows_priority_and_health() -> None:
     assert holders(world_at("c", ("host-down", "rke-cp01"))) == ["rke-cp02"]
 
 
-def test_sigkill_leaves_the_address_behind() -> None:
+def test_sigkill_leaves_the_address_behind():
     world = world_at("c", ("keepalived-killed-9", "rke-cp01"))
     assert holders(world) == ["rke-cp01", "rke-cp02"]
     assert world.hosts["rke-cp01"].units[KEEPALIVED].result == "signal"
     assert ask(world, "wetopi-ops01", "ping -c 3 10.72.0.20").rc == 0
 
 
-def test_a_weight_keeps_the_vip_on_a_dead_api() -> None:
+def test_a_weight_keeps_the_vip_on_a_dead_api():
     world = world_at("c", ("priority-chain", "rke-cp01"))
     assert holders(world) == ["rke-cp01"]
     code = ask(world, "wetopi-ops01", "curl -sk -o /dev/null https://10.72.0.20:6443/readyz")
     assert code.rc == 7
 
 
-def test_a_stopped_server_goes_on_answering() -> None:
+def test_a_stopped_server_goes_on_answering():
     """rke2#963: `KillMode=process`; only the supervisor and the kubelet end."""
     world = world_at("c", ("server-stopped", "rke-cp02"))
     code = "curl -sk -o /dev/null -w '%{http_code}' https://10.72.0.22:6443/readyz"
@@ -52,7 +51,7 @@ def test_a_stopped_server_goes_on_answering() -> None:
     assert "error dialing backend" in etcdctl(world, "rke-cp02", "member list").err
 
 
-def test_a_dead_member_takes_its_own_api_along() -> None:
+def test_a_dead_member_takes_its_own_api_along():
     world = world_at("c", ("etcd-member-down", "rke-cp03"))
     assert not world.api_ready(world.hosts["rke-cp03"])
     assert world.api_ready(world.hosts["rke-cp01"])
@@ -61,13 +60,13 @@ def test_a_dead_member_takes_its_own_api_along() -> None:
     assert (failing.rc, failing.out) == (1, "")
 
 
-def test_without_quorum_nothing_is_ready() -> None:
+def test_without_quorum_nothing_is_ready():
     world = world_at("c", "etcd-quorum-lost")
     assert not any(world.api_ready(host) for host in world.control_planes)
     assert holders(world) == []
 
 
-def test_two_clusters_have_two_ids() -> None:
+def test_two_clusters_have_two_ids():
     world = world_at("c", ("etcd-two-clusters", ["rke-cp02", "rke-cp03"]))
     lists = {
         name: json.loads(etcdctl(world, name, "member list -w json").out)
@@ -78,32 +77,27 @@ def test_two_clusters_have_two_ids() -> None:
     assert [len(lists[name]["members"]) for name in lists] == [1, 2, 2]
 
 
-def test_a_split_brain_lists_three_started_members() -> None:
+def test_a_split_brain_lists_three_started_members():
     world = world_at("c", ("etcd-split-brain", ["rke-cp02", "rke-cp03"]))
     listed = json.loads(etcdctl(world, "rke-cp02", "member list -w json").out)
     assert [bool(member["name"]) for member in listed["members"]] == [True] * 3
     assert all(world.api_ready(host) for host in world.control_planes)
 
 
-def test_members_carry_ids_that_floats_cannot_hold() -> None:
+def test_members_carry_ids_that_floats_cannot_hold():
     listed = json.loads(etcdctl(world_at("c"), "rke-cp01", "member list -w json").out)
     assert all(member["ID"] > 2**53 for member in listed["members"])
 
 
 @pytest.mark.parametrize("phase", [phase.value for phase in Phase])
-def test_each_phase_has_what_the_runbook_applied(phase: str) -> None:
+def test_each_phase_has_what_the_runbook_applied(phase):
     world = world_at(phase)
     at = Phase.named(phase)
     nodes = world.objects.select("Node")
     expected = 0 if at is Phase.ZERO else 1 if at is Phase.B else 3
     expected = 6 if at.reached(Phase.D) else expected
     assert len(nodes) == expected
-    ready = [
-        condition["status"] == "True"
-        for node in nodes
-        for condition in node["status"]["conditions"]
-        if condition["type"] == "Ready"
-    ]
+    ready = [condition(node, "Ready")["status"] == "True" for node in nodes]
     assert ready == [at.reached(Phase.E)] * expected
     tainted = [
         any(taint["key"] == "node-role.kubernetes.io/control-plane" for taint in taints)
@@ -117,18 +111,16 @@ def test_each_phase_has_what_the_runbook_applied(phase: str) -> None:
     assert ("argocd" in namespaces) == at.reached(Phase.G)
 
 
-def test_identity_comes_from_the_seed() -> None:
+def test_identity_comes_from_the_seed():
     one, other = world_at("c"), world_at("g")
     assert one.pki.server_ca == other.pki.server_ca
     assert one.pki.admin() == other.pki.admin()
     for kind, namespace, name in (("Namespace", "", "kube-system"), ("Node", "", "rke-cp01")):
         first, second = (world.objects.get(kind, namespace, name) for world in (one, other))
-        assert first is not None
-        assert second is not None
         assert first["metadata"]["uid"] == second["metadata"]["uid"]
 
 
-def test_a_hundred_nodes() -> None:
+def test_a_hundred_nodes():
     world = world_at("g", nodes=100)
     said = ask(world, "rke-cp01", f"{KUBECTL} get nodes --no-headers")
     assert len(said.out.splitlines()) == 100
@@ -136,7 +128,7 @@ def test_a_hundred_nodes() -> None:
     assert len(set(addresses)) == len(addresses) == 102
 
 
-def test_too_many_or_too_few_nodes() -> None:
+def test_too_many_or_too_few_nodes():
     for count in (2, 301):
         with pytest.raises(ValueError, match="3 to 300 nodes"):
             Layout.of(count)

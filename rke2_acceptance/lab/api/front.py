@@ -9,12 +9,13 @@ import tempfile
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.api import lists as apilists
-from rke2_acceptance.lab.api import paths as apipaths
+from rke2_acceptance.lab.api import lists, paths, websocket
 from rke2_acceptance.lab.api import server as apiserver
-from rke2_acceptance.lab.api import websocket as apiexec
-from rke2_acceptance.lab.api.rules import forbidden
+from rke2_acceptance.lab.api.rules import ApiRule, forbidden
+from rke2_acceptance.lab.api.statuses import Answer, StatusError
+from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.pki import Client, client_of
+from rke2_acceptance.lab.shell.interpreter import Shell
 from rke2_acceptance.lab.tools.curl import certificate_names
 
 if TYPE_CHECKING:
@@ -24,13 +25,8 @@ if TYPE_CHECKING:
 
     from aiohttp import web
 
-    from rke2_acceptance.lab.api.objects import Object
     from rke2_acceptance.lab.api.paths import Target
-    from rke2_acceptance.lab.api.rules import ApiRule
-    from rke2_acceptance.lab.api.statuses import Answer
-    from rke2_acceptance.lab.api.websocket import Execution
     from rke2_acceptance.lab.model.host import Host
-    from rke2_acceptance.lab.model.world import World
     from rke2_acceptance.lab.shell.commands import CommandLog
     from rke2_acceptance.lab.ssh.hosts import Stage
 
@@ -41,18 +37,12 @@ _TOO_BUSY = (429, 503)
 
 
 class ApiFront:
-    """Speaks TLS and HTTP on sockets that lead to a control plane's port 6443.
-
-    Args:
-        stage: holds the current world.
-        log: API calls the lab does not know are recorded there.
-        folder: for the moment in which `ssl` reads a key from a file.
-    """
+    """Speaks TLS and HTTP on sockets that lead to a control plane's port 6443."""
 
     def __init__(self, stage: Stage, log: CommandLog, folder: Path) -> None:
         self._stage = stage
         self._log = log
-        self._folder = folder
+        self._folder = folder  # for the moment in which `ssl` reads a key from a file
         self._contexts: dict[tuple[str, tuple[str, ...], bool], ssl.SSLContext] = {}
         self._servers: dict[str, Callable[[], asyncio.Protocol]] = {}
 
@@ -88,45 +78,42 @@ class ApiFront:
         return self._servers[name]
 
     async def _answer(self, name: str, request: web.BaseRequest) -> web.StreamResponse:
-        body = await request.read()
-        line = f"{request.method} {request.path_qs}"
+        body, method, path = await request.read(), request.method, request.path_qs
+        line = f"{method} {path}"
         rules = [rule for rule in self._stage.world.api_rules if rule.applies(line)]
-        for rule in rules:
-            await rule.wait()
+        if delay := sum(rule.after for rule in rules):
+            await asyncio.sleep(delay)
         world = self._stage.world
-        host, client = world.hosts[name], _client(request)
+        host, client, target = world.hosts[name], _client(request), paths.target(path)
         if any(rule.compacts for rule in rules):
-            apilists.forget(world.objects_of(host))
-        answer = _decreed(rules, request, client)
-        if answer is None:
-            target = apipaths.target(request.path_qs)
-            pod = _program(world, host, target, client)
-            if target is not None and pod is not None:
-                upgrade = request.headers.get("Upgrade", "")
-                answer = apiexec.refusal(world, pod, target, upgrade)
-                if answer is None:
-                    execution = apiexec.Execution(world, host, pod, target)
-                    return await self._execute(name, request, execution, rules)
-            answer = answer or apiserver.answer(
-                world, host, request.method, request.path_qs, client, body=body
-            )
-        self._log.write(
-            name, line, answer.status, [] if answer.known else [f"API {request.path_qs}"]
-        )
+            lists.forget(world.objects_of(host))
+        answer = _decreed(rules, method, target, client)
+        runs = not answer and target and (target.resource.kind, target.part) == ("Pod", "exec")
+        if target and runs and client and client.valid and world.etcd_serves(host):
+            try:
+                return await self._execute(host, request, target, rules)
+            except StatusError as error:
+                answer = error.answer
+        answer = answer or apiserver.answer(world, host, method, path, client, body=body)
+        self._log.write(name, line, answer.status, [] if answer.known else [f"API {path}"])
         return await self._send(request, answer, rules)
 
     async def _execute(
-        self, name: str, request: web.BaseRequest, execution: Execution, rules: list[ApiRule]
+        self, host: Host, request: web.BaseRequest, target: Target, rules: list[ApiRule]
     ) -> web.StreamResponse:
         from aiohttp import web  # noqa: PLC0415
 
-        socket = web.WebSocketResponse(protocols=apiexec.PROTOCOLS)
+        shell = Shell.login(self._stage.world, host, layout.USER)
+        pod = websocket.pod_of(shell.world, host, target, request.headers.get("Upgrade", ""))
+        socket = web.WebSocketResponse(protocols=websocket.PROTOCOLS)
         await socket.prepare(request)
-        cut = any(rule.cuts for rule in rules)
+        rc, cut = None, any(rule.cuts for rule in rules)
         try:
-            await execution.serve(socket, status=not cut)
+            rc = await websocket.serve(socket, shell, pod, target, status=not cut)
         finally:
-            self._log.write(name, execution.line, execution.rc, execution.mysteries)
+            where = f"{target.namespace}/{target.name} -c {target.asked('container')}"
+            line = f"exec {where} -- {' '.join(target.query['command'])}"
+            self._log.write(host.name, line, rc, shell.journal.mysteries)
         if cut and request.transport is not None:
             request.transport.close()
         else:
@@ -178,32 +165,20 @@ class ApiFront:
         return self._contexts[key]
 
 
-def _decreed(
-    rules: list[ApiRule], request: web.BaseRequest, client: Client | None
-) -> Answer | None:
-    """What a rule makes of the request, whatever the model says."""
-    for rule in rules:
-        target = apipaths.target(request.path_qs)
-        if rule.forbids and target is not None and client is not None:
-            return forbidden(target, request.method, client)
-        if rule.answer is not None:
-            return rule.answer
-    return None
-
-
-def _program(
-    world: World, host: Host, target: Target | None, client: Client | None
-) -> Object | None:
-    """The pod in which a program is to run; None for every other request."""
-    if target is None or (target.resource.kind, target.part) != ("Pod", "exec"):
-        return None
-    if client is None or not client.valid or not world.etcd_serves(host):
-        return None
-    return world.objects_of(host).get("Pod", target.namespace, target.name)
-
-
 def _client(request: web.BaseRequest) -> Client | None:
     transport = request.transport
     connection = transport.get_extra_info("ssl_object") if transport else None
     der = connection.getpeercert(binary_form=True) if connection else None
     return client_of(ssl.DER_cert_to_PEM_cert(der).encode()) if der else None
+
+
+def _decreed(
+    rules: list[ApiRule], method: str, target: Target | None, client: Client | None
+) -> Answer | None:
+    """What a rule makes of the request, whatever the model says."""
+    for rule in rules:
+        if rule.forbids and target and client:
+            return forbidden(target, method, client)
+        if rule.answer:
+            return rule.answer
+    return None

@@ -1,16 +1,16 @@
-"""Builds Node and Namespace objects as kubelet and API server leave them."""
+"""Builds objects as the API server leaves them: any kind's frame, nodes, Leases, namespaces."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from rke2_acceptance.lab.api.objects import BY_KIND, Object
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.layout import Part
 
 if TYPE_CHECKING:
     from datetime import datetime
 
-    from rke2_acceptance.lab.api.objects import Object
     from rke2_acceptance.lab.model.host import Host
     from rke2_acceptance.lab.model.seed import Seed
 
@@ -18,11 +18,15 @@ NOT_INITIALIZED = (
     "container runtime network not ready: NetworkReady=false reason:NetworkPluginNotReady "
     "message:Network plugin returns error: cni plugin not initialized"
 )
-CONTROL_PLANE_TAINT = {
-    "effect": "NoSchedule",
-    "key": "node-role.kubernetes.io/control-plane",
-    "value": "true",
+CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
+# Reason and message of a node's conditions.
+READY = ("KubeletReady", "kubelet is posting ready status")
+NO_PRESSURE = {
+    "MemoryPressure": ("KubeletHasSufficientMemory", "kubelet has sufficient memory available"),
+    "DiskPressure": ("KubeletHasNoDiskPressure", "kubelet has no disk pressure"),
+    "PIDPressure": ("KubeletHasSufficientPID", "kubelet has sufficient PID available"),
 }
+_VOTER = ("MemberNotLearner", "Node is a voting member of the etcd cluster")
 
 
 def stamp(moment: datetime) -> str:
@@ -35,42 +39,40 @@ def precise(moment: datetime) -> str:
     return moment.strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
 
+def new(kind: str, namespace: str, name: str, created: datetime, uid: str, **more: Any) -> Object:
+    """An object that has its metadata, `more` among them, and nothing else yet."""
+    metadata = {"creationTimestamp": stamp(created), "name": name, "uid": uid, **more}
+    if namespace:
+        metadata["namespace"] = namespace
+    return {"apiVersion": BY_KIND[kind].group_version, "kind": kind, "metadata": metadata}
+
+
+def reference(item: Object) -> Object:
+    """How other objects name it."""
+    name, uid = item["metadata"]["name"], item["metadata"]["uid"]
+    return {"apiVersion": item["apiVersion"], "kind": item["kind"], "name": name, "uid": uid}
+
+
 def lease(seed: Seed, name: str, created: datetime) -> Object:
     """The Lease that a node's kubelet renews; when it did so last is filled in by who reads."""
-    return {
-        "apiVersion": "coordination.k8s.io/v1",
-        "kind": "Lease",
-        "metadata": {
-            "creationTimestamp": stamp(created),
-            "name": name,
-            "namespace": "kube-node-lease",
-            "ownerReferences": [
-                {"apiVersion": "v1", "kind": "Node", "name": name, "uid": seed.uuid("node", name)}
-            ],
-            "uid": seed.uuid("lease", name),
-        },
-        "spec": {
-            "holderIdentity": name,
-            "leaseDurationSeconds": 40,
-            "renewTime": precise(created),
-        },
-    }
+    item = new("Lease", "kube-node-lease", name, created, seed.uuid("lease", name))
+    owner = {"apiVersion": "v1", "kind": "Node", "name": name, "uid": seed.uuid("node", name)}
+    item["metadata"]["ownerReferences"] = [owner]
+    spec = {"holderIdentity": name, "leaseDurationSeconds": 40, "renewTime": precise(created)}
+    return item | {"spec": spec}
 
 
 def namespace(seed: Seed, name: str, created: datetime) -> Object:
     """An active namespace."""
-    return {
-        "apiVersion": "v1",
-        "kind": "Namespace",
-        "metadata": {
-            "creationTimestamp": stamp(created),
-            "labels": {"kubernetes.io/metadata.name": name},
-            "name": name,
-            "uid": seed.uuid("namespace", name),
-        },
-        "spec": {"finalizers": ["kubernetes"]},
-        "status": {"phase": "Active"},
-    }
+    return activate(new("Namespace", "", name, created, seed.uuid("namespace", name)))
+
+
+def activate(item: Object) -> Object:
+    """Let a namespace carry its own name as a label, and be held until it is empty."""
+    own = item["metadata"]
+    own["labels"] = (own.get("labels") or {}) | {"kubernetes.io/metadata.name": own["name"]}
+    item |= {"spec": {"finalizers": ["kubernetes"]}, "status": {"phase": "Active"}}
+    return item
 
 
 def node(
@@ -84,55 +86,45 @@ def node(
     pod_cidr: str,
 ) -> Object:
     """A node; a control plane has `member`, its etcd member's name."""
-    taints: list[dict[str, str]] = []
-    if tainted:
-        taints.append(dict(CONTROL_PLANE_TAINT))
+    taints = [{"effect": "NoSchedule", "key": CONTROL_PLANE, "value": "true"}] if tainted else []
+    states = {kind: ("False", *why) for kind, why in NO_PRESSURE.items()}
+    states["Ready"] = ("True", *READY) if ready else ("False", "KubeletNotReady", NOT_INITIALIZED)
+    if member is not None:
+        states["EtcdIsVoter"] = ("True", *_VOTER)
     if not ready:
-        taints += [
-            {"effect": effect, "key": "node.kubernetes.io/not-ready"}
-            for effect in ("NoSchedule", "NoExecute")
-        ]
-    spec: dict[str, Any] = {
-        "podCIDR": pod_cidr,
-        "podCIDRs": [pod_cidr],
-        "providerID": f"rke2://{host.name}",
-    }
-    if taints:
-        spec["taints"] = taints
-    return {
-        "apiVersion": "v1",
-        "kind": "Node",
-        "metadata": {
-            "annotations": _annotations(seed, host, member),
-            "creationTimestamp": stamp(created),
-            "labels": _labels(host),
-            "name": host.name,
-            "uid": seed.uuid("node", host.name),
-        },
-        "spec": spec,
-        "status": {
-            "addresses": [
-                {"address": host.machine.address, "type": "InternalIP"},
-                {"address": host.name, "type": "Hostname"},
-            ],
-            "allocatable": {"cpu": "8", "memory": "32861248Ki", "pods": "110"},
-            "capacity": {"cpu": "8", "memory": "32861248Ki", "pods": "110"},
-            "conditions": _conditions(created, ready=ready, voter=member is not None),
-            "daemonEndpoints": {"kubeletEndpoint": {"Port": 10250}},
-            "nodeInfo": {
-                "architecture": "amd64",
-                "bootID": host.boot_id,
-                "containerRuntimeVersion": "containerd://2.1.5-k3s1",
-                "kernelVersion": "6.8.0-60-generic",
-                "kubeProxyVersion": layout.RKE2,
-                "kubeletVersion": layout.RKE2,
-                "machineID": host.machine_id,
-                "operatingSystem": "linux",
-                "osImage": "Ubuntu 24.04.3 LTS",
-                "systemUUID": seed.uuid("system", host.name),
-            },
+        key = "node.kubernetes.io/not-ready"
+        taints += [{"effect": effect, "key": key} for effect in ("NoSchedule", "NoExecute")]
+    since = dict.fromkeys(("lastHeartbeatTime", "lastTransitionTime"), stamp(created))
+    item = new("Node", "", host.name, created, seed.uuid("node", host.name))
+    item["metadata"] |= {"annotations": _annotations(seed, host, member), "labels": _labels(host)}
+    spec = {"podCIDR": pod_cidr, "podCIDRs": [pod_cidr], "providerID": f"rke2://{host.name}"}
+    item["spec"] = spec | ({"taints": taints} if taints else {})
+    item["status"] = {
+        "addresses": [
+            {"address": host.machine.address, "type": "InternalIP"},
+            {"address": host.name, "type": "Hostname"},
+        ],
+        "allocatable": {"cpu": "8", "memory": "32861248Ki", "pods": "110"},
+        "capacity": {"cpu": "8", "memory": "32861248Ki", "pods": "110"},
+        "conditions": [
+            since | {"message": message, "reason": reason, "status": status, "type": kind}
+            for kind, (status, reason, message) in states.items()
+        ],
+        "daemonEndpoints": {"kubeletEndpoint": {"Port": 10250}},
+        "nodeInfo": {
+            "architecture": "amd64",
+            "bootID": host.boot_id,
+            "containerRuntimeVersion": "containerd://2.1.5-k3s1",
+            "kernelVersion": "6.8.0-60-generic",
+            "kubeProxyVersion": layout.RKE2,
+            "kubeletVersion": layout.RKE2,
+            "machineID": host.machine_id,
+            "operatingSystem": "linux",
+            "osImage": "Ubuntu 24.04.3 LTS",
+            "systemUUID": seed.uuid("system", host.name),
         },
     }
+    return item
 
 
 def _labels(host: Host) -> dict[str, str]:
@@ -145,11 +137,8 @@ def _labels(host: Host) -> dict[str, str]:
         "node.kubernetes.io/instance-type": "rke2",
     }
     if host.machine.part is Part.CONTROL_PLANE:
-        labels["node-role.kubernetes.io/control-plane"] = "true"
-        labels["node-role.kubernetes.io/etcd"] = "true"
-    else:
-        labels["wetopi.io/role"] = "platform"
-    return labels
+        return labels | {CONTROL_PLANE: "true", "node-role.kubernetes.io/etcd": "true"}
+    return labels | {"wetopi.io/role": "platform"}
 
 
 def _annotations(seed: Seed, host: Host, member: str | None) -> dict[str, str]:
@@ -166,46 +155,3 @@ def _annotations(seed: Seed, host: Host, member: str | None) -> dict[str, str]:
             "rke2.io/encryption-config-hash": "start-" + seed.hex("encryption", digits=64),
         }
     return annotations
-
-
-def _conditions(since: datetime, *, ready: bool, voter: bool) -> list[Object]:
-    def condition(kind: str, status: str, reason: str, message: str) -> Object:
-        return {
-            "lastHeartbeatTime": stamp(since),
-            "lastTransitionTime": stamp(since),
-            "message": message,
-            "reason": reason,
-            "status": status,
-            "type": kind,
-        }
-
-    conditions = [
-        condition(
-            "MemoryPressure",
-            "False",
-            "KubeletHasSufficientMemory",
-            "kubelet has sufficient memory available",
-        ),
-        condition(
-            "DiskPressure", "False", "KubeletHasNoDiskPressure", "kubelet has no disk pressure"
-        ),
-        condition(
-            "PIDPressure",
-            "False",
-            "KubeletHasSufficientPID",
-            "kubelet has sufficient PID available",
-        ),
-        condition("Ready", "True", "KubeletReady", "kubelet is posting ready status")
-        if ready
-        else condition("Ready", "False", "KubeletNotReady", NOT_INITIALIZED),
-    ]
-    if voter:
-        conditions.append(
-            condition(
-                "EtcdIsVoter",
-                "True",
-                "MemberNotLearner",
-                "Node is a voting member of the etcd cluster",
-            )
-        )
-    return conditions

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 from rke2_acceptance.lab.model.phase import Phase
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
+    from collections.abc import Callable, Iterator
 
-    Object: TypeAlias = dict[str, Any]
-    # What an object was and what it is now; None before it was made and after it is gone.
-    Watcher: TypeAlias = Callable[[Object | None, Object | None], None]
+Object: TypeAlias = dict[str, Any]
+# What an object was and what it is now; None before it was made and after it is gone.
+Watcher: TypeAlias = "Callable[[Object | None, Object | None], None]"
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,128 +20,78 @@ class Resource:
     """A resource type as discovery lists it; `since` is the phase that installs a CRD."""
 
     kind: str
-    plural: str
-    singular: str
     group_version: str = "v1"
     short: tuple[str, ...] = ()
     namespaced: bool = True
-    since: Phase | None = None
+    since: Phase = Phase.ZERO
+
+    @property
+    def plural(self) -> str:
+        """Its name in paths."""
+        name = self.kind.lower()
+        return name[:-1] + {"y": "ies", "s": "ses"}.get(name[-1], f"{name[-1]}s")
 
     @property
     def group(self) -> str:
         """The API group; empty for core."""
         return self.group_version.rpartition("/")[0]
 
-    @property
-    def qualified(self) -> str:
-        """The plural with its group, as error texts print it."""
-        return f"{self.plural}.{self.group}" if self.group else self.plural
+    def grouped(self, name: str = "") -> str:
+        """A name of it, else the plural, with its group, as messages print it."""
+        return f"{name or self.plural}.{self.group}".rstrip(".")
 
 
 RESOURCES = (
-    Resource("Node", "nodes", "node", short=("no",), namespaced=False),
-    Resource("Pod", "pods", "pod", short=("po",)),
-    Resource("Namespace", "namespaces", "namespace", short=("ns",), namespaced=False),
-    Resource("Service", "services", "service", short=("svc",)),
-    Resource("ConfigMap", "configmaps", "configmap", short=("cm",)),
-    Resource("Secret", "secrets", "secret"),
-    Resource("ServiceAccount", "serviceaccounts", "serviceaccount", short=("sa",)),
-    Resource("Event", "events", "event", short=("ev",)),
-    Resource(
-        "PersistentVolume", "persistentvolumes", "persistentvolume", short=("pv",), namespaced=False
-    ),
-    Resource(
-        "PersistentVolumeClaim", "persistentvolumeclaims", "persistentvolumeclaim", short=("pvc",)
-    ),
-    Resource("Deployment", "deployments", "deployment", "apps/v1", short=("deploy",)),
-    Resource("ReplicaSet", "replicasets", "replicaset", "apps/v1", short=("rs",)),
-    Resource("DaemonSet", "daemonsets", "daemonset", "apps/v1", short=("ds",)),
-    Resource("StatefulSet", "statefulsets", "statefulset", "apps/v1", short=("sts",)),
-    Resource("Job", "jobs", "job", "batch/v1"),
-    Resource(
-        "StorageClass",
-        "storageclasses",
-        "storageclass",
-        "storage.k8s.io/v1",
-        short=("sc",),
-        namespaced=False,
-    ),
-    Resource(
-        "CiliumNode",
-        "ciliumnodes",
-        "ciliumnode",
-        "cilium.io/v2",
-        short=("cn", "ciliumn"),
-        namespaced=False,
-        since=Phase.E,
-    ),
-    Resource(
-        "CiliumEndpoint",
-        "ciliumendpoints",
-        "ciliumendpoint",
-        "cilium.io/v2",
-        short=("cep", "ciliumep"),
-        since=Phase.E,
-    ),
-    Resource(
-        "Application",
-        "applications",
-        "application",
-        "argoproj.io/v1alpha1",
-        short=("app", "apps"),
-        since=Phase.G,
-    ),
-    Resource("HelmChart", "helmcharts", "helmchart", "helm.cattle.io/v1"),
-    Resource("CiliumIdentity", "ciliumidentities", "ciliumidentity", "cilium.io/v2", (), False),
-    *(
-        Resource(kind, f"{kind.lower()}s", kind.lower(), f"{group}/v1", namespaced=False)
-        for kind, group in (
-            ("APIService", "apiregistration.k8s.io"),
-            ("ETCDSnapshotFile", "k3s.cattle.io"),
-            ("MutatingWebhookConfiguration", "admissionregistration.k8s.io"),
-            ("ValidatingWebhookConfiguration", "admissionregistration.k8s.io"),
-            ("VolumeAttachment", "storage.k8s.io"),
-        )
-    ),
-    Resource("Lease", "leases", "lease", "coordination.k8s.io/v1"),
-    Resource("EndpointSlice", "endpointslices", "endpointslice", "discovery.k8s.io/v1"),
-    Resource(
-        "PodDisruptionBudget",
-        "poddisruptionbudgets",
-        "poddisruptionbudget",
-        "policy/v1",
-        short=("pdb",),
-    ),
-    Resource(
-        "NetworkPolicy",
-        "networkpolicies",
-        "networkpolicy",
-        "networking.k8s.io/v1",
-        short=("netpol",),
-    ),
+    Resource("Node", short=("no",), namespaced=False),
+    Resource("Pod", short=("po",)),
+    Resource("Namespace", short=("ns",), namespaced=False),
+    Resource("Service", short=("svc",)),
+    Resource("ConfigMap", short=("cm",)),
+    Resource("Secret"),
+    Resource("ServiceAccount", short=("sa",)),
+    Resource("Event", short=("ev",)),
+    Resource("PersistentVolume", short=("pv",), namespaced=False),
+    Resource("PersistentVolumeClaim", short=("pvc",)),
+    Resource("Deployment", "apps/v1", ("deploy",)),
+    Resource("ReplicaSet", "apps/v1", ("rs",)),
+    Resource("DaemonSet", "apps/v1", ("ds",)),
+    Resource("StatefulSet", "apps/v1", ("sts",)),
+    Resource("Job", "batch/v1"),
+    Resource("StorageClass", "storage.k8s.io/v1", ("sc",), namespaced=False),
+    Resource("CiliumNode", "cilium.io/v2", ("cn", "ciliumn"), namespaced=False, since=Phase.E),
+    Resource("CiliumEndpoint", "cilium.io/v2", ("cep", "ciliumep"), since=Phase.E),
+    Resource("Application", "argoproj.io/v1alpha1", ("app", "apps"), since=Phase.G),
+    Resource("HelmChart", "helm.cattle.io/v1"),
+    Resource("CiliumIdentity", "cilium.io/v2", namespaced=False),
+    Resource("APIService", "apiregistration.k8s.io/v1", namespaced=False),
+    Resource("ETCDSnapshotFile", "k3s.cattle.io/v1", namespaced=False),
+    Resource("MutatingWebhookConfiguration", "admissionregistration.k8s.io/v1", namespaced=False),
+    Resource("ValidatingWebhookConfiguration", "admissionregistration.k8s.io/v1", namespaced=False),
+    Resource("VolumeAttachment", "storage.k8s.io/v1", namespaced=False),
+    Resource("Lease", "coordination.k8s.io/v1"),
+    Resource("EndpointSlice", "discovery.k8s.io/v1"),
+    Resource("PodDisruptionBudget", "policy/v1", ("pdb",)),
+    Resource("NetworkPolicy", "networking.k8s.io/v1", ("netpol",)),
 )
+BY_KIND = {resource.kind: resource for resource in RESOURCES}
 
 
 def resource_named(name: str) -> Resource | None:
-    """The type of that plural, singular, short name or kind, with or without its group."""
-    wanted = name.lower()
-    for resource in RESOURCES:
-        names = {resource.plural, resource.singular, resource.kind.lower(), *resource.short}
-        if wanted in names or wanted in {f"{known}.{resource.group}" for known in names}:
-            return resource
+    """The type of that plural, short name or kind, with or without its group."""
+    own, _, group = name.lower().partition(".")
+    for each in RESOURCES:
+        if own in (each.plural, each.kind.lower(), *each.short) and group in ("", each.group):
+            return each
     return None
 
 
 class Store:
-    """Objects by kind, namespace and name. `version` grows with every change.
-
-    Attributes:
-        views: per kind, what brings the copy that a reader gets up to date (times that pass).
-    """
+    """Objects by kind, namespace and name. `version` grows with every change."""
 
     def __init__(self) -> None:
         self._objects: dict[str, dict[tuple[str, str], Object]] = {}
         self._watchers: list[Watcher] = []
+        # Per kind, what brings the copy that a reader gets up to date (times that pass).
         self.views: dict[str, Callable[[Object], None]] = {}
         self.version = 1000
 
@@ -153,11 +103,15 @@ class Store:
         """Create or replace an object."""
         self.version += 1
         item["metadata"]["resourceVersion"] = str(self.version)
-        kind, *place = _key(item)
-        below = self._objects.setdefault(kind, {})
-        before = below.get((place[0], place[1]))
-        below[place[0], place[1]] = item
+        kind, namespace, name = key_of(item)
+        before = self.peek(kind, namespace, name)
+        self._objects.setdefault(kind, {})[namespace, name] = item
         self._tell(before, item)
+
+    def current(self, item: Object) -> Object | None:
+        """A copy of the object as it is now; a successor of the same name is not it."""
+        found = self.get(*key_of(item))
+        return found if found and found["metadata"]["uid"] == item["metadata"]["uid"] else None
 
     def get(self, kind: str, namespace: str, name: str) -> Object | None:
         """A copy of one object."""
@@ -187,11 +141,7 @@ class Store:
         return gone is not None
 
     def merge(self, kind: str, namespace: str, name: str, patch: Object) -> None:
-        """Apply a merge patch (RFC 7386); lists of `type`d conditions merge by type.
-
-        Raises:
-            KeyError: no such object.
-        """
+        """Apply a merge patch; KeyError without such an object."""
         self.put(merged(self._objects[kind][namespace, name], patch))
 
     def select(
@@ -237,30 +187,36 @@ def has_labels(item: Object, labels: dict[str, str]) -> bool:
 
 
 def merged(target: Object, patch: Object) -> Object:
-    """A merge patch applied to a copy of `target`."""
+    """A merge patch (RFC 7386) applied to a copy of `target`."""
     result: Object = copied(target)
     for key, value in patch.items():
+        below = result.get(key)
         if value is None:
             result.pop(key, None)
         elif isinstance(value, dict):
-            below = result.get(key)
             result[key] = merged(below if isinstance(below, dict) else {}, value)
         elif key == "conditions" and isinstance(value, list):
-            result[key] = _conditions(result.get(key, []), value)
+            # A scenario means one of them, as a status update with strategic merge does.
+            by_type = {each["type"]: each for each in below or ()}
+            for each in value:
+                by_type.setdefault(each["type"], {}).update(each)
+            result[key] = list(by_type.values())
         else:
             result[key] = value
     return result
 
 
-def _conditions(old: Iterable[Object], new: Iterable[Object]) -> list[Object]:
-    # A merge patch replaces lists; for conditions a scenario means one of them, as a status
-    # update with strategic merge does.
-    result = {condition["type"]: condition for condition in old}
-    for condition in new:
-        result[condition["type"]] = {**result.get(condition["type"], {}), **condition}
-    return list(result.values())
+def key_of(item: Object) -> tuple[str, str, str]:
+    """Kind, namespace and name: where a store has it."""
+    return item["kind"], item["metadata"].get("namespace", ""), item["metadata"]["name"]
 
 
-def _key(item: Object) -> tuple[str, str, str]:
-    metadata = item["metadata"]
-    return item["kind"], metadata.get("namespace", ""), metadata["name"]
+def is_going(item: Object) -> bool:
+    """Whether it was deleted, and something still holds it."""
+    return "deletionTimestamp" in item["metadata"]
+
+
+def owns(owner: Object, item: Object) -> bool:
+    """Whether the item names it among its owners."""
+    references = item["metadata"].get("ownerReferences", ())
+    return any(each["uid"] == owner["metadata"]["uid"] for each in references)

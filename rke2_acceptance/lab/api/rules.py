@@ -2,44 +2,31 @@
 
 from __future__ import annotations
 
-import asyncio
-import math
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.api.statuses import failure
+from rke2_acceptance.lab.api.statuses import Answer, details, failure
 
 if TYPE_CHECKING:
     import re
 
     from rke2_acceptance.lab.api.paths import Target
-    from rke2_acceptance.lab.api.statuses import Answer
     from rke2_acceptance.lab.model.pki import Client
 
 
 @dataclass(slots=True)
 class ApiRule:
-    """What becomes of requests that match.
+    """What becomes of requests that match."""
 
-    Attributes:
-        request: searched in `GET /api/v1/nodes?limit=500`, as it came.
-        after: seconds before the answer; infinity hangs.
-        answer: what is answered instead; None is what the model says.
-        forbids: 403.
-        drip: seconds between two bytes of the body; 0 sends it at once.
-        cuts: the connection ends in the middle of the body, or before a program's status.
-        compacts: lists that are being read page by page cannot be gone on with.
-        times: how often it still happens; None is always.
-    """
-
-    request: re.Pattern[str]
-    after: float = 0.0
-    answer: Answer | None = None
-    forbids: bool = False
-    drip: float = 0.0
+    request: re.Pattern[str]  # searched in `GET /api/v1/nodes?limit=500`, as it came
+    after: float = 0.0  # seconds before the answer; infinity hangs
+    answer: Answer | None = None  # what is answered instead; None is what the model says
+    forbids: bool = False  # 403
+    drip: float = 0.0  # seconds between two bytes of the body; 0 sends it at once
+    # The connection ends in the middle of the body, or before a program's status.
     cuts: bool = False
-    compacts: bool = False
-    times: int | None = None
+    compacts: bool = False  # lists that are being read page by page cannot be gone on with
+    times: int | None = None  # how often it still happens; None is always
 
     def applies(self, line: str) -> bool:
         """Whether it holds for this request; that is counted."""
@@ -48,13 +35,6 @@ class ApiRule:
         if self.times is not None:
             self.times -= 1
         return True
-
-    async def wait(self) -> None:
-        """Wait as long as it wants."""
-        if math.isinf(self.after):
-            await asyncio.get_running_loop().create_future()
-        elif self.after:
-            await asyncio.sleep(self.after)
 
 
 def forbidden(target: Target, method: str, client: Client) -> Answer:
@@ -66,10 +46,8 @@ def forbidden(target: Target, method: str, client: Client) -> Answer:
         verb = "list" if method == "GET" else "deletecollection"
     where = f'in the namespace "{target.namespace}"' if target.namespace else "at the cluster scope"
     name = f' "{target.name}"' if target.name else ""
-    return failure(
-        403,
-        "Forbidden",
-        f'{resource.qualified}{name} is forbidden: User "{client.user}" cannot {verb} resource '
-        f'"{resource.plural}{part}" in API group "{resource.group}" {where}',
-        {"kind": resource.plural} | ({"name": target.name} if target.name else {}),
+    text = (
+        f'{resource.grouped()}{name} is forbidden: User "{client.user}" cannot {verb} resource '
+        f'"{resource.plural}{part}" in API group "{resource.group}" {where}'
     )
+    return failure(403, "Forbidden", text, details(resource, target.name, group=""))

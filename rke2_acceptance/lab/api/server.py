@@ -6,28 +6,29 @@ Texts follow a real v1.36.3 with `--anonymous-auth=false` (captures: kube-1.36.3
 from __future__ import annotations
 
 import json
+from contextlib import suppress
+from dataclasses import replace
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
-from rke2_acceptance.lab.api import lists as apilists
-from rke2_acceptance.lab.api import paths as apipaths
-from rke2_acceptance.lab.api import writes as apiwrites
-from rke2_acceptance.lab.api.admission import PARTS
-from rke2_acceptance.lab.api.paths import Target
+from rke2_acceptance.lab.api import lists, paths, writes
+from rke2_acceptance.lab.api.objects import RESOURCES, Object
 from rke2_acceptance.lab.api.statuses import (
+    PLAIN,
+    SUCCESS,
     Answer,
+    StatusError,
     bad_request,
     document,
+    existing,
     failure,
-    not_found,
-    unknown_group,
-    unknown_path,
-    wrong_method,
 )
+from rke2_acceptance.lab.cluster import disruption
+from rke2_acceptance.lab.cluster.kubelet import logs
 from rke2_acceptance.lab.model import layout
 
 if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import Object, Store
+    from rke2_acceptance.lab.api.paths import Target
     from rke2_acceptance.lab.model.host import Host
     from rke2_acceptance.lab.model.pki import Client
     from rke2_acceptance.lab.model.world import World
@@ -83,119 +84,92 @@ _VERSION = {
     "platform": "linux/amd64",
 }
 _NEED_ETCD = frozenset({"etcd", "etcd-readiness"})
+TIMED_OUT = (
+    "the server was unable to return a response in the time allotted, but may still be "
+    "processing requests"
+)
+UNKNOWN_PATH = "the server could not find the requested resource"
 
 
 def answer(
-    world: World,
-    host: Host,
-    method: str,
-    path: str,
-    client: Client | None,
-    *,
-    body: bytes = b"",
+    world: World, host: Host, method: str, path: str, client: Client | None, *, body: bytes = b""
 ) -> Answer:
-    """Answer one request on that control plane's API.
-
-    `path` has its query; `client` is whom the client certificate names, if any.
-    """
+    """Answer a request to that control plane; `client` is whom its certificate names, if any."""
     url = urlsplit(path)
     name = url.path.strip("/")
     if client is None or not client.valid:
         return failure(401, "Unauthorized", "Unauthorized")
     if name in ("readyz", "livez", "healthz"):
-        return _health(world, host, name, verbose="verbose" in url.query)
+        return _health(name, serving=world.etcd_serves(host), verbose="verbose" in url.query)
     if name == "version":
         return document(200, _VERSION)
-    if not world.etcd_serves(host):
-        return failure(
-            504,
-            "Timeout",
-            "the server was unable to return a response in the time allotted, but may still be "
-            "processing requests",
-        )
-    return _resource(world, host, method, path, body)
-
-
-def _resource(world: World, host: Host, method: str, path: str, body: bytes) -> Answer:
-    target = apipaths.target(path)
-    missing = unknown_path if apipaths.served_group(path, world.phase) else unknown_group
-    if target is None:
-        return missing()
-    if not apipaths.served(target.resource, world.phase):
-        return missing(known=True)
     try:
-        sent = json.loads(body or b"{}")
-    except ValueError:
-        sent = None
-    if not isinstance(sent, dict):
-        return bad_request("the object provided is unrecognized: it is not a JSON object")
-    play = _part if target.part and target.part != "status" else _object
-    return play(world, host, method, target, sent)
+        if not world.etcd_serves(host):
+            return failure(504, "Timeout", TIMED_OUT)
+        return _resource(world, host, method, path, body)
+    except StatusError as error:
+        return error.answer
 
 
-def _health(world: World, host: Host, name: str, *, verbose: bool) -> Answer:
-    serving = world.etcd_serves(host)
-    checks = [check for check in _CHECKS if name == "readyz" or check not in _ONLY_READYZ]
-    lines = [
-        f"[-]{check} failed: reason withheld"
-        if check in _NEED_ETCD and not serving
-        else f"[+]{check} ok"
-        for check in checks
-    ]
-    if not serving:
-        return Answer(
-            500, "\n".join([*lines, f"{name} check failed", ""]), "text/plain; charset=utf-8"
-        )
-    text = "\n".join([*lines, f"{name} check passed", ""]) if verbose else "ok"
-    return Answer(200, text, "text/plain; charset=utf-8")
+def _resource(world: World, host: Host, method: str, path: str, sent: bytes) -> Answer:
+    target = paths.target(path)
+    if target is None or not world.phase.reached(target.resource.since):
+        groups = [f"/apis/{each.group}/" for each in RESOURCES if world.phase.reached(each.since)]
+        if f"{path}/".startswith(("/api/", *groups)):
+            return replace(failure(404, "NotFound", UNKNOWN_PATH, {}), known=bool(target))
+        return Answer(404, "404 page not found\n", PLAIN, known=bool(target))
+    body = None
+    with suppress(ValueError):
+        body = json.loads(sent or b"{}")
+    if not isinstance(body, dict):
+        raise bad_request("the object provided is unrecognized: it is not a JSON object")
+    if method == "DELETE":  # Its options are in the body, or in the query.
+        grace = target.asked("gracePeriodSeconds")
+        body.setdefault("gracePeriodSeconds", int(grace) if grace.isdigit() else None)
+        body.setdefault("propagationPolicy", target.asked("propagationPolicy"))
+    if found := (_object if target.name else _collection)(world, host, method, target, body):
+        return found
+    text = "the server does not allow this method on the requested resource"
+    return replace(failure(405, "MethodNotAllowed", text, {}), known=False)
 
 
-def _object(world: World, host: Host, method: str, target: Target, body: Object) -> Answer:
-    name = target.name
-    if method == "GET":
-        store = world.objects_of(host)
-        return _get(store, target) if name else apilists.answer(store, target)
-    if method == "POST" and not name:
-        return apiwrites.create(world, host, target, body)
-    if method == "PATCH" and name:
-        return apiwrites.merge(world, host, target, body)
-    if method == "DELETE" and name:
-        return apiwrites.remove(world, host, target, _options(target, body))
-    if method == "DELETE" and target.asked("labelSelector"):
-        return _remove_all(world, host, target, body)
-    return wrong_method()
+def _collection(world: World, host: Host, method: str, at: Target, body: Object) -> Answer | None:
+    store = world.objects_of(host)
+    if method == "POST":
+        return writes.create(world, host, at, body)
+    if method == "DELETE" and at.asked("labelSelector"):
+        listed = lists.answer(store, at)
+        for each in listed.document["items"]:
+            if item := store.current(each | {"kind": at.resource.kind}):
+                writes.remove(world, store, item, body)
+        return listed
+    return lists.answer(store, at) if method == "GET" else None
 
 
-def _part(world: World, host: Host, method: str, target: Target, body: Object) -> Answer:
-    """A subresource, as far as somebody plays it."""
-    store, resource = world.objects_of(host), target.resource
-    item = store.get(resource.kind, target.namespace, target.name)
-    if item is None:
-        return not_found(resource, target.name)
-    play = PARTS.get((resource.kind, target.part, method))
-    return wrong_method() if play is None else play(world, store, item, target, body)
+def _object(world: World, host: Host, method: str, at: Target, body: Object) -> Answer | None:
+    store, whole = world.objects_of(host), at.part in ("", "status")
+    if whole and method not in ("GET", "PATCH", "DELETE"):
+        return None
+    item = existing(store, at.resource.kind, at.namespace, at.name)
+    if whole:
+        change = {"PATCH": writes.merge, "DELETE": writes.remove}.get(method)
+        return document(200, change(world, store, item, body) if change else item)
+    match method, item["kind"], at.part:
+        case "GET", "Pod", "log":
+            return Answer(200, logs.read(world, item, at.asked), "text/plain")
+        case "POST", "Pod", "eviction":
+            disruption.evict(world, store, item, body.get("deleteOptions") or {})
+            return document(201, SUCCESS | {"code": 201})
+    return None
 
 
-def _remove_all(world: World, host: Host, target: Target, body: Object) -> Answer:
-    listed = apilists.answer(world.objects_of(host), target)
-    if listed.status == 200:
-        for item in listed.document["items"]:
-            metadata = item["metadata"]
-            place = Target(target.resource, metadata.get("namespace", ""), metadata["name"])
-            apiwrites.remove(world, host, place, _options(target, body))
-    return listed
-
-
-def _options(target: Target, body: Object) -> Object:
-    """The DeleteOptions of a deletion: in its body, or in its query."""
-    options: Object = {}
-    if policy := target.asked("propagationPolicy"):
-        options["propagationPolicy"] = policy
-    if (grace := target.asked("gracePeriodSeconds")).isdigit():
-        options["gracePeriodSeconds"] = int(grace)
-    return options | body
-
-
-def _get(store: Store, target: Target) -> Answer:
-    item = store.get(target.resource.kind, target.namespace, target.name)
-    return not_found(target.resource, target.name) if item is None else document(200, item)
+def _health(name: str, *, serving: bool, verbose: bool) -> Answer:
+    failed = () if serving else _NEED_ETCD
+    lines = "".join(
+        f"[-]{check} failed: reason withheld\n" if check in failed else f"[+]{check} ok\n"
+        for check in _CHECKS
+        if name == "readyz" or check not in _ONLY_READYZ
+    )
+    if failed:
+        return Answer(500, f"{lines}{name} check failed\n", PLAIN)
+    return Answer(200, f"{lines}{name} check passed\n" if verbose else "ok", PLAIN)

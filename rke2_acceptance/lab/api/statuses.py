@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import json
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import Object, Resource
+from rke2_acceptance.lab.api.objects import BY_KIND, Object, Resource, Store
+
+PLAIN = "text/plain; charset=utf-8"
+SUCCESS: Object = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,98 +32,46 @@ def document(status: int, value: object) -> Answer:
     return Answer(status, json.dumps(value) + "\n")
 
 
-def success(item: Object, resource: Resource) -> Answer:
-    """What a deletion answers that has nothing left to show."""
-    return document(
-        200,
-        {
-            "kind": "Status",
-            "apiVersion": "v1",
-            "metadata": {},
-            "status": "Success",
-            "details": details(resource, item["metadata"]["name"])
-            | {"uid": item["metadata"]["uid"]},
-        },
-    )
-
-
 def failure(code: int, reason: str, message: str, details: Object | None = None) -> Answer:
-    """A Status object; 401 and 404 of unknown paths are indented as the real ones."""
-    status: dict[str, Any] = {
-        "kind": "Status",
-        "apiVersion": "v1",
-        "metadata": {},
-        "status": "Failure",
-        "message": message,
-        "reason": reason,
-    }
+    """A Status object, indented as the real ones of 401 and 404."""
+    status = SUCCESS | {"status": "Failure", "message": message, "reason": reason}
     if details is not None:
         status["details"] = details
-    status["code"] = code
-    return Answer(code, json.dumps(status, indent=2))
+    return Answer(code, json.dumps(status | {"code": code}, indent=2))
 
 
-def details(resource: Resource, name: str) -> Object:
+class StatusError(Exception):
+    """The API refuses a request with `answer`."""
+
+    def __init__(self, code: int, reason: str, message: str, details: Object | None = None) -> None:
+        super().__init__(message)
+        self.reason = reason
+        self.answer = failure(code, reason, message, details)
+
+
+def details(resource: Resource, name: str, **more: object) -> Object:
     """Which object a Status speaks of."""
-    named = {"name": name} if name else {}
-    group = {"group": resource.group} if resource.group else {}
-    return {**named, **group, "kind": resource.plural}
+    told = {"name": name, "group": resource.group, "kind": resource.plural, **more}
+    return {key: value for key, value in told.items() if value}
 
 
-def not_found(resource: Resource, name: str) -> Answer:
-    """There is no such object."""
-    text = f'{resource.qualified} "{name}" not found'
-    return failure(404, "NotFound", text, details(resource, name))
+def existing(store: Store, kind: str, namespace: str, name: str) -> Object:
+    """A copy of the object, or 404."""
+    if item := store.get(kind, namespace, name):
+        return item
+    text = f'{BY_KIND[kind].grouped()} "{name}" not found'
+    raise StatusError(404, "NotFound", text, details(BY_KIND[kind], name))
 
 
-def modified(resource: Resource, name: str) -> Answer:
-    """The object is another version than the one to be changed."""
-    text = (
-        f'Operation cannot be fulfilled on {resource.qualified} "{name}": the object has been '
-        "modified; please apply your changes to the latest version and try again"
-    )
-    return failure(409, "Conflict", text, details(resource, name))
-
-
-def unmet(resource: Resource, name: str, why: str) -> Answer:
-    """The object is not the one that a deletion is meant for."""
-    text = f'Operation cannot be fulfilled on {resource.kind} "{name}": {why}'
-    return failure(409, "Conflict", text, details(resource, name) | {"kind": resource.kind})
-
-
-def bad_request(message: str) -> Answer:
+def bad_request(message: str) -> StatusError:
     """The request makes no sense."""
-    return failure(400, "BadRequest", message)
+    return StatusError(400, "BadRequest", message)
 
 
-def invalid(resource: Resource, name: str, field: str, why: str, *, times: int = 1) -> Answer:
-    """The object would not be one of its kind; `why` begins with the sort of mistake.
-
-    The real server finds some mistakes several times.
-    """
-    group = f".{resource.group}" if resource.group else ""
-    cause = {"reason": f"FieldValue{why.partition(' ')[0]}", "message": why, "field": field}
-    return failure(
-        422,
-        "Invalid",
-        f'{resource.kind}{group} "{name}" is invalid: {field}: {why}',
-        details(resource, name) | {"kind": resource.kind, "causes": [cause] * times},
-    )
-
-
-def unknown_path(*, known: bool = False) -> Answer:
-    """A group that is served has no such resource; `known` if the lab is sure of it."""
-    refused = failure(404, "NotFound", "the server could not find the requested resource", {})
-    return Answer(refused.status, refused.body, known=known)
-
-
-def unknown_group(*, known: bool = False) -> Answer:
-    """Nothing at all is served there; `known` if the lab is sure of it."""
-    return Answer(404, "404 page not found\n", "text/plain; charset=utf-8", known=known)
-
-
-def wrong_method() -> Answer:
-    """The path is served, but not like this."""
-    text = "the server does not allow this method on the requested resource"
-    refused = failure(405, "MethodNotAllowed", text, {})
-    return Answer(refused.status, refused.body, known=False)
+def invalid(item: Object, field: str, why: str, *, times: int = 1) -> StatusError:
+    """422. `why` begins with the sort of mistake; the real server finds some several times."""
+    kind, name = item["kind"], item["metadata"].get("name") or ""
+    sort = why.partition(" ")[0]
+    causes = [{"reason": f"FieldValue{sort}", "message": why, "field": field}] * times
+    text = f'{BY_KIND[kind].grouped(kind)} "{name}" is invalid: {field}: {why}'
+    return StatusError(422, "Invalid", text, details(BY_KIND[kind], name, kind=kind, causes=causes))

@@ -1,32 +1,36 @@
-"""Writing objects of the Kubernetes API: create, merge, remove. Used by its front and by kubectl.
-
-Every change ends in `world.timeline.changed()`, so that controllers react.
-"""
+"""Creating, changing and deleting objects, for the API, kubectl and the controllers."""
 
 from __future__ import annotations
 
 import re
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api.admission import ADMITS, LINGERS
 from rke2_acceptance.lab.api.kinds import stamp
-from rke2_acceptance.lab.api.objects import RESOURCES, copied, merged
+from rke2_acceptance.lab.api.objects import (
+    BY_KIND,
+    Object,
+    Resource,
+    Store,
+    is_going,
+    key_of,
+    merged,
+    owns,
+)
+from rke2_acceptance.lab.api.selectors import dig
 from rke2_acceptance.lab.api.statuses import (
+    SUCCESS,
     Answer,
+    StatusError,
     bad_request,
     details,
     document,
-    failure,
+    existing,
     invalid,
-    modified,
-    not_found,
-    success,
-    unmet,
 )
 
 if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import Object, Resource, Store
     from rke2_acceptance.lab.api.paths import Target
     from rke2_acceptance.lab.model.host import Host
     from rke2_acceptance.lab.model.world import World
@@ -35,229 +39,161 @@ _NAME = re.compile(r"[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9]
 _NAME_WANTED = (
     "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or "
     "'.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used "
-    "for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')"
+    f"for validation is '{_NAME.pattern}')"
 )
-# Kinds whose deletion answers with the object, not with a Status.
-_SHOWN = frozenset({"Namespace", "Pod"})
 _COUNTS_GENERATIONS = frozenset({"apps/v1", "policy/v1", "networking.k8s.io/v1"})
+_PRECONDITIONS = (
+    ("uid", "UID", "deleted and then recreated"),
+    ("resourceVersion", "ResourceVersion", "modified"),
+)
 
 
 def create(world: World, host: Host, target: Target, body: Object) -> Answer:
-    """`POST` of an object to that control plane's API: 201 and the object, or why not.
+    """`POST` to that control plane's API: 201 and the object, or why not."""
+    try:
+        return document(201, add(world, host, target, body))
+    except StatusError as error:
+        return error.answer
 
-    Its name is in `body`, not in `target`.
-    """
-    resource, namespace = target.resource, target.namespace
-    store = world.objects_of(host)
+
+def add(world: World, host: Host, target: Target, body: Object) -> Object:
+    """Store a new object; its name is in `body`, not in `target`."""
+    resource, namespace, store = target.resource, target.namespace, world.objects_of(host)
     metadata = dict(body.get("metadata") or {})
-    refused = _misfit(resource, namespace, body, metadata) or _homeless(
-        store, resource, namespace, metadata
-    )
-    if refused is not None:
-        return refused
-    world.serial += 1
-    if not metadata.get("name"):
-        base = metadata["generateName"]
-        metadata["name"] = base + world.seed.suffix(base, str(world.serial), digits=5)
-    name = metadata["name"]
-    if not _NAME.fullmatch(name):
-        why = f'Invalid value: "{name}": {_NAME_WANTED}'
-        return invalid(resource, name, "metadata.name", why)
-    there = store.get(resource.kind, namespace, name)
-    if there is not None:
-        dying = "object is being deleted: " if "deletionTimestamp" in there["metadata"] else ""
-        text = f'{dying}{resource.qualified} "{name}" already exists'
-        return failure(409, "AlreadyExists", text, details(resource, name))
-    metadata |= {
-        "creationTimestamp": stamp(world.now(host)),
-        "uid": world.seed.uuid(resource.kind, namespace, name, str(world.serial)),
-    }
+    item: Object = {"apiVersion": resource.group_version, "kind": resource.kind} | body
+    item["metadata"] = metadata
+    _check_type(resource, item["apiVersion"], item["kind"])
+    if not metadata.get("name") and not metadata.get("generateName"):
+        raise invalid(item, "metadata.name", "Required value: name or generateName is required")
     if resource.namespaced:
-        metadata["namespace"] = namespace
+        _check_home(store, target, metadata)
+    serial, base = world.next_serial(), metadata.get("generateName", "")
+    name = metadata.get("name") or base + world.seed.suffix(base, serial, digits=5)
+    uid = world.seed.uuid(resource.kind, namespace, name, serial)
+    metadata |= {"name": name, "creationTimestamp": stamp(world.now(host)), "uid": uid}
+    if not _NAME.fullmatch(name):
+        raise invalid(item, "metadata.name", f'Invalid value: "{name}": {_NAME_WANTED}')
+    if there := store.peek(resource.kind, namespace, name):
+        dying = "object is being deleted: " if is_going(there) else ""
+        text = f'{dying}{resource.grouped()} "{name}" already exists'
+        raise StatusError(409, "AlreadyExists", text, details(resource, name))
     if resource.group_version in _COUNTS_GENERATIONS:
         metadata["generation"] = 1
-    item = body | {
-        "apiVersion": resource.group_version,
-        "kind": resource.kind,
-        "metadata": metadata,
-    }
-    for admit in ADMITS.get(resource.kind, ()):
-        refused = admit(world, store, item)
-        if refused is not None:
-            return refused
+    for admit in ADMITS[resource.kind]:
+        admit(world, store, item)
     store.put(item)
     world.timeline.changed()
-    return document(201, item)
+    return item
 
 
-def merge(world: World, host: Host, target: Target, patch: Object) -> Answer:
-    """`PATCH` of an object with a merge patch: 200 and the object, or why not."""
-    resource, namespace, name = target.resource, target.namespace, target.name
-    store = world.objects_of(host)
-    before = store.get(resource.kind, namespace, name)
-    if before is None:
-        return not_found(resource, name)
-    given, metadata = patch.get("metadata") or {}, before["metadata"]
-    if given.get("name", name) != name:
-        return bad_request(
+def merge(world: World, store: Store, item: Object, patch: Object) -> Object:
+    """`PATCH` with a merge patch: what the object is then."""
+    key, metadata = key_of(item), item["metadata"]
+    given = metadata | (patch.get("metadata") or {})
+    resource, name = BY_KIND[item["kind"]], metadata["name"]
+    if given["name"] != name:
+        raise bad_request(
             f"the name of the object ({given['name']}) does not match the name on the URL ({name})"
         )
-    if given.get("uid", metadata["uid"]) != metadata["uid"]:
+    if given["uid"] != metadata["uid"]:
         why = f'Invalid value: "{given["uid"]}": field is immutable'
-        return invalid(resource, name, "metadata.uid", why, times=2)
-    version = metadata["resourceVersion"]
-    if given.get("resourceVersion", version) != version:
-        return modified(resource, name)
-    after = merged(before, patch)
-    if after == before:
-        return document(200, before)
-    store.merge(resource.kind, namespace, name, patch)
-    if "generation" in metadata and after.get("spec") != before.get("spec"):
-        _mark(store, before, generation=metadata["generation"] + 1)
-    if "deletionTimestamp" in metadata and not after["metadata"].get("finalizers"):
+        raise invalid(item, "metadata.uid", why, times=2)
+    if given["resourceVersion"] != metadata["resourceVersion"]:
+        text = (
+            f'Operation cannot be fulfilled on {resource.grouped()} "{name}": the object has been '
+            "modified; please apply your changes to the latest version and try again"
+        )
+        raise StatusError(409, "Conflict", text, details(resource, name))
+    if (after := merged(item, patch)) == item:
+        return item
+    store.merge(*key, patch)
+    if "generation" in metadata and after.get("spec") != item.get("spec"):
+        store.merge(*key, {"metadata": {"generation": metadata["generation"] + 1}})
+    if is_going(item):
         _settle(world, store, after)
     world.timeline.changed()
-    return document(200, store.get(resource.kind, namespace, name) or after)
+    return store.get(*key) or after
 
 
-def remove(world: World, host: Host, target: Target, options: Object | None = None) -> Answer:
-    """`DELETE` of an object; `options` is a DeleteOptions.
-
-    An object that does not go at once gets its `deletionTimestamp`; its dependents go with it
-    unless `propagationPolicy` is `Orphan`.
-    """
-    resource, namespace, name = target.resource, target.namespace, target.name
-    options = options or {}
-    store = world.objects_of(host)
-    item = store.get(resource.kind, namespace, name)
-    if item is None:
-        return not_found(resource, name)
-    metadata = item["metadata"]
-    if (refused := _unmet(resource, item, options.get("preconditions") or {})) is not None:
-        return refused
+def remove(world: World, store: Store, item: Object, options: Object) -> Object:
+    """`DELETE` with DeleteOptions: what is left of the object, or a Status."""
+    kind, _, name = key = key_of(item)
+    metadata, resource = item["metadata"], BY_KIND[kind]
+    wanted = metadata | (options.get("preconditions") or {})
+    for field, title, consequence in _PRECONDITIONS:
+        if wanted[field] != metadata[field]:
+            text = (
+                f'Operation cannot be fulfilled on {kind} "{name}": the {title} in the '
+                f"precondition ({wanted[field]}) does not match the {title} in record "
+                f"({metadata[field]}). The object might have been {consequence}"
+            )
+            raise StatusError(409, "Conflict", text, details(resource, name, kind=kind))
     if options.get("propagationPolicy") == "Orphan":
-        _orphan(store, metadata["uid"])
-    grace = options.get("gracePeriodSeconds")
-    if "deletionTimestamp" not in metadata or grace == 0:
-        _begin_to_delete(world, store, item, grace)
+        for each in _dependents(store, item):
+            owners = each["metadata"]["ownerReferences"]
+            others = [owner for owner in owners if owner["uid"] != metadata["uid"]]
+            store.merge(*key_of(each), {"metadata": {"ownerReferences": others}})
+    item = _begin_to_delete(world, store, item, options.get("gracePeriodSeconds"))
     world.timeline.changed()
-    left = store.get(resource.kind, namespace, name)
-    if left is not None:
-        return document(200, left)
-    return document(200, item) if resource.kind in _SHOWN else success(item, resource)
+    status = SUCCESS | {"details": details(resource, name, uid=metadata["uid"])}
+    return store.get(*key) or (item if kind in ("Namespace", "Pod") else status)
 
 
 def finish(world: World, store: Store, item: Object) -> None:
     """Let an object be gone, and whatever it owns: nobody holds it any more."""
-    metadata = item["metadata"]
-    store.delete(item["kind"], metadata.get("namespace", ""), metadata["name"])
-    for dependent in _dependents(store, metadata["uid"]):
-        if "deletionTimestamp" not in dependent["metadata"]:
-            _begin_to_delete(world, store, dependent, None)
+    store.delete(*key_of(item))
+    for dependent in _dependents(store, item):
+        _begin_to_delete(world, store, dependent, None)
 
 
-def _begin_to_delete(world: World, store: Store, item: Object, grace: int | None) -> None:
+def _begin_to_delete(world: World, store: Store, item: Object, grace: int | None) -> Object:
+    if is_going(item) and grace != 0:
+        return item
     if grace is None:
         grace = int(item.get("spec", {}).get("terminationGracePeriodSeconds", 0))
-    metadata = item["metadata"]
-    moment = datetime.now(UTC) + timedelta(seconds=grace)
-    dying: Object = {"deletionTimestamp": metadata.get("deletionTimestamp", stamp(moment))}
-    if item["kind"] == "Namespace":
-        # It has no grace, and its state is the API's own.
-        patch: Object = {"metadata": dying, "status": {"phase": "Terminating"}}
-    else:
-        patch = {"metadata": dying | {"deletionGracePeriodSeconds": grace}}
-    store.merge(item["kind"], metadata.get("namespace", ""), metadata["name"], patch)
-    item.update(merged(item, patch))
+    moment = stamp(world.now() + timedelta(seconds=grace))
+    dying = {"deletionTimestamp": item["metadata"].get("deletionTimestamp", moment)}
+    patch: Object = {"metadata": dying | {"deletionGracePeriodSeconds": grace}}
+    if item["kind"] == "Namespace":  # It has no grace, and its state is the API's own.
+        patch = {"metadata": dying, "status": {"phase": "Terminating"}}
+    store.merge(*key_of(item), patch)
+    item = merged(item, patch)
     _settle(world, store, item)
-
-
-def _mark(store: Store, item: Object, **fields: object) -> None:
-    metadata = item["metadata"]
-    name, namespace = metadata["name"], metadata.get("namespace", "")
-    store.merge(item["kind"], namespace, name, {"metadata": fields})
+    return item
 
 
 def _settle(world: World, store: Store, item: Object) -> None:
     """Let a deleted object be gone unless something still holds it."""
     stays = LINGERS.get(item["kind"])
-    if item["metadata"].get("finalizers") or (stays is not None and stays(world, store, item)):
-        return
-    finish(world, store, item)
+    if not item["metadata"].get("finalizers") and not (stays and stays(world, store, item)):
+        finish(world, store, item)
 
 
-def _misfit(resource: Resource, namespace: str, body: Object, metadata: Object) -> Answer | None:
-    version, kind = body.get("apiVersion", resource.group_version), body.get("kind", resource.kind)
-    cannot = f'{kind} in version "{version}" cannot be handled as a {resource.kind}: '
+def _dependents(store: Store, owner: Object) -> list[Object]:
+    return [item for kind in BY_KIND for item in store.each(kind) if owns(owner, item)]
+
+
+def _check_type(resource: Resource, version: str, kind: str) -> None:
+    cannot = f'{kind} in version "{version}" cannot be handled as a {resource.kind}'
     if version != resource.group_version:
-        return bad_request(
-            f'{cannot}no kind "{kind}" is registered for version "{version}" in scheme '
-            '"pkg/runtime/scheme.go:111"'
-        )
+        why = f'no kind "{kind}" is registered for version "{version}"'
+        raise bad_request(f'{cannot}: {why} in scheme "pkg/runtime/scheme.go:111"')
     if kind != resource.kind:
-        home = resource.group.partition(".")[0] or "core"
-        return bad_request(
-            f"{cannot}converting (v1.{kind}) to ({home}.{resource.kind}): unknown conversion"
-        )
-    if resource.namespaced and metadata.get("namespace", namespace) != namespace:
-        return bad_request(
+        wanted = f"{resource.group.partition('.')[0] or 'core'}.{resource.kind}"
+        raise bad_request(f"{cannot}: converting (v1.{kind}) to ({wanted}): unknown conversion")
+
+
+def _check_home(store: Store, target: Target, metadata: Object) -> None:
+    resource, namespace, name = target.resource, target.namespace, metadata.get("name", "")
+    if metadata.setdefault("namespace", namespace) != namespace:
+        raise bad_request(
             "the namespace of the provided object does not match the namespace sent on the request"
         )
-    if not metadata.get("name") and not metadata.get("generateName"):
-        why = "Required value: name or generateName is required"
-        return invalid(resource, "", "metadata.name", why)
-    return None
-
-
-def _homeless(store: Store, resource: Resource, namespace: str, metadata: Object) -> Answer | None:
-    """Why nothing can be made in that namespace."""
-    if not resource.namespaced:
-        return None
-    home = store.get("Namespace", "", namespace)
-    if home is None:
-        spaces = next(each for each in RESOURCES if each.kind == "Namespace")
-        return not_found(spaces, namespace)
-    if home.get("status", {}).get("phase") != "Terminating":
-        return None
-    name = metadata.get("name", "")
-    text = (
-        f'{resource.qualified} "{name}" is forbidden: unable to create new content in namespace '
-        f"{namespace} because it is being terminated"
-    )
-    cause = {
-        "reason": "NamespaceTerminating",
-        "message": f"namespace {namespace} is being terminated",
-        "field": "metadata.namespace",
-    }
-    return failure(403, "Forbidden", text, details(resource, name) | {"causes": [cause]})
-
-
-def _dependents(store: Store, uid: str) -> list[Object]:
-    return [
-        copied(item)
-        for resource in RESOURCES
-        for item in store.each(resource.kind)
-        if any(owner["uid"] == uid for owner in item["metadata"].get("ownerReferences", ()))
-    ]
-
-
-def _orphan(store: Store, uid: str) -> None:
-    for item in _dependents(store, uid):
-        owners = item["metadata"]["ownerReferences"]
-        _mark(store, item, ownerReferences=[each for each in owners if each["uid"] != uid])
-
-
-def _unmet(resource: Resource, item: Object, wanted: Object) -> Answer | None:
-    """What a deletion's preconditions say of the object."""
-    metadata = item["metadata"]
-    for key, title, consequence in (
-        ("uid", "UID", "deleted and then recreated"),
-        ("resourceVersion", "ResourceVersion", "modified"),
-    ):
-        if wanted.get(key, metadata[key]) != metadata[key]:
-            why = (
-                f"the {title} in the precondition ({wanted[key]}) does not match the {title} in "
-                f"record ({metadata[key]}). The object might have been {consequence}"
-            )
-            return unmet(resource, metadata["name"], why)
-    return None
+    if dig(existing(store, "Namespace", "", namespace), "status.phase") == "Terminating":
+        text = (
+            f'{resource.grouped()} "{name}" is forbidden: unable to create new content in '
+            f"namespace {namespace} because it is being terminated"
+        )
+        why = f"namespace {namespace} is being terminated"
+        cause = {"reason": "NamespaceTerminating", "message": why, "field": "metadata.namespace"}
+        raise StatusError(403, "Forbidden", text, details(resource, name, causes=[cause]))

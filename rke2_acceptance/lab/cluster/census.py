@@ -2,65 +2,40 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
-from ipaddress import IPv4Network
-from typing import TYPE_CHECKING, TypeAlias
+from collections import defaultdict
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.lab.api.objects import Object, Store, is_going, key_of
+from rke2_acceptance.lab.cluster import conditions
 
 if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import Object, Store
-
-    Place: TypeAlias = tuple[str, str]
+    from collections.abc import Iterator
 
 
-@dataclass(slots=True)
 class Census:
-    """Namespace and name of pods.
+    """The pods by group: their node's name (empty without one), and their controller's UID."""
 
-    Attributes:
-        on: by node.
-        of: by the UID of the owner that controls them.
-        unplaced: pods without a node.
-    """
-
-    on: dict[str, set[Place]] = field(default_factory=dict)
-    of: dict[str, set[Place]] = field(default_factory=dict)
-    unplaced: set[Place] = field(default_factory=set)
-
-    def begin(self, store: Store) -> None:
-        """Count everything that is there."""
-        for pod in store.each("Pod"):
-            self.notice(None, pod)
+    def __init__(self) -> None:
+        self._groups: dict[str, dict[tuple[str, str, str], Object]] = defaultdict(dict)
 
     def notice(self, before: Object | None, after: Object | None) -> None:
         """Follow the change of one pod."""
-        for pod, enters in ((before, False), (after, True)):
-            if pod is None:
-                continue
-            place = (pod["metadata"].get("namespace", ""), pod["metadata"]["name"])
-            node, owner = pod.get("spec", {}).get("nodeName"), owner_of(pod)
-            groups = [self.on.setdefault(node, set()) if node else self.unplaced]
-            if owner is not None:
-                groups.append(self.of.setdefault(owner["uid"], set()))
-            for group in groups:
-                (group.add if enters else group.discard)(place)
+        if before:
+            for group in _groups(before):
+                self._groups[group].pop(key_of(before), None)
+        if after:
+            for group in _groups(after):
+                self._groups[group][key_of(after)] = after
 
-    def pods(self, store: Store, places: set[Place]) -> list[Object]:
-        """The pods at these places, not to be changed."""
-        found = [store.peek("Pod", *place) for place in sorted(places)]
-        return [pod for pod in found if pod is not None]
+    def pods(self, group: str) -> list[Object]:
+        """The group's pods themselves, not to be changed, in the API's order."""
+        return [pod for _, pod in sorted(self._groups[group].items())]
 
-    def free_address(self, store: Store, node: str, cidr: str) -> str:
-        """An address of the node's network that none of its pods has."""
-        network = IPv4Network(cidr)
-        taken = {pod["status"].get("podIP") for pod in self.pods(store, self.on.get(node, set()))}
-        # The agent's own ones are below; addresses are not used again at once.
-        size = network.num_addresses - 130
-        start = store.version % size
-        for step in range(size):
-            address = str(network[128 + (start + step) % size])
-            if address not in taken:
-                return address
-        raise ValueError(f"no address left in {cidr}")
+
+def _groups(pod: Object) -> Iterator[str]:
+    yield pod.get("spec", {}).get("nodeName") or ""
+    if owner := owner_of(pod):
+        yield owner["uid"]
 
 
 def owner_of(item: Object) -> Object | None:
@@ -71,12 +46,15 @@ def owner_of(item: Object) -> Object | None:
 
 def is_ready(pod: Object) -> bool:
     """Whether the pod's condition Ready is True and it is not on its way out."""
-    return "deletionTimestamp" not in pod["metadata"] and any(
-        condition["type"] == "Ready" and condition["status"] == "True"
-        for condition in pod.get("status", {}).get("conditions", [])
-    )
+    return not is_going(pod) and conditions.of(pod, "Ready") == "True"
 
 
 def is_over(pod: Object) -> bool:
     """Whether its containers have ended for good."""
     return pod.get("status", {}).get("phase") in ("Succeeded", "Failed")
+
+
+def controller_of(store: Store, item: Object) -> Object | None:
+    """The controller that owns the object, if it is there; not to be changed."""
+    owner = owner_of(item)
+    return owner and store.peek(owner["kind"], item["metadata"]["namespace"], owner["name"])

@@ -15,30 +15,16 @@ if TYPE_CHECKING:
 def state(item: Object, kind: str, now: datetime, *, holds: bool | None, **why: str) -> None:
     """Set the item's condition; None is Unknown. `why` is `reason` and `message`, if any."""
     status = "Unknown" if holds is None else str(holds)
-    conditions: list[Object] = item["status"].setdefault("conditions", [])
-    old = next((each for each in conditions if each["type"] == kind), None)
-    changed = old is None or old.get("status") != status
-    new: Object = {
-        **why,
-        "lastTransitionTime": stamp(now) if changed or old is None else old["lastTransitionTime"],
-        "status": status,
-        "type": kind,
-    }
-    if old is not None and "lastHeartbeatTime" in old:
+    others = {each["type"]: each for each in item["status"].get("conditions", [])}
+    old = others.pop(kind, {})
+    since = old["lastTransitionTime"] if old.get("status") == status else stamp(now)
+    new = {**why, "lastTransitionTime": since, "status": status, "type": kind}
+    if "lastHeartbeatTime" in old:
         new["lastHeartbeatTime"] = stamp(now)
-    item["status"]["conditions"] = [
-        *(each for each in conditions if each["type"] != kind),
-        new,
-    ]
+    item["status"]["conditions"] = [*others.values(), new]
 
 
 def of(item: Object, kind: str) -> str:
     """The status of the item's condition; empty without one."""
-    return next(
-        (
-            str(each["status"])
-            for each in item.get("status", {}).get("conditions", [])
-            if each["type"] == kind
-        ),
-        "",
-    )
+    conditions = item.get("status", {}).get("conditions", [])
+    return next((str(each["status"]) for each in conditions if each["type"] == kind), "")

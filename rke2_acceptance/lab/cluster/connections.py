@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
-import math
 from dataclasses import dataclass
 from datetime import datetime
 from enum import Enum, auto
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.api.objects import has_labels
+from rke2_acceptance.lab.api.objects import Object, Store, has_labels
+from rke2_acceptance.lab.api.selectors import selects
 from rke2_acceptance.lab.cluster.census import is_ready
 from rke2_acceptance.lab.cluster.kubelet.images import image_of
-from rke2_acceptance.lab.cluster.selectors import selects
 
 if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import Object, Store
     from rke2_acceptance.lab.model.world import World
 
 
@@ -44,10 +42,8 @@ def service_at(store: Store, address: str) -> Object | None:
 def backends(store: Store, service: Object) -> list[Object]:
     """The ready pods that the Service selects."""
     selector = service["spec"].get("selector")
-    if not selector:
-        return []
     pods = store.each("Pod", service["metadata"]["namespace"])
-    return [pod for pod in pods if has_labels(pod, selector) and is_ready(pod)]
+    return [pod for pod in pods if selector and has_labels(pod, selector) and is_ready(pod)]
 
 
 def connect(world: World, store: Store, source: Object, address: str, port: int) -> Way:
@@ -88,20 +84,14 @@ def _denied(world: World, store: Store, source: Object, pod: Object) -> bool:
         and _enforced(world, policy)
     ]
     rules = [rule for policy in chosen for rule in policy["spec"].get("ingress") or []]
-    return bool(chosen) and not any(_lets_in(store, rule, source, namespace) for rule in rules)
+    peers = [peer for rule in rules for peer in rule.get("from") or [{"namespaceSelector": {}}]]
+    return bool(chosen) and not any(_is_peer(store, peer, source, namespace) for peer in peers)
 
 
 def _enforced(world: World, policy: Object) -> bool:
     delay = world.trouble.policy_delay
-    if not delay or math.isinf(delay):
-        return not delay
     made = datetime.fromisoformat(policy["metadata"]["creationTimestamp"])
-    return (world.now() - made).total_seconds() >= delay
-
-
-def _lets_in(store: Store, rule: Object, source: Object, namespace: str) -> bool:
-    peers = rule.get("from") or []
-    return not peers or any(_is_peer(store, peer, source, namespace) for peer in peers)
+    return not delay or (world.now() - made).total_seconds() >= delay
 
 
 def _is_peer(store: Store, peer: Object, source: Object, namespace: str) -> bool:

@@ -1,44 +1,44 @@
-"""What the API server fills in when a pod, a Service or a controller is made."""
+"""What the API server fills in, or refuses, when a pod, a Service or a controller is made."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api.admission import admits
-from rke2_acceptance.lab.api.objects import RESOURCES
-from rke2_acceptance.lab.api.statuses import invalid
+from rke2_acceptance.lab.api.objects import Object, Store, key_of
+from rke2_acceptance.lab.api.selectors import dig
+from rke2_acceptance.lab.api.statuses import StatusError, invalid
+from rke2_acceptance.lab.subjects.nodes import taints
 from rke2_acceptance.lab.subjects.pods import services
 
 if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import Object, Store
-    from rke2_acceptance.lab.api.statuses import Answer
     from rke2_acceptance.lab.model.world import World
 
-_WORKLOADS = ("DaemonSet", "Deployment", "ReplicaSet", "StatefulSet")
-_KINDS = {resource.kind: resource for resource in RESOURCES}
-# Admission DefaultTolerationSeconds: five minutes on a node that is gone.
-_BORN_TOLERATIONS: list[Object] = [
-    {"effect": "NoExecute", "key": key, "operator": "Exists", "tolerationSeconds": 300}
-    for key in ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable")
-]
+WORKLOADS = ("DaemonSet", "Deployment", "ReplicaSet", "StatefulSet")
 
 
 @admits("Pod")
-def pod(world: World, store: Store, item: Object) -> Answer | None:
-    """A pod without containers is refused; defaults, tolerations, and its status at birth."""
-    del world, store
-    spec = dict(item.get("spec") or {})
-    name = item["metadata"]["name"]
+def _pod(world: World, store: Store, item: Object) -> None:
+    (_, namespace, name), spec = key_of(item), item.get("spec") or {}
+    if world.timeline.runs and not store.peek("ServiceAccount", namespace, "default"):
+        text = (
+            f'pods "{name}" is forbidden: error looking up service account {namespace}/default: '
+            'serviceaccount "default" not found'
+        )
+        raise StatusError(403, "Forbidden", text, {"name": name, "kind": "pods"})
     if not spec.get("containers"):
-        return invalid(_KINDS["Pod"], name, "spec.containers", "Required value")
+        raise invalid(item, "spec.containers", "Required value")
     for index, container in enumerate(spec["containers"]):
         for wanted in ("name", "image"):
             if not container.get(wanted):
-                field = f"spec.containers[{index}].{wanted}"
-                return invalid(_KINDS["Pod"], name, field, "Required value")
-    tolerations: list[Object] = list(spec.get("tolerations") or [])
-    keys = {each.get("key") for each in tolerations}
-    tolerations += [dict(each) for each in _BORN_TOLERATIONS if each["key"] not in keys]
+                raise invalid(item, f"spec.containers[{index}].{wanted}", "Required value")
+    own = spec.get("tolerations") or []
+    # Admission DefaultTolerationSeconds: five minutes on a node that is gone.
+    added = [
+        {"effect": "NoExecute", "key": key, "operator": "Exists", "tolerationSeconds": 300}
+        for key in (taints.NOT_READY, taints.UNREACHABLE)
+        if all(each.get("key") != key for each in own)
+    ]
     item["spec"] = {
         "dnsPolicy": "ClusterFirst",
         "enableServiceLinks": True,
@@ -50,11 +50,11 @@ def pod(world: World, store: Store, item: Object) -> Answer | None:
         "serviceAccount": "default",
         "serviceAccountName": "default",
         "terminationGracePeriodSeconds": 30,
-    } | spec
-    item["spec"]["containers"] = [_container(each) for each in spec["containers"]]
-    item["spec"]["tolerations"] = tolerations
+        **spec,
+        "containers": [_container(each) for each in spec["containers"]],
+        "tolerations": own + added,
+    }
     item["status"] = {"phase": "Pending", "qosClass": "BestEffort"}
-    return None
 
 
 def _container(spec: Object) -> Object:
@@ -68,73 +68,39 @@ def _container(spec: Object) -> Object:
 
 
 @admits("Service")
-def service(world: World, store: Store, item: Object) -> Answer | None:
-    """A ClusterIP, unless the Service is headless."""
+def _service(world: World, store: Store, item: Object) -> None:
     spec: Object = {
         "internalTrafficPolicy": "Cluster",
         "ipFamilies": ["IPv4"],
         "ipFamilyPolicy": "SingleStack",
         "sessionAffinity": "None",
         "type": "ClusterIP",
-    } | dict(item.get("spec") or {})
+    } | (item.get("spec") or {})
     if "clusterIP" not in spec:
         spec["clusterIP"] = services.free_address(store, world.seed, item["metadata"]["uid"])
     spec["clusterIPs"] = [spec["clusterIP"]]
-    spec["ports"] = [
-        {"protocol": "TCP", "targetPort": port.get("port")} | port
-        for port in spec.get("ports") or []
-    ]
-    item["spec"] = spec
-    item["status"] = {"loadBalancer": {}}
-    return None
+    ports = spec.get("ports") or []
+    spec["ports"] = [{"protocol": "TCP", "targetPort": port.get("port")} | port for port in ports]
+    item |= {"spec": spec, "status": {"loadBalancer": {}}}
 
 
-@admits("Namespace")
-def namespace(world: World, store: Store, item: Object) -> Answer | None:
-    """It carries its own name as a label, and is held until it is empty."""
-    del world, store
-    name = item["metadata"]["name"]
-    labels = dict(item["metadata"].get("labels") or {})
-    item["metadata"]["labels"] = labels | {"kubernetes.io/metadata.name": name}
-    item["spec"] = {"finalizers": ["kubernetes"]}
-    item["status"] = {"phase": "Active"}
-    return None
-
-
-def workload(world: World, store: Store, item: Object) -> Answer | None:
-    """One replica unless it says how many; nothing runs yet."""
-    del world, store
-    spec = dict(item.get("spec") or {})
-    selector = (spec.get("selector") or {}).get("matchLabels") or {}
-    labels = ((spec.get("template") or {}).get("metadata") or {}).get("labels") or {}
-    if not selector or any(labels.get(key) != value for key, value in selector.items()):
+@admits(*WORKLOADS)
+def _workload(_world: World, _store: Store, item: Object) -> None:
+    if not (selector := dig(item, "spec.selector.matchLabels")):
+        raise invalid(item, "spec.selector", "Required value")
+    labels = dig(item, "spec.template.metadata.labels") or {}
+    if not selector.items() <= labels.items():
         shown = " ".join(f'"{key}":"{value}"' for key, value in labels.items())
-        why = (
-            f"Invalid value: {{{shown}}}: `selector` does not match template `labels`"
-            if selector
-            else "Required value"
-        )
-        field = "spec.template.metadata.labels" if selector else "spec.selector"
-        return invalid(_KINDS[item["kind"]], item["metadata"]["name"], field, why)
+        why = f"Invalid value: {{{shown}}}: `selector` does not match template `labels`"
+        raise invalid(item, "spec.template.metadata.labels", why)
+    item["status"] = {"observedGeneration": 0}
     if item["kind"] != "DaemonSet":
-        spec.setdefault("replicas", 1)
-    item["spec"] = spec
-    item["status"] = {"observedGeneration": 0} | ({} if "replicas" not in spec else {"replicas": 0})
-    return None
-
-
-for _kind in _WORKLOADS:
-    admits(_kind)(workload)
+        item["spec"] = {"replicas": 1} | item["spec"]
+        item["status"]["replicas"] = 0
 
 
 @admits("PodDisruptionBudget")
-def budget(world: World, store: Store, item: Object) -> Answer | None:
+def _budget(_world: World, _store: Store, item: Object) -> None:
     """Until its controller has counted, it allows nothing."""
-    del world, store
-    item["status"] = {
-        "currentHealthy": 0,
-        "desiredHealthy": 0,
-        "disruptionsAllowed": 0,
-        "expectedPods": 0,
-    }
-    return None
+    counts = ("currentHealthy", "desiredHealthy", "disruptionsAllowed", "expectedPods")
+    item["status"] = dict.fromkeys(counts, 0)

@@ -5,19 +5,16 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.api import writes as apiwrites
-from rke2_acceptance.lab.api.admission import part
+from rke2_acceptance.lab.api import writes
 from rke2_acceptance.lab.api.kinds import stamp
-from rke2_acceptance.lab.api.objects import copied
-from rke2_acceptance.lab.api.paths import Target
-from rke2_acceptance.lab.api.statuses import Answer, document, failure
+from rke2_acceptance.lab.api.objects import Object, Store, is_going, key_of
+from rke2_acceptance.lab.api.selectors import selects
+from rke2_acceptance.lab.api.statuses import StatusError, existing
 from rke2_acceptance.lab.cluster import conditions
-from rke2_acceptance.lab.cluster.census import is_over, is_ready, owner_of
-from rke2_acceptance.lab.cluster.selectors import selects
+from rke2_acceptance.lab.cluster.census import controller_of, is_over, is_ready
 from rke2_acceptance.lab.cluster.work import server
 
 if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import Object, Store
     from rke2_acceptance.lab.model.world import World
 
 _VIOLATES = "Cannot evict pod as it would violate the pod's disruption budget."
@@ -29,132 +26,69 @@ _SEVERAL = (
 
 def observe(world: World, store: Store, namespace: str, name: str) -> None:
     """Write into the budget's status what its pods allow now."""
-    budget = store.get("PodDisruptionBudget", namespace, name)
-    if budget is None:
+    if not (budget := store.get("PodDisruptionBudget", namespace, name)):
         return
-    spec = budget["spec"]
-    pods = [
-        pod
+    spec, before = budget["spec"], budget.get("status", {})
+    pods = {
+        pod["metadata"]["name"]: pod
         for pod in store.each("Pod", namespace)
         if selects(spec.get("selector"), pod) and not is_over(pod)
-    ]
-    disrupted = _disrupted(budget, pods)
-    healthy = sum(1 for pod in pods if is_ready(pod) and pod["metadata"]["name"] not in disrupted)
-    expected = _expected(store, pods)
-    desired = _desired(spec, expected)
-    status = {
+    }
+    # Pods that may go and have not yet begun to.
+    known = before.get("disruptedPods") or {}
+    disrupted = {each: known[each] for each in known if each in pods and not is_going(pods[each])}
+    healthy = sum(is_ready(pod) for each, pod in pods.items() if each not in disrupted)
+    # What the pods' controllers want; pods without one count themselves.
+    owners = [controller_of(store, pod) for pod in pods.values()]
+    wanted = {key_of(each): int(each["spec"].get("replicas", 0)) for each in owners if each}
+    expected = owners.count(None) + sum(wanted.values())
+    given = str(spec.get("maxUnavailable", spec.get("minAvailable", 1)))
+    amount = math.ceil(expected * int(given[:-1]) / 100) if given.endswith("%") else int(given)
+    desired = max(0, expected - amount) if "maxUnavailable" in spec else amount
+    budget["status"] = {
         "currentHealthy": healthy,
         "desiredHealthy": desired,
-        "disruptionsAllowed": max(0, healthy - desired) if pods else 0,
+        "disruptionsAllowed": max(0, healthy - desired),
         "expectedPods": expected,
         "observedGeneration": budget["metadata"].get("generation", 1),
-        "conditions": budget.get("status", {}).get("conditions", []),
-    }
-    if disrupted:
-        status["disruptedPods"] = disrupted
-    budget["status"] = status
-    allowed = status["disruptionsAllowed"] > 0
-    conditions.state(
-        budget,
-        "DisruptionAllowed",
-        world.now(),
-        holds=allowed,
-        message="",
-        reason="SufficientPods" if allowed else "InsufficientPods",
-    )
-    if budget["status"] != (store.peek("PodDisruptionBudget", namespace, name) or {}).get("status"):
+        "conditions": before.get("conditions", []),
+    } | ({"disruptedPods": disrupted} if disrupted else {})
+    why = {"message": "", "reason": "SufficientPods" if healthy > desired else "InsufficientPods"}
+    conditions.state(budget, "DisruptionAllowed", world.now(), holds=healthy > desired, **why)
+    if budget["status"] != before:
         store.put(budget)
 
 
-def _disrupted(budget: Object, pods: list[Object]) -> dict[str, str]:
-    """Pods that may go and have not yet begun to."""
-    staying = {
-        pod["metadata"]["name"] for pod in pods if "deletionTimestamp" not in pod["metadata"]
-    }
-    known: dict[str, str] = budget.get("status", {}).get("disruptedPods") or {}
-    return {name: since for name, since in known.items() if name in staying}
+def budgets_of(store: Store, pod: Object) -> list[Object]:
+    """The budgets that select the pod."""
+    budgets = store.each("PodDisruptionBudget", pod["metadata"]["namespace"])
+    return [each for each in budgets if selects(each["spec"].get("selector"), pod)]
 
 
-def _expected(store: Store, pods: list[Object]) -> int:
-    """What the pods' controllers want; pods without one count themselves."""
-    wanted: dict[str, int] = {}
-    alone = 0
-    for pod in pods:
-        reference = owner_of(pod)
-        owner = reference and store.peek(
-            reference["kind"], pod["metadata"]["namespace"], reference["name"]
-        )
-        if owner is None:
-            alone += 1
-        else:
-            wanted[owner["metadata"]["uid"]] = int(owner["spec"].get("replicas", 0))
-    return alone + sum(wanted.values())
-
-
-def _desired(spec: Object, expected: int) -> int:
-    if "maxUnavailable" in spec:
-        return max(0, expected - _amount(spec["maxUnavailable"], expected))
-    return _amount(spec.get("minAvailable", 1), expected)
-
-
-def _amount(value: int | str, of: int) -> int:
-    if isinstance(value, str) and value.endswith("%"):
-        return math.ceil(of * int(value[:-1]) / 100)
-    return int(value)
-
-
-@part("Pod", "eviction", "POST")
-def evict(world: World, store: Store, item: Object, target: Target, body: Object) -> Answer:
-    """Delete the pod unless a budget forbids it: 201, or 429."""
-    metadata = item["metadata"]
-    namespace, name = metadata["namespace"], metadata["name"]
-    exempt = is_over(item) or "deletionTimestamp" in metadata
-    if not exempt and item["status"].get("phase") != "Pending":
-        refused = _budgeted(world, store, item)
-        if refused is not None:
-            return refused
-    host = server(world)
-    if host is None:
-        return failure(504, "Timeout", "etcdserver: request timed out")
-    options = body.get("deleteOptions") or {}
-    pod = Target(target.resource, namespace, name)
-    answer = apiwrites.remove(world, host, pod, options)
-    if answer.status >= 400:
-        return answer
-    return document(
-        201,
-        {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201},
-    )
-
-
-def _budgeted(world: World, store: Store, pod: Object) -> Answer | None:
-    namespace, name = pod["metadata"]["namespace"], pod["metadata"]["name"]
-    budgets = [
-        budget["metadata"]["name"]
-        for budget in store.each("PodDisruptionBudget", namespace)
-        if selects(budget["spec"].get("selector"), pod)
-    ]
-    if not budgets:
-        return None
+def evict(world: World, store: Store, pod: Object, options: Object) -> None:
+    """Delete the pod unless a budget forbids it."""
+    exempt = is_over(pod) or is_going(pod) or pod["status"].get("phase") == "Pending"
+    budgets = [] if exempt else budgets_of(store, pod)
     if len(budgets) > 1:
-        return failure(500, "InternalError", _SEVERAL)
-    observe(world, store, namespace, budgets[0])
-    budget = store.peek("PodDisruptionBudget", namespace, budgets[0])
-    assert budget is not None
+        raise StatusError(500, "InternalError", _SEVERAL)
+    if budgets:
+        _charge(world, store, pod, *key_of(budgets[0])[1:])
+    if server(world) is None:
+        raise StatusError(504, "Timeout", "etcdserver: request timed out")
+    writes.remove(world, store, pod, options)
+
+
+def _charge(world: World, store: Store, pod: Object, namespace: str, name: str) -> None:
+    observe(world, store, namespace, name)
+    budget = existing(store, "PodDisruptionBudget", namespace, name)
     status = budget["status"]
     healthy, desired = status["currentHealthy"], status["desiredHealthy"]
     if not is_ready(pod) and healthy >= desired > 0:
-        # IfHealthyBudget: what is not healthy anyway may go.
-        return None
+        return  # IfHealthyBudget: what is not healthy anyway may go.
     if status["disruptionsAllowed"] <= 0:
-        cause = (
-            f"The disruption budget {budgets[0]} needs {desired} healthy pods and has {healthy} "
-            "currently"
-        )
-        causes = [{"message": cause, "reason": "DisruptionBudget"}]
-        return failure(429, "TooManyRequests", _VIOLATES, {"causes": causes})
-    counted: Object = copied(budget)
-    counted["status"]["disruptionsAllowed"] -= 1
-    counted["status"].setdefault("disruptedPods", {})[name] = stamp(world.now())
-    store.put(counted)
-    return None
+        why = f"The disruption budget {name} needs {desired} healthy pods and has {healthy}"
+        causes = [{"message": f"{why} currently", "reason": "DisruptionBudget"}]
+        raise StatusError(429, "TooManyRequests", _VIOLATES, {"causes": causes})
+    status["disruptionsAllowed"] -= 1
+    status.setdefault("disruptedPods", {})[pod["metadata"]["name"]] = stamp(world.now())
+    store.put(budget)

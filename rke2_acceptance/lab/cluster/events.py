@@ -4,53 +4,28 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.api.kinds import stamp
+from rke2_acceptance.lab.api.kinds import new, reference, stamp
+from rke2_acceptance.lab.api.objects import Object, Store, key_of, merged
 
 if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import Object, Store
     from rke2_acceptance.lab.model.world import World
 
 
 def record(
     world: World, store: Store, item: Object, reason: str, message: str, *, source: str
 ) -> None:
-    """Write an event; the same again is counted. A kubelet's and a scheduler's are on the pod."""
-    metadata = item["metadata"]
-    namespace = metadata.get("namespace") or "default"
-    now = stamp(world.now())
-    name = f"{metadata['name']}.{world.seed.hex(metadata['uid'], reason, message, digits=16)}"
-    known = store.peek("Event", namespace, name)
-    if known is not None:
-        count = known["count"] + 1
-        store.merge("Event", namespace, name, {"count": count, "lastTimestamp": now})
-        return
-    store.put(
-        {
-            "apiVersion": "v1",
-            "count": 1,
-            "firstTimestamp": now,
-            "involvedObject": {
-                "apiVersion": item["apiVersion"],
-                "kind": item["kind"],
-                "name": metadata["name"],
-                "namespace": metadata.get("namespace", ""),
-                "uid": metadata["uid"],
-            },
-            "kind": "Event",
-            "lastTimestamp": now,
-            "message": message,
-            "metadata": {
-                "creationTimestamp": now,
-                "name": name,
-                "namespace": namespace,
-                "uid": world.seed.uuid("event", name),
-            },
-            "reason": reason,
-            "reportingComponent": source,
-            "source": {"component": source},
-            "type": "Normal" if reason in _NORMAL else "Warning",
-        }
-    )
-
-
-_NORMAL = frozenset({"Scheduled", "Pulled", "Created", "Started", "Killing", "SuccessfulCreate"})
+    """Write an event; the same again is counted."""
+    (_, namespace, own), now = key_of(item), world.now()
+    name = f"{own}.{world.seed.hex(item['metadata']['uid'], reason, message, digits=16)}"
+    key = ("Event", namespace or "default", name)
+    event = store.peek(*key) or new(*key, now, world.seed.uuid("event", name)) | {
+        "count": 0,
+        "firstTimestamp": stamp(now),
+        "involvedObject": reference(item) | {"namespace": namespace},
+        "message": message,
+        "reason": reason,
+        "reportingComponent": source,
+        "source": {"component": source},
+        "type": "Normal" if reason == "Scheduled" else "Warning",
+    }
+    store.put(merged(event, {"count": event["count"] + 1, "lastTimestamp": stamp(now)}))

@@ -2,41 +2,28 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from collections import defaultdict
 from functools import partial
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.api.admission import lingers
-from rke2_acceptance.lab.cluster import (
-    accounts,
-    defaults,
-    disruption,
-    endpoints,
-    joining,
-    namespaces,
-    scheduler,
-)
-from rke2_acceptance.lab.cluster.census import Census, is_over, owner_of
-from rke2_acceptance.lab.cluster.kubelet import logs
-from rke2_acceptance.lab.cluster.kubelet.kubelets import Kubelets
-from rke2_acceptance.lab.cluster.kubelet.returning import Return
-from rke2_acceptance.lab.cluster.replicas import KINDS, Replicas
-from rke2_acceptance.lab.cluster.selectors import selects
-from rke2_acceptance.lab.cluster.work import Work
+from rke2_acceptance.lab.api.objects import Object, has_labels, is_going, key_of
+from rke2_acceptance.lab.api.selectors import dig
+from rke2_acceptance.lab.cluster import disruption, namespaces, nodes, replicas, scheduler
+from rke2_acceptance.lab.cluster.census import Census, controller_of, is_over
+from rke2_acceptance.lab.cluster.defaults import WORKLOADS
+from rke2_acceptance.lab.cluster.kubelet import kubelets, returning
+from rke2_acceptance.lab.cluster.work import Work, soon
 from rke2_acceptance.lab.subjects.ceph import volumes
 from rke2_acceptance.lab.subjects.nodes import taints
-from rke2_acceptance.lab.subjects.pods.objects import MIRROR
+from rke2_acceptance.lab.subjects.pods import services
 
 if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import Object, Store
+    from collections.abc import Callable
+
     from rke2_acceptance.lab.model.host import Host
     from rke2_acceptance.lab.model.world import World
 
-# They register what the API does by itself for their kinds.
-REGISTERED = (accounts, defaults, logs, volumes)
 
-
-@dataclass(slots=True)
 class Manager:
     """The controllers of the world's own objects.
 
@@ -45,165 +32,104 @@ class Manager:
     controllers.
     """
 
-    work: Work = field(default_factory=Work)
-    census: Census = field(default_factory=Census)
-    kubelets: Kubelets | None = None
+    def __init__(self) -> None:
+        self.work = Work()
+        self.census = Census()
+        self.images: set[str] = set()  # what the cluster's own pods run, and so can be pulled
+        self.ended: set[str] = set()  # UIDs of deleted pods that finalizers alone still hold
+        self.held: dict[str, list[Callable[[], None]]] = defaultdict(list)  # by silent kubelet
+        self._world: World | None = None
 
     def begin(self, world: World) -> None:
         """Act from now on."""
-        store = world.objects
-        self.census.begin(store)
-        self.kubelets = Kubelets(world, store, self.census, self.work)
-        self.kubelets.begin()
-        replicas = Replicas(world, store, self.census)
-        world.trouble.idle |= set(replicas.short())
+        self._world, store = world, world.objects
+        for pod in store.each("Pod"):
+            self.census.notice(None, pod)
+            self.images |= {each["image"] for each in pod["spec"].get("containers", [])}
+        world.trouble.idle |= set(replicas.short(world))
         volumes.begin(world, store, self.work)
-        store.watch(partial(self._notice, world, store, replicas))
-        world.timeline.watch(lambda: self.work.resume(world))
-        joining.begin(world, store, self.work)
-        accounts.begin(world)
+        store.watch(partial(_notice, world))
+        world.timeline.watch(partial(self.work.resume, world))
+        nodes.begin(world)
+        for item in store.each("Namespace"):
+            namespaces.give_account(world, store, item["metadata"]["name"])
 
     def speaks(self, host: Host) -> None:
         """The host's kubelet talks to the API again."""
-        if self.kubelets is not None:
-            self.kubelets.speaks(host)
-            Return(self.kubelets, host).begin()
-
-    def _notice(
-        self,
-        world: World,
-        store: Store,
-        replicas: Replicas,
-        before: Object | None,
-        after: Object | None,
-    ) -> None:
-        item = after or before
-        assert item is not None
-        kind = item["kind"]
-        if kind == "Pod":
-            self.census.notice(before, after)
-            self._pod(world, store, replicas, before, after)
-        elif kind == "Node":
-            self._node(world, store, replicas, before, after)
-        elif kind in KINDS:
-            self._owner(world, replicas, item)
-        elif kind == "ServiceAccount" and before is None:
-            # Without it no pod could be made there.
-            for each in sorted(KINDS):
-                for owner in list(store.each(each, item["metadata"]["namespace"])):
-                    self._owner(world, replicas, owner)
-        elif kind == "Namespace" and after is not None:
-            if "deletionTimestamp" in after["metadata"]:
-                name = after["metadata"]["name"]
-                act = partial(namespaces.empty, world, store, self.work, name)
-                self.work.soon(world, 0.0, ("namespace", name), act)
-        elif kind == "Service" and after is not None:
-            self._service(world, store, after)
-        elif kind == "PodDisruptionBudget" and after is not None:
-            self._budget(world, store, after)
-        elif kind == "CiliumNode" and after is not None and self.kubelets is not None:
-            self.kubelets.connected(after["metadata"]["name"])
-
-    def _pod(
-        self,
-        world: World,
-        store: Store,
-        replicas: Replicas,
-        before: Object | None,
-        after: Object | None,
-    ) -> None:
-        pod = after or before
-        assert pod is not None
-        metadata = pod["metadata"]
-        place = (metadata["namespace"], metadata["name"])
-        if after is None:
-            world.containers.forget(metadata["uid"])
-            store.delete("CiliumEndpoint", *place)
-            if MIRROR in metadata.get("annotations", {}) and self.kubelets is not None:
-                self.kubelets.mirror(pod)
-        elif not after["spec"].get("nodeName"):
-            if "deletionTimestamp" not in metadata and not is_over(after):
-                self._schedule(world, store, place)
-        elif self.kubelets is not None:
-            self.kubelets.notice(after)
-        if after is not None and is_over(after):
-            store.delete("CiliumEndpoint", *place)
-        owner = owner_of(pod)
-        owned = owner and store.peek(owner["kind"], metadata["namespace"], owner["name"])
-        if owned is not None:
-            self._owner(world, replicas, owned)
-        for item in endpoints.serving(store, pod):
-            self._service(world, store, item)
-        for item in store.each("PodDisruptionBudget", metadata["namespace"]):
-            if selects(item["spec"].get("selector"), pod):
-                self._budget(world, store, item)
-
-    def _schedule(self, world: World, store: Store, place: tuple[str, str]) -> None:
-        def act() -> None:
-            pod = store.peek("Pod", *place)
-            if pod is not None and not pod["spec"].get("nodeName"):
-                scheduler.place(world, store, self.census, pod)
-
-        self.work.soon(world, world.pace.schedule, ("schedule", *place), act)
-
-    def _node(
-        self,
-        world: World,
-        store: Store,
-        replicas: Replicas,
-        before: Object | None,
-        after: Object | None,
-    ) -> None:
-        if after is not None:
-            name = after["metadata"]["name"]
-            if after["spec"].get("unschedulable"):
-                taints.add(store, name, taints.UNSCHEDULABLE, "NoSchedule")
-            else:
-                taints.remove(store, name, taints.UNSCHEDULABLE)
-        if before is not None and after is not None and _alike(before, after):
-            return
-        for place in list(self.census.unplaced):
-            self._schedule(world, store, place)
-        for daemon_set in list(store.each("DaemonSet")):
-            self._owner(world, replicas, daemon_set)
-
-    def _owner(self, world: World, replicas: Replicas, item: Object) -> None:
-        metadata = item["metadata"]
-        key = (item["kind"], metadata["namespace"], metadata["name"])
-        self.work.soon(world, world.pace.replace, key, partial(replicas.reconcile, *key))
-        owner = owner_of(item)
-        if owner is not None and owner["kind"] == "Deployment":
-            above = ("Deployment", metadata["namespace"], owner["name"])
-            wait = world.pace.replace * 1.5
-            self.work.soon(world, wait, above, partial(replicas.reconcile, *above))
-
-    def _service(self, world: World, store: Store, item: Object) -> None:
-        key = (item["metadata"]["namespace"], item["metadata"]["name"])
-        act = partial(endpoints.follow, world, store, *key)
-        self.work.soon(world, 0.0, ("slice", *key), act)
-
-    def _budget(self, world: World, store: Store, item: Object) -> None:
-        key = (item["metadata"]["namespace"], item["metadata"]["name"])
-        act = partial(disruption.observe, world, store, *key)
-        self.work.soon(world, 0.0, ("budget", *key), act)
+        if self._world is not None:
+            for step in self.held.pop(host.name, ()):
+                step()
+            returning.begin(self._world, host)
 
 
-@lingers("Pod")
-def stays(world: World, store: Store, item: Object) -> bool:
-    """Its kubelet has to end it first, unless it has none or nobody wants to wait."""
-    del store
-    metadata, kubelets = item["metadata"], world.cluster.kubelets
-    if not world.timeline.runs or kubelets is None or metadata["uid"] in kubelets.ended:
-        return False
-    if metadata.get("deletionGracePeriodSeconds") == 0:
-        return False
-    return item["spec"].get("nodeName", "") in world.hosts
+def _notice(world: World, before: Object | None, after: Object | None) -> None:
+    item = after or before
+    assert item is not None
+    kind, namespace, name = key_of(item)
+    if kind == "Pod":
+        world.cluster.census.notice(before, after)
+        _pod(world, item, gone=after is None)
+    elif kind == "Node":
+        _node(world, name, before, after)
+    elif kind in WORKLOADS:
+        _workload(world, item)
+    elif kind == "ServiceAccount" and not before:  # Without it no pod could be made there.
+        for each in WORKLOADS:
+            for owner in world.objects.each(each, namespace):
+                _workload(world, owner)
+    elif kind == "Namespace" and after and is_going(after):
+        soon(world, 0.0, namespaces.empty, name)
+    elif kind == "Service" and after:
+        soon(world, 0.0, _endpoints, namespace, name)
+    elif kind == "PodDisruptionBudget" and after:
+        soon(world, 0.0, disruption.observe, world.objects, namespace, name)
+    elif kind == "CiliumNode" and after:
+        kubelets.connected(world, name)
 
 
-def _alike(before: Object, after: Object) -> bool:
-    """Whether a node is the same for whoever places pods."""
-    return bool(
-        before["spec"].get("taints") == after["spec"].get("taints")
-        and before["spec"].get("unschedulable") == after["spec"].get("unschedulable")
-        and before["metadata"].get("labels") == after["metadata"].get("labels")
-    )
+def _pod(world: World, pod: Object, *, gone: bool) -> None:
+    store, (_, namespace, name) = world.objects, key_of(pod)
+    if gone:
+        kubelets.forget(world, pod)
+    elif pod["spec"].get("nodeName"):
+        kubelets.notice(world, pod)
+    elif not is_going(pod) and not is_over(pod):
+        soon(world, world.pace.schedule, scheduler.place, namespace, name)
+    if gone or is_over(pod):
+        store.delete("CiliumEndpoint", namespace, name)
+    if owner := controller_of(store, pod):
+        _workload(world, owner)
+    for service in store.each("Service", namespace):
+        if (selector := service["spec"].get("selector")) and has_labels(pod, selector):
+            _notice(world, service, service)
+    for budget in disruption.budgets_of(store, pod):
+        _notice(world, budget, budget)
+
+
+def _node(world: World, name: str, before: Object | None, after: Object | None) -> None:
+    if dig(after, "spec.unschedulable"):
+        taints.add(world.objects, name, taints.UNSCHEDULABLE, "NoSchedule")
+    else:
+        taints.remove(world.objects, name, taints.UNSCHEDULABLE)
+    placing = ("metadata.name", "metadata.labels", "spec.taints", "spec.unschedulable")
+    if any(dig(before, field) != dig(after, field) for field in placing):
+        for pod in world.cluster.census.pods(""):
+            soon(world, world.pace.schedule, scheduler.place, *key_of(pod)[1:])
+        for daemon_set in world.objects.each("DaemonSet"):
+            _workload(world, daemon_set)
+
+
+def _workload(world: World, item: Object) -> None:
+    soon(world, world.pace.replace, replicas.reconcile, *key_of(item))
+    if (above := controller_of(world.objects, item)) and above["kind"] == "Deployment":
+        soon(world, world.pace.replace * 1.5, replicas.reconcile, *key_of(above))
+
+
+def _endpoints(world: World, namespace: str, name: str) -> None:
+    """Bring a Service's EndpointSlice up to date."""
+    store = world.objects
+    service = store.peek("Service", namespace, name)
+    if made := service and services.endpoint_slice(world.seed, store, service, world.now()):
+        known = store.peek(*key_of(made))
+        if not known or any(known[field] != made[field] for field in ("endpoints", "ports")):
+            store.put(made)

@@ -1,63 +1,61 @@
-"""Namespaces that are deleted: everything in them goes first."""
+"""Namespaces: a new one gets its service account, a deleted one is emptied first."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.api import writes as apiwrites
-from rke2_acceptance.lab.api.admission import lingers
-from rke2_acceptance.lab.api.objects import RESOURCES
-from rke2_acceptance.lab.api.paths import Target
-from rke2_acceptance.lab.cluster.work import server
+from rke2_acceptance.lab.api import writes
+from rke2_acceptance.lab.api.admission import LINGERS, admits
+from rke2_acceptance.lab.api.kinds import activate, new
+from rke2_acceptance.lab.api.objects import RESOURCES, Object, Store, is_going, key_of
+from rke2_acceptance.lab.cluster.work import soon
 
 if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import Object, Store
-    from rke2_acceptance.lab.cluster.work import Work
     from rke2_acceptance.lab.model.world import World
 
 
-@lingers("Namespace")
-def stays(world: World, store: Store, item: Object) -> bool:
-    """It is held until it is empty; in a world that stands still it takes all with it at once."""
-    if world.timeline.runs:
-        return True
-    for resource, below in _content(store, item["metadata"]["name"]):
-        store.delete(resource, item["metadata"]["name"], below)
-    return False
+@admits("Namespace")
+def _admit(world: World, store: Store, item: Object) -> None:
+    name = activate(item)["metadata"]["name"]
+    world.timeline.later(world.pace.account, lambda: give_account(world, store, name))
 
 
-def empty(world: World, store: Store, work: Work, name: str) -> None:
+def give_account(world: World, store: Store, name: str) -> None:
+    """Make the default service account, without which no pod is made there."""
+    home = store.peek("Namespace", "", name)
+    if home and not store.peek("ServiceAccount", name, "default"):
+        uid = world.seed.uuid("serviceaccount", name, home["metadata"]["uid"])
+        store.put(new("ServiceAccount", name, "default", world.now(), uid))
+
+
+def empty(world: World, name: str) -> None:
     """Delete what is left in the namespace, and look again until nothing is."""
+    store = world.objects
     item = store.get("Namespace", "", name)
-    if item is None or "deletionTimestamp" not in item["metadata"]:
+    if item is None or not is_going(item):
         return
     if item["status"]["phase"] != "Terminating":
-        item["status"]["phase"] = "Terminating"
-        store.put(item)
-    content = _content(store, name)
-    if not content:
-        apiwrites.finish(world, store, item)
+        store.merge(*key_of(item), {"status": {"phase": "Terminating"}})
+    if not (content := _content(store, name)):
+        writes.finish(world, store, item)
         return
-    host = server(world)
-    for resource in RESOURCES:
-        for kind, below in content:
-            known = store.peek(kind, name, below)
-            if kind != resource.kind or known is None or host is None:
-                continue
-            if "deletionTimestamp" not in known["metadata"]:
-                apiwrites.remove(world, host, Target(resource, name, below))
-    work.soon(
-        world,
-        world.pace.namespace,
-        ("namespace", name),
-        lambda: empty(world, store, work, name),
-    )
+    for key in content:
+        if (left := store.get(*key)) and not is_going(left):
+            writes.remove(world, store, left, {})
+    soon(world, world.pace.namespace, empty, name)
 
 
-def _content(store: Store, namespace: str) -> list[tuple[str, str]]:
-    return [
-        (resource.kind, item["metadata"]["name"])
-        for resource in RESOURCES
-        if resource.namespaced
-        for item in store.each(resource.kind, namespace)
-    ]
+def _content(store: Store, namespace: str) -> list[tuple[str, str, str]]:
+    kinds = [each.kind for each in RESOURCES if each.namespaced]
+    return [key_of(item) for kind in kinds for item in store.each(kind, namespace)]
+
+
+def _stays(world: World, store: Store, item: Object) -> bool:
+    """It is held until it is empty; in a world that stands still it takes all with it at once."""
+    if not world.timeline.runs:
+        for key in _content(store, item["metadata"]["name"]):
+            store.delete(*key)
+    return world.timeline.runs
+
+
+LINGERS["Namespace"] = _stays

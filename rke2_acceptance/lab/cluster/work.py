@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    import asyncio
     from collections.abc import Callable, Hashable
 
     from rke2_acceptance.lab.model.host import Host
@@ -16,7 +16,7 @@ class Work:
     """Things to do later, by key; nothing is polled."""
 
     def __init__(self) -> None:
-        self._due: dict[Hashable, asyncio.TimerHandle] = {}
+        self._due: set[Hashable] = set()
         self._stalled: dict[Hashable, Callable[[], None]] = {}
 
     def soon(self, world: World, wait: float, key: Hashable, action: Callable[[], None]) -> None:
@@ -25,22 +25,14 @@ class Work:
             return
 
         def fire() -> None:
-            self._due.pop(key, None)
+            self._due.discard(key)
             if server(world) is not None:
                 action()
             else:
                 self._stalled[key] = action
 
-        handle = world.timeline.later(wait, fire)
-        if handle is not None:
-            self._due[key] = handle
-
-    def drop(self, key: Hashable) -> None:
-        """Forget it."""
-        handle = self._due.pop(key, None)
-        if handle is not None:
-            handle.cancel()
-        self._stalled.pop(key, None)
+        if world.timeline.later(wait, fire):
+            self._due.add(key)
 
     def resume(self, world: World) -> None:
         """Go on with what an API that could not write held up."""
@@ -53,3 +45,8 @@ class Work:
 def server(world: World) -> Host | None:
     """The control plane whose API the controllers write to; None while there is none."""
     return next((host for host in world.control_planes if world.api_ready(host)), None)
+
+
+def soon(world: World, wait: float, action: Callable[..., None], *arguments: Hashable) -> None:
+    """Call `action(world, *arguments)` after a while, unless that call is waiting already."""
+    world.cluster.work.soon(world, wait, (action, *arguments), partial(action, world, *arguments))

@@ -1,38 +1,37 @@
 """Faults of single answers: hanging, flooding, broken, cut; they end up as wire-level replies."""
 
-from __future__ import annotations
-
 import fnmatch
 import gzip
 import math
 import shlex
-from typing import TYPE_CHECKING
+from typing import Any
 
 from rke2_acceptance.lab.faults.registry import cut_of, fault, host_of, pattern_of
 from rke2_acceptance.lab.model import layout
+from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.replies import BLOCK, LOCALE_WARNING, Noise, Reply
 
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.world import World
+
+def _reply(world: World, command: str, **how: Any) -> None:
+    world.replies.append(Reply(pattern_of(command), **how))
 
 
 @fault("command-hangs", "commands that match never end on the host (a glob)")
 def command_hangs(world: World, host: str = "*", command: str = "") -> None:
     """A process in uninterruptible sleep."""
-    world.replies.append(Reply(pattern_of(command), host=host, after=math.inf))
+    _reply(world, command, host=host, after=math.inf)
 
 
 @fault("command-slow", "commands that match answer nothing for so many seconds, then fail")
 def command_slow(world: World, host: str = "*", command: str = "", seconds: float = 1.0) -> None:
     """Ends with rc 1 and no output."""
-    world.replies.append(Reply(pattern_of(command), host=host, after=float(seconds), rc=1))
+    _reply(world, command, host=host, after=float(seconds), rc=1)
 
 
 @fault("flood", "commands that match print so many bytes on stdout instead of an answer, and rc 0")
 def flood(world: World, host: str, bytes: int, command: str = "") -> None:  # noqa: A002
     """More than anyone should keep."""
-    count = max(1, bytes // len(BLOCK))
-    world.replies.append(Reply(pattern_of(command), host=host, stdout=BLOCK, repeat=count))
+    _reply(world, command, host=host, stdout=BLOCK, repeat=max(1, bytes // len(BLOCK)))
 
 
 @fault("stderr-flood", "commands that match also print so many bytes on stderr")
@@ -44,9 +43,7 @@ def stderr_flood(world: World, host: str, bytes: int, command: str = "") -> None
 @fault("invalid-utf8", "commands that match print bytes that are not UTF-8, and rc 0")
 def invalid_utf8(world: World, host: str = "*", command: str = "") -> None:
     """A parser that decodes blindly would raise."""
-    world.replies.append(
-        Reply(pattern_of(command), host=host, stdout=b'{"members": "\xff\xfe\x80"}\n')
-    )
+    _reply(world, command, host=host, stdout=b'{"members": "\xff\xfe\x80"}\n')
 
 
 @fault("stderr-noise", "commands that match also print locale warnings (or text) on stderr")
@@ -59,13 +56,13 @@ def stderr_noise(world: World, host: str, text: str = "", command: str = "") -> 
 @fault("exit-status", "commands that match print nothing and end with this status")
 def exit_status(world: World, host: str = "*", command: str = "", rc: int = 255) -> None:
     """255 is also what OpenSSH says of itself (pytest-testinfra#528)."""
-    world.replies.append(Reply(pattern_of(command), host=host, rc=rc))
+    _reply(world, command, host=host, rc=rc)
 
 
 @fault("command-killed", "commands that match die of a signal")
 def command_killed(world: World, host: str = "*", command: str = "", signal: str = "KILL") -> None:
     """No exit status at all: out of memory."""
-    world.replies.append(Reply(pattern_of(command), host=host, signal=signal))
+    _reply(world, command, host=host, signal=signal)
 
 
 @fault("link-cut", "the link breaks in the middle of commands that match: `bastion` or `node`")
@@ -73,10 +70,7 @@ def link_cut(
     world: World, host: str = "*", command: str = "", where: str = "bastion", times: int = 1
 ) -> None:
     """Half an answer, then nothing."""
-    cut = cut_of(where)
-    world.replies.append(
-        Reply(pattern_of(command), host=host, stdout=b'{"header":{', cut=cut, times=times)
-    )
+    _reply(world, command, host=host, stdout=b'{"header":{', cut=cut_of(where), times=times)
 
 
 @fault("login-prints", "the login shell of the hosts (a glob) prints a line and an empty one")

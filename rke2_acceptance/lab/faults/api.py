@@ -1,40 +1,40 @@
 """Faults of the Kubernetes API as clients meet it, and of the kubeconfig they meet it with."""
 
-from __future__ import annotations
-
 import math
 import re
 from base64 import b64encode
-from typing import TYPE_CHECKING
+from typing import Any
 
 from rke2_acceptance.lab.api.rules import ApiRule
 from rke2_acceptance.lab.api.statuses import Answer
 from rke2_acceptance.lab.faults.registry import FaultError, fault, pattern_of
 from rke2_acceptance.lab.model import layout
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.world import World
+from rke2_acceptance.lab.model.world import World
 
 _OBJECTS = "/apis?/"
 _KUBECONFIG = f"{layout.HOME}/secrets/rke2-admin-kubeconfig"
 
 
+def _rule(world: World, request: str, **how: Any) -> None:
+    world.api_rules.append(ApiRule(pattern_of(request), **how))
+
+
 @fault("api-slow", "requests for objects (or those that match) take so many seconds more")
 def api_slow(world: World, seconds: float = 2.0, request: str = _OBJECTS) -> None:
     """Healthy, but far away or busy."""
-    world.api_rules.append(ApiRule(pattern_of(request), after=float(seconds)))
+    _rule(world, request, after=float(seconds))
 
 
 @fault("api-stuck", "requests that match are taken and never answered")
 def api_stuck(world: World, request: str = _OBJECTS) -> None:
     """Silence after the connection is made."""
-    world.api_rules.append(ApiRule(pattern_of(request), after=math.inf))
+    _rule(world, request, after=math.inf)
 
 
 @fault("api-forbids", "requests that match are answered 403")
 def api_forbids(world: World, request: str) -> None:
     """RBAC says no."""
-    world.api_rules.append(ApiRule(pattern_of(request), forbids=True))
+    _rule(world, request, forbids=True)
 
 
 @fault("api-answers", "requests that match are answered with this status and body")
@@ -42,34 +42,31 @@ def api_answers(
     world: World, request: str, status: int = 503, body: str = "", times: int = 0
 ) -> None:
     """Whatever the model says; `times` 0 is always."""
-    decreed = Answer(status, body)
-    world.api_rules.append(ApiRule(pattern_of(request), answer=decreed, times=times or None))
+    _rule(world, request, answer=Answer(status, body), times=times or None)
 
 
 @fault("api-drips", "answers that match come byte by byte, so many seconds apart")
 def api_drips(world: World, request: str = _OBJECTS, seconds: float = 0.05) -> None:
     """Never silent for long, and never done."""
-    world.api_rules.append(ApiRule(pattern_of(request), drip=float(seconds)))
+    _rule(world, request, drip=float(seconds))
 
 
 @fault("api-cuts", "the connection ends in the middle of answers that match")
 def api_cuts(world: World, request: str = _OBJECTS, times: int = 0) -> None:
     """Half an answer; `times` 0 is always."""
-    world.api_rules.append(ApiRule(pattern_of(request), cuts=True, times=times or None))
+    _rule(world, request, cuts=True, times=times or None)
 
 
 @fault("exec-loses-status", "programs run by the API's exec end without their status")
 def exec_loses_status(world: World, request: str = "") -> None:
     """The output came, how it ended did not."""
-    world.api_rules.append(ApiRule(pattern_of(f"/exec\\?.*{request}"), cuts=True))
+    _rule(world, f"/exec\\?.*{request}", cuts=True)
 
 
 @fault("list-changes-midway", "a list that is read page by page cannot be gone on with: 410")
 def list_changes_midway(world: World, times: int = 0) -> None:
     """Compacted between two pages; `times` 0 is always."""
-    world.api_rules.append(
-        ApiRule(pattern_of(r"[?&]continue="), compacts=True, times=times or None)
-    )
+    _rule(world, r"[?&]continue=", compacts=True, times=times or None)
 
 
 @fault("ops-kubeconfig-mode", "the kubeconfig on ops01 has this mode, such as 644")

@@ -1,7 +1,5 @@
 """Every fault by its name: those of this folder, and of each subject's `*faults.py`."""
 
-from __future__ import annotations
-
 from importlib import import_module
 from pathlib import Path
 

@@ -1,18 +1,13 @@
 """Faults that show when something is stopped or moved: failover, outage, undo, flags."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import fields, replace
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.faults.registry import FaultError, cut_of, fault, host_of, pattern_of
 from rke2_acceptance.lab.model import layout, transient
 from rke2_acceptance.lab.model.jobs import Service
+from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.replies import Severing
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.world import World
 
 _FLAGS = f"{layout.HOME}/.rke2-acceptance"
 
@@ -126,22 +121,16 @@ def cut_after(
     world: World, host: str = "*", command: str = "", where: str = "bastion", times: int = 1
 ) -> None:
     """The change was made, and nobody is told."""
-    cut = cut_of(where)
-    world.severings.append(Severing(host, pattern_of(command), cut, times))
+    world.severings.append(Severing(host, pattern_of(command), cut_of(where), times))
 
 
 @fault("lock-held", "another run holds the lock on the bastion")
 def lock_held(world: World, name: str = "Ana", run: str = "20261101T000000Z-0ther") -> None:
     """Nobody knows whether that run lives."""
-    owner = {
-        "name": name,
-        "operator": f"{name.lower()}@laptop",
-        "run": run,
-        "host": "laptop",
-        "at": "2026-11-01T00:00:00Z",
-        "gates": ["F6-3"],
-    }
-    _flag(world, "lock/owner", json.dumps(owner))
+    owner = {"name": name, "operator": f"{name.lower()}@laptop", "run": run, "host": "laptop"}
+    _flag(
+        world, "lock/owner", json.dumps({**owner, "at": "2026-11-01T00:00:00Z", "gates": ["F6-3"]})
+    )
 
 
 @fault("stop-file", "a colleague has put a file STOP beside the lock")

@@ -1,182 +1,123 @@
-"""kubectl 1.36.3 (captures: kube-1.36.3.out); what writes and waits is in `verbs`."""
+"""kubectl 1.36.3, as far as the suite sends or advises it (captures: kube-1.36.3.out)."""
 
 from __future__ import annotations
 
-import inspect
 import json
-from importlib import import_module
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api import server as apiserver
-from rke2_acceptance.lab.api.objects import resource_named
-from rke2_acceptance.lab.kubectl import tables
+from rke2_acceptance.lab.api.server import TIMED_OUT, UNKNOWN_PATH
+from rke2_acceptance.lab.api.statuses import PLAIN, StatusError
+from rke2_acceptance.lab.cluster.kubelet import logs
+from rke2_acceptance.lab.kubectl import changes, tables
+from rke2_acceptance.lab.kubectl.drain import cordon, drain
 from rke2_acceptance.lab.kubectl.get import get
-from rke2_acceptance.lab.kubectl.kubeconfig import connect
-from rke2_acceptance.lab.kubectl.verbs import READS, VERBS, Verb
+from rke2_acceptance.lab.kubectl.kubeconfig import Kubectl, KubectlError, connect
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.subjects.pods.in_container import execute_in_pod
-from rke2_acceptance.lab.tools.call import UsageError, split
+from rke2_acceptance.lab.tools.call import Call, UsageError, split
 
 if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import Store
-    from rke2_acceptance.lab.api.statuses import Answer
-    from rke2_acceptance.lab.kubectl.kubeconfig import Api
-    from rke2_acceptance.lab.tools.call import Call, Options
+    from rke2_acceptance.lab.api.objects import Object
 
-_VALUED = (
-    "--kubeconfig",
-    "-n",
-    "--namespace",
-    "-o",
-    "--output",
-    "-l",
-    "--selector",
-    "--server",
-    "-s",
-    "--field-selector",
-    "--request-timeout",
-    "-L",
-    "--label-columns",
-    "-c",
-    "--container",
-    "--raw",
-    "--from-literal",
+# Flags of every verb, and of each; one that takes a value ends with `=`.
+_COMMON = (
+    "--kubeconfig= -n= --namespace= -s= --server= --request-timeout= --insecure-skip-tls-verify"
 )
-_FLAGS = (
-    "-A",
-    "--all-namespaces",
-    "--no-headers",
-    "--ignore-not-found",
-    "--show-labels",
-    "-i",
-    "--stdin",
-    "-t",
-    "--tty",
-    "-q",
-    "--quiet",
-    "--client",
-    "--insecure-skip-tls-verify",
-)
+_VERBS = {
+    "apply": "-f= --filename=",
+    "cordon": "",
+    "create": "-f= --filename= --from-literal= -o= --output=",
+    "delete": "--ignore-not-found -l= --selector= --wait=",
+    "describe": "",
+    "drain": "--ignore-daemonsets --delete-emptydir-data --force --timeout=",
+    "exec": "-c= --container= -i --stdin -t --tty -q --quiet",
+    "get": "-A --all-namespaces --ignore-not-found -l= --selector= --field-selector= --raw= "
+    "-o= --output= --no-headers --show-labels -L= --label-columns=",
+    "logs": "-c= --container= -p --previous --tail=",
+    "uncordon": "",
+    "version": "--client",
+}
+_VERSION = f"Client Version: {layout.RKE2}\nKustomize Version: v5.7.1"
 
 
 async def kubectl(call: Call) -> int:
     """`kubectl [OPTIONS] VERB …`."""
-    arguments, inner = _until_dashes(call.arguments)
-    known = next((VERBS[word] for word in arguments if word in VERBS), Verb(""))
+    known = next((_VERBS[word] for word in call.arguments if word in _VERBS), "")
+    flags = f"{_COMMON} {known}".split()
     options = split(
-        arguments,
-        flags=(*_FLAGS, *known.flags),
-        valued=(*_VALUED, *known.valued),
+        call.arguments,
+        flags=[flag for flag in flags if not flag.endswith("=")],
+        valued=[flag[:-1] for flag in flags if flag.endswith("=")],
         name="kubectl",
         refuse="error: unknown flag: {flag}\nSee 'kubectl --help' for usage.",
     )
-    verb = (options.rest or [""])[0]
-    if verb == "version" and "--client" in options:
-        return _version(call)
-    if verb not in VERBS and verb not in READS:
-        raise UsageError(
-            f'error: unknown command "{verb}" for "kubectl"'
-            if verb
-            else "kubectl controls the Kubernetes cluster manager."
-        )
-    api = await connect(call, options)
-    if api is None:
-        return 1
-    if verb == "version":
-        rc = _version(call)
-        call.say(f"Server Version: {layout.RKE2}")
-        return rc
-    raw = options.get("--raw")
-    return _raw(call, api, raw) if raw is not None else await _resources(call, api, options, inner)
-
-
-async def _resources(call: Call, api: Api, options: Options, inner: list[str]) -> int:
-    verb, words = options.rest[0], options.rest[1:]
-    listed = apiserver.answer(call.world, api.host, "GET", "/api/v1/nodes", api.client)
-    if listed.status != 200:
-        return _api_error(call, listed, f"({verb} {' '.join(words[:1])})")
-    store = call.world.objects_of(api.host)
-    if verb == "exec":
-        return await _exec(call, store, options, words, inner)
-    if verb in VERBS:
-        return await _change(call, api, VERBS[verb], options, inner)
-    look = _describe if verb == "describe" else get
-    return look(call, store, options, words)
-
-
-async def _change(call: Call, api: Api, verb: Verb, options: Options, inner: list[str]) -> int:
-    family, _, name = verb.function.partition(".")
-    function = getattr(import_module(f"rke2_acceptance.lab.kubectl.{family}"), name)
-    words = options.rest[1:]
-    rc = (
-        function(call, api, options, words, inner)
-        if verb.inner
-        else function(call, api, options, words)
-    )
-    return int(await rc if inspect.isawaitable(rc) else rc)
-
-
-def _version(call: Call) -> int:
-    call.say(f"Client Version: {layout.RKE2}")
-    call.say("Kustomize Version: v5.7.1")
-    return 0
-
-
-def _until_dashes(arguments: tuple[str, ...]) -> tuple[list[str], list[str]]:
-    if "--" not in arguments:
-        return list(arguments), []
-    at = arguments.index("--")
-    return list(arguments[:at]), list(arguments[at + 1 :])
-
-
-def _raw(call: Call, api: Api, target: str) -> int:
-    answer = apiserver.answer(call.world, api.host, "GET", target, api.client)
-    if not answer.known:
-        call.mystery(f"API {target}")
-    if answer.status == 200:
-        call.write(answer.body)
+    verb, *words = options.rest or [""]
+    if verb not in _VERBS:
+        raise UsageError(f'error: unknown command "{verb}" for "kubectl"')
+    if "--client" in options:
+        call.say(_VERSION)
         return 0
-    if answer.status == 500:
-        body = json.dumps(answer.body.rstrip("\n"))
-        call.complain(
-            f"Error from server (InternalError): an error on the server ({body}) has prevented the "
-            "request from succeeding"
-        )
-        return 1
-    return _api_error(call, answer, "")
-
-
-def _api_error(call: Call, answer: Answer, suffix: str) -> int:
-    status = answer.document
-    if answer.status == 401:
-        call.complain("error: You must be logged in to the server (Unauthorized)")
-        return 1
-    call.complain(f"Error from server ({status['reason']}): {status['message']} {suffix}".rstrip())
+    try:
+        run = await connect(call, options)
+        return await _play(run, verb, words) if run else 1
+    except StatusError as error:
+        call.complain(f"Error from server ({error.reason}): {error}")
+    except KubectlError as error:
+        call.complain(str(error))
     return 1
 
 
-async def _exec(
-    call: Call, store: Store, options: Options, words: list[str], inner: list[str]
-) -> int:
-    namespace = options.get("-n", "--namespace") or "default"
-    name = words[0].removeprefix("pod/").removeprefix("pods/") if words else ""
-    command = inner or words[1:]
-    if not name or not command:
-        call.complain("error: you must specify at least one command for the container")
-        return 1
-    pod = store.get("Pod", namespace, name)
-    if pod is None:
-        call.complain(f'Error from server (NotFound): pods "{name}" not found')
-        return 1
-    return await execute_in_pod(call, pod, options.get("-c", "--container") or "", command)
-
-
-def _describe(call: Call, store: Store, _options: Options, words: list[str]) -> int:
-    if len(words) != 2 or resource_named(words[0]) != resource_named("node"):
-        raise UsageError(f"error: the lab describes nodes only, not {' '.join(words)}")
-    node = store.get("Node", "", words[1])
-    if node is None:
-        call.complain(f'Error from server (NotFound): nodes "{words[1]}" not found')
-        return 1
-    call.write(tables.node_description(node))
+async def _play(run: Kubectl, verb: str, words: list[str]) -> int:
+    call, container = run.call, run.options.get("-c", "--container") or ""
+    match verb, *words:
+        case ["version"]:
+            call.say(f"{_VERSION}\nServer Version: {layout.RKE2}")
+        case ["get"] if path := run.options.get("--raw"):
+            _raw(run, path)
+        case _ if not call.world.etcd_serves(run.host):
+            raise StatusError(504, "Timeout", f"{TIMED_OUT} ({verb} {''.join(words[:1])})")
+        case "get", kinds, *names:
+            return get(run, kinds, names)
+        case "delete", kind, *names:
+            return await changes.delete(run, kind, names)
+        case "exec", pod, *command if command:
+            return await execute_in_pod(call, run.named("Pod", pod), container, command)
+        case "logs", pod:
+            _logs(run, run.named("Pod", pod), container)
+        case "describe", kind, name:
+            call.write(tables.node_description(run.named("Node", f"{kind}/{name}")))
+        case "apply" | "create", *_:
+            await changes.make(run, words, apply=verb == "apply")
+        case "cordon" | "uncordon", node:
+            cordon(run, run.named("Node", node), wanted=verb == "cordon")
+        case "drain", node:
+            await drain(run, run.named("Node", node))
+        case _:
+            raise UsageError(f"error: the lab does not know `{verb} {' '.join(words)}`")
     return 0
+
+
+def _raw(run: Kubectl, path: str) -> None:
+    answer = apiserver.answer(run.call.world, run.host, "GET", path, run.client)
+    if not answer.known:
+        run.call.mystery(f"API {path}")
+    if answer.status == 500:
+        body = json.dumps(answer.body.rstrip("\n"))
+        text = f"an error on the server ({body}) has prevented the request from succeeding"
+        raise StatusError(500, "InternalError", text)
+    if answer.status == 404 and answer.content_type == PLAIN:
+        raise StatusError(404, "NotFound", UNKNOWN_PATH)
+    if answer.status != 200:
+        raise StatusError(answer.status, answer.document["reason"], answer.document["message"])
+    run.call.write(answer.body)
+
+
+def _logs(run: Kubectl, pod: Object, container: str) -> None:
+    names = [each["name"] for each in pod["spec"]["containers"]]
+    if not container and len(names) > 1:
+        run.call.complain(f'Defaulted container "{names[0]}" out of: {", ".join(names)}')
+    query = {"container": container or names[0], "tailLines": run.options.get("--tail") or ""}
+    if run.options.get("-p", "--previous") is not None:
+        query["previous"] = "true"
+    run.call.write(logs.read(run.call.world, pod, lambda key: query.get(key, "")))

@@ -9,104 +9,110 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
+from rke2_acceptance.lab.api.objects import BY_KIND, Object, Store, resource_named
+from rke2_acceptance.lab.api.statuses import existing
 from rke2_acceptance.lab.model.filesystem import NO_SUCH_FILE, FileError
-from rke2_acceptance.lab.model.pki import client_of
+from rke2_acceptance.lab.model.pki import Client, client_of
 from rke2_acceptance.lab.model.world import Door
+from rke2_acceptance.lab.tools.call import Call, Options, UsageError
 
 if TYPE_CHECKING:
     from rke2_acceptance.lab.model.host import Host
-    from rke2_acceptance.lab.model.pki import Client
-    from rke2_acceptance.lab.tools.call import Call, Options
-
 
 # kubectl's own time-out for finding out what the server offers.
 _PATIENCE = 32.0
 
 
-@dataclass(frozen=True, slots=True)
-class Api:
-    """The API server that answers, and whom it takes us for."""
+class KubectlError(Exception):
+    """What the real kubectl says before it ends with 1; a gap of the lab is a `UsageError`."""
 
+
+@dataclass(frozen=True, slots=True)
+class Kubectl:
+    """One run that has reached the API server on `host`, which takes it for `client`."""
+
+    call: Call
+    options: Options
     host: Host
     client: Client
 
+    @property
+    def store(self) -> Store:
+        """The objects as that server has them."""
+        return self.call.world.objects_of(self.host)
 
-@dataclass(frozen=True, slots=True)
-class _Config:
-    server: str = "http://localhost:8080"
-    certificate: bytes | None = None
+    def namespace(self, kind: str) -> str:
+        """Where objects of that kind are meant; empty is everywhere."""
+        if not BY_KIND[kind].namespaced or self.options.get("-A", "--all-namespaces") is not None:
+            return ""
+        return self.options.get("-n", "--namespace") or "default"
+
+    def named(self, kind: str, name: str) -> Object:
+        """The object that `NAME` or `KIND/NAME` means."""
+        prefix, _, own = name.rpartition("/")
+        if prefix and resource_named(prefix) != BY_KIND[kind]:
+            raise UsageError(f"error: the lab knows this for a {kind} only, not for {name}")
+        return existing(self.store, kind, self.namespace(kind), own)
+
+    async def gone(self, item: Object) -> None:
+        """Wait until the object is no more."""
+        while self.store.current(item):
+            await asyncio.sleep(0.02)
 
 
-async def connect(call: Call, options: Options) -> Api | None:
+async def connect(call: Call, options: Options) -> Kubectl | None:
     """Reach the API server and authenticate; None when that fails, with kubectl's complaint."""
-    config = _read(call, options)
-    if config is None:
+    try:
+        config = _read(call, options.get("--kubeconfig"))
+        server = options.get("--server", "-s") or config.get("server", "http://localhost:8080")
+        return Kubectl(call, options, await _dial(call, server), _client(call, config))
+    except KubectlError as error:
+        call.complain(str(error))
         return None
-    server = options.get("--server", "-s") or config.server
+
+
+def _read(call: Call, named: str | None) -> dict[str, str]:
+    path = named or call.shell.variables.get("KUBECONFIG")
+    try:
+        text = call.files.read(call.path(path), call.user).decode() if path else ""
+    except FileError as error:
+        absent = error.reason == NO_SUCH_FILE
+        if absent and not named:  # A path of the environment that is not there is as good as none.
+            return {}
+        what = "stat" if absent else f'error loading config file "{path}": open'
+        raise KubectlError(f"error: {what} {path}: {error.reason.lower()}") from None
+    return dict(reversed(re.findall(r"(?m)^\s*(server|client-certificate-data):\s*(\S+)", text)))
+
+
+def _client(call: Call, config: dict[str, str]) -> Client:
+    if not (data := config.get("client-certificate-data")):
+        call.write("Please enter Username: ")
+        raise KubectlError("error: EOF")
+    if not (client := client_of(b64decode(data))).valid:
+        raise KubectlError("error: You must be logged in to the server (Unauthorized)")
+    return client
+
+
+async def _dial(call: Call, server: str) -> Host:
     url = urlsplit(server)
     name, port = url.hostname or "localhost", url.port or 443
     address = "127.0.0.1" if name == "localhost" else name
-    reached = call.world.connect(call.host, address, port)
-    if reached.door is not Door.OPEN or reached.host is None:
-        await _no_connection(call, server, f"{name}:{port}", reached.door)
-        return None
-    if reached.host.api_hangs:
+    reached, place = call.world.connect(call.host, address, port), f"{name}:{port}"
+    host = reached.host if reached.door is Door.OPEN else None
+    if host and not host.api_hangs:
+        return host
+    if host or reached.door is Door.DROPPED:
         await asyncio.sleep(_PATIENCE)
-        call.complain("Unable to connect to the server: net/http: TLS handshake timeout")
-        return None
-    if config.certificate is None:
-        call.write("Please enter Username: ")
-        call.complain("error: EOF")
-        return None
-    client = client_of(config.certificate)
-    if not client.valid:
-        call.complain("error: You must be logged in to the server (Unauthorized)")
-        return None
-    return Api(reached.host, client)
-
-
-def _read(call: Call, options: Options) -> _Config | None:
-    named = options.get("--kubeconfig")
-    path = named or call.shell.variables.get("KUBECONFIG")
-    if not path:
-        return _Config()
-    try:
-        text = call.files.read(call.path(path), call.user).decode()
-    except FileError as error:
-        absent = error.reason == NO_SUCH_FILE
-        if absent and not named:
-            # A path of the environment that is not there is as good as none.
-            return _Config()
-        what = "stat" if absent else f'error loading config file "{path}": open'
-        call.complain(f"error: {what} {path}: {error.reason.lower()}")
-        return None
-    data = _value(text, "client-certificate-data")
-    return _Config(_value(text, "server") or _Config().server, b64decode(data) if data else None)
-
-
-async def _no_connection(call: Call, server: str, place: str, door: Door) -> None:
-    if door is Door.DROPPED:
-        await asyncio.sleep(_PATIENCE)
-        call.complain(f"Unable to connect to the server: dial tcp {place}: i/o timeout")
-        return
-    dialled = place.replace("localhost", "127.0.0.1")
-    reason = "connection refused" if door is Door.REFUSED else "no route to host"
-    at = call.world.now(call.host)
+        why = "net/http: TLS handshake timeout" if host else f"dial tcp {place}: i/o timeout"
+        raise KubectlError(f"Unable to connect to the server: {why}")
+    reason = "connection refused" if reached.door is Door.REFUSED else "no route to host"
     for index in range(5):
         call.complain(
-            f"E{at:%m%d %H:%M:%S}.{100000 + index * 731}   12825 memcache.go:265] "
-            '"Unhandled Error" err="couldn\'t get current server API group list: '
-            f'Get \\"{server}/api?timeout=32s\\": dial tcp {dialled}: connect: {reason}"'
+            f"E{call.world.now(call.host):%m%d %H:%M:%S}.{100000 + index * 731}   12825 "
+            'memcache.go:265] "Unhandled Error" err="couldn\'t get current server API group list: '
+            f'Get \\"{server}/api?timeout=32s\\": dial tcp {address}:{port}: connect: {reason}"'
         )
-    if door is Door.REFUSED:
-        call.complain(
-            f"The connection to the server {place} was refused - did you specify the right host "
-            "or port?"
-        )
-    else:
-        call.complain(f"Unable to connect to the server: dial tcp {place}: connect: {reason}")
-
-
-def _value(text: str, key: str) -> str | None:
-    match = re.search(rf"^\s*{re.escape(key)}:\s*(\S+)", text, re.MULTILINE)
-    return match.group(1) if match else None
+    if reached.door is Door.REFUSED:
+        hint = "did you specify the right host or port?"
+        raise KubectlError(f"The connection to the server {place} was refused - {hint}")
+    raise KubectlError(f"Unable to connect to the server: dial tcp {place}: connect: {reason}")

@@ -5,205 +5,113 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.lab.api.objects import Object, is_going, key_of
+from rke2_acceptance.lab.api.selectors import dig
+from rke2_acceptance.lab.cluster import conditions
+
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterator
 
-    from rke2_acceptance.lab.api.objects import Object, Resource
+    from rke2_acceptance.lab.kubectl.kubeconfig import Kubectl
+
+_ROLE = "node-role.kubernetes.io/"
+_NONE = "<none>"
 
 
-def table(
-    resource: Resource,
-    items: Sequence[Object],
-    *,
-    now: datetime,
-    wide: bool,
-    headers: bool,
-    namespaces: bool,
-    labels: Sequence[str],
-    show_labels: bool,
-) -> str:
+def table(run: Kubectl, items: list[Object], *, wide: bool) -> str:
     """Rows padded as kubectl pads them: three spaces between columns."""
-    if resource.kind == "Node":
-        head, rows = _nodes(items, now, wide=wide)
-    elif resource.kind == "Pod":
-        head, rows = _pods(items, now, wide=wide)
-    else:
-        head, rows = _others(resource, items, now)
-    for label in labels:
-        head.append(label.rpartition("/")[2].upper())
-        for row, item in zip(rows, items, strict=True):
-            row.append(item["metadata"].get("labels", {}).get(label, ""))
-    if show_labels:
-        head.append("LABELS")
-        for row, item in zip(rows, items, strict=True):
-            own = item["metadata"].get("labels", {})
-            row.append(",".join(f"{key}={own[key]}" for key in sorted(own)) or "<none>")
-    if namespaces:
-        head.insert(0, "NAMESPACE")
-        for row, item in zip(rows, items, strict=True):
-            row.insert(0, item["metadata"].get("namespace", ""))
-    return _aligned([head, *rows] if headers else rows)
+    cells = [list(_cells(run, item, wide=wide)) for item in items]
+    rows = [[value for _, value in row] for row in cells]
+    if "--no-headers" not in run.options:
+        rows.insert(0, [title for title, _ in cells[0]])
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    return "".join("   ".join(map(str.ljust, row, widths)).rstrip(" ") + "\n" for row in rows)
 
 
-def _aligned(rows: Sequence[Sequence[str]]) -> str:
-    widths = [max(len(row[index]) for row in rows) for index in range(len(rows[0]))]
-    lines = (
-        "   ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True))
-        for row in rows
-    )
-    return "".join(line.rstrip(" ") + "\n" for line in lines)
-
-
-def _nodes(
-    items: Sequence[Object], now: datetime, *, wide: bool
-) -> tuple[list[str], list[list[str]]]:
-    head = ["NAME", "STATUS", "ROLES", "AGE", "VERSION"]
-    if wide:
-        head += ["INTERNAL-IP", "EXTERNAL-IP", "OS-IMAGE", "KERNEL-VERSION", "CONTAINER-RUNTIME"]
-    rows = []
-    for item in items:
-        info = item["status"]["nodeInfo"]
-        row = [
-            item["metadata"]["name"],
-            _node_status(item),
-            _roles(item),
-            _age(item, now),
-            info["kubeletVersion"],
-        ]
-        if wide:
-            row += [
-                item["status"]["addresses"][0]["address"],
-                "<none>",
-                info["osImage"],
-                info["kernelVersion"],
-                info["containerRuntimeVersion"],
-            ]
-        rows.append(row)
-    return head, rows
-
-
-def _node_status(item: Object) -> str:
-    ready = next(
-        (c["status"] for c in item["status"]["conditions"] if c["type"] == "Ready"), "Unknown"
-    )
-    status = "Ready" if ready == "True" else "NotReady"
-    return status + (",SchedulingDisabled" if item["spec"].get("unschedulable") else "")
-
-
-def _roles(item: Object) -> str:
-    prefix = "node-role.kubernetes.io/"
-    roles = sorted(
-        key.removeprefix(prefix)
-        for key in item["metadata"].get("labels", {})
-        if key.startswith(prefix)
-    )
-    return ",".join(roles) or "<none>"
-
-
-def _pods(
-    items: Sequence[Object], now: datetime, *, wide: bool
-) -> tuple[list[str], list[list[str]]]:
-    head = ["NAME", "READY", "STATUS", "RESTARTS", "AGE"]
-    if wide:
-        head += ["IP", "NODE", "NOMINATED NODE", "READINESS GATES"]
-    rows = []
-    for item in items:
-        statuses = item["status"].get("containerStatuses", [])
-        ready = sum(1 for status in statuses if status["ready"])
-        row = [
-            item["metadata"]["name"],
-            f"{ready}/{len(item['spec']['containers'])}",
-            _pod_status(item),
-            str(sum(status["restartCount"] for status in statuses)),
-            _age(item, now),
-        ]
-        if wide:
-            row += [
-                item["status"].get("podIP", "<none>"),
-                item["spec"].get("nodeName", "<none>"),
-                "<none>",
-                "<none>",
-            ]
-        rows.append(row)
-    return head, rows
-
-
-def _pod_status(item: Object) -> str:
-    if "deletionTimestamp" in item["metadata"]:
-        return "Terminating"
-    for status in item["status"].get("containerStatuses", []):
-        for state in status["state"].values():
-            if "reason" in state:
-                return str(state["reason"])
-    return str(item["status"].get("reason") or item["status"]["phase"])
-
-
-def _others(
-    resource: Resource, items: Sequence[Object], now: datetime
-) -> tuple[list[str], list[list[str]]]:
-    if resource.kind == "Namespace":
-        return ["NAME", "STATUS", "AGE"], [
-            [item["metadata"]["name"], item["status"]["phase"], _age(item, now)] for item in items
-        ]
-    if resource.kind == "CiliumNode":
+def _cells(run: Kubectl, item: Object, *, wide: bool) -> Iterator[tuple[str, str]]:
+    kind, namespace, name = key_of(item)
+    if namespace and not run.namespace(kind):
+        yield "NAMESPACE", namespace
+    yield "NAME", name
+    if kind == "Namespace":
+        yield "STATUS", item["status"]["phase"]
+    elif kind == "CiliumNode":
         # No column has the podCIDR, which the runbook looks for here (facts, 11.4).
-        return ["NAME", "CILIUMINTERNALIP", "INTERNALIP", "AGE"], [
-            [
-                item["metadata"]["name"],
-                _cilium_address(item, "CiliumInternalIP"),
-                _cilium_address(item, "InternalIP"),
-                _age(item, now),
-            ]
-            for item in items
-        ]
-    return ["NAME", "AGE"], [[item["metadata"]["name"], _age(item, now)] for item in items]
+        addresses = {each["type"].upper(): each["ip"] for each in dig(item, "spec.addresses")}
+        yield from ((each, addresses.get(each, "")) for each in ("CILIUMINTERNALIP", "INTERNALIP"))
+    own = {"Node": _node, "Pod": _pod}.get(kind)
+    yield from own(item, wide=wide) if own else [("AGE", _age(item))]
+    labels = item["metadata"].get("labels", {})
+    for label in filter(None, (run.options.get("-L", "--label-columns") or "").split(",")):
+        yield label.rpartition("/")[2].upper(), labels.get(label, "")
+    if "--show-labels" in run.options:
+        yield "LABELS", ",".join(f"{key}={labels[key]}" for key in sorted(labels)) or _NONE
 
 
-def _cilium_address(item: Object, kind: str) -> str:
-    addresses = item.get("spec", {}).get("addresses", [])
-    return next((str(each["ip"]) for each in addresses if each["type"] == kind), "")
+def _node(item: Object, *, wide: bool) -> Iterator[tuple[str, str]]:
+    info = item["status"]["nodeInfo"]
+    ready = "Ready" if conditions.of(item, "Ready") == "True" else "NotReady"
+    yield "STATUS", ready + (",SchedulingDisabled" if item["spec"].get("unschedulable") else "")
+    yield "ROLES", _roles(item)
+    yield "AGE", _age(item)
+    yield "VERSION", info["kubeletVersion"]
+    if wide:
+        yield "INTERNAL-IP", item["status"]["addresses"][0]["address"]
+        yield "EXTERNAL-IP", _NONE
+        yield "OS-IMAGE", info["osImage"]
+        yield "KERNEL-VERSION", info["kernelVersion"]
+        yield "CONTAINER-RUNTIME", info["containerRuntimeVersion"]
 
 
-def _age(item: Object, now: datetime) -> str:
+def _roles(node: Object) -> str:
+    labels = sorted(node["metadata"].get("labels", {}))
+    return ",".join(key.removeprefix(_ROLE) for key in labels if key.startswith(_ROLE)) or _NONE
+
+
+def _pod(item: Object, *, wide: bool) -> Iterator[tuple[str, str]]:
+    status, statuses = item["status"], item["status"].get("containerStatuses", [])
+    states = [*(state for each in statuses for state in each["state"].values()), status]
+    reason = next((state["reason"] for state in states if state.get("reason")), status["phase"])
+    yield "READY", f"{sum(each['ready'] for each in statuses)}/{len(item['spec']['containers'])}"
+    yield "STATUS", "Terminating" if is_going(item) else reason
+    yield "RESTARTS", str(sum(each["restartCount"] for each in statuses))
+    yield "AGE", _age(item)
+    if wide:
+        yield "IP", status.get("podIP", _NONE)
+        yield "NODE", item["spec"].get("nodeName", _NONE)
+        yield "NOMINATED NODE", _NONE
+        yield "READINESS GATES", _NONE
+
+
+def _age(item: Object) -> str:
     created = datetime.fromisoformat(item["metadata"]["creationTimestamp"]).astimezone(UTC)
-    seconds = max(0, int((now - created).total_seconds()))
-    if seconds < 120:
+    seconds = max(0, int((datetime.now(UTC) - created).total_seconds()))
+    minutes, rest = divmod(seconds, 60)
+    if minutes < 2:
         return f"{seconds}s"
-    if seconds < 600:
-        minutes, rest = divmod(seconds, 60)
-        return f"{minutes}m{rest}s" if rest else f"{minutes}m"
-    if seconds < 10_800:
-        return f"{seconds // 60}m"
-    if seconds < 172_800:
-        return f"{seconds // 3600}h"
-    return f"{seconds // 86_400}d"
+    if minutes < 180:
+        return f"{minutes}m{rest}s" if rest and minutes < 10 else f"{minutes}m"
+    return f"{minutes // 60}h" if minutes < 48 * 60 else f"{minutes // (24 * 60)}d"
 
 
 def node_description(node: Object) -> str:
     """The part of `kubectl describe node` that operators read in phases B and C."""
     metadata, spec, status = node["metadata"], node["spec"], node["status"]
-    lines = [f"{'Name:':<20}{metadata['name']}", f"{'Roles:':<20}{_roles(node)}"]
-    lines += _listed("Labels:", [f"{k}={v}" for k, v in sorted(metadata["labels"].items())])
-    lines += _listed(
-        "Annotations:", [f"{k}: {v}" for k, v in sorted(metadata["annotations"].items())]
-    )
-    lines.append(f"{'CreationTimestamp:':<20}{metadata['creationTimestamp']}")
     taints = [
         f"{taint['key']}{'=' + taint['value'] if taint.get('value') else ''}:{taint['effect']}"
         for taint in spec.get("taints", [])
     ]
-    lines += _listed("Taints:", taints or ["<none>"])
-    lines.append(f"{'Unschedulable:':<20}{str(bool(spec.get('unschedulable'))).lower()}")
-    lines.append("Conditions:")
-    lines.append("  Type             Status  Reason")
-    lines += [
-        f"  {condition['type']:<17}{condition['status']:<8}{condition['reason']}"
-        for condition in status["conditions"]
-    ]
-    lines.append("Addresses:")
-    lines += [f"  {address['type']}:  {address['address']}" for address in status["addresses"]]
+    fields = {
+        "Name:": [metadata["name"]],
+        "Roles:": [_roles(node)],
+        "Labels:": [f"{k}={v}" for k, v in sorted(metadata["labels"].items())],
+        "Annotations:": [f"{k}: {v}" for k, v in sorted(metadata["annotations"].items())],
+        "CreationTimestamp:": [metadata["creationTimestamp"]],
+        "Taints:": taints or [_NONE],
+        "Unschedulable:": ["true" if spec.get("unschedulable") else "false"],
+    }
+    lines = [f"{title:<20}" + ("\n" + " " * 20).join(values) for title, values in fields.items()]
+    lines += ["Conditions:", "  Type             Status  Reason"]
+    lines += map("  {type:<17}{status:<8}{reason}".format_map, status["conditions"])
+    lines += ["Addresses:", *map("  {type}:  {address}".format_map, status["addresses"])]
     return "\n".join(lines) + "\n"
-
-
-def _listed(title: str, values: Sequence[str]) -> list[str]:
-    return [f"{title if not index else '':<20}{value}" for index, value in enumerate(values)]

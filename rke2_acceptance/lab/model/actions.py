@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.model.world import AGENT, KEEPALIVED, SERVER
+from rke2_acceptance.lab.model.world import AGENT, KEEPALIVED, SERVER, World
 from rke2_acceptance.lab.subjects.nodes import servers
 
 if TYPE_CHECKING:
     from rke2_acceptance.lab.model.host import Host
-    from rke2_acceptance.lab.model.world import World
 
 
 def stop_unit(world: World, host: Host, name: str) -> None:

@@ -25,28 +25,19 @@ class Kind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """One path.
-
-    Attributes:
-        mode: permission bits.
-        content: bytes, or a function for what is costly or changes.
-        program: name of the tool that runs when the file is executed, if it is a binary.
-        target: where a link points.
-        size: bytes, when the content is only pretended (binaries).
-        modified: seconds since the epoch; None is before the lab began.
-        born: the same of its making; None where nothing asks.
-    """
+    """One path."""
 
     kind: Kind
-    mode: int
+    mode: int  # permission bits
     owner: str = "root"
     group: str = "root"
-    content: Content = b""
+    content: Content = b""  # bytes, or a function for what is costly or changes
+    # Name of the tool that runs when the file is executed, if it is a binary.
     program: str | None = None
-    target: str = ""
-    size: int | None = None
-    modified: float | None = None
-    born: float | None = None
+    target: str = ""  # where a link points
+    size: int | None = None  # bytes, when the content is only pretended (binaries)
+    modified: float | None = None  # seconds since the epoch; None is before the lab began
+    born: float | None = None  # the same of its making; None where nothing asks
 
     def read(self) -> bytes:
         """The whole content."""
@@ -83,12 +74,11 @@ NOT_A_FOLDER = "Not a directory"
 class FileSystem:
     """Paths to entries; folders above a path come to be with it, 0755 root.
 
-    Attributes:
-        clock: seconds since the epoch, for what is written from now on.
+    What takes a `user` raises `FileError` where the kernel would refuse.
     """
 
     def __init__(self) -> None:
-        self.clock: Callable[[], float] | None = None
+        self.clock: Callable[[], float] | None = None  # dates what is written from now on
         self._entries: dict[str, Entry] = {"/": Entry(Kind.FOLDER, 0o755)}
 
     def put(self, path: str, entry: Entry) -> None:
@@ -127,9 +117,7 @@ class FileSystem:
 
     def remove(self, path: str) -> None:
         """Take away the path and everything below it."""
-        for known in [
-            known for known in self._entries if known == path or known.startswith(path + "/")
-        ]:
+        for known in self._tree(path):
             del self._entries[known]
 
     def take_over(self, other: FileSystem, path: str) -> None:
@@ -140,50 +128,33 @@ class FileSystem:
 
     def move(self, source: str, target: str) -> None:
         """Give the path and everything below it another name; the target must not be there."""
-        for known in sorted(self._entries):
-            if known == source or known.startswith(source + "/"):
-                self._entries[target + known[len(source) :]] = self._entries.pop(known)
+        for known in self._tree(source):
+            self._entries[target + known.removeprefix(source)] = self._entries.pop(known)
+
+    def _tree(self, path: str) -> list[str]:
+        return [known for known in self._entries if f"{known}/".startswith(f"{path}/")]
 
     def resolve(self, path: str, user: str, *, follow: bool = True) -> tuple[str, Entry]:
-        """The real path and its entry, as `user` may reach it.
-
-        Raises:
-            FileError: absent, a file where a folder is needed, or a folder `user` may not enter.
-        """
-        return self._resolve(posixpath.normpath(path), path, user, follow=follow, hops=0)
-
-    def _resolve(
-        self, path: str, asked: str, user: str, *, follow: bool, hops: int
-    ) -> tuple[str, Entry]:
-        walked = "/"
-        parts = [part for part in path.split("/") if part]
-        for index, part in enumerate(parts):
-            above = self._entries[walked]
+        """The real path and its entry, as `user` may reach it."""
+        walked, rest, hops = "/", posixpath.normpath(path), 0
+        while rest := rest.lstrip("/"):
+            part, _, rest = rest.partition("/")
+            above, here = self._entries[walked], posixpath.join(walked, part)
             if above.kind is not Kind.FOLDER:
-                raise FileError(asked, NOT_A_FOLDER)
+                raise FileError(path, NOT_A_FOLDER)
             if not above.allows(user, 1):
-                raise FileError(asked, PERMISSION_DENIED)
-            here = posixpath.join(walked, part)
-            entry = self._entries.get(here)
-            if entry is None:
-                raise FileError(asked, NO_SUCH_FILE)
-            last = index == len(parts) - 1
-            if entry.kind is Kind.LINK and (follow or not last):
-                if hops > 8:
-                    raise FileError(asked, "Too many levels of symbolic links")
-                target = posixpath.normpath(
-                    posixpath.join(walked, entry.target, *parts[index + 1 :])
-                )
-                return self._resolve(target, asked, user, follow=follow, hops=hops + 1)
+                raise FileError(path, PERMISSION_DENIED)
+            if (entry := self._entries.get(here)) is None:
+                raise FileError(path, NO_SUCH_FILE)
+            if entry.kind is Kind.LINK and (follow or rest):
+                if (hops := hops + 1) > 9:
+                    raise FileError(path, "Too many levels of symbolic links")
+                here, rest = "/", posixpath.normpath(posixpath.join(walked, entry.target, rest))
             walked = here
         return walked, self._entries[walked]
 
     def entry(self, path: str, user: str = "root", *, follow: bool = True) -> Entry:
-        """The entry at `path`.
-
-        Raises:
-            FileError: see `resolve`.
-        """
+        """The entry at `path`."""
         return self.resolve(path, user, follow=follow)[1]
 
     def has(self, path: str) -> bool:
@@ -195,62 +166,41 @@ class FileSystem:
         return True
 
     def read(self, path: str, user: str = "root") -> bytes:
-        """The content of a regular file.
-
-        Raises:
-            FileError: absent, a folder, or not readable for `user`.
-        """
-        entry = self.entry(path, user)
-        if entry.kind is Kind.FOLDER:
-            raise FileError(path, IS_A_FOLDER)
-        if not entry.allows(user, 4):
-            raise FileError(path, PERMISSION_DENIED)
-        return entry.read()
+        """The content of a regular file."""
+        return self._open(path, user, 4)[1].read()
 
     def write(
         self, path: str, content: bytes, user: str, *, append: bool = False, mode: int = 0o644
     ) -> None:
-        """Replace or extend a file's content; a new file is `user`'s and has that mode.
-
-        Raises:
-            FileError: no such folder, or not writable for `user`.
-        """
-        parent = self.entry(posixpath.dirname(path) or "/", user)
+        """Replace or extend a file's content; a new file is `user`'s and has that mode."""
         try:
-            real, entry = self.resolve(path, user)
+            real, entry = self._open(path, user, 2)
         except FileError as error:
             if error.reason != NO_SUCH_FILE:
                 raise
-            if not parent.allows(user, 2):
-                raise FileError(path, PERMISSION_DENIED) from None
-            self.put(posixpath.normpath(path), Entry(Kind.FILE, mode, user, user, content))
+            self.check_folder_of(path, user)
+            self.file(posixpath.normpath(path), content, mode, user)
             return
-        if entry.kind is Kind.FOLDER:
-            raise FileError(path, IS_A_FOLDER)
-        if not entry.allows(user, 2):
-            raise FileError(path, PERMISSION_DENIED)
         if entry.kind is not Kind.DEVICE:
             self.change(real, content=entry.read() + content if append else content)
 
-    def check_folder_of(self, path: str, user: str) -> None:
-        """Whether `user` may add and remove entries beside `path`.
+    def _open(self, path: str, user: str, need: int) -> tuple[str, Entry]:
+        real, entry = self.resolve(path, user)
+        if entry.kind is Kind.FOLDER:
+            raise FileError(path, IS_A_FOLDER)
+        if not entry.allows(user, need):
+            raise FileError(path, PERMISSION_DENIED)
+        return real, entry
 
-        Raises:
-            FileError: no such folder, or not writable for `user`.
-        """
+    def check_folder_of(self, path: str, user: str) -> None:
+        """Make sure that `user` may add and remove entries beside `path`."""
         if not self.entry(posixpath.dirname(path) or "/", user).allows(user, 2):
             raise FileError(path, PERMISSION_DENIED)
 
     def children(self, path: str) -> list[str]:
         """The names in a folder, sorted."""
-        prefix = path.rstrip("/") + "/"
-        return sorted(
-            known[len(prefix) :]
-            for known in self._entries
-            if known.startswith(prefix)
-            and len(known) > len(prefix)
-            and "/" not in known[len(prefix) :]
-        )
+        folder, parts = path.rstrip("/"), (known.rpartition("/") for known in self._entries)
+        return sorted(name for parent, _, name in parts if name and parent == folder)
 
     def walk(self, path: str) -> Iterator[str]:
         """The path and everything below it, folders before their content."""
@@ -261,10 +211,5 @@ class FileSystem:
 
 def ls_mode(entry: Entry) -> str:
     """The entry's type and permissions as `ls -l` prints them."""
-    kinds = {
-        Kind.FILE: stat.S_IFREG,
-        Kind.FOLDER: stat.S_IFDIR,
-        Kind.LINK: stat.S_IFLNK,
-        Kind.DEVICE: stat.S_IFCHR,
-    }
-    return stat.filemode(kinds[entry.kind] | entry.mode)
+    letters = {Kind.FILE: "-", Kind.FOLDER: "d", Kind.LINK: "l", Kind.DEVICE: "c"}
+    return letters[entry.kind] + stat.filemode(stat.S_IFREG | entry.mode)[1:]

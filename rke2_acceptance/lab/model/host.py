@@ -35,13 +35,7 @@ class Ssh(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Unit:
-    """A systemd unit as `systemctl show` tells it.
-
-    Attributes:
-        file_state: as it is without a mask.
-        status: exit status of the main process.
-        masked: `systemctl mask` forbids every start.
-    """
+    """A systemd unit as `systemctl show` tells it."""
 
     name: str
     description: str
@@ -49,12 +43,12 @@ class Unit:
     sub: str = "running"
     result: str = "success"
     restarts: int = 0
-    file_state: str = "enabled"
+    file_state: str = "enabled"  # as it is without a mask
     started: datetime | None = None
     pid: int = 0
     load: str = "loaded"
-    status: int = 0
-    masked: bool = False
+    status: int = 0  # exit status of the main process
+    masked: bool = False  # `systemctl mask` forbids every start
 
     @property
     def transient(self) -> bool:
@@ -78,16 +72,11 @@ class Unit:
 
 @dataclass(frozen=True, slots=True)
 class Vrrp:
-    """keepalived on one control plane.
-
-    Attributes:
-        weight: the check script's; 0 means that a failing check is a fault of the instance.
-        nopreempt: it leaves the VIP with a living master of lower priority.
-    """
+    """keepalived on one control plane."""
 
     priority: int
-    weight: int = 0
-    nopreempt: bool = False
+    weight: int = 0  # the check script's; 0 means that a failing check is a fault of the instance
+    nopreempt: bool = False  # it leaves the VIP with a living master of lower priority
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,47 +100,40 @@ class Encryption:
 
 @dataclass(slots=True)
 class Host:
-    """One machine.
-
-    Attributes:
-        processes: what runs beside systemd's own: `etcd`, `kube-apiserver`, `supervisor`, …
-        stuck_vip: keepalived died by SIGKILL and left the VIP on the interface.
-        key_generation: 0 is the host key of the known_hosts file.
-        certificate_names: addresses in the API's serving certificate, when not the designed ones.
-        free: bytes free on the root file system.
-        mounts: lines of `/proc/mounts` beyond the usual ones.
-        etcd_logs: paths of the etcd pod's log files, one a container, the last one in use.
-        silent_since, speaks_since: when its kubelet last stopped and began to write to the API,
-            on the host's own clock; None is before this lab's time.
-        pod: namespace and name of the pod, if this is what runs in a container sees as its host.
-    """
+    """One machine."""
 
     machine: Machine
     files: FileSystem
     machine_id: str
     boot_id: str
     units: dict[str, Unit] = field(default_factory=dict)
+    # What runs beside systemd's own: `etcd`, `kube-apiserver`, `supervisor`, …
     processes: set[str] = field(default_factory=set)
     addresses: list[Address] = field(default_factory=list)
     vrrp: Vrrp | None = None
-    stuck_vip: bool = False
+    stuck_vip: bool = False  # keepalived died by SIGKILL and left the VIP on the interface
     clock_offset: float = 0.0
     sudo: bool = True
     link: Link = Link.UP
     ssh: Ssh = Ssh.ANSWERS
-    key_generation: int = 0
+    key_generation: int = 0  # 0 is the host key of the known_hosts file
     key_known: bool = True
     api_hangs: bool = False
+    # Addresses in the API's serving certificate, when not the designed ones.
     certificate_names: tuple[str, ...] | None = None
     certificate_foreign: bool = False
     jobs: Jobs = field(default_factory=Jobs)
     journal: list[Line] = field(default_factory=list)
+    # Paths of the etcd pod's log files, one a container, the last one in use.
     etcd_logs: list[str] = field(default_factory=list)
-    free: int = 71_940_702_208
+    free: int = 71_940_702_208  # bytes free on the root file system
     encryption: Encryption = field(default_factory=Encryption)
-    mounts: list[str] = field(default_factory=list)
+    mounts: list[str] = field(default_factory=list)  # lines of `/proc/mounts` beyond the usual ones
+    # When its kubelet last stopped and began to write to the API, on the host's own clock; None is
+    # before this lab's time.
     silent_since: datetime | None = None
     speaks_since: datetime | None = None
+    # Namespace and name of the pod, if this is what runs in a container sees as its host.
     pod: tuple[str, str] | None = None
 
     @property

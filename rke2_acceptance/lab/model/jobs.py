@@ -11,34 +11,24 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Service:
-    """A one-shot service as `systemd-run` describes it.
+    """A one-shot service as `systemd-run` describes it."""
 
-    Attributes:
-        name: with `.service`.
-        argv: what it runs; the program is a path.
-        remains: RemainAfterExit: it stays `active (exited)` until it is stopped.
-        outputs: files that stdout and stderr are appended to; empty is the journal.
-        again: Restart=on-failure: seconds until one that failed is started again.
-    """
-
-    name: str
-    argv: tuple[str, ...]
-    remains: bool = False
+    name: str  # with `.service`
+    argv: tuple[str, ...]  # what it runs; the program is a path
+    remains: bool = False  # RemainAfterExit: it stays `active (exited)` until it is stopped
+    # Files that stdout and stderr are appended to; empty is the journal.
     outputs: tuple[str, str] = ("", "")
-    again: float | None = None
+    again: float | None = None  # Restart=on-failure: seconds until one that failed is started again
 
 
 @dataclass(slots=True)
 class Jobs:
-    """The work of one host that goes on by itself.
+    """The work of one host that goes on by itself."""
 
-    Attributes:
-        services: transient services that run now.
-        timers: transient timers that wait.
-        server: the start of rke2-server, and its restarts after it ended by itself.
-    """
-
+    # Transient services that run now.
     services: dict[str, asyncio.Task[int]] = field(default_factory=dict)
+    # Transient timers that wait.
     timers: dict[str, asyncio.TimerHandle | None] = field(default_factory=dict)
     locks: dict[str, asyncio.Lock] = field(default_factory=dict)
+    # The start of rke2-server, and its restarts after it ended by itself.
     server: asyncio.Task[int] | None = None

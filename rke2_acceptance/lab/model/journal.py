@@ -18,20 +18,14 @@ RKE2 = "rke2-server.service"
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """One entry.
-
-    Attributes:
-        unit: whose `-u` shows it.
-        program: SYSLOG_IDENTIFIER; `systemd` speaks about the unit.
-        priority: syslog's.
-    """
+    """One entry."""
 
     at: datetime
-    unit: str
-    program: str
+    unit: str  # whose `-u` shows it
+    program: str  # SYSLOG_IDENTIFIER; `systemd` speaks about the unit
     pid: int
     message: str
-    priority: int = 6
+    priority: int = 6  # syslog's
 
 
 _BEGINNING = (

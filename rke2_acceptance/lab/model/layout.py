@@ -23,10 +23,6 @@ CILIUM = "1.20.1"
 USER = "ubuntu"
 HOME = f"/home/{USER}"
 
-_PRIORITIES = (150, 100, 50)
-_CONTROL_PLANE_HYPERVISORS = ("ns3243421", "ns3226939", "ns3214108")
-_WORKER_HYPERVISORS = ("ns31826929", "ns3226931", "ns31826925")
-
 
 class Part(StrEnum):
     """What a machine is for."""
@@ -40,18 +36,14 @@ class Part(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Machine:
-    """One VM, or a Proxmox node, which lives on itself and has no id.
-
-    Attributes:
-        priority: keepalived's, control planes only.
-    """
+    """One VM, or a Proxmox node, which lives on itself and has no id."""
 
     name: str
     address: str
     part: Part
     proxmox_node: str
     vm_id: int
-    priority: int | None = None
+    priority: int | None = None  # keepalived's, control planes only
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,43 +81,25 @@ class Layout:
 
     @classmethod
     def of(cls, nodes: int) -> Layout:
-        """Three control planes and `nodes - 3` workers.
-
-        Raises:
-            ValueError: not between 3 and 300.
-        """
+        """Three control planes and `nodes - 3` workers; ValueError if the lab cannot have them."""
         if not 3 <= nodes <= 300:
             raise ValueError(f"the lab has 3 to 300 nodes, not {nodes}")
         return cls(
             Machine("wetopi-ops01", "10.72.0.10", Part.BASTION, "ns3249468", 8001),
             Machine("wetopi-natgw01", "10.72.0.2", Part.GATEWAY, "ns3243421", 8031),
-            (*_control_planes(), *_workers(nodes - 3)),
+            (*_CONTROL_PLANES, *map(_worker, range(1, nodes - 2))),
         )
 
 
-def _control_planes() -> list[Machine]:
-    return [
-        Machine(
-            f"rke-cp{number:02}",
-            f"10.72.0.{20 + number}",
-            Part.CONTROL_PLANE,
-            _CONTROL_PLANE_HYPERVISORS[number - 1],
-            8010 + number,
-            _PRIORITIES[number - 1],
-        )
-        for number in (1, 2, 3)
-    ]
+_CONTROL_PLANES = (
+    Machine("rke-cp01", "10.72.0.21", Part.CONTROL_PLANE, "ns3243421", 8011, priority=150),
+    Machine("rke-cp02", "10.72.0.22", Part.CONTROL_PLANE, "ns3226939", 8012, priority=100),
+    Machine("rke-cp03", "10.72.0.23", Part.CONTROL_PLANE, "ns3214108", 8013, priority=50),
+)
 
 
-def _workers(count: int) -> list[Machine]:
-    return [
-        Machine(
-            f"rke-platform{number:02}",
-            str(IPv4Address("10.72.0.40") + number),
-            Part.WORKER,
-            _WORKER_HYPERVISORS[(number - 1) % 3],
-            # The gateway's id sits among the workers'.
-            8020 + number if number <= 10 else 8090 + number,
-        )
-        for number in range(1, count + 1)
-    ]
+def _worker(number: int) -> Machine:
+    address = str(IPv4Address("10.72.0.40") + number)
+    hypervisor = ("ns31826929", "ns3226931", "ns31826925")[(number - 1) % 3]
+    vm_id = number + (8020 if number <= 10 else 8090)  # The gateway's sits among the workers'.
+    return Machine(f"rke-platform{number:02}", address, Part.WORKER, hypervisor, vm_id)

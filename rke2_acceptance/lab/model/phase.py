@@ -30,11 +30,7 @@ class Phase(Enum):
 
     @classmethod
     def named(cls, text: str) -> Phase:
-        """The phase of that name, in any case.
-
-        Raises:
-            ValueError: no such phase.
-        """
+        """The phase of that name, in any case; ValueError if there is none."""
         try:
             return cls(text.strip().lower())
         except ValueError:

@@ -20,8 +20,19 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 if TYPE_CHECKING:
     from rke2_acceptance.lab.model.seed import Seed
 
-_TEN_YEARS = timedelta(days=3650)
-_ONE_YEAR = timedelta(days=365)
+_SERVES = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH])
+_ASKS = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH])
+_SIGNS = x509.KeyUsage(
+    digital_signature=True,
+    key_cert_sign=True,
+    key_encipherment=False,
+    content_commitment=False,
+    data_encipherment=False,
+    key_agreement=False,
+    crl_sign=False,
+    encipher_only=False,
+    decipher_only=False,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +48,6 @@ class Client:
     """Who a client certificate names, and whether it counts now."""
 
     user: str
-    groups: tuple[str, ...]
     valid: bool
 
 
@@ -69,125 +79,68 @@ class Pki:
 
     def serving(self, node: str, names: tuple[str, ...], *, foreign: bool = False) -> Issued:
         """The API's certificate of one control plane, valid for these names and addresses."""
-        authority = self.foreign_ca if foreign else self.server_ca
-        return self._leaf("serving " + node, authority, "kube-apiserver", names=names)
+        by = "some-other-ca" if foreign else "rke2-server-ca"
+        more = [x509.SubjectAlternativeName(map(_alternative, names))] if names else []
+        return self._issue(f"serving {node}", by, "CN=kube-apiserver", _SERVES, *more)
 
     def admin(self, *, expired: bool = False) -> Issued:
         """system:admin of group system:masters, as in rke2.yaml."""
-        return self._client("system:admin", "system:masters", expired=expired)
+        return self._client("system:admin", expired=expired)
 
     def kube_apiserver(self) -> Issued:
         """What client-kube-apiserver.crt holds."""
-        return self._client("system:apiserver", "system:masters")
+        return self._client("system:apiserver")
 
     def etcd_client(self, name: str) -> Issued:
         """A certificate etcd accepts."""
-        return self._leaf("etcd " + name, self.etcd_ca, name, client=True)
+        return self._issue(f"etcd {name}", "etcd-server-ca", f"CN={name}", _ASKS)
 
-    def _client(self, user: str, group: str, *, expired: bool = False) -> Issued:
-        return self._leaf(
-            f"client {user} {expired}",
-            self.client_ca,
-            user,
-            organisation=group,
-            client=True,
-            expired=expired,
-        )
-
-    def _key(self, name: str) -> Ed25519PrivateKey:
-        return Ed25519PrivateKey.from_private_bytes(self._seed.bytes("pki", name))
+    def _client(self, user: str, *, expired: bool = False) -> Issued:
+        label, subject = f"client {user} {expired}", f"CN={user},O=system:masters"
+        days = 1 / (24 * 60) if expired else 365
+        return self._issue(label, "rke2-client-ca", subject, _ASKS, days=days)
 
     def _authority(self, name: str) -> Issued:
-        key = self._key(name)
-        subject = x509.Name(
-            [x509.NameAttribute(NameOID.COMMON_NAME, f"{name}@{int(self._seed.born.timestamp())}")]
-        )
-        certificate = (
-            self._builder(name, subject, subject, key, _TEN_YEARS)
-            .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
-            .add_extension(_signing_usage(), critical=True)
-            .sign(key, None)
-        )
-        return Issued(certificate.public_bytes(Encoding.PEM), _pem(key))
+        constraints = x509.BasicConstraints(ca=True, path_length=None)
+        return self._issue(name, name, "", constraints, _SIGNS, days=3650)
 
-    def _leaf(
-        self,
-        label: str,
-        authority: Issued,
-        name: str,
-        *,
-        organisation: str | None = None,
-        names: tuple[str, ...] = (),
-        client: bool = False,
-        expired: bool = False,
+    def _issue(
+        self, label: str, by: str, subject: str, *extensions: x509.ExtensionType, days: float = 365
     ) -> Issued:
-        key = self._key(label)
-        issuer = x509.load_pem_x509_certificate(authority.certificate)
-        attributes = [x509.NameAttribute(NameOID.COMMON_NAME, name)]
-        if organisation:
-            attributes.insert(0, x509.NameAttribute(NameOID.ORGANIZATION_NAME, organisation))
-        usage = ExtendedKeyUsageOID.CLIENT_AUTH if client else ExtendedKeyUsageOID.SERVER_AUTH
-        lifetime = timedelta(minutes=1) if expired else _ONE_YEAR
-        builder = self._builder(label, x509.Name(attributes), issuer.subject, key, lifetime)
-        builder = builder.add_extension(x509.ExtendedKeyUsage([usage]), critical=False)
-        if names:
-            builder = builder.add_extension(
-                x509.SubjectAlternativeName([_alternative(entry) for entry in names]),
-                critical=False,
-            )
-        certificate = builder.sign(self._signing_key(issuer), None)
-        return Issued(certificate.public_bytes(Encoding.PEM), _pem(key))
-
-    def _signing_key(self, issuer: x509.Certificate) -> Ed25519PrivateKey:
-        attribute = issuer.subject.get_attributes_for_oid(NameOID.COMMON_NAME)[0]
-        return self._key(str(attribute.value).rpartition("@")[0])
-
-    def _builder(
-        self,
-        label: str,
-        subject: x509.Name,
-        issuer: x509.Name,
-        key: Ed25519PrivateKey,
-        lifetime: timedelta,
-    ) -> x509.CertificateBuilder:
-        issuer_key = self._key(
-            str(issuer.get_attributes_for_oid(NameOID.COMMON_NAME)[0].value).rpartition("@")[0]
-        )
+        """A certificate signed by the authority of that name; without a subject, its own."""
+        seed, issuer = self._seed, f"CN={by}@{int(self._seed.born.timestamp())}"
+        key = Ed25519PrivateKey.from_private_bytes(seed.bytes("pki", label))
+        signer = Ed25519PrivateKey.from_private_bytes(seed.bytes("pki", by))
         # Issued a day before the cluster came to be: a controller whose clock is behind still
         # accepts it, and a one-minute lifetime is long over.
-        begin = self._seed.born - timedelta(days=1)
-        return (
+        begin = seed.born - timedelta(days=1)
+        builder = (
             x509.CertificateBuilder()
-            .subject_name(subject)
-            .issuer_name(issuer)
+            .subject_name(x509.Name.from_rfc4514_string(subject or issuer))
+            .issuer_name(x509.Name.from_rfc4514_string(issuer))
             .public_key(key.public_key())
-            .serial_number(int.from_bytes(self._seed.bytes("serial", label, size=8), "big"))
+            .serial_number(int.from_bytes(seed.bytes("serial", label, size=8), "big"))
             .not_valid_before(begin)
-            .not_valid_after(begin + lifetime)
+            .not_valid_after(begin + timedelta(days=days))
             # OpenSSL 3 in strict mode refuses chains without key identifiers.
             .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), False)
             .add_extension(
-                x509.AuthorityKeyIdentifier.from_issuer_public_key(issuer_key.public_key()), False
+                x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key()), False
             )
         )
+        for extension in extensions:
+            builder = builder.add_extension(extension, critical=not subject)
+        pem = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+        return Issued(builder.sign(signer, None).public_bytes(Encoding.PEM), pem)
 
 
 @lru_cache(maxsize=64)
 def client_of(certificate: bytes) -> Client:
-    """Who a PEM client certificate names.
-
-    Raises:
-        ValueError: not a certificate.
-    """
+    """Who a PEM client certificate names; ValueError if it is none."""
     parsed = x509.load_pem_x509_certificate(certificate)
-    now = datetime.now(UTC)
     user = parsed.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
-    groups = parsed.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)
-    return Client(
-        str(user[0].value) if user else "",
-        tuple(str(group.value) for group in groups),
-        parsed.not_valid_before_utc <= now <= parsed.not_valid_after_utc,
-    )
+    valid = parsed.not_valid_before_utc <= datetime.now(UTC) <= parsed.not_valid_after_utc
+    return Client(str(user[0].value) if user else "", valid)
 
 
 def _alternative(name: str) -> x509.GeneralName:
@@ -195,21 +148,3 @@ def _alternative(name: str) -> x509.GeneralName:
         return x509.IPAddress(ip_address(name))
     except ValueError:
         return x509.DNSName(name)
-
-
-def _signing_usage() -> x509.KeyUsage:
-    return x509.KeyUsage(
-        digital_signature=True,
-        key_cert_sign=True,
-        key_encipherment=False,
-        content_commitment=False,
-        data_encipherment=False,
-        key_agreement=False,
-        crl_sign=False,
-        encipher_only=False,
-        decipher_only=False,
-    )
-
-
-def _pem(key: Ed25519PrivateKey) -> bytes:
-    return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())

@@ -14,7 +14,10 @@ from rke2_acceptance.lab.subjects.preconditions import bastion as operations
 from rke2_acceptance.lab.tools import PROGRAMS
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from rke2_acceptance.lab.model.host import Host
+    from rke2_acceptance.lab.model.pki import Issued
     from rke2_acceptance.lab.model.world import World
 
 RKE2 = "/var/lib/rancher/rke2"
@@ -56,10 +59,6 @@ ID_LIKE=debian
 
 def system(host: Host) -> None:
     """A fresh Ubuntu machine."""
-
-    def boot_id() -> bytes:
-        return f"{host.boot_id}\n".encode()
-
     files = host.files
     for program, path in PROGRAMS.items():
         files.binary(path, program)
@@ -73,7 +72,7 @@ def system(host: Host) -> None:
     files.file("/etc/group", b"root:x:0:\nsudo:x:27:ubuntu\nnogroup:x:65534:\nubuntu:x:1000:\n")
     files.file("/etc/hostname", f"{host.name}\n".encode())
     files.file("/etc/machine-id", f"{host.machine_id}\n".encode(), 0o444)
-    files.file("/proc/sys/kernel/random/boot_id", boot_id, 0o444)
+    files.file("/proc/sys/kernel/random/boot_id", lambda: host.boot_id.encode() + b"\n", 0o444)
     files.file("/etc/os-release", _OS_RELEASE.encode())
     files.file("/etc/hosts", f"127.0.0.1 localhost\n127.0.1.1 {host.name}\n".encode())
     files.folder("/run/systemd/system", 0o755)
@@ -85,10 +84,8 @@ def system(host: Host) -> None:
 
 
 def _mounts(host: Host) -> bytes:
-    lines = list(_MOUNTS)
-    if "containerd" in host.processes or "etcd" in host.processes:
-        lines.append(_OVERLAY)
-    return "".join(f"{line}\n" for line in [*lines, *host.mounts]).encode()
+    overlay = [_OVERLAY] if host.processes & {"containerd", "etcd"} else []
+    return "".join(f"{line}\n" for line in [*_MOUNTS, *overlay, *host.mounts]).encode()
 
 
 def hypervisors(world: World) -> None:
@@ -105,82 +102,50 @@ def counters(world: World) -> None:
 
 def control_plane(world: World, host: Host, *, bootstrap: bool) -> None:
     """What the roles keepalived and rke2-server leave on a control plane."""
+
+    def pair(name: str, issue: Callable[[], Issued]) -> None:
+        files.file(f"{TLS}/{name}.crt", lambda: issue().certificate)
+        files.file(f"{TLS}/{name}.key", lambda: issue().key, 0o600)
+
+    files, pki = host.files, world.pki
     _keepalived(world, host)
-    _distribution(host)
-    files = host.files
-    files.folder("/etc/rancher/rke2", 0o750)
-    files.file(CONFIG, configs.server(_token(world), bootstrap=bootstrap).encode(), 0o600)
-    files.file(KUBECONFIG, lambda: kubeconfig(world), 0o600)
-    files.file(f"{RKE2}/server/token", (_token(world) + "\n").encode(), 0o600)
+    _distribution(host, configs.server(_token(world), bootstrap=bootstrap))
+    for folder in ("", "/tls", "/tls/etcd", "/db", "/db/etcd", "/db/snapshots"):
+        files.folder(f"{RKE2}/server{folder}", 0o700)
+    files.file(KUBECONFIG, partial(_kubeconfig, world, "127.0.0.1"), 0o600)
+    files.file(f"{RKE2}/server/token", f"{_token(world)}\n".encode(), 0o600)
     files.put(f"{RKE2}/server/node-token", Entry(Kind.LINK, 0o777, target=f"{RKE2}/server/token"))
-    files.folder(f"{RKE2}/server", 0o700)
-    files.folder(TLS, 0o700)
-    pki = world.pki
-    files.file(f"{TLS}/server-ca.crt", lambda: pki.server_ca.certificate)
-    files.file(f"{TLS}/server-ca.key", lambda: pki.server_ca.key, 0o600)
-    files.file(f"{TLS}/client-ca.crt", lambda: pki.client_ca.certificate)
-    files.file(f"{TLS}/client-kube-apiserver.crt", lambda: pki.kube_apiserver().certificate)
-    files.file(f"{TLS}/client-kube-apiserver.key", lambda: pki.kube_apiserver().key, 0o600)
-    files.file(f"{TLS}/client-admin.crt", lambda: pki.admin().certificate)
-    files.file(f"{TLS}/client-admin.key", lambda: pki.admin().key, 0o600)
-    files.folder(f"{TLS}/etcd", 0o700)
-    files.file(f"{TLS}/etcd/server-ca.crt", lambda: pki.etcd_ca.certificate)
-    files.file(f"{TLS}/request-header-ca.crt", lambda: pki.client_ca.certificate)
-    files.file(f"{TLS}/etcd/peer-ca.crt", lambda: pki.etcd_ca.certificate)
+    pair("server-ca", lambda: pki.server_ca)
+    pair("client-kube-apiserver", pki.kube_apiserver)
+    pair("client-admin", pki.admin)
     for name in ("client", "server-client", "peer-server-client"):
-        _etcd_pair(world, host, name)
-    files.folder(f"{RKE2}/server/db", 0o700)
-    files.folder(f"{RKE2}/server/db/etcd", 0o700)
-    files.folder(f"{RKE2}/server/db/snapshots", 0o700)
-
-
-def _etcd_pair(world: World, host: Host, name: str) -> None:
-    def certificate() -> bytes:
-        return world.pki.etcd_client(name).certificate
-
-    def key() -> bytes:
-        return world.pki.etcd_client(name).key
-
-    host.files.file(f"{TLS}/etcd/{name}.crt", certificate)
-    host.files.file(f"{TLS}/etcd/{name}.key", key, 0o600)
+        pair(f"etcd/{name}", partial(pki.etcd_client, name))
+    for name in ("client-ca", "request-header-ca"):
+        files.file(f"{TLS}/{name}.crt", lambda: pki.client_ca.certificate)
+    for name in ("server-ca", "peer-ca"):
+        files.file(f"{TLS}/etcd/{name}.crt", lambda: pki.etcd_ca.certificate)
 
 
 def worker(world: World, host: Host) -> None:
     """What the role rke2-agent leaves on a worker."""
-    _distribution(host)
-    files = host.files
-    files.folder("/etc/rancher/rke2", 0o750)
-    files.file(CONFIG, configs.agent(_token(world)).encode(), 0o600)
-    files.folder(f"{RKE2}/agent", 0o755)
-    files.file(f"{RKE2}/agent/kubelet.kubeconfig", b"apiVersion: v1\nkind: Config\n", 0o600)
+    _distribution(host, configs.agent(_token(world)))
+    host.files.file(f"{RKE2}/agent/kubelet.kubeconfig", b"apiVersion: v1\nkind: Config\n", 0o600)
 
 
 def bastion(world: World) -> None:
     """What ops01 has by that phase (runbook, 0 item 9 and phase E)."""
-    files = world.bastion.files
-    if not world.phase.reached(Phase.E):
-        return
-    files.folder("/home/ubuntu/secrets", 0o700, "ubuntu")
-    files.file(
-        "/home/ubuntu/secrets/rke2-admin-kubeconfig",
-        lambda: kubeconfig(world, f"https://{layout.VIP}:6443"),
-        0o600,
-        "ubuntu",
-    )
-    operations.provision(world)
+    if world.phase.reached(Phase.E):
+        files, content = world.bastion.files, partial(_kubeconfig, world, layout.VIP)
+        files.folder("/home/ubuntu/secrets", 0o700, "ubuntu")
+        files.file("/home/ubuntu/secrets/rke2-admin-kubeconfig", content, 0o600, "ubuntu")
+        operations.provision(world)
 
 
-def kubeconfig(world: World, server: str = "https://127.0.0.1:6443") -> bytes:
-    """The admin kubeconfig as RKE2 writes it."""
+def _kubeconfig(world: World, address: str) -> bytes:
     admin = world.pki.admin(expired=world.admin_expired)
-    authority = world.pki.server_ca.certificate
-
-    def data(pem: bytes) -> str:
-        return b64encode(pem).decode()
-
-    return configs.kubeconfig(
-        server, data(authority), data(admin.certificate), data(admin.key)
-    ).encode()
+    pems = (world.pki.server_ca.certificate, admin.certificate, admin.key)
+    data = (b64encode(pem).decode() for pem in pems)
+    return configs.kubeconfig(f"https://{address}:6443", *data).encode()
 
 
 def join_secret(world: World) -> str:
@@ -195,9 +160,7 @@ def _token(world: World) -> str:
 
 def _keepalived(world: World, host: Host) -> None:
     files = host.files
-    peers = [
-        machine.address for machine in world.layout.control_planes if machine is not host.machine
-    ]
+    peers = [each.address for each in world.layout.control_planes if each is not host.machine]
     conf = configs.keepalived(host.machine, peers)
     files.file(KEEPALIVED_CONF, conf.encode())
     files.file(CHECK_SCRIPT, configs.CHECK_SCRIPT.encode(), 0o755)
@@ -205,8 +168,10 @@ def _keepalived(world: World, host: Host) -> None:
     files.file("/usr/lib/systemd/system/keepalived.service", configs.KEEPALIVED_UNIT.encode())
 
 
-def _distribution(host: Host) -> None:
+def _distribution(host: Host, config: str) -> None:
     files = host.files
+    files.folder("/etc/rancher/rke2", 0o750)
+    files.file(CONFIG, config.encode(), 0o600)
     files.binary(KUBECTL, "kubectl", size=58_720_256)
     for name in ("crictl", "ctr", "containerd", "kubelet"):
         files.binary(f"{RKE2}/bin/{name}", name)

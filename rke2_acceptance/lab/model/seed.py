@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import hashlib
 import json
-import os
 import secrets
 import tempfile
 import uuid
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
@@ -24,15 +24,10 @@ _LETTERS = "bcdfghjklmnpqrstvwxz2456789"
 
 @dataclass(frozen=True, slots=True)
 class Seed:
-    """32 random bytes and when they were drawn.
+    """32 random bytes and when they were drawn."""
 
-    Attributes:
-        value: the secret everything is derived from.
-        born: when the lab cluster came to be; certificates and creation times count from it.
-    """
-
-    value: bytes
-    born: datetime
+    value: bytes  # the secret everything is derived from
+    born: datetime  # when the lab cluster came to be; certificates and creation times count from it
 
     def bytes(self, *names: str, size: int = 32) -> bytes:
         """`size` bytes that belong to these names alone."""
@@ -57,37 +52,18 @@ class Seed:
         )
 
     @classmethod
-    def fresh(cls) -> Seed:
-        """A seed nobody has seen."""
-        return cls(secrets.token_bytes(32), datetime.now(UTC).replace(microsecond=0))
-
-    @classmethod
     def kept_in(cls, folder: Path) -> Seed:
-        """The folder's seed, drawn now if it has none. Labs that start together agree on one.
-
-        Raises:
-            OSError: the folder cannot be written.
-            ValueError: the seed file is not one.
-        """
+        """The folder's seed, drawn now if it has none. Labs that start together agree on one."""
         path = folder / "seed.json"
         if not path.exists():
-            _keep(path, cls.fresh())
+            born = datetime.now(UTC).isoformat(timespec="seconds")
+            with tempfile.NamedTemporaryFile("w", dir=folder) as draft, suppress(FileExistsError):
+                draft.write(json.dumps({"seed": secrets.token_hex(32), "born": born}) + "\n")
+                draft.flush()
+                # A hard link appears whole or not at all, and never replaces another lab's seed.
+                path.hardlink_to(draft.name)
         try:
             stored = json.loads(path.read_text(encoding="utf-8"))
             return cls(bytes.fromhex(stored["seed"]), datetime.fromisoformat(stored["born"]))
         except (KeyError, TypeError, ValueError):
             raise ValueError(f"{path} is not a seed of the lab; move it aside") from None
-
-
-def _keep(path: Path, seed: Seed) -> None:
-    text = json.dumps({"seed": seed.value.hex(), "born": seed.born.isoformat()})
-    handle, draft = tempfile.mkstemp(dir=path.parent)
-    try:
-        with os.fdopen(handle, "w", encoding="utf-8") as file:
-            file.write(text + "\n")
-        # A hard link appears whole or not at all, and never replaces another lab's seed.
-        os.link(draft, path)
-    except FileExistsError:
-        pass
-    finally:
-        os.unlink(draft)  # noqa: PTH108

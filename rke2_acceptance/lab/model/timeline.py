@@ -81,6 +81,4 @@ class Timeline:
     async def pause(self, seconds: float) -> None:
         """Let time pass; what was changed until now is seen by all."""
         self.changed()
-        if math.isinf(seconds):
-            await asyncio.get_running_loop().create_future()
         await asyncio.sleep(seconds)

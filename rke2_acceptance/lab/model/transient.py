@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Self
 
 from rke2_acceptance.lab.model import journal
-from rke2_acceptance.lab.model.host import Unit
+from rke2_acceptance.lab.model.host import Host, Unit
 from rke2_acceptance.lab.shell.interpreter import Shell
 from rke2_acceptance.lab.shell.streams import Journal, Streams
 
@@ -15,7 +15,6 @@ if TYPE_CHECKING:
 
     from _typeshed import ReadableBuffer
 
-    from rke2_acceptance.lab.model.host import Host
     from rke2_acceptance.lab.model.jobs import Service
     from rke2_acceptance.lab.model.world import World
 

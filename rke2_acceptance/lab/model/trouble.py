@@ -4,12 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.api.objects import has_labels
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import Object
+from rke2_acceptance.lab.api.objects import Object, has_labels
 
 
 class Save(StrEnum):
@@ -61,87 +57,69 @@ class Rejoin(StrEnum):
 class Reboot(StrEnum):
     """What becomes of a machine that is told to restart."""
 
-    IGNORED = "ignored"
-    GONE = "gone"
+    IGNORED = "ignored"  # the command's rc is 0, and nothing happens
+    GONE = "gone"  # it never comes back
     NOT_READY = "not-ready"
-    UNNOTICED = "unnoticed"
-    LABEL_LOST = "label-lost"
-    AGENT_DOWN = "agent-down"
+    UNNOTICED = "unnoticed"  # its node never reads NotReady, so fast it is
+    LABEL_LOST = "label-lost"  # its node registers without wetopi.io/role
+    AGENT_DOWN = "agent-down"  # its Cilium agent does not become ready
     TAINT_STAYS = "taint-stays"
     FLAPS = "flaps"
 
 
 @dataclass(slots=True)
 class Trouble:
-    """What waits to go wrong.
+    """What waits to go wrong."""
 
-    Attributes:
-        killall_leaves: nodes whose `rke2-killall.sh` ends nothing and says nothing.
-        vip_stays: nodes whose keepalived leaves the VIP behind when it stops.
-        stop_fails: nodes where `systemctl stop rke2-server` ends with an error.
-        stop_takes: seconds that `systemctl stop rke2-server` takes on a node.
-        start_fails: nodes whose rke2-server never becomes active again.
-        rejoin: per node.
-        damaged_copies: hosts on which a byte of a copied snapshot gets lost.
-        namesakes: hosts where a copy of another snapshot has the name and size of the next one.
-        save, reset: see there.
-        strays: per node, a pod that only the container runtime knows.
-        crashing, lasting: pods whose containers crash, and pods that never go once deleted.
-        unpullable: parts of names of images that no registry has.
-        ready_after: nodes that become Ready only after so many seconds.
-        flapping: nodes that are Ready and NotReady in turn, and for how many seconds each.
-        reboot: per node, what goes wrong when it restarts.
-        boot_takes: per node, seconds until a machine that restarts answers again.
-        stays_cordoned: nodes that `kubectl uncordon` leaves as they are, and says nothing.
-        clinging_taints: nodes whose taints of the controllers stay when they are Ready again.
-        idle: controllers (kind, namespace, name) that make up for nothing.
-        policy_delay: seconds until NetworkPolicies are enforced; infinity is never.
-        stale_leases: nodes whose kubelet no longer renews its Lease, and for how many seconds.
-        journal: per node, what rke2-server writes after each start: text and how often.
-    """
-
+    # Nodes whose `rke2-killall.sh` ends nothing and says nothing.
     killall_leaves: set[str] = field(default_factory=set)
+    # Nodes whose keepalived leaves the VIP behind when it stops.
     vip_stays: set[str] = field(default_factory=set)
+    # Nodes where `systemctl stop rke2-server` ends with an error.
     stop_fails: set[str] = field(default_factory=set)
+    # Seconds that `systemctl stop rke2-server` takes on a node.
     stop_takes: dict[str, float] = field(default_factory=dict)
+    # Nodes whose rke2-server never becomes active again.
     start_fails: set[str] = field(default_factory=set)
-    rejoin: dict[str, Rejoin] = field(default_factory=dict)
+    rejoin: dict[str, Rejoin] = field(default_factory=dict)  # per node
+    # Hosts on which a byte of a copied snapshot gets lost.
     damaged_copies: set[str] = field(default_factory=set)
+    # Hosts where a copy of another snapshot has the name and size of the next one.
     namesakes: set[str] = field(default_factory=set)
     save: Save = Save.WELL
     reset: Reset = Reset.WELL
+    # Per node, a pod that only the container runtime knows.
     strays: dict[str, str] = field(default_factory=dict)
+    # Pods whose containers crash, and pods that never go once deleted.
     crashing: list[Pods] = field(default_factory=list)
     lasting: list[Pods] = field(default_factory=list)
+    # Parts of names of images that no registry has.
     unpullable: list[str] = field(default_factory=list)
+    # Nodes that become Ready only after so many seconds.
     ready_after: dict[str, float] = field(default_factory=dict)
+    # Nodes that are Ready and NotReady in turn, and for how many seconds each.
     flapping: dict[str, tuple[float, float]] = field(default_factory=dict)
+    # Per node, what goes wrong when it restarts.
     reboot: dict[str, Reboot] = field(default_factory=dict)
+    # Per node, seconds until a machine that restarts answers again.
     boot_takes: dict[str, float] = field(default_factory=dict)
+    # Nodes that `kubectl uncordon` leaves as they are, and says nothing.
     stays_cordoned: set[str] = field(default_factory=set)
+    # Nodes whose taints of the controllers stay when they are Ready again.
     clinging_taints: set[str] = field(default_factory=set)
+    # Controllers (kind, namespace, name) that make up for nothing.
     idle: set[tuple[str, str, str]] = field(default_factory=set)
     certificate_days: dict[str, int] = field(default_factory=dict)
     accepted: list[dict[str, str]] = field(default_factory=list)
-    policy_delay: float = 0.0
+    policy_delay: float = 0.0  # seconds until NetworkPolicies are enforced; infinity is never
+    # Nodes whose kubelet no longer renews its Lease, and for how many seconds.
     stale_leases: dict[str, float] = field(default_factory=dict)
+    # Per node, what rke2-server writes after each start: text and how often.
     journal: dict[str, list[Murmur]] = field(default_factory=dict)
 
     def crashes(self, pod: Object) -> bool:
         """Whether the pod's containers crash as often as they are started."""
         return any(pods.include(pod) for pods in self.crashing)
-
-    def lasts(self, pod: Object) -> bool:
-        """Whether the pod stays although it was deleted."""
-        return any(pods.include(pod) for pods in self.lasting)
-
-    def keeps_taints(self, node: str) -> bool:
-        """Whether the node's taints stay although it is Ready."""
-        return node in self.clinging_taints
-
-    def cannot_pull(self, image: str) -> bool:
-        """Whether no registry has the image."""
-        return any(part in image for part in self.unpullable)
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,15 +142,9 @@ class Pods:
 
 @dataclass(frozen=True, slots=True)
 class Murmur:
-    """A line that a unit writes again and again.
-
-    Attributes:
-        times: how often; 0 is for ever.
-        every: seconds between two.
-        unit: `rke2-server` for its journal, `etcd` for the etcd pod's log.
-    """
+    """A line that a unit writes again and again."""
 
     text: str
-    times: int = 1
-    every: float = 0.1
-    unit: str = "rke2-server"
+    times: int = 1  # how often; 0 is for ever
+    every: float = 0.1  # seconds between two
+    unit: str = "rke2-server"  # `rke2-server` for its journal, `etcd` for the etcd pod's log

@@ -79,68 +79,56 @@ class Reached:
 
 @dataclass(slots=True)
 class World:
-    """Everything the lab knows.
-
-    Attributes:
-        etcd: one cluster in health; a split makes more. Every control plane belongs to one.
-        vip_override: holders that a fault decrees whatever the election says.
-        replies: wire-level answers that come before the model's.
-        bastion_allowance: new connections the bastion still takes; None is no limit.
-        admin_expired: the admin certificate in every rke2.yaml is out of date.
-        ping_lost: how many pings to the VIP are lost, whoever sends them.
-        noises: what commands print on stderr beside their answers.
-        severings: links that break when a command has done its work.
-        api_rules: what is wrong with single requests to the API.
-        limits: limits of the inventory that a fault or a scenario changes.
-        trouble: what goes wrong when something is changed, not before.
-        serial: counts what came to be after the build, so that it gets names of its own.
-        cluster: scheduler, kubelets and controllers of the Kubernetes objects.
-        containers: what runs in pods, and what it has printed.
-        log: where what the lab does not know is recorded when no command waits for it.
-        flows: what passed between pods, for Hubble.
-        cilium: what faults have done to Cilium.
-        operations: what lies on ops01 and is more than files.
-        connectivity: what the next connectivity tests find, by decree.
-        ceph_lan: the network beyond the gateway.
-        storage: the storage beyond the nodes, and Secrets as etcd keeps them.
-        gitops: what Argo CD does.
-        proxmox: the VMs as their Proxmox nodes know them.
-    """
+    """Everything the lab knows."""
 
     seed: Seed
     layout: Layout
     phase: Phase
     hosts: dict[str, Host]
+    # One cluster in health; a split makes more. Every control plane belongs to one.
     etcd: list[EtcdCluster]
     objects: Store
     pki: Pki
-    cluster: Manager
+    cluster: Manager  # scheduler, kubelets and controllers of the Kubernetes objects
+    # Holders that a fault decrees whatever the election says.
     vip_override: tuple[str, ...] | None = None
+    # Wire-level answers that come before the model's.
     replies: list[Reply] = field(default_factory=list)
+    # New connections the bastion still takes; None is no limit.
     bastion_allowance: int | None = None
     bastion_resets: bool = False
-    admin_expired: bool = False
-    ping_lost: int = 0
+    admin_expired: bool = False  # the admin certificate in every rke2.yaml is out of date
+    ping_lost: int = 0  # how many pings to the VIP are lost, whoever sends them
+    # What commands print on stderr beside their answers.
     noises: list[Noise] = field(default_factory=list)
+    # Links that break when a command has done its work.
     severings: list[Severing] = field(default_factory=list)
+    # What is wrong with single requests to the API.
     api_rules: list[ApiRule] = field(default_factory=list)
+    # Limits of the inventory that a fault or a scenario changes.
     limits: dict[str, float] = field(default_factory=dict)
     pace: Pace = field(default_factory=Pace)
     timeline: Timeline = field(default_factory=Timeline)
     election: Election = field(default_factory=Election)
     controllers: Controllers = field(default_factory=Controllers)
+    # What goes wrong when something is changed, not before.
     trouble: Trouble = field(default_factory=Trouble)
+    # What runs in pods, and what it has printed.
     containers: Containers = field(default_factory=Containers)
+    # Where what the lab does not know is recorded when no command waits for it.
     log: CommandLog | None = None
-    serial: int = 0
-    flows: Flows = field(default_factory=Flows)
-    cilium: Cilium = field(default_factory=Cilium)
+    serial: int = 0  # counts what came to be after the build, so that it gets names of its own
+    flows: Flows = field(default_factory=Flows)  # what passed between pods, for Hubble
+    cilium: Cilium = field(default_factory=Cilium)  # what faults have done to Cilium
+    # What lies on ops01 and is more than files.
     operations: Operations = field(default_factory=Operations)
+    # What the next connectivity tests find, by decree.
     connectivity: Connectivity = field(default_factory=Connectivity)
-    ceph_lan: CephLan = field(default_factory=CephLan)
+    ceph_lan: CephLan = field(default_factory=CephLan)  # the network beyond the gateway
+    # The storage beyond the nodes, and Secrets as etcd keeps them.
     storage: Storage = field(default_factory=Storage)
-    gitops: GitOps = field(default_factory=GitOps)
-    proxmox: Proxmox = field(default_factory=Proxmox)
+    gitops: GitOps = field(default_factory=GitOps)  # what Argo CD does
+    proxmox: Proxmox = field(default_factory=Proxmox)  # the VMs as their Proxmox nodes know them
 
     def begin(self) -> None:
         """Let time pass: from now on, consequences take as long as `pace` says."""
@@ -171,8 +159,12 @@ class World:
 
     def now(self, host: Host | None = None) -> datetime:
         """The time on that host's clock."""
-        offset = host.clock_offset if host else 0.0
-        return datetime.now(UTC) + timedelta(seconds=offset)
+        return datetime.now(UTC) + timedelta(seconds=host.clock_offset if host else 0.0)
+
+    def next_serial(self) -> str:
+        """A number that nothing in this world has had, to derive a name or UID from."""
+        self.serial += 1
+        return str(self.serial)
 
     def cluster_of(self, host: Host) -> EtcdCluster | None:
         """The etcd cluster whose member runs, or ran, on that host."""
@@ -204,15 +196,11 @@ class World:
 
     def api_ready(self, host: Host) -> bool:
         """Whether the host's own API says `ok`: it needs its own etcd member and quorum."""
-        if "kube-apiserver" not in host.processes or host.api_hangs:
-            return False
-        return self.etcd_serves(host)
+        return "kube-apiserver" in host.processes and not host.api_hangs and self.etcd_serves(host)
 
     def etcd_serves(self, host: Host) -> bool:
         """Whether the member on that host can commit."""
-        if "etcd" not in host.processes:
-            return False
-        cluster = self.cluster_of(host)
+        cluster = self.cluster_of(host) if "etcd" in host.processes else None
         return cluster is not None and cluster.quorum and not cluster.leaderless
 
     def check_passes(self, host: Host) -> bool:
@@ -234,9 +222,7 @@ class World:
         """The machine that answers ARP for an address, as `source` would see it."""
         if address == layout.VIP:
             holders = [host for host in self.holders() if host.link is Link.UP]
-            if source in holders:
-                return source
-            return holders[0] if holders else None
+            return source if source in holders else next(iter(holders), None)
         for host in self.hosts.values():
             if address in (host.machine.address, *(extra.address for extra in host.addresses)):
                 return host
@@ -250,9 +236,8 @@ class World:
         host = source if local else self.owner_of(address, source)
         if host is None or (host.link is Link.DOWN and host is not source):
             return Reached(Door.NO_ROUTE)
-        if host.link is Link.DROPPED and host is not source:
-            return Reached(Door.DROPPED, host)
-        if host is not source and (host.name, port) in self.cilium.dropped:
+        drops = host.link is Link.DROPPED or (host.name, port) in self.cilium.dropped
+        if drops and host is not source:
             return Reached(Door.DROPPED, host)
         return Reached(Door.OPEN if self.listens(host, port) else Door.REFUSED, host)
 

@@ -1,149 +1,115 @@
 """The commands that belong to the shell itself."""
 
-from __future__ import annotations
-
+import asyncio
 import posixpath
-from typing import TYPE_CHECKING
+from collections.abc import Awaitable, Callable
 
 from rke2_acceptance.lab.model.filesystem import NOT_A_FOLDER, PERMISSION_DENIED, FileError, Kind
-from rke2_acceptance.lab.shell.background import kill, trap, wait
 from rke2_acceptance.lab.shell.streams import Exit
+from rke2_acceptance.lab.tools.call import Call, UsageError
 
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from rke2_acceptance.lab.shell.interpreter import Shell
-    from rke2_acceptance.lab.shell.streams import Streams
+_KILLED, _NOT_A_CHILD = 143, 127
 
 
-async def _nothing(_shell: Shell, _arguments: list[str], _streams: Streams) -> int:
-    return 0
+async def _setting(call: Call) -> None:
+    """The builtins that only read or change the shell's own state."""
+    shell = call.shell
+    match call.argv:
+        case [":", *_]:
+            pass
+        case ["exit", *status]:
+            raise Exit(int(status[0]) & 255 if status else shell.status)
+        case ["export", *words]:
+            shell.variables |= dict(word.split("=", 1) for word in words if "=" in word)
+        case ["unset", *names]:
+            shell.variables = {k: value for k, value in shell.variables.items() if k not in names}
+        case ["pwd", *_]:
+            call.say(shell.cwd)
+        case ["shift", *count]:
+            shell.arguments = shell.arguments[int(count[0]) if count else 1 :]
+        case ["trap", line, "EXIT" | "0"]:
+            shell.exit_trap = "" if line == "-" else line
+        case ["umask"]:
+            call.say(f"{shell.umask:04o}")
+        case ["umask", mask] if not mask.strip("01234567"):
+            shell.umask = int(mask, 8)
+        case _:
+            raise UsageError(f"{shell.name}: the lab does not know `{' '.join(call.argv)}`")
 
 
-async def _exit(shell: Shell, arguments: list[str], _streams: Streams) -> int:
-    raise Exit(int(arguments[0]) & 255 if arguments else shell.status)
-
-
-async def _exec(shell: Shell, arguments: list[str], streams: Streams) -> int:
-    if not arguments:
-        return 0
-    raise Exit(await shell.execute(arguments, streams))
-
-
-async def _cd(shell: Shell, arguments: list[str], streams: Streams) -> int:
-    wanted = arguments[0] if arguments else shell.variables["HOME"]
-    path = posixpath.normpath(shell.absolute(wanted))
-    problem = _why_not_enter(shell, path)
-    if problem:
-        streams.err += f"{shell.name}: cd: {wanted}: {problem}\n".encode()
-        return 1
-    shell.cwd = shell.variables["PWD"] = path
-    return 0
-
-
-async def _pwd(shell: Shell, _arguments: list[str], streams: Streams) -> int:
-    streams.out += f"{shell.cwd}\n".encode()
-    return 0
-
-
-def _why_not_enter(shell: Shell, path: str) -> str | None:
-    try:
-        entry = shell.host.files.entry(path, shell.user)
-    except FileError as error:
-        return error.reason
-    if entry.kind is not Kind.FOLDER:
-        return NOT_A_FOLDER
-    return None if entry.allows(shell.user, 1) else PERMISSION_DENIED
-
-
-async def _export(shell: Shell, arguments: list[str], _streams: Streams) -> int:
-    shell.variables |= dict(word.split("=", 1) for word in arguments if "=" in word)
-    return 0
-
-
-async def _unset(shell: Shell, arguments: list[str], _streams: Streams) -> int:
-    for name in arguments:
-        shell.variables.pop(name, None)
-    return 0
-
-
-async def _set(shell: Shell, arguments: list[str], _streams: Streams) -> int:
-    words = iter(arguments)
+async def _set(call: Call) -> None:
+    words = iter(call.arguments)
     for word in words:
-        on = word.startswith("-")
-        letters = word[1:]
-        if "e" in letters:
-            shell.errexit = on
-        if letters.endswith("o"):
-            option = next(words, "")
-            shell.pipefail = on if option == "pipefail" else shell.pipefail
-            shell.errexit = on if option == "errexit" else shell.errexit
-    return 0
+        option = next(words, "") if word.endswith("o") else ""
+        if "e" in word or option == "errexit":
+            call.shell.errexit = word.startswith("-")
+        if option == "pipefail":
+            call.shell.pipefail = word.startswith("-")
 
 
-async def _read(shell: Shell, arguments: list[str], streams: Streams) -> int:
-    line = await streams.stdin.line()
-    name = arguments[-1] if arguments else "REPLY"
-    shell.variables[name] = line.rstrip(b"\n").decode(errors="replace")
+async def _exec(call: Call) -> None:
+    if call.arguments:
+        raise Exit(await call.shell.execute(call.arguments, call.streams))
+
+
+async def _cd(call: Call) -> None:
+    wanted = call.arguments[0] if call.arguments else call.shell.variables["HOME"]
+    path, call.name = posixpath.normpath(call.path(wanted)), call.shell.name
+    with call.trying(f"cd: {wanted}"):
+        entry = call.files.entry(path, call.user)
+        if entry.kind is not Kind.FOLDER or not entry.allows(call.user, 1):
+            raise FileError(path, PERMISSION_DENIED if entry.kind is Kind.FOLDER else NOT_A_FOLDER)
+        call.shell.cwd = call.shell.variables["PWD"] = path
+
+
+async def _read(call: Call) -> int:
+    line, name = await call.streams.stdin.line(), call.arguments[-1] if call.arguments else "REPLY"
+    call.shell.variables[name] = line.rstrip(b"\n").decode(errors="replace")
     return 0 if line.endswith(b"\n") else 1
 
 
-async def _umask(shell: Shell, arguments: list[str], streams: Streams) -> int:
-    if not arguments:
-        streams.out += f"{shell.umask:04o}\n".encode()
-        return 0
-    try:
-        shell.umask = int(arguments[0], 8)
-    except ValueError:
-        streams.err += f"{shell.name}: umask: {arguments[0]}: octal number out of range\n".encode()
-        return 1
-    return 0
-
-
-async def _shift(shell: Shell, arguments: list[str], _streams: Streams) -> int:
-    shell.arguments = shell.arguments[int(arguments[0]) if arguments else 1 :]
-    return 0
-
-
-async def _command(shell: Shell, arguments: list[str], streams: Streams) -> int:
-    if arguments and not arguments[0].startswith("-"):
-        return await shell.execute(arguments, streams)
-    return _find(shell, arguments, streams, "{path}")
-
-
-async def _type(shell: Shell, arguments: list[str], streams: Streams) -> int:
-    return _find(shell, arguments, streams, "{name} is {path}")
-
-
-def _find(shell: Shell, arguments: list[str], streams: Streams, form: str) -> int:
-    rc = 1
-    for name in arguments:
-        if name.startswith("-"):
-            continue
-        path = name if name in BUILTINS else shell.find(name)
-        if path:
-            streams.out += (form.format(name=name, path=path) + "\n").encode()
+async def _command(call: Call) -> int:
+    options, rc = call.options("-v", stop_at_first=True), 1
+    if call.name == "command" and options.rest and "-v" not in options:
+        return await call.shell.execute(options.rest, call.streams)
+    for name in options.rest:
+        if path := name if name in BUILTINS else call.shell.find(name):
+            call.say(f"{name} is {path}" if call.name == "type" else path)
             rc = 0
-        elif "is" in form:
-            streams.err += f"{shell.name}: type: {name}: not found\n".encode()
+        elif call.name == "type":
+            call.complain(f"{call.shell.name}: type: {name}: not found")
     return rc
 
 
-BUILTINS: dict[str, Callable[[Shell, list[str], Streams], Awaitable[int]]] = {
-    ":": _nothing,
+async def _kill(call: Call) -> int:
+    pids = [word for word in call.arguments if not word.startswith("-")]
+    for pid in pids:
+        task = call.shell.journal.children.get(pid)
+        if task is None or task.done():
+            call.fail(f"{call.shell.name}: kill: ({pid}) - No such process")
+        elif "-0" not in call.arguments:
+            task.cancel()
+    usage = "kill: usage: kill [-s sigspec | -n signum | -sigspec] pid | jobspec ..."
+    return call.rc if pids else call.fail(usage, 2)
+
+
+async def _wait(call: Call) -> int:
+    for pid in call.arguments or list(call.shell.journal.children):
+        rc = _NOT_A_CHILD
+        if task := call.shell.journal.children.get(pid):
+            await asyncio.wait({task})
+            rc = _KILLED if task.cancelled() else task.result()
+    return rc if call.arguments else 0
+
+
+BUILTINS: dict[str, Callable[[Call], Awaitable[int | None]]] = {
+    **dict.fromkeys((":", "exit", "export", "pwd", "shift", "trap", "umask", "unset"), _setting),
     "cd": _cd,
     "command": _command,
     "exec": _exec,
-    "exit": _exit,
-    "export": _export,
-    "kill": kill,
-    "pwd": _pwd,
+    "kill": _kill,
     "read": _read,
     "set": _set,
-    "shift": _shift,
-    "trap": trap,
-    "type": _type,
-    "umask": _umask,
-    "unset": _unset,
-    "wait": wait,
+    "type": _command,
+    "wait": _wait,
 }

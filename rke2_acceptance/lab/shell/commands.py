@@ -1,49 +1,36 @@
 """Runs one command line as sshd on a host would, and logs what the lab did not know."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
-from dataclasses import dataclass
+from collections.abc import AsyncIterator
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
+from pathlib import Path
+from typing import NamedTuple
 
 from rke2_acceptance.inventory.preamble import AFTER_EACH, PREAMBLE, STATUS
 from rke2_acceptance.lab.model import layout
+from rke2_acceptance.lab.model.host import Host
+from rke2_acceptance.lab.model.world import World
+from rke2_acceptance.lab.replies import Reply
 from rke2_acceptance.lab.shell.interpreter import Shell
 from rke2_acceptance.lab.shell.streams import Stdin, Streams
 
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-    from pathlib import Path
-
-    from rke2_acceptance.lab.model.host import Host
-    from rke2_acceptance.lab.model.world import World
-    from rke2_acceptance.lab.replies import Cut, Reply
-
-_CHUNK = 1 << 16
 _DEFECT = 70
 
 
 class LinkCut(Exception):  # noqa: N818
-    """The connection breaks in the middle of the answer."""
-
-    def __init__(self, where: Cut) -> None:
-        super().__init__(where.name)
-        self.where = where
+    """The link that its `Cut` names breaks in the middle of the answer."""
 
 
-@dataclass(frozen=True, slots=True)
-class Chunk:
+class Chunk(NamedTuple):
     """A piece of output; `error` says that it is of stderr."""
 
     data: bytes
     error: bool
 
 
-@dataclass(frozen=True, slots=True)
-class Ended:
+class Ended(NamedTuple):
     """How the command ended: a status, or a signal's name."""
 
     rc: int
@@ -51,11 +38,7 @@ class Ended:
 
 
 class CommandLog:
-    """`commands.jsonl`: one line a command, `known: false` where the lab did not know.
-
-    Args:
-        path: the file; it is created for this user alone.
-    """
+    """`commands.jsonl`: one line a command, `known: false` where the lab did not know."""
 
     def __init__(self, path: Path) -> None:
         self._handle = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
@@ -66,15 +49,9 @@ class CommandLog:
 
     def write(self, host: str, command: str, rc: int | None, mysteries: list[str]) -> None:
         """Append one line. `rc` is None when the command never ended."""
-        line: dict[str, object] = {
-            "at": f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%S.%fZ}",
-            "host": host,
-            "command": command,
-            "rc": rc,
-            "known": not mysteries,
-        }
-        if mysteries:
-            line["unknown"] = mysteries
+        at = f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%S.%fZ}"
+        line: dict[str, object] = {"at": at, "host": host, "command": command, "rc": rc}
+        line |= {"known": False, "unknown": mysteries} if mysteries else {"known": True}
         os.write(self._handle, (json.dumps(line) + "\n").encode())
 
 
@@ -87,11 +64,7 @@ async def run(
     *,
     shell: Shell | None = None,
 ) -> AsyncIterator[Chunk | Ended]:
-    """The command's output and, last, how it ended.
-
-    Raises:
-        LinkCut: a fault cuts the link in mid-command.
-    """
+    """The command's output and, last, how it ended; or `LinkCut`."""
     rc: int | None = None
     mysteries: list[str] = []
     fresh, shell = shell is None, shell or Shell.login(world, host, layout.USER)
@@ -100,8 +73,7 @@ async def run(
         sent, line = line, line.removeprefix(PREAMBLE)
         for piece in await _logged_in(shell, sent) if fresh else ():
             yield piece
-        reply = next((r for r in world.replies if r.answers_host(host.name, line)), None)
-        if reply is not None:
+        if reply := next((r for r in world.replies if r.answers_host(host.name, line)), None):
             async for piece in _replied(reply):
                 yield piece
             rc = reply.rc
@@ -196,9 +168,8 @@ async def _run_line(shell: Shell, line: str, streams: Streams) -> int:
 
 async def _replied(reply: Reply) -> AsyncIterator[Chunk]:
     await reply.take()
-    for _ in range(reply.repeat):
-        for data, error in ((reply.stdout, False), (reply.stderr, True)):
-            for start in range(0, len(data), _CHUNK):
-                yield Chunk(data[start : start + _CHUNK], error)
+    for chunk in [Chunk(reply.stdout, False), Chunk(reply.stderr, True)] * reply.repeat:
+        if chunk.data:
+            yield chunk
     if reply.cut is not None:
         raise LinkCut(reply.cut)

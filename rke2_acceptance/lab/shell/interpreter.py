@@ -1,48 +1,31 @@
-"""Runs command lines on one host: lists, pipes, and finding what to run.
-
-Texts and exit codes are bash's, as sshd runs a command: `bash -c LINE`.
-"""
+"""One shell process on one host; texts and exit codes are those of `bash -c LINE`."""
 
 from __future__ import annotations
 
 import posixpath
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.lab.model.filesystem import NO_SUCH_FILE, PERMISSION_DENIED, FileError, Kind
-from rke2_acceptance.lab.shell.background import begin
-from rke2_acceptance.lab.shell.builtins import BUILTINS
-from rke2_acceptance.lab.shell.compound import run
-from rke2_acceptance.lab.shell.expansion import fields, joined
-from rke2_acceptance.lab.shell.parser import parse
-from rke2_acceptance.lab.shell.redirects import opened
-from rke2_acceptance.lab.shell.streams import Exit, Journal, Stdin, Streams
-from rke2_acceptance.lab.shell.syntax import Command, UnknownSyntax
-from rke2_acceptance.lab.tools import known_programs, run_program
+from rke2_acceptance.lab.shell.parser import UnknownSyntax, parse
+from rke2_acceptance.lab.shell.streams import Exit, Journal, Streams
+from rke2_acceptance.lab.tools import KNOWN, run_program
+from rke2_acceptance.lab.tools.call import Call
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from rke2_acceptance.lab.model.filesystem import Entry
     from rke2_acceptance.lab.model.host import Host
     from rke2_acceptance.lab.model.world import World
-    from rke2_acceptance.lab.shell.syntax import Chain, Pipeline, Script, Simple
+    from rke2_acceptance.lab.shell.compound import Command
 
 USER_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/usr/games:/snap/bin"
-SECURE_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/snap/bin"
 
 
 @dataclass(slots=True)
 class Shell:
-    """One shell process.
-
-    Attributes:
-        user: whose permissions count.
-        name: what error texts begin with.
-        status: `$?`.
-        substituted: status of the last `$(…)`, which is that of a bare assignment.
-        variables: shell and environment variables alike.
-        exit_trap: the line that `trap` set for the end.
-    """
+    """Its errors begin with `name`; `status` is `$?`, `substituted` that of the last `$(…)`."""
 
     world: World
     host: Host
@@ -52,7 +35,7 @@ class Shell:
     name: str = "bash: line 1"
     cwd: str = "/"
     zero: str = "bash"
-    arguments: tuple[str, ...] = ()
+    arguments: list[str] = field(default_factory=list)
     status: int = 0
     substituted: int = 0
     errexit: bool = False
@@ -69,32 +52,29 @@ class Shell:
         variables |= {"SHELL": "/bin/bash", "LANG": "C.UTF-8"}
         return cls(world, host, user, variables, Journal(), cwd=home)
 
-    def child(
-        self,
-        *,
-        user: str | None = None,
-        variables: dict[str, str] | None = None,
-        name: str | None = None,
-    ) -> Shell:
-        """A subshell or a new process: its changes do not reach this one."""
-        return replace(
-            self,
-            user=self.user if user is None else user,
-            variables=dict(self.variables if variables is None else variables),
-            name=self.name if name is None else name,
-            exit_trap="",
-        )
+    def child(self, **changes: Any) -> Shell:
+        """A subshell or a new process: what it changes does not reach this one."""
+        child = replace(self, exit_trap="", **changes)
+        child.variables = dict(child.variables)
+        return child
+
+    def fail(self, streams: Streams, text: str, rc: int = 1) -> int:
+        """Complain in the shell's name; `rc`."""
+        streams.err += f"{self.name}: {text}\n".encode()
+        return rc
 
     async def run_line(self, line: str, streams: Streams) -> int:
         """Run a command line or a script text; its exit status."""
         try:
-            script = parse(line)
+            return await self.run(parse(line), streams)
         except UnknownSyntax as error:
             self.journal.mysteries.append(f"shell syntax: {error}")
-            streams.err += f"{self.name}: syntax error: {error}\n".encode()
-            return 2
+            return self.fail(streams, f"syntax error: {error}", 2)
+
+    async def run(self, command: Command, streams: Streams) -> int:
+        """Run it to its end or to an `exit`, then what `trap` has set."""
         try:
-            return await self.run_script(script, streams)
+            return await command(self, streams)
         except Exit as leave:
             return leave.rc
         finally:
@@ -102,114 +82,29 @@ class Shell:
             if trapped:
                 await self.run_line(trapped, streams)
 
-    async def run_script(self, script: Script, streams: Streams) -> int:
-        """Run chains one after the other; the last one's status."""
-        for chain in script.chains:
-            if chain.background:
-                begin(self, chain, streams)
-                self.status = 0
-            else:
-                await self.run_chain(chain, streams)
-        return self.status
-
-    async def run_chain(self, chain: Chain, streams: Streams) -> None:
-        """Run pipelines as `&&` and `||` say; `status` is the last one's."""
-        self.status = await self._pipeline(chain.first, streams)
-        tested = chain.first.negated
-        for operator, pipeline in chain.rest:
-            if (operator == "&&") == (self.status == 0):
-                self.status = await self._pipeline(pipeline, streams)
-                tested = pipeline.negated
-            else:
-                tested = True
-        if self.errexit and self.status and not tested:
-            raise Exit(self.status)
-
-    async def _pipeline(self, pipeline: Pipeline, streams: Streams) -> int:
-        statuses: list[int] = []
-        stdin = streams.stdin
-        last = len(pipeline.commands) - 1
-        for index, command in enumerate(pipeline.commands):
-            if last == 0:
-                statuses.append(await run(self, command, streams))
-                break
-            out = streams.out if index == last else bytearray()
-            piped = Streams(stdin, out, streams.err, streams.flush)
-            shell = self.child()
-            try:
-                statuses.append(await run(shell, command, piped))
-            except Exit as leave:
-                statuses.append(leave.rc)
-            stdin = Stdin(bytes(out))
-        rc = statuses[-1]
-        if self.pipefail:
-            rc = next((status for status in reversed(statuses) if status), 0)
-        return int(rc == 0) if pipeline.negated else rc
-
-    async def run_simple(self, command: Simple, streams: Streams) -> int:
-        """Expand a command's words, and run the builtin or program that the first one names."""
-        self.substituted = 0
-        words = await fields(self, command.words, streams)
-        assigned = {name: await joined(self, word, streams) for name, word in command.assignments}
-        inner = await opened(self, command.redirects, streams)
-        if inner is None:
-            return 1
-        if not words:
-            self.variables |= assigned
-            rc = self.substituted
-        elif words[0] in self.functions:
-            outer, self.arguments = self.arguments, tuple(words[1:])
-            rc = await run(self, self.functions[words[0]], inner.streams)
-            self.arguments = outer
-        elif words[0] in BUILTINS:
-            rc = await BUILTINS[words[0]](self, words[1:], inner.streams)
-        else:
-            shell = self.child(variables={**self.variables, **assigned}) if assigned else self
-            rc = await shell.execute(words, inner.streams)
-        inner.close(self)
-        return rc
-
-    async def substitute(self, script: Script, streams: Streams) -> str:
-        """What `$(script)` stands for."""
-        inner = Streams(streams.stdin, bytearray(), streams.err)
-        try:
-            self.substituted = await self.child().run_script(script, inner)
-        except Exit as leave:
-            self.substituted = leave.rc
-        return bytes(inner.out).decode(errors="surrogateescape").rstrip("\n")
-
     async def execute(self, argv: Sequence[str], streams: Streams) -> int:
-        """Find and run a program; the texts of a program not found are bash's."""
+        """Find and run a program."""
         name = argv[0]
-        path = self.find(name)
-        if path is None:
-            reason = NO_SUCH_FILE if "/" in name else "command not found"
-            streams.err += f"{self.name}: {name}: {reason}\n".encode()
-            if "/" not in name and name not in known_programs():
-                self.journal.mysteries.append(f"command {name}")
-            return 127
-        return await self.execute_path(path, argv, streams)
+        if path := self.find(name):
+            return await self.execute_path(path, argv, streams)
+        if "/" not in name and name not in KNOWN:
+            self.journal.mysteries.append(f"command {name}")
+        reason = NO_SUCH_FILE if "/" in name else "command not found"
+        return self.fail(streams, f"{name}: {reason}", 127)
 
     async def execute_path(self, path: str, argv: Sequence[str], streams: Streams) -> int:
-        """Run the file at `path`."""
-        try:
-            entry = self.host.files.entry(self.absolute(path), self.user)
-        except FileError as error:
-            streams.err += f"{self.name}: {argv[0]}: {error.reason}\n".encode()
-            return 126 if error.reason == PERMISSION_DENIED else 127
-        if entry.kind is Kind.FOLDER:
-            streams.err += f"{self.name}: {argv[0]}: Is a directory\n".encode()
-            return 126
-        if not entry.allows(self.user, 1):
-            streams.err += f"{self.name}: {argv[0]}: Permission denied\n".encode()
-            return 126
+        """Run the file that `find` gave."""
+        entry = self.entry(path)
+        if entry and entry.kind is Kind.FOLDER:
+            return self.fail(streams, f"{argv[0]}: Is a directory", 126)
+        if not entry or not entry.allows(self.user, 1):
+            return self.fail(streams, f"{argv[0]}: {PERMISSION_DENIED}", 126)
         if entry.program:
-            return await run_program(entry.program, self, argv, streams)
+            return await run_program(entry.program, Call(self, tuple(argv), streams))
         if not entry.allows(self.user, 4):
-            streams.err += f"/bin/bash: {path}: Permission denied\n".encode()
-            return 126
-        script = self.child(name=f"{path}: line 1")
-        script.zero, script.arguments, script.errexit = path, tuple(argv[1:]), False
+            return self.child(name="/bin/bash").fail(streams, f"{path}: {PERMISSION_DENIED}", 126)
+        script = self.child(name=f"{path}: line 1", errexit=False)
+        script.zero, script.arguments = path, list(argv[1:])
         return await script.run_line(entry.read().decode(errors="replace"), streams)
 
     def find(self, name: str) -> str | None:
@@ -217,14 +112,17 @@ class Shell:
         if "/" in name:
             return name if self.exists(name) else None
         for folder in self.variables.get("PATH", "").split(":"):
-            path = posixpath.join(folder, name)
-            try:
-                entry = self.host.files.entry(path, self.user)
-            except FileError:
-                continue
-            if entry.kind is Kind.FILE and entry.allows(self.user, 1):
+            entry = self.entry(path := posixpath.join(folder, name))
+            if entry and entry.kind is Kind.FILE and entry.allows(self.user, 1):
                 return path
         return None
+
+    def entry(self, path: str, *, follow: bool = True) -> Entry | None:
+        """What is at `path`, if the user can reach it."""
+        try:
+            return self.host.files.entry(self.absolute(path), self.user, follow=follow)
+        except FileError:
+            return None
 
     def absolute(self, path: str) -> str:
         """A path as seen from the working directory."""

@@ -1,230 +1,137 @@
-"""Parses the part of the shell language that one-liners and small scripts use.
+"""Reads the part of the shell language that one-liners and small scripts use.
 
-What is not understood raises `UnknownSyntax`: the lab says so instead of guessing.
+Each construct becomes its function of `compound`, with its parts filled in.
 """
 
-from __future__ import annotations
-
 import re
-from dataclasses import replace
-from functools import lru_cache
+from functools import lru_cache, partial
 
-from rke2_acceptance.lab.shell.syntax import (
-    Chain,
-    Command,
-    For,
-    Function,
-    Group,
-    If,
-    Pipeline,
-    Redirect,
-    Script,
-    Simple,
-    Text,
-    UnknownSyntax,
-    While,
-    Word,
-)
-from rke2_acceptance.lab.shell.words import WordReader
+from rke2_acceptance.lab.shell import compound
+from rke2_acceptance.lab.shell.compound import Command
+from rke2_acceptance.lab.shell.expansion import ALL_ARGUMENTS, Piece, Word, variable
+from rke2_acceptance.lab.shell.redirects import Redirect, redirected
 
-_OPERATORS = ("&&", "||", ";;", "|&", "|", ";", "&", "\n", "(", ")")
-_REDIRECTS = ("<<<", "<<", "&>>", "&>", ">>", ">&", "<&", ">|", ">", "<")
-_FUNCTION = re.compile(r"(\w+)\(\)")
-_RESERVED = frozenset({"then", "elif", "else", "fi", "do", "done", "}", "esac", "in"})
+_BLANK = r"(?>(?:[ \t\r]|\\\n|#.*)*)"
+_LINES = r"(?>(?:[ \t\r\n]|\\\n|#.*)*)"
+_END = r"(?=[ \t\n;&|()<>]|\Z)"
+_CLOSER = rf"(?=\)|\Z|(?:then|elif|else|fi|do|done|\}}){_END})"
+_NAME = r"[A-Za-z_]\w*|[?$#@*!\d-]"
 
 
-class _Reader(WordReader):
-    """Commands, pipelines and lists, by recursive descent."""
-
-    def script(self, *closers: str) -> Script:
-        """The list up to one of the closing words, which is not read."""
-        chains: list[Chain] = []
-        while True:
-            self.blank(newlines=True)
-            if self.at >= len(self.text) or self._closes(closers):
-                return Script(tuple(chains))
-            chains.append(self._chain())
-            self.blank()
-            if self.take("&"):
-                chains[-1] = replace(chains[-1], background=True)
-                continue
-            if not (self.take(";") or self.take("\n") or self._closes(closers)):
-                if self.at < len(self.text):
-                    raise UnknownSyntax(f"near `{self.text[self.at : self.at + 10]}`")
-                return Script(tuple(chains))
-
-    def _closes(self, closers: tuple[str, ...]) -> bool:
-        return any(self.sees(closer) for closer in closers)
-
-    def _chain(self) -> Chain:
-        first = self._pipeline()
-        rest: list[tuple[str, Pipeline]] = []
-        while True:
-            self.blank()
-            operator = next((op for op in ("&&", "||") if self.take(op)), None)
-            if operator is None:
-                return Chain(first, tuple(rest))
-            self.blank(newlines=True)
-            rest.append((operator, self._pipeline()))
-
-    def _pipeline(self) -> Pipeline:
-        self.blank()
-        negated = self.sees("!")
-        if negated:
-            self.at += 1
-        commands = [self._command()]
-        while True:
-            self.blank()
-            if self.text.startswith("||", self.at) or not self.take("|"):
-                return Pipeline(tuple(commands), negated)
-            if self.take("&"):
-                raise UnknownSyntax("`|&`")
-            self.blank(newlines=True)
-            commands.append(self._command())
-
-    def _command(self) -> Command:
-        self.blank()
-        for word, parse in (
-            ("if", self._if),
-            ("for", self._for),
-            ("while", self._while),
-            ("until", self._while),
-        ):
-            if self.sees(word):
-                return parse()
-        if named := _FUNCTION.match(self.text, self.at):
-            self.at = named.end()
-            return Function(named[1], self._command())
-        if self.take("("):
-            body = self.script(")")
-            self.expect(")")
-            return Group(body, True, self._redirects())
-        if self.sees("{"):
-            self.at += 1
-            body = self.script("}")
-            self.expect("}")
-            return Group(body, False, self._redirects())
-        return self._simple()
-
-    def _if(self) -> If:
-        branches: list[tuple[Script, Script]] = []
-        word = "if"
-        while self.sees(word):
-            self.at += len(word)
-            condition = self.script("then")
-            self.expect("then")
-            branches.append((condition, self.script("elif", "else", "fi")))
-            word = "elif"
-        otherwise = None
-        if self.sees("else"):
-            self.at += 4
-            otherwise = self.script("fi")
-        self.expect("fi")
-        return If(tuple(branches), otherwise)
-
-    def _for(self) -> For:
-        self.at += 3
-        self.blank()
-        name = self.name()
-        self.expect("in")
-        words: list[Word] = []
-        while True:
-            self.blank()
-            if self.take(";") or self.take("\n"):
-                break
-            words.append(self.word())
-        self.expect("do")
-        body = self.script("done")
-        self.expect("done")
-        return For(name, tuple(words), body)
-
-    def _while(self) -> While:
-        until = self.sees("until")
-        self.at += 5
-        condition = self.script("do")
-        self.expect("do")
-        body = self.script("done")
-        self.expect("done")
-        return While(condition, body, until)
-
-    def _simple(self) -> Simple:
-        assignments: list[tuple[str, Word]] = []
-        words: list[Word] = []
-        redirects: list[Redirect] = []
-        while True:
-            self.blank()
-            redirect = self._redirect()
-            if redirect:
-                redirects.extend(redirect)
-                continue
-            if self.at >= len(self.text) or self.text.startswith(_OPERATORS, self.at):
-                break
-            if not words and (assigned := self._assignment()):
-                assignments.append(assigned)
-                continue
-            words.append(self.word())
-        if not (assignments or words or redirects):
-            near = self.text[self.at : self.at + 10]
-            raise UnknownSyntax(f"a command is missing near `{near}`")
-        if words and words[0] and _plain(words[0]) in _RESERVED | {"case", "function", "[["}:
-            raise UnknownSyntax(f"`{_plain(words[0])}`")
-        return Simple(tuple(assignments), tuple(words), tuple(redirects))
-
-    def _assignment(self) -> tuple[str, Word] | None:
-        end = self.at
-        while end < len(self.text) and (self.text[end].isalnum() or self.text[end] == "_"):
-            end += 1
-        if end == self.at or not self.text.startswith("=", end) or self.text[self.at].isdigit():
-            return None
-        name = self.text[self.at : end]
-        self.at = end + 1
-        here = self.text[self.at : self.at + 1]
-        return name, () if here in ("", " ", "\t", "\n", ";", "&", "|") else self.word()
-
-    def _redirects(self) -> tuple[Redirect, ...]:
-        found: list[Redirect] = []
-        while True:
-            self.blank()
-            redirect = self._redirect()
-            if not redirect:
-                return tuple(found)
-            found.extend(redirect)
-
-    def _redirect(self) -> list[Redirect]:
-        at = self.at
-        while at < len(self.text) and self.text[at].isdigit():
-            at += 1
-        number = self.text[self.at : at]
-        operator = next((op for op in _REDIRECTS if self.text.startswith(op, at)), None)
-        if operator is None:
-            return []
-        self.at = at + len(operator)
-        self.blank()
-        if operator in ("<<", "<&"):
-            raise UnknownSyntax(f"`{operator}`")
-        target = self.word()
-        if operator in ("&>", "&>>"):
-            return [
-                Redirect(1, operator[1:], target),
-                Redirect(2, ">&", (Text("1", quoted=False),)),
-            ]
-        fd = int(number) if number else 0 if operator.startswith("<") else 1
-        return [Redirect(fd, ">" if operator == ">|" else operator, target)]
-
-
-def _plain(word: Word) -> str:
-    return "".join(piece.text for piece in word if isinstance(piece, Text) and not piece.quoted)
+class UnknownSyntax(Exception):  # noqa: N818
+    """The line uses what this shell does not know, or is not shell at all."""
 
 
 @lru_cache(maxsize=256)
-def parse(text: str) -> Script:
-    """The script in `text`.
+def parse(text: str) -> Command:
+    """The script in `text`, ready to run; the lab raises `UnknownSyntax` and does not guess."""
+    return _Reader(text).script(r"\Z")
 
-    Raises:
-        UnknownSyntax: it is not shell, or uses what this shell does not know.
-    """
-    reader = _Reader(text)
-    script = reader.script()
-    if reader.at < len(text):
-        raise UnknownSyntax("unexpected `)`")
-    return script
+
+class _Reader:
+    """Recursive descent over one text."""
+
+    def __init__(self, text: str) -> None:
+        self.text, self.at = text, 0
+
+    def take(self, pattern: str, skip: str = _BLANK) -> re.Match[str] | None:
+        if match := re.compile(f"{skip}(?:{pattern})").match(self.text, self.at):
+            self.at = match.end()
+        return match
+
+    def need(self, pattern: str, skip: str = _BLANK) -> re.Match[str]:
+        if match := self.take(pattern, skip):
+            return match
+        raise UnknownSyntax(f"near `{self.text[self.at : self.at + 10]}`")
+
+    def script(self, closer: str) -> Command:
+        chains: list[Command] = []
+        while not self.take(_CLOSER, _LINES):
+            links = [("", *self.pipeline())]
+            while operator := self.take(r"(&&|\|\|)"):
+                links.append((operator[1], *self.pipeline()))
+            chain = partial(compound.chain, links)
+            behind = self.need(rf"(&)|;|\n|{_CLOSER}")[1]
+            chains.append(partial(compound.background, chain) if behind else chain)
+        self.need(closer)
+        return partial(compound.script, chains)
+
+    def pipeline(self) -> tuple[bool, Command]:
+        negated = bool(self.take("!" + _END, _LINES))
+        commands = [self.command()]
+        while self.take(r"\|(?!\|)"):
+            commands.append(self.command())
+        return negated, partial(compound.pipeline, commands) if commands[1:] else commands[0]
+
+    def command(self) -> Command:
+        self.need(rf"(?!{_CLOSER}|[;&|]|\(\(|(?:case|esac|in|function|\[\[){_END})", _LINES)
+        if self.take("if" + _END):
+            command = self.branch()
+        elif loop := self.take(r"for +(\w+)\s+in" + _END):
+            words = []
+            while not self.take(r"[;\n]"):
+                words.append(self.word())
+            self.need("do" + _END, _LINES)
+            command = partial(compound.for_each, loop[1], words, self.script("done"))
+        elif loop := self.take("(while|until)" + _END):
+            command = partial(compound.loop, loop[1], self.script("do" + _END), self.script("done"))
+        elif named := self.take(r"(\w+)\(\)"):
+            command = partial(compound.define, named[1], self.command())
+        elif self.take(r"\("):
+            command = partial(compound.subshell, self.script(r"\)"))
+        elif self.take(r"\{" + _END):
+            command = self.script(r"\}")
+        else:
+            return self.simple()
+        return partial(redirected, self.redirects(), command)
+
+    def branch(self) -> Command:
+        condition, body, otherwise = self.script("then"), self.script(""), None
+        word = self.need("(elif|else|fi)")[1]
+        if word != "fi":
+            otherwise = self.branch() if word == "elif" else self.script("fi")
+        return partial(compound.branch, condition, body, otherwise)
+
+    def simple(self) -> Command:
+        words: list[Word] = []
+        assignments, redirects = {}, self.redirects()
+        while not self.take(r"(?=[\n;&|()]|\Z)"):
+            if not words and (name := self.take(r"([A-Za-z_]\w*)=")):
+                assignments[name[1]] = [] if self.take(_END, "") else self.word("")
+            else:
+                words.append(self.word())
+            redirects += self.redirects()
+        return partial(compound.simple, assignments, words, redirects)
+
+    def redirects(self) -> list[Redirect]:
+        found = []
+        while match := self.take(r"(\d*|&)(<<<|>>|>&|>|<)"):
+            found.append((match[1] or "1", match[2], self.word()))
+        return found
+
+    def word(self, skip: str = _BLANK) -> Word:
+        self.need(f"(?!{_END})", skip)
+        if self.take(r'"\$(@|\{@\})"' + _END, ""):
+            return ALL_ARGUMENTS
+        pieces: Word = []
+        if self.take(f"~(?=/|{_END})", ""):
+            pieces.append((partial(variable, "HOME", "/"), True))
+        while not self.take(_END, ""):
+            if match := self.take(r"'([^']*)'|\\\n|\\(.?)", ""):
+                pieces.append((match[1] or match[2] or "", True))
+            elif self.take('"', ""):
+                pieces.append(("", True))
+                while not self.take('"', ""):
+                    pieces.append((self.piece(r'\\\n|\\(["\\$`])|([^"\\$`]+|\\)'), True))
+            else:
+                pieces.append((self.piece(r"""([^ \t\n;&|()<>'"\\$`]+)"""), False))
+        return pieces
+
+    def piece(self, literal: str) -> Piece:
+        if match := self.take("`([^`]*)`", ""):
+            return partial(compound.substitute, parse(match[1]))
+        if self.take(r"\$\((?!\()", ""):
+            return partial(compound.substitute, self.script(r"\)"))
+        if match := self.take(rf"\$({_NAME})|\$\{{({_NAME})(?::-([^}}]*))?\}}", ""):
+            return partial(variable, match[1] or match[2], match[3] or "")
+        return "".join(self.need(literal + r"|(\$)(?![({])", "").groups(""))

@@ -4,113 +4,66 @@ from __future__ import annotations
 
 import asyncio
 import re
-from dataclasses import dataclass
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.model.filesystem import FileError
-from rke2_acceptance.lab.shell.expansion import joined
+from rke2_acceptance.lab.model.world import Door
+from rke2_acceptance.lab.shell.expansion import Word, joined
 from rke2_acceptance.lab.shell.streams import Stdin, Streams
-from rke2_acceptance.lab.tools.network import knock
+from rke2_acceptance.lab.tools.network import REASONS, SYN_PATIENCE
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
+    from rke2_acceptance.lab.shell.compound import Command
     from rke2_acceptance.lab.shell.interpreter import Shell
-    from rke2_acceptance.lab.shell.syntax import Redirect
+
+Redirect = tuple[str, str, Word]
+"""Which stream (`&` is both), the operator, the target."""
 
 
-# How long the kernel repeats a lost SYN.
-_PATIENCE = 127.0
+async def redirected(redirects: list[Redirect], body: Command, shell: Shell, outer: Streams) -> int:
+    """Run `body` with these applied from left to right; one that fails keeps it from starting."""
+    io, files = replace(outer), shell.host.files
+    opened: list[tuple[str, bytearray]] = []
 
+    def flush() -> None:
+        for path, buffer in opened:
+            files.write(path, bytes(buffer), shell.user, append=True)
+            buffer.clear()
 
-@dataclass(slots=True)
-class _File:
-    """Where a stream goes; `append` also says that it was written to already."""
-
-    path: str
-    content: bytearray
-    append: bool
-    written: int = 0
-
-
-@dataclass(frozen=True, slots=True)
-class Opened:
-    """Streams with the redirections applied, and the files that are written at the end."""
-
-    streams: Streams
-    files: tuple[_File, ...]
-
-    def close(self, shell: Shell) -> None:
-        """Write to the files what is not there yet."""
-        for file in self.files:
-            path, content = shell.absolute(file.path), bytes(file.content[file.written :])
-            shell.host.files.write(path, content, shell.user, append=file.append)
-            file.append, file.written = True, file.written + len(content)
-
-
-async def opened(shell: Shell, redirects: Sequence[Redirect], streams: Streams) -> Opened | None:
-    """Apply redirections from left to right; None when one fails, with bash's complaint said."""
-    result = Streams(streams.stdin, streams.out, streams.err, streams.flush)
-    files: list[_File] = []
-    for redirect in redirects:
-        target = await joined(shell, redirect.target, streams)
+    for stream, operator, word in redirects:
+        target = await joined(word, shell, outer)
+        path, buffer, content = shell.absolute(target), bytearray(), b""
         try:
-            file = _apply(shell, redirect, target, result)
+            if operator == "<<<":
+                content = f"{target}\n".encode()
+            elif operator == ">&":
+                buffer = io.out if target == "1" else io.err
+            elif device := re.fullmatch(r"/dev/tcp/([^/]+)/(\d+)", target):
+                await _connect(shell, device[1], int(device[2]), io)
+            elif operator == "<":
+                content = files.read(path, shell.user)
+            else:
+                mode = 0o666 & ~shell.umask
+                files.write(path, b"", shell.user, append=operator == ">>", mode=mode)
+                opened.append((path, buffer))
+                io.flush = flush
         except FileError as error:
-            result.err += f"{shell.name}: {target}: {error.reason}\n".encode()
-            return None
-        except TimeoutError as error:
-            await asyncio.sleep(_PATIENCE)
-            result.err += f"{shell.name}: connect: {error}\n".encode()
-            result.err += f"{shell.name}: {target}: {error}\n".encode()
-            return None
-        except ConnectionError as error:
-            result.err += f"{shell.name}: connect: {error}\n".encode()
-            result.err += f"{shell.name}: {target}: {error}\n".encode()
-            return None
-        if file is not None:
-            files.append(file)
-    inner = Opened(result, tuple(files))
-    if files:
-        result.flush = lambda: inner.close(shell)
-    return inner
+            return shell.fail(io, f"{target}: {error.reason}")
+        if operator.startswith("<"):
+            io.stdin = Stdin(content)
+        else:
+            io.out = buffer if stream in ("1", "&") else io.out
+            io.err = buffer if stream in ("2", "&") else io.err
+    rc = await body(shell, io)
+    flush()
+    return rc
 
 
-def _apply(shell: Shell, redirect: Redirect, target: str, result: Streams) -> _File | None:
-    if redirect.operator == "<<<":
-        result.stdin = Stdin(target.encode() + b"\n")
-        return None
-    if redirect.operator == "<":
-        result.stdin = Stdin(_input(shell, target))
-        return None
-    if redirect.operator == ">&":
-        buffer, file = (result.out if target == "1" else result.err), None
-    elif _knocked(shell, target):
-        # What is written is sent, and nobody reads it.
-        buffer, file = bytearray(), None
-    else:
-        buffer = bytearray()
-        file = _File(target, buffer, redirect.operator == ">>")
-        # Opening comes before running: what cannot be written keeps the command from starting.
-        shell.host.files.write(
-            shell.absolute(target), b"", shell.user, append=True, mode=0o666 & ~shell.umask
-        )
-    if redirect.fd == 1:
-        result.out = buffer
-    else:
-        result.err = buffer
-    return file
-
-
-def _input(shell: Shell, target: str) -> bytes:
-    if _knocked(shell, target):
-        return b""
-    return shell.host.files.read(shell.absolute(target), shell.user)
-
-
-def _knocked(shell: Shell, target: str) -> bool:
-    """Whether the target is a TCP port, which is then connected to."""
-    device = re.fullmatch(r"/dev/tcp/([^/]+)/(\d+)", target)
-    if device:
-        knock(shell.world, shell.host, device.group(1), int(device.group(2)))
-    return device is not None
+async def _connect(shell: Shell, address: str, port: int, io: Streams) -> None:
+    door = shell.world.connect(shell.host, address, port).door
+    if door is Door.DROPPED:
+        await asyncio.sleep(SYN_PATIENCE)
+    if door is not Door.OPEN:
+        shell.fail(io, f"connect: {REASONS[door]}")
+        raise FileError(address, REASONS[door])

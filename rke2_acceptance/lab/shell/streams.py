@@ -1,14 +1,8 @@
 """The streams of a process of the lab, and what leaves its shell."""
 
-from __future__ import annotations
-
+import asyncio
+from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
-
-from rke2_acceptance.lab.shell.children import Children
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable
 
 
 class Exit(Exception):  # noqa: N818
@@ -20,12 +14,7 @@ class Exit(Exception):  # noqa: N818
 
 
 class Stdin:
-    """What a process reads. A client's input is waited for only once somebody reads.
-
-    Args:
-        content: what is there already.
-        source: what else comes, in pieces, until its end.
-    """
+    """What a process reads: `content`, then a `source` that is waited for once somebody reads."""
 
     def __init__(self, content: bytes = b"", source: AsyncIterator[bytes] | None = None) -> None:
         self._content = content
@@ -58,27 +47,19 @@ class Stdin:
         return line + newline
 
 
-def _kept() -> None:
-    pass
-
-
 @dataclass(slots=True)
 class Streams:
-    """Standard input, and where output goes; the same object twice is `2>&1`.
-
-    Attributes:
-        flush: hands on what was written until now, which else happens at the command's end.
-    """
+    """The same buffer twice is `2>&1`; `flush` hands on now what else waits for the end."""
 
     stdin: Stdin = field(default_factory=Stdin)
     out: bytearray = field(default_factory=bytearray)
     err: bytearray = field(default_factory=bytearray)
-    flush: Callable[[], None] = _kept
+    flush: Callable[[], None] = lambda: None
 
 
 @dataclass(slots=True)
 class Journal:
-    """What one command line has begun, and what it met that the lab does not know."""
+    """What one command line met that the lab does not know, and its background jobs by pid."""
 
     mysteries: list[str] = field(default_factory=list)
-    children: Children = field(default_factory=Children)
+    children: dict[str, asyncio.Task[int]] = field(default_factory=dict)

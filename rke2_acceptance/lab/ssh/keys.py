@@ -1,44 +1,16 @@
-"""The lab's SSH keys: ed25519, derived from the seed."""
+"""The lab's SSH keys: ed25519, derived from the seed, in OpenSSH's text forms."""
 
-from __future__ import annotations
-
-from dataclasses import dataclass
-from typing import TYPE_CHECKING
-
+from cryptography.hazmat.primitives import serialization as forms
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from cryptography.hazmat.primitives.serialization import (
-    Encoding,
-    NoEncryption,
-    PrivateFormat,
-    PublicFormat,
-)
 
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.seed import Seed
+from rke2_acceptance.lab.model.seed import Seed
 
 
-@dataclass(frozen=True, slots=True)
-class SshKey:
-    """A key pair in OpenSSH's text forms."""
-
-    private: bytes
-    public: str
-
-
-def ssh_key(seed: Seed, *names: str) -> SshKey:
-    """The key that belongs to these names."""
+def key_pair(seed: Seed, host: str = "", generation: int = 0) -> tuple[bytes, str]:
+    """The private and the public key of a host, or else of the operator."""
+    names = ("host", host, str(generation)) if host else ("user",)
     key = Ed25519PrivateKey.from_private_bytes(seed.bytes("ssh", *names))
-    return SshKey(
-        key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()),
-        key.public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).decode(),
+    return (
+        key.private_bytes(forms.Encoding.PEM, forms.PrivateFormat.OpenSSH, forms.NoEncryption()),
+        key.public_key().public_bytes(forms.Encoding.OpenSSH, forms.PublicFormat.OpenSSH).decode(),
     )
-
-
-def user_key(seed: Seed) -> SshKey:
-    """The operator's key."""
-    return ssh_key(seed, "user")
-
-
-def host_key(seed: Seed, host: str, generation: int = 0) -> SshKey:
-    """A host's key; another generation is another key."""
-    return ssh_key(seed, "host", host, str(generation))

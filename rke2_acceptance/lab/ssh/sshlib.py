@@ -4,18 +4,9 @@ The search (liboqs, nettle) runs ldconfig, a compiler and a linker, which costs 
 else the lab does to start. The lab offers no algorithm that needs them.
 """
 
-from __future__ import annotations
-
 import ctypes.util
 
-_search = ctypes.util.find_library
-
-
-def _nothing(name: str) -> None:
-    del name
-
-
-ctypes.util.find_library = _nothing
+_search, ctypes.util.find_library = ctypes.util.find_library, lambda *_, **__: None
 try:
     import asyncssh
 finally:

@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from contextlib import contextmanager
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
+from rke2_acceptance.lab.model.filesystem import FileError
 
-    from rke2_acceptance.lab.model.filesystem import FileSystem
-    from rke2_acceptance.lab.model.host import Host
-    from rke2_acceptance.lab.model.world import World
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
+
     from rke2_acceptance.lab.shell.interpreter import Shell
     from rke2_acceptance.lab.shell.streams import Streams
 
-
+INVALID = "{name}: invalid option -- '{letter}'"
+UNRECOGNIZED = "{name}: unrecognized option '{flag}'"
 _SPANISH = {
     "regular file": "fichero regular",
     "No such file or directory": "No existe el fichero o el directorio",
@@ -37,57 +38,78 @@ def quoted(text: str) -> str:
     return f"\u2018{text}\u2019"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass
 class Call:
-    """One program that runs."""
+    """One program that runs; `rc` is its exit status unless it returns one."""
 
     shell: Shell
     argv: tuple[str, ...]
     streams: Streams
 
-    @property
-    def name(self) -> str:
-        """The program's name without folders."""
-        return self.argv[0].rpartition("/")[2]
+    def __post_init__(self) -> None:
+        self.name, self.arguments = self.argv[0].rpartition("/")[2], self.argv[1:]
+        self.world, self.host, self.user = self.shell.world, self.shell.host, self.shell.user
+        self.files = self.host.files
+        self.rc = 0
 
-    @property
-    def arguments(self) -> tuple[str, ...]:
-        """Everything after the name."""
-        return self.argv[1:]
+    async def run(self, program: Callable[[Call], Awaitable[int | None]]) -> int:
+        """The program's exit status; what it refuses is logged as unknown to the lab."""
+        try:
+            rc = await program(self)
+        except UsageError as error:
+            self.mystery(f"{self.name}: {error.text.splitlines()[0]}")
+            return self.fail(error.text, error.rc)
+        return self.rc if rc is None else int(rc)
 
-    @property
-    def host(self) -> Host:
-        """Where it runs."""
-        return self.shell.host
+    def options(
+        self,
+        flags: str = "",
+        valued: str = "",
+        refuse: str = INVALID + "\nTry '{name} --help' for more information.",
+        rc: int = 1,
+        *,
+        stop_at_first: bool = False,
+    ) -> Options:
+        """The arguments by `split`, of flags as in `-a -q|--quiet`: each under its first name."""
+        found = split(
+            self.arguments,
+            flags=flags.replace("|", " ").split(),
+            valued=valued.replace("|", " ").split(),
+            refuse=refuse,
+            name=self.name,
+            rc=rc,
+            stop_at_first=stop_at_first,
+        )
+        spellings = (each.split("|") for each in f"{flags} {valued}".split())
+        first = {name: names[0] for names in spellings for name in names}
+        given = [(first[flag], value) for flag, value in found.given]
+        return Options(dict(given), found.rest, given)
 
-    @property
-    def world(self) -> World:
-        """The lab's state."""
-        return self.shell.world
-
-    @property
-    def user(self) -> str:
-        """Who runs it."""
-        return self.shell.user
-
-    @property
-    def files(self) -> FileSystem:
-        """The host's files."""
-        return self.shell.host.files
-
-    def say(self, text: str) -> None:
-        """One line on stdout."""
-        self.write(text + "\n")
+    def say(self, *lines: str) -> None:
+        """Lines on stdout."""
+        self.write("".join(f"{line}\n" for line in lines))
 
     def write(self, text: str | bytes) -> None:
         """Text on stdout as it is."""
-        self.streams.out += (
-            text if isinstance(text, bytes) else text.encode(errors="surrogateescape")
-        )
+        self.streams.out += text.encode(errors="surrogateescape") if isinstance(text, str) else text
 
     def complain(self, text: str) -> None:
         """One line on stderr."""
         self.streams.err += f"{self.translated(text)}\n".encode()
+
+    def fail(self, text: str, rc: int = 1) -> int:
+        """Complain, and make `rc` the exit status."""
+        self.complain(text)
+        self.rc = rc
+        return rc
+
+    @contextmanager
+    def trying(self, what: str, rc: int = 1) -> Iterator[None]:
+        """Tell a file's error as GNU tools do, and go on behind the block."""
+        try:
+            yield
+        except FileError as error:
+            self.fail(f"{self.name}: {what}: {error.reason}", rc)
 
     def translated(self, text: str) -> str:
         """In the language of its environment, as far as the lab knows one."""
@@ -105,16 +127,18 @@ class Call:
         """A path as seen from the working directory."""
         return self.shell.absolute(path)
 
+    def read(self, path: str) -> bytes:
+        """A file's content, if its user may read it."""
+        return self.files.read(self.path(path), self.user)
+
 
 @dataclass(slots=True)
 class Options:
-    """Arguments after `split`: flags with their values, and the rest.
-
-    `values` keeps the last value of a flag; a flag without a value has an empty one.
-    """
+    """Each flag's last value (empty if it takes none), the other arguments, all flags in order."""
 
     values: dict[str, str]
     rest: list[str]
+    given: list[tuple[str, str]] = field(default_factory=list)
 
     def __contains__(self, flag: str) -> bool:
         return flag in self.values
@@ -129,83 +153,38 @@ def split(
     *,
     flags: Collection[str] = (),
     valued: Collection[str] = (),
-    refuse: str = "{name}: unrecognized option '{flag}'",
+    refuse: str = UNRECOGNIZED,
     name: str = "",
     rc: int = 1,
     clustered: bool = True,
     stop_at_first: bool = False,
 ) -> Options:
-    """Sort arguments as getopt does: `-abc`, `-nVALUE`, `--long=VALUE`, `--`.
+    """Sort arguments as getopt does: `-abc` (if `clustered`), `-nVALUE`, `--long=VALUE`, `--`.
 
-    Args:
-        arguments: everything after the program's name.
-        flags: known flags without a value, with their dashes.
-        valued: known flags with a value.
-        refuse: the tool's text for a flag that is not known; `{flag}`, `{name}` and `{letter}`.
-        name: the program's, for that text.
-        rc: the tool's exit status then.
-        clustered: short flags may be written together (`-it`); kubectl and ip do without.
-        stop_at_first: the first argument that is no flag ends the flags (sudo, timeout, env).
-
-    Raises:
-        UsageError: a flag the lab does not know.
+    An unknown flag is a `UsageError` with the text `refuse` and the status `rc`.
     """
-    values: dict[str, str] = {}
+    given: list[tuple[str, str]] = []
     rest: list[str] = []
     queue = list(arguments)
-    while queue:
-        argument = queue.pop(0)
-        if argument == "--":
-            rest += queue
-            break
-        if not argument.startswith("-") or argument == "-":
-            rest.append(argument)
-            if stop_at_first:
-                rest += queue
-                break
+    while queue and not (stop_at_first and rest) and (word := queue.pop(0)) != "--":
+        if not word.startswith("-") or word == "-":
+            rest.append(word)
             continue
-        flag, mark, value = argument.partition("=")
-        if argument in flags:
-            values[argument] = ""
-        elif mark and flag in valued:
-            values[flag] = value
-        elif argument in valued:
+        flag, mark, value = word.partition("=")
+        if clustered and word not in flags and flag not in valued:
+            while word[:2] in flags and word[2:3] not in ("", "-"):
+                given.append((word[:2], ""))
+                word = "-" + word[2:]
+        if word in flags:
+            given.append((word, ""))
+        elif mark and flag in valued and word[2:] != "=":
+            given.append((flag, value))
+        elif word in valued:
             if not queue:
-                raise UsageError(f"{name}: option requires an argument -- '{argument.lstrip('-')}'")
-            values[argument] = queue.pop(0)
-        elif (
-            not argument.startswith("--")
-            and clustered
-            and _cluster(argument, flags, valued, values, queue)
-        ):
-            continue
-        elif not argument.startswith("--") and argument[:2] in valued:
-            values[argument[:2]] = argument[2:]
+                raise UsageError(f"{name}: option requires an argument -- '{word.lstrip('-')}'")
+            given.append((word, queue.pop(0)))
+        elif word[:2] in valued:
+            given.append((word[:2], word[2:]))
         else:
             raise UsageError(refuse.format(name=name, flag=flag, letter=flag.lstrip("-")[:1]), rc)
-    return Options(values, rest)
-
-
-def _cluster(
-    argument: str,
-    flags: Collection[str],
-    valued: Collection[str],
-    values: dict[str, str],
-    queue: list[str],
-) -> bool:
-    found: dict[str, str] = {}
-    letters = argument[1:]
-    for index, letter in enumerate(letters):
-        flag = "-" + letter
-        if flag in flags:
-            found[flag] = ""
-        elif flag in valued:
-            following = letters[index + 1 :]
-            if not following and not queue:
-                return False
-            found[flag] = following or queue.pop(0)
-            break
-        else:
-            return False
-    values.update(found)
-    return True
+    return Options(dict(given), rest + queue, given)

@@ -1,153 +1,107 @@
-"""Programs that change files: mkdir, touch, rm, mv, chmod, sync."""
-
-from __future__ import annotations
+"""Programs that change files."""
 
 import posixpath
 import re
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.model.filesystem import IS_A_FOLDER, NO_SUCH_FILE, FileError, Kind
-from rke2_acceptance.lab.tools.call import UsageError, quoted, split
-from rke2_acceptance.lab.tools.files import INVALID
+from rke2_acceptance.lab.tools.call import Call, UsageError, quoted
 
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.tools.call import Call
-
-_NUMBERED = "--backup=numbered"
+_LETTERS = "abcdefghijkmnopqrstuvwxyzABCDEFGHJKLMNPQRSTUVWXYZ0123456789"
 
 
-async def mkdir(call: Call) -> int:
+async def mkdir(call: Call) -> None:
     """`mkdir [-p] [-m MODE] PATHS…`."""
-    options = split(call.arguments, flags=("-p",), valued=("-m",), name="mkdir", refuse=INVALID)
-    default = 0o777 & ~call.shell.umask
-    mode = int(options.get("-m") or f"{default:o}", 8)
-    rc = 0
+    options = call.options("-p", "-m")
+
+    def make(path: str, mode: str | None = None) -> None:
+        if call.shell.exists(path):
+            if call.files.entry(path, call.user).kind is Kind.FOLDER and "-p" in options:
+                return
+            raise FileError(path, "File exists")
+        above = posixpath.dirname(path)
+        if "-p" in options and not call.shell.exists(above):
+            make(above)
+        if call.files.entry(above, call.user).kind is not Kind.FOLDER:
+            raise FileError(path, "Not a directory")
+        call.files.check_folder_of(path, call.user)
+        call.files.folder(path, int(mode, 8) if mode else 0o777 & ~call.shell.umask, call.user)
+
     for path in options.rest:
-        try:
-            _make(call, path, mode, parents="-p" in options)
-        except FileError as error:
-            call.complain(f"mkdir: cannot create directory {quoted(path)}: {error.reason}")
-            rc = 1
-    return rc
+        with call.trying(f"cannot create directory {quoted(path)}"):
+            make(posixpath.normpath(call.path(path)), options.get("-m"))
 
 
-def _make(call: Call, path: str, mode: int, *, parents: bool) -> None:
-    full = posixpath.normpath(call.path(path))
-    try:
-        entry = call.files.entry(full, call.user)
-    except FileError as error:
-        if error.reason != NO_SUCH_FILE:
-            raise
-    else:
-        if parents and entry.kind is Kind.FOLDER:
-            return
-        raise FileError(path, "File exists")
-    above = posixpath.dirname(full)
-    if parents and not call.shell.exists(above):
-        _make(call, above, 0o777 & ~call.shell.umask, parents=True)
-    call.files.check_folder_of(full, call.user)
-    call.files.folder(full, mode, call.user)
-
-
-async def touch(call: Call) -> int:
+async def touch(call: Call) -> None:
     """`touch PATHS…`."""
-    rc = 0
-    for path in call.arguments:
-        try:
+    for path in call.options().rest:
+        with call.trying(f"cannot touch '{path}'"):
             call.files.write(call.path(path), b"", call.user, append=True)
-        except FileError as error:
-            call.complain(f"touch: cannot touch '{path}': {error.reason}")
-            rc = 1
-    return rc
 
 
-async def rm(call: Call) -> int:
+async def mktemp(call: Call) -> None:
+    """`mktemp`: an empty file of the user's own in /tmp."""
+    call.options()
+    call.world.serial += 1
+    drawn = call.world.seed.bytes("mktemp", str(call.world.serial), size=10)
+    name = "".join(_LETTERS[byte % len(_LETTERS)] for byte in drawn)
+    path = f"/tmp/tmp.{name}"  # noqa: S108 a path on a host of the lab
+    call.files.write(path, b"", call.user, mode=0o600)
+    call.say(path)
+
+
+async def rm(call: Call) -> None:
     """`rm [-r] [-f] PATHS…`."""
-    options = split(call.arguments, flags=("-r", "-f", "-R"), name="rm", refuse=INVALID)
-    rc = 0
+    options = call.options("-r|-R -f")
     for path in options.rest:
         try:
             real, entry = call.files.resolve(call.path(path), call.user, follow=False)
             call.files.check_folder_of(real, call.user)
+            if entry.kind is Kind.FOLDER and "-r" not in options:
+                call.fail(f"rm: cannot remove '{path}': {IS_A_FOLDER}")
+            else:
+                call.files.remove(real)
         except FileError as error:
-            if "-f" in options and error.reason == NO_SUCH_FILE:
-                continue
-            call.complain(f"rm: cannot remove '{path}': {error.reason}")
-            rc = 1
-            continue
-        if entry.kind is Kind.FOLDER and {"-r", "-R"}.isdisjoint(options.values):
-            call.complain(f"rm: cannot remove '{path}': {IS_A_FOLDER}")
-            rc = 1
-            continue
-        call.files.remove(real)
-    return rc
+            if "-f" not in options or error.reason != NO_SUCH_FILE:
+                call.fail(f"rm: cannot remove '{path}': {error.reason}")
 
 
 async def mv(call: Call) -> int:
-    """`mv [-T] [-n] [--backup=numbered] SOURCE TARGET`."""
-    known = ("-T", "-n", "-f", _NUMBERED)
-    options = split(call.arguments, flags=known, name="mv", refuse=INVALID)
+    """`mv [-T] [-f] [--backup=numbered] SOURCE TARGET`."""
+    options, files = call.options("-T -f --backup=numbered"), call.files
     if len(options.rest) != 2:
         raise UsageError("mv: missing file operand\nTry 'mv --help' for more information.")
     source, target = options.rest
     try:
-        real, entry = call.files.resolve(call.path(source), call.user, follow=False)
+        real, entry = files.resolve(call.path(source), call.user, follow=False)
     except FileError as error:
-        call.complain(f"mv: cannot stat '{source}': {error.reason}")
-        return 1
+        return call.fail(f"mv: cannot stat '{source}': {error.reason}")
     there = posixpath.normpath(call.path(target))
-    occupant = None
-    if call.shell.exists(there):
-        occupant = call.files.entry(there)
-        if occupant.kind is Kind.FOLDER and "-T" not in options:
-            there, occupant = posixpath.join(there, posixpath.basename(real)), None
-    try:
-        call.files.check_folder_of(real, call.user)
-        call.files.check_folder_of(there, call.user)
-    except FileError as error:
-        call.complain(f"mv: cannot move '{source}' to '{target}': {error.reason}")
-        return 1
-    if occupant is not None:
-        if _NUMBERED in options:
-            # What is kept stands in nobody's way, a folder neither.
-            call.files.move(there, _backup_of(call, there))
-        elif occupant.kind is Kind.FOLDER and entry.kind is not Kind.FOLDER:
-            call.complain(f"mv: cannot overwrite directory '{target}' with non-directory")
-            return 1
-        elif occupant.kind is Kind.FOLDER and call.files.children(there):
-            call.complain(f"mv: cannot move '{source}' to '{target}': Directory not empty")
-            return 1
-        else:
-            call.files.remove(there)
-    call.files.move(real, there)
-    return 0
+    if "-T" not in options and files.has(there) and files.entry(there).kind is Kind.FOLDER:
+        there = posixpath.join(there, posixpath.basename(real))
+    with call.trying(f"cannot move '{source}' to '{target}'"):
+        files.check_folder_of(real, call.user)
+        files.check_folder_of(there, call.user)
+        if files.has(there) and "--backup=numbered" in options:
+            folder, name = posixpath.split(there)
+            beside = "\n".join(files.children(folder))
+            taken = re.findall(rf"(?m)^{re.escape(name)}\.~([1-9]\d*)~$", beside)
+            files.move(there, f"{there}.~{max(map(int, taken), default=0) + 1}~")
+        elif files.has(there) and files.entry(there).kind is Kind.FOLDER:
+            if entry.kind is not Kind.FOLDER:
+                return call.fail(f"mv: cannot overwrite directory '{target}' with non-directory")
+            if files.children(there):
+                raise FileError(there, "Directory not empty")
+        files.move(real, there)
+    return call.rc
 
 
-def _backup_of(call: Call, path: str) -> str:
-    """The name that GNU tools give what is replaced: one more than the highest number there."""
-    folder, name = posixpath.split(path)
-    taken = re.compile(rf"{re.escape(name)}\.~([1-9]\d*)~")
-    numbers = [
-        int(found[1]) for each in call.files.children(folder) if (found := taken.fullmatch(each))
-    ]
-    return f"{path}.~{max(numbers, default=0) + 1}~"
-
-
-async def sync(_call: Call) -> int:
+async def sync(_call: Call) -> None:
     """`sync [FILES…]`: what the lab writes is written."""
-    return 0
 
 
-async def chmod(call: Call) -> int:
+async def chmod(call: Call) -> None:
     """`chmod MODE PATHS…` with an octal mode."""
-    options = split(call.arguments, name="chmod", refuse=INVALID)
-    rc = 0
-    for path in options.rest[1:]:
-        try:
-            real, _ = call.files.resolve(call.path(path), call.user)
-        except FileError as error:
-            call.complain(f"chmod: cannot access '{path}': {error.reason}")
-            rc = 1
-            continue
-        call.files.change(real, mode=int(options.rest[0], 8))
-    return rc
+    mode, *paths = call.options().rest
+    for path in paths:
+        with call.trying(f"cannot access '{path}'"):
+            call.files.change(call.files.resolve(call.path(path), call.user)[0], mode=int(mode, 8))

@@ -1,7 +1,5 @@
 """Durations as Go programs read and print them."""
 
-from __future__ import annotations
-
 import re
 
 from rke2_acceptance.lab.tools.call import UsageError
@@ -11,14 +9,8 @@ _SECONDS = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}
 
 
 def given(text: str) -> float:
-    """Seconds of `1m30s`.
-
-    Raises:
-        UsageError: no such duration, in pflag's words.
-    """
-    if text == "0":
-        return 0.0
-    if not text or _PARTS.sub("", text):
+    """Seconds of `1m30s`; anything else is refused in pflag's words."""
+    if text != "0" and (not text or _PARTS.sub("", text)):
         raise UsageError(
             f'invalid argument "{text}" for "--timeout" flag: time: invalid duration "{text}"'
         )

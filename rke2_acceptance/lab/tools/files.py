@@ -1,135 +1,90 @@
-"""Programs that read files: cat, head, tail, wc, sha256sum, readlink."""
-
-from __future__ import annotations
+"""Programs that read files as bytes."""
 
 import hashlib
+import re
+from gzip import decompress
 from itertools import pairwise
-from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.model.filesystem import FileError, Kind
-from rke2_acceptance.lab.tools.call import split
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from rke2_acceptance.lab.tools.call import Call
-
-INVALID = "{name}: invalid option -- '{letter}'\nTry '{name} --help' for more information."
+from rke2_acceptance.lab.tools.call import Call, UsageError
 
 
-async def inputs(call: Call, paths: list[str]) -> tuple[list[tuple[str, bytes]], int]:
-    """The contents of `paths`, or stdin without any; complaints and the status so far."""
-    if not paths:
-        return [("-", await call.streams.stdin.read())], 0
-    found: list[tuple[str, bytes]] = []
-    rc = 0
-    for path in paths:
-        if path == "-":
-            found.append((path, await call.streams.stdin.read()))
-            continue
-        try:
-            found.append((path, call.files.read(call.path(path), call.user)))
-        except FileError as error:
-            what = f"can't read {path}" if call.name == "sed" else path
-            call.complain(f"{call.name}: {what}: {error.reason}")
-            rc = 1
-    return found, rc
+async def inputs(call: Call, paths: list[str], rc: int = 1) -> list[tuple[str, bytes]]:
+    """Each path with its content, or stdin without any; one that cannot be read costs `rc`."""
+    found = []
+    for path in paths or ["-"]:
+        with call.trying(f"can't read {path}" if call.name == "sed" else path, rc):
+            content = await call.streams.stdin.read() if path == "-" else call.read(path)
+            found.append((path, content))
+    return found
 
 
-async def cat(call: Call) -> int:
+async def _joined(call: Call, paths: list[str]) -> bytes:
+    return b"".join(content for _, content in await inputs(call, paths))
+
+
+async def cat(call: Call) -> None:
     """`cat FILES…`."""
-    options = split(call.arguments, flags=("-n", "-A"), name="cat", refuse=INVALID)
-    contents, rc = await inputs(call, options.rest)
-    for _, content in contents:
-        call.write(content)
-    return rc
+    call.write(await _joined(call, call.options().rest))
 
 
-async def head(call: Call) -> int:
-    """`head [-n N|-c N] FILES…`."""
-    return await _ends(call, lambda lines, count: lines[:count], lambda data, count: data[:count])
-
-
-async def tail(call: Call) -> int:
-    """`tail [-n N|-c N] FILES…`."""
-    return await _ends(
-        call,
-        lambda lines, count: lines[-count:] if count else [],
-        lambda data, count: data[-count:] if count else b"",
-    )
-
-
-async def _ends(
-    call: Call,
-    lines: Callable[[list[bytes], int], list[bytes]],
-    data: Callable[[bytes, int], bytes],
-) -> int:
+async def head(call: Call) -> None:
+    """`head [-n N|-c N] FILES…`, and `tail`."""
     # `-32` alone is a number of lines; behind `-c` or `-n` it is that option's value.
-    words = [
-        f"-n{word[1:]}" if word[1:].isdigit() and before not in {"-c", "-n"} else word
+    call.arguments = tuple(
+        word if before in {"-c", "-n"} else re.sub(r"^-(\d+)$", r"-n\1", word)
         for before, word in pairwise(["", *call.arguments])
-    ]
-    options = split(words, flags=("-q",), valued=("-n", "-c"), name=call.name, refuse=INVALID)
-    size = options.get("-c")
-    if call.name == "head" and size is not None and not options.rest:
+    )
+    options = call.options("-q", "-n -c")
+    given = options.get("-c", "-n") or "10"
+    count = int(given)
+    if call.name == "head" and "-c" in options and not options.rest:
         # It takes no more than that, so that whoever shares the input gets the rest.
-        call.write(await call.streams.stdin.take(int(size)))
-        return 0
-    contents, rc = await inputs(call, options.rest)
-    for _, content in contents:
-        if size is not None:
-            call.write(data(content, int(size)))
-        else:
-            call.write(
-                b"".join(lines(content.splitlines(keepends=True), int(options.get("-n") or 10)))
-            )
-    return rc
+        call.write(await call.streams.stdin.take(count))
+        return
+    part = slice(count)
+    if call.name == "tail" and count:
+        part = slice(count - 1 if given.startswith("+") else -count, None)
+    for _, data in await inputs(call, options.rest):
+        call.write(data[part] if "-c" in options else b"".join(data.splitlines(True)[part]))
 
 
-async def wc(call: Call) -> int:
+async def wc(call: Call) -> None:
     """`wc [-l|-c|-w] FILES…`."""
-    options = split(call.arguments, flags=("-l", "-c", "-w"), name="wc", refuse=INVALID)
-    contents, rc = await inputs(call, options.rest)
-    for path, content in contents:
-        counts = {
-            "-l": content.count(b"\n"),
-            "-w": len(content.split()),
-            "-c": len(content),
-        }
-        shown = [str(value) for flag, value in counts.items() if flag in options]
-        shown = shown or [str(value) for value in counts.values()]
-        call.say(" ".join([*shown, *([path] if path != "-" else [])]))
-    return rc
+    options = call.options("-l -c -w")
+    for path, data in await inputs(call, options.rest):
+        counts = {"-l": data.count(b"\n"), "-w": len(data.split()), "-c": len(data)}
+        shown = [str(counts[flag]) for flag in counts if flag in options or not options.values]
+        call.say(" ".join(shown if path == "-" else [*shown, path]))
 
 
-async def sha256sum(call: Call) -> int:
+async def sha256sum(call: Call) -> None:
     """`sha256sum FILES…`, and `md5sum`."""
-    options = split(call.arguments, flags=("-b",), name=call.name, refuse=INVALID)
-    contents, rc = await inputs(call, options.rest)
-    for path, content in contents:
-        call.say(f"{hashlib.new(call.name.removesuffix('sum'), content).hexdigest()}  {path}")
-    return rc
+    for path, data in await inputs(call, call.options().rest):
+        call.say(f"{hashlib.new(call.name.removesuffix('sum'), data).hexdigest()}  {path}")
 
 
-md5sum = sha256sum
+tail, md5sum = head, sha256sum
 
 
-async def readlink(call: Call) -> int:
-    """`readlink [-f] PATHS…`."""
-    options = split(call.arguments, flags=("-f", "-e"), name="readlink", refuse=INVALID)
-    rc = 0
-    for path in options.rest:
-        try:
-            real, entry = call.files.resolve(
-                call.path(path), call.user, follow="-f" in options or "-e" in options
-            )
-        except FileError:
-            rc = 1
-            continue
-        if "-f" in options or "-e" in options:
-            call.say(real)
-        elif entry.kind is Kind.LINK:
-            call.say(entry.target)
-        else:
-            rc = 1
-    return rc
+async def od(call: Call) -> None:
+    """`od -An -tx1 [-v] [-wWIDTH] [FILE]`."""
+    options = call.options("-v", "-A -t -w")
+    if (options.get("-A"), options.get("-t")) != ("n", "x1"):
+        raise UsageError("od: the lab prints with -An -tx1 only")
+    data, width = await _joined(call, options.rest), int(options.get("-w") or 16)
+    call.say(*(" " + data[at : at + width].hex(" ") for at in range(0, len(data), width)))
+
+
+async def xxd(call: Call) -> None:
+    """`xxd -p [-c COLUMNS] [FILE]`."""
+    options = call.options("-p", "-c")
+    if "-p" not in options:
+        raise UsageError("xxd: the lab prints with -p only")
+    if data := await _joined(call, options.rest):
+        call.say(data.hex("\n", -int(options.get("-c") or 30)))
+
+
+async def gzip(call: Call) -> None:
+    """`gzip -cdf FILE`: what is not compressed is passed on."""
+    for _, data in await inputs(call, call.options("-c -d -f").rest):
+        call.write(decompress(data) if data.startswith(b"\x1f\x8b") else data)

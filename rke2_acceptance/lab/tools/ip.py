@@ -1,64 +1,25 @@
 """iproute2's `ip addr` and `ip route`, text and JSON (captures: net.out, ka.out)."""
 
-from __future__ import annotations
-
 import json
-from dataclasses import dataclass, replace
 from ipaddress import ip_interface
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from rke2_acceptance.lab.model import layout
-from rke2_acceptance.lab.model.host import Address
+from rke2_acceptance.lab.model.host import Address, Host
 from rke2_acceptance.lab.model.phase import Phase
+from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.subjects.ceph import network as ceph_lan
-from rke2_acceptance.lab.tools.call import UsageError
+from rke2_acceptance.lab.tools.call import Call, Options, UsageError
 
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.host import Host
-    from rke2_acceptance.lab.model.world import World
-    from rke2_acceptance.lab.tools.call import Call
-
-_FOREVER = 4294967295
-
-
-@dataclass(frozen=True, slots=True)
-class _Interface:
-    index: int
-    name: str
-    flags: tuple[str, ...]
-    mtu: int
-    qdisc: str
-    state: str
-
-    @property
-    def header(self) -> str:
-        flags = ",".join(self.flags)
-        return (
-            f"{self.index}: {self.name}: <{flags}> mtu {self.mtu} qdisc {self.qdisc} "
-            f"state {self.state} group default qlen 1000"
-        )
-
-    def document(self) -> dict[str, Any]:
-        return {
-            "ifindex": self.index,
-            "ifname": self.name,
-            "flags": list(self.flags),
-            "mtu": self.mtu,
-            "qdisc": self.qdisc,
-            "operstate": self.state,
-            "group": "default",
-            "txqlen": 1000,
-        }
-
-
-_LO = _Interface(1, "lo", ("LOOPBACK", "UP", "LOWER_UP"), 65536, "noqueue", "UNKNOWN")
-_ETH0 = _Interface(2, "eth0", ("BROADCAST", "MULTICAST", "UP", "LOWER_UP"), 1500, "fq_codel", "UP")
-_WAN = replace(_ETH0, index=3, name=ceph_lan.WAN)
-_LEG = replace(_ETH0, index=4, name=ceph_lan.LEG)
-_UNPLUGGED = replace(_LEG, flags=("NO-CARRIER", "BROADCAST", "MULTICAST", "UP"), state="DOWN")
-_CILIUM = _Interface(
-    4, "cilium_host", ("BROADCAST", "MULTICAST", "NOARP", "UP", "LOWER_UP"), 1500, "noqueue", "UP"
-)
+_FOREVER = {"valid_life_time": 4294967295, "preferred_life_time": 4294967295}
+_ETHERNET = ("BROADCAST,MULTICAST,UP,LOWER_UP", 1500, "fq_codel", "UP")
+_INTERFACES = {
+    "lo": (1, "LOOPBACK,UP,LOWER_UP", 65536, "noqueue", "UNKNOWN"),
+    "eth0": (2, *_ETHERNET),
+    ceph_lan.WAN: (3, *_ETHERNET),
+    ceph_lan.LEG: (4, *_ETHERNET),
+    "cilium_host": (4, "BROADCAST,MULTICAST,NOARP,UP,LOWER_UP", 1500, "noqueue", "UP"),
+}
 
 
 def addresses_of(world: World, host: Host) -> list[Address]:
@@ -79,144 +40,88 @@ def addresses_of(world: World, host: Host) -> list[Address]:
     return found
 
 
-async def ip(call: Call) -> int:
-    """`ip [-4] [-j] [-o] [-br] addr|address|a [show] [[dev] NAME]`, `ip route …`."""
-    flags: set[str] = set()
-    words = list(call.arguments)
-    while words and words[0].startswith("-"):
-        flag = words.pop(0)
-        if flag not in ("-4", "-j", "-json", "-o", "-oneline", "-br", "-brief", "-d", "-s", "-p"):
-            raise UsageError(f'Option "{flag}" is unknown, try "ip -help".', 255)
-        flags.add({"-json": "-j", "-oneline": "-o", "-brief": "-br"}.get(flag, flag))
-    family = words.pop(0) if words else ""
+async def ip(call: Call) -> None:
+    """`ip [-4] [-j] [-o] [-br] addr [show] [[dev] NAME]`, `ip route [show|get] [ADDRESS]`."""
+    refuse = 'Option "{flag}" is unknown, try "ip -help".'
+    options = call.options("-4 -j|-json -o|-oneline -br|-brief -d -s -p", "", refuse, 255)
+    family, *words = options.rest or [""]
     if family and "address".startswith(family):
-        return _addresses(call, flags, words)
-    if family and "route".startswith(family):
-        return _route(call, flags, words)
-    raise UsageError(f'Object "{family}" is unknown, try "ip help".')
+        found, lines = _interfaces(call, words), _interface_lines
+    elif family and "route".startswith(family):
+        found, lines = _routes(call, words), _route_lines
+    else:
+        raise UsageError(f'Object "{family}" is unknown, try "ip help".')
+    if "-j" in options and not call.rc:
+        call.say(json.dumps(found, separators=(",", ":")))
+    else:
+        call.say(*(line for each in found for line in lines(each, options)))
 
 
-def _addresses(call: Call, flags: set[str], words: list[str]) -> int:
-    if words and words[0] in ("show", "list", "ls", "s"):
-        words.pop(0)
-    if words and words[0] == "dev":
-        words.pop(0)
-    wanted = words[0] if words else None
-    interfaces = [_LO, _ETH0]
-    addresses = addresses_of(call.world, call.host)
-    there = {address.interface for address in addresses}
-    leg = _UNPLUGGED if call.world.ceph_lan.unplugged else _LEG
-    interfaces += [more for more in (_WAN, leg, _CILIUM) if more.name in there]
-    if wanted:
-        interfaces = [interface for interface in interfaces if interface.name == wanted]
-        if not interfaces:
-            call.complain(f'Device "{wanted}" does not exist.')
-            return 1
-    if "-j" in flags:
-        documents = []
-        for interface in interfaces:
-            document = interface.document()
-            document["addr_info"] = [
-                _info(address, secondary=secondary)
-                for address, secondary in _on(interface, addresses)
-            ]
-            documents.append(document)
-        call.say(json.dumps(documents, separators=(",", ":")))
-        return 0
-    for interface in interfaces:
-        _print(call, interface, _on(interface, addresses), flags)
-    return 0
-
-
-def _on(interface: _Interface, addresses: list[Address]) -> list[tuple[Address, bool]]:
-    """The interface's addresses; a later one in a network already there is secondary."""
-    found: list[tuple[Address, bool]] = []
-    networks: set[tuple[str, int]] = set()
-    for address in addresses:
-        if address.interface != interface.name:
-            continue
-        network = (_network(address), address.prefix)
-        found.append((address, network in networks and address.prefix < 32))
-        networks.add(network)
+def _interfaces(call: Call, words: list[str]) -> list[dict[str, Any]]:
+    wanted = next((word for word in words if word not in ("show", "list", "ls", "s", "dev")), None)
+    found, addresses = [], addresses_of(call.world, call.host)
+    for name, row in _INTERFACES.items():
+        index, flags, mtu, qdisc, state = row
+        if name == ceph_lan.LEG and call.world.ceph_lan.unplugged:
+            flags, state = "NO-CARRIER,BROADCAST,MULTICAST,UP", "DOWN"
+        own = [each for each in addresses if each.interface == name]
+        if own and wanted in (None, name):
+            link = {"ifindex": index, "ifname": name, "flags": flags.split(","), "mtu": mtu}
+            link |= {"qdisc": qdisc, "operstate": state, "group": "default", "txqlen": 1000}
+            found.append(link | {"addr_info": _described(own)})
+    if not found:
+        call.fail(f'Device "{wanted}" does not exist.')
     return found
 
 
-def _network(address: Address) -> str:
-    return str(ip_interface(f"{address.address}/{address.prefix}").network)
+def _described(addresses: list[Address]) -> list[dict[str, Any]]:
+    """A later address in a network that is already there is secondary."""
+    found, networks = [], set()
+    for each in addresses:
+        network = ip_interface(f"{each.address}/{each.prefix}").network
+        info = {"family": "inet", "local": each.address, "prefixlen": each.prefix}
+        if each.prefix < 32 and network not in networks and each.interface == "eth0":
+            info["broadcast"] = layout.LAN_BROADCAST
+        info["scope"] = "host" if each.interface == "lo" else "global"
+        if each.prefix < 32 and network in networks:
+            info["secondary"] = True
+        networks.add(network)
+        found.append({**info, "label": each.interface, **_FOREVER})
+    return found
 
 
-def _scope(address: Address) -> str:
-    return "host" if address.interface == "lo" else "global"
+def _interface_lines(link: dict[str, Any], options: Options, /) -> list[str]:
+    name, state = link["ifname"], link["operstate"]
+    if "-br" in options:
+        listed = "".join(f"{each['local']}/{each['prefixlen']} " for each in link["addr_info"])
+        return [f"{name:<17}{state:<15}{listed}"]
+    lines = []
+    for each in link["addr_info"]:
+        broadcast = f" brd {each['broadcast']}" if "broadcast" in each else ""
+        scope = each["scope"] + (" secondary" if "secondary" in each else "")
+        lines.append(
+            f"    inet {each['local']}/{each['prefixlen']}{broadcast} scope {scope} {name}\n"
+            "       valid_lft forever preferred_lft forever"
+        )
+    head = f"{link['ifindex']}: {name}"
+    if "-o" in options:
+        return [head + line.replace("\n", "\\") for line in lines]
+    head += f": <{','.join(link['flags'])}> mtu {link['mtu']} qdisc {link['qdisc']}"
+    return [f"{head} state {state} group default qlen 1000", *lines]
 
 
-def _info(address: Address, *, secondary: bool) -> dict[str, Any]:
-    info: dict[str, Any] = {
-        "family": "inet",
-        "local": address.address,
-        "prefixlen": address.prefix,
-    }
-    if _broadcast(address, secondary=secondary):
-        info["broadcast"] = layout.LAN_BROADCAST
-    info["scope"] = _scope(address)
-    if secondary:
-        info["secondary"] = True
-    info |= {
-        "label": address.interface,
-        "valid_life_time": _FOREVER,
-        "preferred_life_time": _FOREVER,
-    }
-    return info
+def _routes(call: Call, words: list[str]) -> list[dict[str, Any]]:
+    verb, *wanted = words or ["show"]
+    if verb == "get" and wanted:
+        return [ceph_lan.way(call.world, call.host, wanted[0], 0 if call.user == "root" else 1000)]
+    if verb not in ("show", "list"):
+        raise UsageError(f'Command "{verb}" is unknown, try "ip route help".', 255)
+    routes = ceph_lan.routes(call.world, call.host)
+    return [each for each in routes if not wanted or each["dst"] == wanted[0]]
 
 
-def _broadcast(address: Address, *, secondary: bool) -> bool:
-    return address.interface == "eth0" and address.prefix < 32 and not secondary
-
-
-def _print(
-    call: Call, interface: _Interface, addresses: list[tuple[Address, bool]], flags: set[str]
-) -> None:
-    if "-br" in flags:
-        listed = " ".join(f"{address.address}/{address.prefix}" for address, _ in addresses)
-        call.say(f"{interface.name:<17}{interface.state:<15}{listed} ")
-        return
-    if "-o" not in flags:
-        call.say(interface.header)
-    for address, secondary in addresses:
-        broadcast = _broadcast(address, secondary=secondary)
-        parts = [f"inet {address.address}/{address.prefix}"]
-        parts += [f"brd {layout.LAN_BROADCAST}"] if broadcast else []
-        parts += [f"scope {_scope(address)}"]
-        parts += ["secondary"] if secondary else []
-        line = " ".join([*parts, address.interface])
-        life = "       valid_lft forever preferred_lft forever"
-        if "-o" in flags:
-            call.say(f"{interface.index}: {interface.name}    {line}\\{life}")
-        else:
-            call.say(f"    {line}")
-            call.say(life)
-
-
-def _route(call: Call, flags: set[str], words: list[str]) -> int:
-    if words[:1] == ["get"] and len(words) > 1:
-        found = [ceph_lan.way(call.world, call.host, words[1], 0 if call.user == "root" else 1000)]
-    elif not words or words[0] in ("show", "list"):
-        found = ceph_lan.routes(call.world, call.host)
-        if words[1:]:
-            found = [each for each in found if each["dst"] == words[1]]
-    else:
-        raise UsageError(f'Command "{words[0]}" is unknown, try "ip route help".', 255)
-    if "-j" in flags:
-        call.say(json.dumps(found, separators=(",", ":")))
-        return 0
-    for each in found:
-        call.say(_line(each))
-        if "cache" in each:
-            call.say("    cache ")
-    return 0
-
-
-def _line(route: dict[str, object]) -> str:
+def _route_lines(route: dict[str, Any], _options: Options, /) -> list[str]:
     names = {"gateway": "via", "dev": "dev", "protocol": "proto", "scope": "scope"}
     names |= {"prefsrc": "src", "uid": "uid"}
     words = [f"{word} {route[key]}" for key, word in names.items() if key in route]
-    return " ".join([str(route["dst"]), *words, ""])
+    return [" ".join([route["dst"], *words, ""]), *(["    cache "] if "cache" in route else [])]

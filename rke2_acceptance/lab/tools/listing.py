@@ -1,44 +1,26 @@
-"""Programs that look at files without reading them: stat, ls, find."""
+"""Programs that look at files without reading them."""
 
-from __future__ import annotations
-
+import operator
 import posixpath
+import re
 from fnmatch import fnmatchcase
-from typing import TYPE_CHECKING
+from itertools import takewhile
 
-from rke2_acceptance.lab.model.filesystem import PERMISSION_DENIED, FileError, Kind, ls_mode
-from rke2_acceptance.lab.tools.call import UsageError, quoted, split
-from rke2_acceptance.lab.tools.files import INVALID
+from rke2_acceptance.lab.model.filesystem import PERMISSION_DENIED, Entry, FileError, Kind, ls_mode
+from rke2_acceptance.lab.tools.call import Call, UsageError, quoted
 
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.filesystem import Entry
-    from rke2_acceptance.lab.tools.call import Call, Options
+_TYPES = {"f": Kind.FILE, "d": Kind.FOLDER, "l": Kind.LINK}
 
 
-async def stat(call: Call) -> int:
+async def stat(call: Call) -> None:
     """`stat [-L] -c FORMAT PATHS…`."""
-    options = split(
-        call.arguments,
-        flags=("-L", "--dereference"),
-        valued=("-c", "--format", "--printf"),
-        name="stat",
-        refuse=INVALID,
-    )
-    form = options.get("-c", "--format")
-    if form is None:
+    options = call.options("-L|--dereference", "-c|--format")
+    if "-c" not in options:
         raise UsageError("stat: the lab prints with -c only")
-    rc = 0
     for path in options.rest:
-        try:
-            entry = call.files.entry(
-                call.path(path), call.user, follow="-L" in options or "--dereference" in options
-            )
-        except FileError as error:
-            call.complain(f"stat: cannot statx '{path}': {error.reason}")
-            rc = 1
-            continue
-        call.say(_formatted(call, form, path, entry))
-    return rc
+        with call.trying(f"cannot statx '{path}'"):
+            entry = call.files.entry(call.path(path), call.user, follow="-L" in options)
+            call.say(_formatted(call, options.values["-c"], path, entry))
 
 
 def _formatted(call: Call, form: str, path: str, entry: Entry) -> str:
@@ -60,124 +42,120 @@ def _formatted(call: Call, form: str, path: str, entry: Entry) -> str:
         "u": "0" if entry.owner == "root" else "1000",
         "g": "0" if entry.group == "root" else "1000",
     }
-    result, rest = "", form
-    while "%" in rest:
-        before, _, rest = rest.partition("%")
-        result += before
-        if rest[:1] not in values:
-            call.mystery(f"stat %{rest[:1]}")
-        result += values.get(rest[:1], "?")
-        rest = rest[1:]
-    return result + rest
+    for unknown in set(re.findall("%(.?)", form)) - values.keys():
+        call.mystery(f"stat %{unknown}")
+    return re.sub("%(.?)", lambda match: values.get(match[1], "?"), form)
 
 
-async def ls(call: Call) -> int:
+async def ls(call: Call) -> None:
     """`ls [-l] [-a] [-d] [-1] PATHS…`."""
-    options = split(
-        call.arguments,
-        flags=("-l", "-a", "-A", "-d", "-1", "-h", "-n", "-q"),
-        name="ls",
-        refuse=INVALID,
-        rc=2,
-    )
-    rc = 0
-    paths = options.rest or ["."]
-    for path in paths:
-        try:
+    options = call.options("-l -a|-A -d -1 -h -n -q", rc=2)
+
+    def show(name: str, entry: Entry) -> None:
+        when = f"{call.world.seed.born:%b %e %H:%M}"
+        if "-l" in options:
+            name += f" -> {entry.target}" if entry.kind is Kind.LINK else ""
+            call.write(f"{ls_mode(entry)} 1 {entry.owner} {entry.group} {entry.length} {when} ")
+        call.say(name)
+
+    for path in options.rest or ["."]:
+        with call.trying(f"cannot access '{path}'", 2):
             real, entry = call.files.resolve(call.path(path), call.user)
             if entry.kind is not Kind.FOLDER or "-d" in options:
-                _list_one(call, options, path, entry)
-                continue
-            if not entry.allows(call.user, 4):
-                call.complain(f"ls: cannot open directory '{path}': {PERMISSION_DENIED}")
-                rc = 2
-                continue
-        except FileError as error:
-            call.complain(f"ls: cannot access '{path}': {error.reason}")
-            rc = 2
-            continue
-        if len(paths) > 1:
-            call.say(f"{path}:")
-        if "-l" in options:
-            call.say("total 0")
-        for name in call.files.children(real):
-            if name.startswith(".") and not {"-a", "-A"} & set(options.values):
-                continue
-            child = call.files.entry(posixpath.join(real, name), "root", follow=False)
-            _list_one(call, options, name, child)
-    return rc
+                show(path, entry)
+            elif not entry.allows(call.user, 4):
+                call.fail(f"ls: cannot open directory '{path}': {PERMISSION_DENIED}", 2)
+            else:
+                call.write(f"{path}:\n" if options.rest[1:] else "")
+                call.write("total 0\n" if "-l" in options else "")
+                for name in call.files.children(real):
+                    if "-a" in options or not name.startswith("."):
+                        show(name, call.files.entry(posixpath.join(real, name), follow=False))
 
 
-def _list_one(call: Call, options: Options, name: str, entry: Entry) -> None:
-    if "-l" not in options:
-        call.say(name)
-        return
-    when = call.world.seed.born.strftime("%b %e %H:%M")
-    arrow = f" -> {entry.target}" if entry.kind is Kind.LINK else ""
-    call.say(f"{ls_mode(entry)} 1 {entry.owner} {entry.group} {entry.length} {when} {name}{arrow}")
-
-
-async def find(call: Call) -> int:
+async def find(call: Call) -> None:
     """`find PATHS… [-maxdepth N] [-name GLOB] [-type f|d|l] [( -name GLOB -o -name GLOB … )]`."""
-    words = list(call.arguments)
-    paths: list[str] = []
-    while words and not words[0].startswith(("-", "(")):
-        paths.append(words.pop(0))
-    tests: dict[str, str] = {}
-    names: list[str] = []
-    while words:
-        test = words.pop(0)
-        if test == "-print":
-            continue
-        if test == "(":
-            names, words = _alternatives(words)
-            continue
-        if test not in ("-maxdepth", "-mindepth", "-name", "-type"):
-            raise UsageError(f"find: unknown predicate `{test}'")
-        if not words:
-            raise UsageError(f"find: missing argument to `{test}'")
-        tests[test] = words.pop(0)
-    rc = 0
+    paths = list(takewhile(lambda word: not word.startswith(("-", "(")), call.arguments))
+    words = [word for word in call.arguments[len(paths) :] if word != "-print"]
+    globs = []
+    if "(" in words and ")" in words:
+        group = slice(words.index("("), words.index(")") + 1)
+        inside, words[group] = words[group], []
+        if set(inside[1::3]) != {"-name"} or set(inside[3::3]) - {"-o"} != {")"}:
+            raise UsageError("find: the lab knows `( -name GLOB -o -name GLOB … )` only")
+        globs = inside[2::3]
+    for word in words[::2]:
+        if word not in ("-maxdepth", "-mindepth", "-name", "-type"):
+            raise UsageError(f"find: unknown predicate `{word}'")
+    if len(words) % 2:
+        raise UsageError(f"find: missing argument to `{words[-1]}'")
+    tests = dict(zip(words[::2], words[1::2], strict=True))
+    globs = globs or [tests.get("-name", "*")]
+
+    def visit(path: str, depth: int) -> None:
+        with call.trying(quoted(path)):
+            real, entry = call.files.resolve(call.path(path), call.user, follow=False)
+            named = any(fnmatchcase(posixpath.basename(real), glob) for glob in globs)
+            typed = "-type" not in tests or entry.kind is _TYPES.get(tests["-type"])
+            if named and typed and depth >= int(tests.get("-mindepth", 0)):
+                call.say(path)
+            if entry.kind is Kind.FOLDER and depth < int(tests.get("-maxdepth", 99)):
+                if not entry.allows(call.user, 5):
+                    raise FileError(path, PERMISSION_DENIED)
+                for name in call.files.children(real):
+                    visit(posixpath.join(path, name), depth + 1)
+
     for path in paths or ["."]:
-        rc = _find(call, path, tests, names or [tests.get("-name", "*")]) or rc
-    return rc
+        visit(path, 0)
 
 
-def _alternatives(words: list[str]) -> tuple[list[str], list[str]]:
-    """The globs of `-name GLOB -o -name GLOB … )`, and what comes after it."""
-    end = words.index(")") if ")" in words else 0
-    inside = words[:end]
-    well_formed = all(
-        word == {0: "-name", 2: "-o"}.get(index % 3, word) for index, word in enumerate(inside)
-    )
-    if len(inside) % 3 != 2 or not well_formed:
-        raise UsageError("find: the lab knows `( -name GLOB -o -name GLOB … )` only")
-    return inside[1::3], words[end + 1 :]
+async def readlink(call: Call) -> None:
+    """`readlink [-f] PATHS…`."""
+    options = call.options("-f|-e")
+    for path in options.rest:
+        entry = call.shell.entry(path, follow="-f" in options)
+        if entry and "-f" in options:
+            call.say(call.files.resolve(call.path(path), call.user)[0])
+        elif entry and entry.kind is Kind.LINK:
+            call.say(entry.target)
+        else:
+            call.rc = 1
 
 
-def _find(call: Call, path: str, tests: dict[str, str], names: list[str]) -> int:
-    try:
-        real, _ = call.files.resolve(call.path(path), call.user, follow=False)
-    except FileError as error:
-        call.complain(f"find: {quoted(path)}: {error.reason}")
-        return 1
-    rc = 0
-    closed: list[str] = []
-    kinds = {"f": Kind.FILE, "d": Kind.FOLDER, "l": Kind.LINK}
-    for found in call.files.walk(real):
-        if any(found.startswith(folder + "/") for folder in closed):
-            continue
-        shown = path.rstrip("/") + found[len(real) :] if found != real else path
-        depth = found[len(real) :].count("/")
-        entry = call.files.entry(found, "root", follow=False)
-        if depth <= int(tests.get("-maxdepth", 99)) and depth >= int(tests.get("-mindepth", 0)):
-            named = any(fnmatchcase(posixpath.basename(found), name) for name in names)
-            typed = "-type" not in tests or entry.kind is kinds.get(tests["-type"])
-            if named and typed:
-                call.say(shown)
-        if entry.kind is Kind.FOLDER and not entry.allows(call.user, 5):
-            closed.append(found)
-            if depth < int(tests.get("-maxdepth", 99)):
-                call.complain(f"find: {quoted(shown)}: {PERMISSION_DENIED}")
-                rc = 1
-    return rc
+async def test(call: Call) -> int:
+    """`test EXPRESSION` and `[ EXPRESSION ]` with one operator, and `!`."""
+    words = list(call.arguments)
+    if call.name == "[" and (not words or words.pop() != "]"):
+        raise UsageError("[: missing `]'", 2)
+    return 0 if _holds(call, words) else 1
+
+
+def _holds(call: Call, words: list[str]) -> bool:
+    match words:
+        case ["!", *rest]:
+            return not _holds(call, rest)
+        case [] | [_]:
+            return any(words)
+        case ["-z" | "-n" as sign, text]:
+            return bool(text) == (sign == "-n")
+        case [sign, path]:
+            entry = call.shell.entry(path, follow=sign not in ("-L", "-h"))
+            return entry is not None and _is(call, entry, sign)
+        case [left, "=" | "==" | "!=" as sign, right]:
+            return (left == right) != (sign == "!=")
+        case [left, "-eq" | "-ne" | "-gt" | "-ge" | "-lt" | "-le" as sign, right]:
+            try:
+                return bool(getattr(operator, sign[1:])(int(left), int(right)))
+            except ValueError:
+                raise UsageError("test: integer expression expected", 2) from None
+    raise UsageError(f"{call.name}: too many arguments", 2)
+
+
+def _is(call: Call, entry: Entry, sign: str) -> bool:
+    if kind := {"-f": Kind.FILE, "-d": Kind.FOLDER, "-L": Kind.LINK, "-h": Kind.LINK}.get(sign):
+        return entry.kind is kind
+    if need := {"-r": 4, "-w": 2, "-x": 1}.get(sign):
+        return entry.allows(call.user, need)
+    if sign not in ("-e", "-s"):
+        raise UsageError(f"{call.name}: {sign}: unary operator expected", 2)
+    return sign == "-e" or entry.length > 0

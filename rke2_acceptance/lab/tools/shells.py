@@ -1,92 +1,102 @@
-"""Programs that run other commands: the shells and xargs."""
-
-from __future__ import annotations
+"""Programs that run other commands, and the two that only end."""
 
 import asyncio
-from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.model.filesystem import FileError
-from rke2_acceptance.lab.shell.streams import Stdin, Streams
-from rke2_acceptance.lab.tools.call import split
+from rke2_acceptance.lab.tools.call import INVALID, Call, quoted
 
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.tools.call import Call
+_SECURE_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/snap/bin"
+
+
+async def true(_call: Call) -> None:
+    """`true`."""
+
+
+async def false(_call: Call) -> int:
+    """`false`."""
+    return 1
 
 
 async def bash(call: Call) -> int:
-    """`bash -c LINE [NAME ARGS…]`, `bash FILE` or a script on stdin."""
-    options = split(
-        call.arguments,
-        flags=("-e", "-u", "-x", "-l", "--login", "--norc", "--noprofile", "-s"),
-        valued=("-c", "-o"),
-        refuse=call.name + ": {flag}: invalid option",
-        name=call.name,
-        rc=2,
-        stop_at_first=True,
-    )
-    # A login shell changes the PATH; a plain child keeps the environment.
-    shell = call.shell.child(
-        name=f"{call.name}: line 1" if call.name == "bash" else f"{call.name}: 1"
-    )
-    shell.errexit = "-e" in options
-    shell.pipefail = options.get("-o") == "pipefail"
-    line = options.get("-c")
-    if line is not None:
-        shell.zero = options.rest[0] if options.rest else call.name
-        shell.arguments = tuple(options.rest[1:])
-        return await shell.run_line(line, call.streams)
-    if options.rest and "-s" not in options:
-        shell.zero, shell.arguments = options.rest[0], tuple(options.rest[1:])
-        try:
-            text = call.files.read(call.path(shell.zero), call.user)
-        except FileError as error:
-            call.complain(f"{call.name}: {shell.zero}: {error.reason}")
-            return 127
-        return await shell.run_line(text.decode(errors="replace"), call.streams)
-    script = (await call.streams.stdin.read()).decode(errors="replace")
-    return await shell.run_line(script, Streams(Stdin(), call.streams.out, call.streams.err))
+    """`bash -c LINE [NAME ARGS…]`, `bash FILE` or a script on stdin; `sh` but for its texts."""
+    flags = "-e -u -x -l|--login --norc --noprofile -s"
+    options = call.options(flags, "-c -o", "{name}: {flag}: invalid option", 2, stop_at_first=True)
+    shell = call.shell.child(name="bash: line 1" if call.name == "bash" else f"{call.name}: 1")
+    shell.errexit, shell.pipefail = "-e" in options, options.get("-o") == "pipefail"
+    words = options.rest if options.rest and "-s" not in options else [call.name, *options.rest]
+    shell.zero, *shell.arguments = words
+    if "-c" in options:
+        return await shell.run_line(options.values["-c"], call.streams)
+    with call.trying(shell.zero, 127):
+        text = call.read(shell.zero) if words == options.rest else await call.streams.stdin.read()
+    return call.rc or await shell.run_line(text.decode(errors="replace"), call.streams)
 
 
-async def dash(call: Call) -> int:
-    """`sh`, as bash but for the texts."""
-    return await bash(call)
+dash = bash
 
 
-async def xargs(call: Call) -> int:
-    """`xargs [-r] [-n N] COMMAND …`."""
-    options = split(
-        call.arguments,
-        flags=("-r", "-0", "-t"),
-        valued=("-n", "-I", "-P"),
-        name="xargs",
-        stop_at_first=True,
-    )
-    text = (await call.streams.stdin.read()).decode(errors="surrogateescape")
-    items = text.split("\0") if "-0" in options else text.split()
-    items = [item for item in items if item]
-    if not items and "-r" in options:
+async def env(call: Call) -> int:
+    """`env [NAME=VALUE…] [COMMAND …]`."""
+    words = list(call.arguments)
+    shell = call.shell.child(variables=call.shell.variables | _take_assignments(words))
+    if not words:
+        call.say(*(f"{key}={value}" for key, value in shell.variables.items()))
         return 0
-    command = options.rest or ["echo"]
-    placeholder = options.get("-I")
-    if placeholder:
-        batches = [[word.replace(placeholder, item) for word in command] for item in items]
-    else:
-        size = int(options.get("-n") or len(items) or 1)
-        batches = [
-            [*command, *items[start : start + size]] for start in range(0, len(items), size)
-        ] or [command]
-    failed = False
-    for batch in batches:
-        inner = Streams(Stdin(), call.streams.out, call.streams.err)
-        failed = await call.shell.execute(batch, inner) != 0 or failed
-    return 123 if failed else 0
+    if path := shell.find(words[0]):
+        return await shell.execute_path(path, words, call.streams)
+    return call.fail(f"env: {quoted(words[0])}: No such file or directory", 127)
+
+
+def _take_assignments(words: list[str]) -> dict[str, str]:
+    taken = {}
+    while words and "=" in words[0]:
+        key, _, value = words.pop(0).partition("=")
+        taken[key] = value
+    return taken
+
+
+async def sudo(call: Call) -> int:
+    """`sudo [-n] [-u USER] COMMAND …` 1.9; ubuntu needs no password unless a fault says so."""
+    flags, usage = "-n|--non-interactive -E -H -i -l -v|-k", "\nusage: sudo -h | -K | -k | -V"
+    options = call.options(flags, "-u|--user", INVALID + usage, stop_at_first=True)
+    user, words = options.get("-u") or "root", options.rest
+    if not call.host.sudo and call.user != "root":
+        if "-n" not in options:
+            call.complain(
+                "sudo: a terminal is required to read the password; either use the -S option to "
+                "read from standard input or configure an askpass helper"
+            )
+        return call.fail("sudo: a password is required")
+    if f"\n{user}:" not in "\n" + call.files.read("/etc/passwd").decode():
+        call.complain(f"sudo: unknown user {user}")
+        return call.fail("sudo: error initializing audit plugin sudoers_audit")
+    if "-l" in options:
+        call.say(f"User {call.user} may run the following commands on {call.host.name}:")
+        call.say("    (ALL) NOPASSWD: ALL")
+    if "-l" in options or "-v" in options:
+        return 0
+    home, before = "/root" if user == "root" else f"/home/{user}", call.shell.variables
+    variables = {"HOME": home, "USER": user, "LOGNAME": user, "PATH": _SECURE_PATH}
+    variables |= {key: before[key] for key in before if key.startswith(("LANG", "LC_"))}
+    variables |= {"SUDO_USER": call.user} | _take_assignments(words)
+    shell = call.shell.child(user=user, variables=variables, name="bash: line 1")
+    if words and (path := shell.find(words[0])):
+        return await shell.execute_path(path, words, call.streams)
+    return call.fail(f"sudo: {words[0]}: command not found") if words else 1
+
+
+async def xargs(call: Call) -> None:
+    """`xargs [-r] [-n N] [COMMAND …]`."""
+    options = call.options("-r", "-n", stop_at_first=True)
+    items = (await call.streams.stdin.read()).decode(errors="surrogateescape").split()
+    size, command = int(options.get("-n") or len(items) or 1), options.rest or ["echo"]
+    for at in range(0, len(items) or (0 if "-r" in options else 1), size):
+        if await call.shell.execute(command + items[at : at + size], call.streams):
+            call.rc = 123
 
 
 async def flock(call: Call) -> int:
     """`flock [-o] [-w SECONDS] [-E STATUS] FILE COMMAND…`."""
-    options = split(
-        call.arguments, flags=("-o",), valued=("-w", "-E"), name="flock", stop_at_first=True
-    )
+    options = call.options("-o", "-w -E", stop_at_first=True)
     lock = call.host.jobs.locks.setdefault(call.path(options.rest[0]), asyncio.Lock())
     try:
         async with asyncio.timeout(float(options.get("-w") or 0) or None):

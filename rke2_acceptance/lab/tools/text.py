@@ -1,16 +1,12 @@
-"""grep, sed and the small filters, as far as one-liners use them."""
-
-from __future__ import annotations
+"""echo, printf, grep, sed and the small filters, as far as one-liners use them."""
 
 import re
-from typing import TYPE_CHECKING
+from itertools import groupby
 
-from rke2_acceptance.lab.tools.call import UsageError, split
+from rke2_acceptance.lab.tools.call import Call, Options, UsageError
 from rke2_acceptance.lab.tools.files import inputs
 
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.tools.call import Call
-
+_ESCAPES = {"n": "\n", "t": "\t", "\\": "\\", "r": "\r", "0": "\0", "e": "\x1b"}
 _CLASSES = {
     "[:space:]": r"\s",
     "[:digit:]": "0-9",
@@ -21,263 +17,166 @@ _CLASSES = {
     "[:lower:]": "a-z",
     "[:xdigit:]": "0-9a-fA-F",
 }
+_PART = r"(?:\\.|(?!(?P=by)).)*"
+_EDIT = re.compile(
+    r"\s*(?:/(?P<where>(?:[^/\\]|\\.)*)/|(?P<first>\d+)(?:,(?P<last>\d+))?)?\s*(?P<but>!?)"
+    rf"(?P<command>[dp]|s(?P<by>[^\s\w\\])(?P<old>{_PART})(?P=by)(?P<new>{_PART})(?P=by)"
+    r"(?P<flags>[\dgp]*))\s*(?:;|$)"
+)
 
 
-def posix(pattern: str, *, extended: bool) -> str:
+def _unescaped(text: str) -> str:
+    return re.sub(r"\\(.)", lambda match: _ESCAPES.get(match[1], match[0]), text)
+
+
+def _lines(data: bytes, *, ends: bool = False) -> list[str]:
+    return data.decode(errors="surrogateescape").splitlines(ends)
+
+
+async def _all_lines(call: Call, options: Options) -> list[str]:
+    return [line for _, data in await inputs(call, options.rest) for line in _lines(data)]
+
+
+def _posix(pattern: str, options: Options) -> str:
     """A POSIX regular expression as Python's `re` wants it."""
     for name, characters in _CLASSES.items():
         pattern = pattern.replace(name, characters)
-    if extended:
+    if "-E" in options:
         return pattern
     # In basic expressions the bare characters are literal and the escaped ones special.
-    return re.sub(
-        r"\\([(){}|+?])|([(){}|+?])",
-        lambda match: match.group(1) or "\\" + match.group(2),
-        pattern,
-    )
+    return re.sub(r"\\([(){}|+?])|[(){}|+?]", lambda match: match[1] or "\\" + match[0], pattern)
+
+
+def _expressions(call: Call, options: Options) -> list[str]:
+    """Those of `-e`, or else the first argument, which is taken from the files."""
+    if "-e" not in options and not options.rest:
+        raise UsageError(f"Usage: {call.name} [OPTION]... PATTERNS [FILE]...", 2)
+    return [value for flag, value in options.given if flag == "-e"] or [options.rest.pop(0)]
+
+
+async def echo(call: Call) -> None:
+    """`echo [-n] [-e] WORDS…`."""
+    words, flags = list(call.arguments), ""
+    while words and re.fullmatch("-[neE]+", words[0]):
+        flags += words.pop(0)
+    text = " ".join(words) + ("" if "n" in flags else "\n")
+    call.write(_unescaped(text) if "e" in flags else text)
+
+
+async def printf(call: Call) -> None:
+    """`printf FORMAT WORDS…` with %s, %d and escapes."""
+    form, *words = call.arguments or ("%",)
+
+    def filled(match: re.Match[str]) -> str:
+        if (absent := {"s": "", "d": "0", "%": "%"}.get(match[1])) is None:
+            raise UsageError(f"printf: {match[0]}: invalid directive")
+        return words.pop(0) if words and match[1] != "%" else absent
+
+    while True:
+        before = len(words)
+        call.write(re.sub("%(.?)", filled, _unescaped(form)))
+        if len(words) in (0, before):
+            return
 
 
 async def grep(call: Call) -> int:
-    """`grep [-E|-F] [-i] [-v] [-q] [-c] [-o] [-w] [-x] [-n] PATTERN FILES…`; 1 without a match."""
-    options = split(
-        call.arguments,
-        flags=(
-            "-E",
-            "-F",
-            "-i",
-            "-v",
-            "-q",
-            "-c",
-            "-o",
-            "-w",
-            "-x",
-            "-n",
-            "-s",
-            "-h",
-            "-r",
-            "-a",
-            "--color=never",
-        ),
-        valued=("-e", "-m"),
-        name="grep",
-        refuse="grep: invalid option -- '{letter}'\n"
-        "Usage: grep [OPTION]... PATTERNS [FILE]...\nTry 'grep --help' for more information.",
-        rc=2,
-    )
-    words = list(options.rest)
-    wanted = options.get("-e")
-    if wanted is None:
-        if not words:
-            raise UsageError(
-                "Usage: grep [OPTION]... PATTERNS [FILE]...\n"
-                "Try 'grep --help' for more information.",
-                2,
-            )
-        wanted = words.pop(0)
-    pattern = re.escape(wanted) if "-F" in options else posix(wanted, extended="-E" in options)
+    """`grep [OPTIONS] PATTERN FILES…`; 1 without a match."""
+    options = call.options("-E -F -i -v -q -c -o -w -x -n -s -h -r -a --color=never", "-e -m", rc=2)
+    wanted = _expressions(call, options)
+    pattern = "|".join(re.escape(e) if "-F" in options else _posix(e, options) for e in wanted)
     if "-x" in options:
         pattern = f"^(?:{pattern})$"
     if "-w" in options:
         pattern = rf"(?<!\w)(?:{pattern})(?!\w)"
     matcher = re.compile(pattern, re.IGNORECASE if "-i" in options else 0)
-    contents, rc = await inputs(call, words)
-    matched = 0
-    for path, content in contents:
-        prefix = f"{path}:" if len(words) > 1 and "-h" not in options else ""
-        text = content.decode("utf-8", errors="surrogateescape")
-        count = 0
-        for number, line in enumerate(text.splitlines(), 1):
-            hit = matcher.search(line)
-            if bool(hit) == ("-v" in options):
-                continue
-            count += 1
-            if "-q" in options or "-c" in options:
-                continue
-            numbered = f"{number}:" if "-n" in options else ""
-            shown = [m.group() for m in matcher.finditer(line)] if "-o" in options else [line]
-            call.write("".join(f"{prefix}{numbered}{part}\n" for part in shown))
+    matched = False
+    for path, data in await inputs(call, options.rest, 2):
+        prefix = f"{path}:" if options.rest[1:] and "-h" not in options else ""
+        lines = enumerate(_lines(data), 1)
+        hits = [(at, line) for at, line in lines if bool(matcher.search(line)) != ("-v" in options)]
+        hits = hits[: int(options.get("-m") or len(hits))]
+        matched = matched or bool(hits)
         if "-c" in options:
-            call.say(f"{prefix}{count}")
-        matched += count
-    if rc:
-        return 2 if not (matched and "-q" in options) else 0
-    return 0 if matched else 1
+            call.say(f"{prefix}{len(hits)}")
+        elif "-q" not in options:
+            for at, line in hits:
+                parts = [each[0] for each in matcher.finditer(line)] if "-o" in options else [line]
+                call.say(*(prefix + (f"{at}:" if "-n" in options else "") + part for part in parts))
+    return 0 if matched and "-q" in options else call.rc or int(not matched)
 
 
-async def sed(call: Call) -> int:
+async def sed(call: Call) -> None:
     """`sed [-n] [-E] SCRIPT FILES…`: d, p and s; at a line, a range or /a pattern/, or `!` not."""
-    options = split(
-        call.arguments,
-        flags=("-n", "-E", "-r"),
-        valued=("-e",),
-        name="sed",
-        refuse="sed: invalid option -- '{letter}'\nUsage: sed [OPTION]... {{script}} [file]...",
-    )
-    words = list(options.rest)
-    script = options.get("-e")
-    if script is None:
-        if not words:
-            raise UsageError("Usage: sed [OPTION]... {script} [input-file]...")
-        script = words.pop(0)
-    extended = "-E" in options or "-r" in options
-    edits = _sed_commands(script, extended=extended)
-    contents, rc = await inputs(call, words)
-    for _, content in contents:
-        text = content.decode("utf-8", errors="surrogateescape")
-        for number, line in enumerate(text.splitlines(keepends=True), 1):
-            _edit(call, edits, line, number, quiet="-n" in options)
-    return 2 if rc else 0
+    options = call.options("-n -E|-r", "-e")
+    script = ";".join(_expressions(call, options))
+    if unknown := _EDIT.sub("", script):
+        raise UsageError(f"sed: -e expression #1: unknown command: `{unknown}'")
+    edits = list(_EDIT.finditer(script))
+    for _, data in await inputs(call, options.rest, 2):
+        for at, line in enumerate(_lines(data, ends=True), 1):
+            _edit(call, options, edits, at, line)
 
 
-def _edit(call: Call, edits: list[_Edit], line: str, number: int, *, quiet: bool) -> None:
+def _edit(call: Call, options: Options, edits: list[re.Match[str]], at: int, line: str) -> None:
+    line, end, _ = line.partition("\n")
     for edit in edits:
-        left = edit.apply(call, line, number)
-        if left is None:
+        chosen = bool(re.search(_posix(edit["where"] or "", options), line))
+        if edit["first"]:
+            chosen = int(edit["first"]) <= at <= int(edit["last"] or edit["first"])
+        if chosen == bool(edit["but"]):
+            continue
+        if edit["command"] == "d":
             return
-        line = left
-    if not quiet:
-        call.write(line)
+        if edit["command"] == "p":
+            call.write(line + end)
+            continue
+        # A number among the flags is that match; with `g`, from that match on.
+        first = int(edit["flags"].strip("gp") or 1)
+        matches = list(re.finditer(_posix(edit["old"], options), line))[first - 1 :]
+        new = re.sub(r"(?<!\\)&", r"\\g<0>", edit["new"])
+        for match in reversed(matches if "g" in edit["flags"] else matches[:1]):
+            line = line[: match.start()] + match.expand(new) + line[match.end() :]
+        if matches and "p" in edit["flags"]:
+            call.write(line + end)
+    if "-n" not in options:
+        call.write(line + end)
 
 
-_PART = r"(?:\\.|(?!(?P=by)).)*(?P=by)"
-_SED = re.compile(
-    r"\s*(?P<address>/(?:[^/\\]|\\.)*/|\d+,\d+|\d+|)\s*(?P<but>!?)"
-    rf"(?P<command>[dp]|s(?P<by>[^\s\w\\]){_PART}{_PART}\w*)\s*(?:;|$)"
-)
-
-
-class _Edit:
-    def __init__(self, address: str, but: str, command: str, *, extended: bool) -> None:
-        self._but = bool(but)
-        self._line = int(address) if address.isdigit() else None
-        self._range = None
-        if re.fullmatch(r"\d+,\d+", address):
-            first, last = address.split(",")
-            self._range = range(int(first), int(last) + 1)
-        self._pattern = (
-            re.compile(posix(address[1:-1], extended=extended)) if address.startswith("/") else None
-        )
-        self._command = command
-        self._substitute: tuple[re.Pattern[str], str, str] | None = None
-        if command.startswith("s"):
-            _, wanted, replacement, flags = re.split(rf"(?<!\\){re.escape(command[1])}", command)
-            pattern = re.compile(posix(wanted, extended=extended))
-            self._substitute = (pattern, re.sub(r"(?<!\\)&", r"\\g<0>", replacement), flags)
-
-    def _selects(self, line: str, number: int) -> bool:
-        if self._line is not None:
-            chosen = number == self._line
-        elif self._range is not None:
-            chosen = number in self._range
-        else:
-            chosen = self._pattern is None or bool(self._pattern.search(line.rstrip("\n")))
-        return chosen is not self._but
-
-    def apply(self, call: Call, line: str, number: int) -> str | None:
-        """What is left of the line; None if it is deleted."""
-        if not self._selects(line, number):
-            return line
-        if self._command == "d":
-            return None
-        printed = self._command == "p"
-        if self._substitute:
-            body, end = line.rstrip("\n"), "\n" if line.endswith("\n") else ""
-            body, changed = _substituted(body, *self._substitute)
-            line = body + end
-            printed = "p" in self._substitute[2] and changed
-        if printed:
-            call.write(line)
-        return line
-
-
-def _substituted(
-    body: str, pattern: re.Pattern[str], replacement: str, flags: str
-) -> tuple[str, bool]:
-    """`s` with `g`, a number (that match), or both (from that match on)."""
-    first = int(re.sub(r"\D", "", flags) or 1)
-    matches = list(pattern.finditer(body))[first - 1 :]
-    for match in reversed(matches if "g" in flags else matches[:1]):
-        body = body[: match.start()] + match.expand(replacement) + body[match.end() :]
-    return body, bool(matches)
-
-
-def _sed_commands(script: str, *, extended: bool) -> list[_Edit]:
-    edits: list[_Edit] = []
-    at = 0
-    while at < len(script) or not edits:
-        match = _SED.match(script, at)
-        if not match:
-            raise UsageError(
-                f"sed: -e expression #1, char {at + 1}: unknown command: `{script[at : at + 1]}'"
-            )
-        edits.append(_Edit(match["address"], match["but"], match["command"], extended=extended))
-        at = match.end()
-    return edits
-
-
-async def cut(call: Call) -> int:
+async def cut(call: Call) -> None:
     """`cut -d C -f LIST`."""
-    options = split(call.arguments, flags=("-s",), valued=("-d", "-f", "-c"), name="cut")
-    fields = options.get("-f")
-    if fields is None or not re.fullmatch(r"[\d,]+", fields):
+    options = call.options(valued="-d -f")
+    fields, delimiter = options.get("-f") or "", options.get("-d") or "\t"
+    if not re.fullmatch(r"[\d,]+", fields):
         raise UsageError("cut: you must specify a list of bytes, characters, or fields")
-    delimiter = options.get("-d") or "\t"
-    contents, rc = await inputs(call, options.rest)
-    for _, content in contents:
-        for line in content.decode(errors="surrogateescape").splitlines():
-            parts = line.split(delimiter)
-            chosen = [parts[int(n) - 1] for n in fields.split(",") if int(n) <= len(parts)]
-            call.say(delimiter.join(chosen) if len(parts) > 1 else line)
-    return rc
+    for line in await _all_lines(call, options):
+        parts = line.split(delimiter)
+        chosen = [parts[int(n) - 1] for n in fields.split(",") if int(n) <= len(parts)]
+        call.say(delimiter.join(chosen) if len(parts) > 1 else line)
 
 
-async def sort(call: Call) -> int:
+async def sort(call: Call) -> None:
     """`sort [-u] [-r] [-n]`."""
-    options = split(call.arguments, flags=("-u", "-r", "-n"), name="sort", rc=2)
-    contents, rc = await inputs(call, options.rest)
-    lines = [line for _, content in contents for line in content.decode().splitlines()]
-    if "-u" in options:
-        lines = list(dict.fromkeys(lines))
-    lines.sort(
-        key=(
-            lambda line: (
-                float(match.group()) if (match := re.match(r"\s*-?\d+", line)) else 0.0,
-                line,
-            )
-        )
-        if "-n" in options
-        else (lambda line: (0.0, line)),
-        reverse="-r" in options,
-    )
-    call.write("".join(f"{line}\n" for line in lines))
-    return rc
+    options = call.options("-u -r -n", rc=2)
+    lines = await _all_lines(call, options)
+    lines = sorted(set(lines) if "-u" in options else lines)
+    if "-n" in options:
+        lines.sort(key=lambda line: int(match[0]) if (match := re.match(r"\s*-?\d+", line)) else 0)
+    call.say(*(lines[::-1] if "-r" in options else lines))
 
 
-async def uniq(call: Call) -> int:
+async def uniq(call: Call) -> None:
     """`uniq [-c]`."""
-    options = split(call.arguments, flags=("-c",), name="uniq")
-    contents, rc = await inputs(call, options.rest)
-    groups: list[tuple[str, int]] = []
-    for line in (line for _, content in contents for line in content.decode().splitlines()):
-        if groups and groups[-1][0] == line:
-            groups[-1] = (line, groups[-1][1] + 1)
-        else:
-            groups.append((line, 1))
-    for line, count in groups:
-        call.say(f"{count:7} {line}" if "-c" in options else line)
-    return rc
+    options = call.options("-c")
+    for line, same in groupby(await _all_lines(call, options)):
+        call.say(f"{len(list(same)):7} {line}" if "-c" in options else line)
 
 
-async def tr(call: Call) -> int:
-    """`tr [-d] SET [SET]` without ranges."""
-    options = split(call.arguments, flags=("-d", "-s"), name="tr")
-    text = (await call.streams.stdin.read()).decode(errors="surrogateescape")
-    sets = [word.replace("\\n", "\n").replace("\\t", "\t") for word in options.rest]
-    if any("-" in word or "[" in word for word in sets) or not sets:
+async def tr(call: Call) -> None:
+    """`tr -d SET` and `tr SET SET`, without ranges."""
+    options, data = call.options("-d"), await call.streams.stdin.read()
+    sets = [_unescaped(word).encode() for word in options.rest]
+    if len(sets) != (1 if "-d" in options else 2) or re.search(rb"[-\[]", b"".join(sets)):
         raise UsageError("tr: missing operand")
-    if "-d" in options:
-        call.write("".join(letter for letter in text if letter not in sets[0]))
-        return 0
-    target = sets[1].ljust(len(sets[0]), sets[1][-1])
-    call.write(text.translate(str.maketrans(sets[0], target[: len(sets[0])])))
-    return 0
+    old, new = sets[0], sets[-1]
+    table = bytes.maketrans(old, new.ljust(len(old), new[-1:])[: len(old)])
+    call.write(data.translate(table, old if "-d" in options else b""))

@@ -5,7 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.lab.api.objects import Object, key_of
 from rke2_acceptance.lab.cluster.kubelet.images import Image, image_of
+from rke2_acceptance.lab.cluster.names import search_list
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.filesystem import FileSystem
 from rke2_acceptance.lab.model.host import Host
@@ -15,7 +17,6 @@ if TYPE_CHECKING:
     import asyncio
     from datetime import datetime
 
-    from rke2_acceptance.lab.api.objects import Object
     from rke2_acceptance.lab.model.world import World
 
 _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -25,21 +26,15 @@ PLAYED = "in-pod"
 
 @dataclass(slots=True)
 class Container:
-    """One container.
+    """One container."""
 
-    Attributes:
-        host: the machine that it is for what runs in it.
-        log: what its own process has printed, its restarts apart.
-        former: the log of the process before a restart.
-        node: the name of the node it runs on.
-        marks: when what was written from a place in the log on was written.
-    """
-
-    host: Host
-    node: str
+    host: Host  # the machine that it is for what runs in it
+    node: str  # the name of the node it runs on
+    # What its own process has printed, its restarts apart.
     log: bytearray = field(default_factory=bytearray)
-    former: bytearray = field(default_factory=bytearray)
+    former: bytearray = field(default_factory=bytearray)  # the log of the process before a restart
     task: asyncio.Task[int] | None = None
+    # When what was written from a place in the log on was written.
     marks: list[tuple[int, datetime]] = field(default_factory=list)
 
     def say(self, line: str, at: datetime) -> None:
@@ -83,24 +78,13 @@ def entry(pod: Object, name: str) -> tuple[str, ...]:
     """What the container runs; empty is a server that runs for ever."""
     spec = container_spec(pod, name)
     image = image_of(spec["image"]) or Image()
-    command, arguments = spec.get("command") or (), spec.get("args") or ()
-    if command:
-        return (*command, *arguments)
-    return tuple(arguments) or image.argv
+    return (*(spec.get("command") or ()), *(spec.get("args") or ())) or image.argv
 
 
 def container_spec(pod: Object, name: str) -> Object:
-    """The container's part of the pod's spec.
-
-    Raises:
-        KeyError: the pod has no such container.
-    """
-    found: Object | None = next(
-        (each for each in pod["spec"]["containers"] if each["name"] == name), None
-    )
-    if found is None:
-        raise KeyError(name)
-    return found
+    """The container's part of the pod's spec; KeyError if it has none of that name."""
+    specs: dict[str, Object] = {each["name"]: each for each in pod["spec"]["containers"]}
+    return specs[name]
 
 
 def variables(pod: Object) -> dict[str, str]:
@@ -129,26 +113,7 @@ def _machine(world: World, pod: Object, name: str) -> Host:
     host_name = node.name if node and spec.get("hostNetwork") else metadata["name"]
     files.file("/etc/hostname", f"{host_name}\n".encode())
     files.file("/etc/hosts", f"127.0.0.1\tlocalhost\n{address}\t{host_name}\n".encode())
-    files.file("/etc/resolv.conf", _resolv(metadata["namespace"]).encode())
-    machine = Machine(
-        name=host_name,
-        address=address,
-        part=Part.WORKER,
-        proxmox_node=node.machine.proxmox_node if node else "",
-        vm_id=0,
-    )
-    return Host(
-        machine,
-        files,
-        machine_id="",
-        boot_id=node.boot_id if node else "",
-        pod=(metadata["namespace"], metadata["name"]),
-    )
-
-
-def _resolv(namespace: str) -> str:
-    domain = layout.CLUSTER_DOMAIN
-    return (
-        f"search {namespace}.svc.{domain} svc.{domain} {domain}\n"
-        f"nameserver {layout.DNS}\noptions ndots:5\n"
-    )
+    resolver = f"search {' '.join(search_list(pod))}\nnameserver {layout.DNS}\noptions ndots:5\n"
+    files.file("/etc/resolv.conf", resolver.encode())
+    machine = Machine(host_name, address, Part.WORKER, node.machine.proxmox_node if node else "", 0)
+    return Host(machine, files, "", node.boot_id if node else "", pod=key_of(pod)[1:])

@@ -8,63 +8,37 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-_SHELL = {"/bin/sh": "dash"}
-_COMMON = {
-    f"/bin/{name}": name
-    for name in (
-        "cat",
-        "date",
-        "echo",
-        "env",
-        "false",
-        "grep",
-        "head",
-        "hostname",
-        "id",
-        "ls",
-        "printf",
-        "sleep",
-        "sync",
-        "tail",
-        "test",
-        "true",
-        "wc",
-    )
-}
+_COMMON = "cat date echo env false grep head hostname id ls printf sleep sync tail test true wc"
+_SHELL = {"/bin/sh": "dash"} | {f"/bin/{name}": name for name in _COMMON.split()}
 
 
 @dataclass(frozen=True, slots=True)
 class Image:
-    """What is in an image.
+    """What is in an image."""
 
-    Attributes:
-        programs: path to the program of the lab's hosts that plays it as well.
-        plays: name of a program, and the function that plays it: `subject.file.function`.
-        argv: what it runs when the pod names nothing; nothing is a server that runs for ever.
-        serves: TCP ports that this server listens on, and what it answers to a GET.
-    """
-
+    # Path to the program of the lab's hosts that plays it as well.
     programs: dict[str, str] = field(default_factory=dict)
+    # Name of a program, and the function that plays it: `subject.file.function`.
     plays: dict[str, str] = field(default_factory=dict)
+    # What it runs when the pod names nothing; nothing is a server that runs for ever.
     argv: tuple[str, ...] = ()
+    # TCP ports that this server listens on, and what it answers to a GET.
     serves: dict[int, bytes] = field(default_factory=dict)
 
 
 _WELCOME = b"<!DOCTYPE html>\n<html>\n<head>\n<title>Welcome to nginx!</title>\n</head>\n</html>\n"
 # By the last part of the repository, so that a mirror's image is the same one.
 IMAGES = {
-    "alpine-curl": Image({**_SHELL, **_COMMON}),
+    "alpine-curl": Image(_SHELL),
     "busybox": Image(
-        {**_SHELL, **_COMMON},
+        _SHELL,
         plays={"nslookup": "pods.nslookup.busybox", "wget": "pods.wget.busybox"},
         argv=("sh",),
     ),
     "cilium": Image(plays={"cilium-health": "cilium.health.in_pod"}),
-    "json-mock": Image({**_SHELL, **_COMMON}),
-    "jessie-dnsutils": Image(
-        {**_SHELL, **_COMMON}, plays={"nslookup": "pods.nslookup.bind"}, argv=("sh",)
-    ),
-    "nginx": Image({**_SHELL, **_COMMON}, serves={80: _WELCOME}),
+    "json-mock": Image(_SHELL),
+    "jessie-dnsutils": Image(_SHELL, plays={"nslookup": "pods.nslookup.bind"}, argv=("sh",)),
+    "nginx": Image(_SHELL, serves={80: _WELCOME}),
     # The etcd image has etcd and etcdctl and no shell, env or ls (handbook 3.2).
     "hardened-etcd": Image(plays={"etcdctl": "etcd.etcdctl.in_pod"}),
     "pause": Image(),

@@ -2,33 +2,31 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
 from functools import partial
-from typing import TYPE_CHECKING, TypeAlias
+from ipaddress import IPv4Network
+from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.api import writes as apiwrites
+from rke2_acceptance.lab.api import writes
+from rke2_acceptance.lab.api.admission import LINGERS
 from rke2_acceptance.lab.api.kinds import stamp
-from rke2_acceptance.lab.api.objects import copied
+from rke2_acceptance.lab.api.objects import Object, Store, is_going, key_of, merged
+from rke2_acceptance.lab.api.selectors import dig
 from rke2_acceptance.lab.cluster import events
-from rke2_acceptance.lab.cluster.kubelet import containers, podstatus, pulls
+from rke2_acceptance.lab.cluster.kubelet import containers, podstatus
 from rke2_acceptance.lab.cluster.kubelet.images import image_of
-from rke2_acceptance.lab.cluster.kubelet.processes import process
 from rke2_acceptance.lab.model.phase import Phase
-from rke2_acceptance.lab.shell.streams import Stdin, Streams
+from rke2_acceptance.lab.shell.interpreter import Shell
+from rke2_acceptance.lab.shell.streams import Journal, Stdin, Streams
 from rke2_acceptance.lab.subjects.ceph import volumes
 from rke2_acceptance.lab.subjects.cilium import networks
+from rke2_acceptance.lab.subjects.pods.in_container import NotStartedError, run_in_pod
+from rke2_acceptance.lab.subjects.pods.objects import MIRROR
 
 if TYPE_CHECKING:
     import asyncio
     from collections.abc import Callable
 
-    from rke2_acceptance.lab.api.objects import Object, Store
-    from rke2_acceptance.lab.cluster.census import Census, Place
-    from rke2_acceptance.lab.cluster.work import Work
-    from rke2_acceptance.lab.model.host import Host
     from rke2_acceptance.lab.model.world import World
-
-    Step: TypeAlias = Callable[[Object, Host], None]
 
 _GRACE = 30
 _NO_CNI = (
@@ -37,231 +35,195 @@ _NO_CNI = (
 )
 
 
-@dataclass(slots=True)
-class Kubelets:
-    """All kubelets; each acts on its own node's pods while it can talk to the API.
-
-    Attributes:
-        held: what waits for a node's kubelet to talk again, by node.
-        images: what the cluster's own pods run, beside the images of `images.IMAGES`.
-        ended: UIDs of deleted pods whose containers have ended, held by finalizers alone.
-    """
-
-    world: World
-    store: Store
-    census: Census
-    work: Work
-    held: dict[str, dict[tuple[Place, str], tuple[str, Step]]] = field(default_factory=dict)
-    images: set[str] = field(default_factory=set)
-    ended: set[str] = field(default_factory=set)
-
-    def begin(self) -> None:
-        """Know the images that are in use."""
-        for pod in self.store.each("Pod"):
-            self.images |= {each["image"] for each in pod["spec"].get("containers", [])}
-
-    def notice(self, pod: Object) -> None:
-        """Act on a pod that was made, bound, changed or deleted."""
-        status = pod.get("status", {})
-        if not pod["spec"].get("nodeName"):
-            return
-        if "deletionTimestamp" in pod["metadata"]:
-            self._later(pod, self._patience(pod), "end", self._end)
-        elif status.get("phase", "Pending") == "Pending" and "containerStatuses" not in status:
-            self._later(pod, 0.0, "accept", self._accept)
-
-    def mirror(self, pod: Object) -> None:
-        """Make a static pod's object again that somebody has deleted, if the pod still runs."""
-        host = self.world.hosts.get(pod["spec"].get("nodeName", ""))
-        metadata = pod["metadata"]
-
-        def act() -> None:
-            if host is None or not host.posts:
-                return
-            if pod["spec"]["containers"][0]["name"] not in host.processes:
-                return
-            again: Object = copied(pod)
-            for key in ("deletionTimestamp", "deletionGracePeriodSeconds"):
-                again["metadata"].pop(key, None)
-            self.world.serial += 1
-            again["metadata"]["uid"] = self.world.seed.uuid("mirror", str(self.world.serial))
-            again["metadata"]["creationTimestamp"] = stamp(self.world.now())
-            self.store.put(again)
-
-        key = ("mirror", metadata["namespace"], metadata["name"])
-        self.work.soon(self.world, self.world.pace.replace, key, act)
-
-    def speaks(self, host: Host) -> None:
-        """The node's kubelet talks to the API again."""
-        for (place, what), (uid, step) in self.held.pop(host.name, {}).items():
-            pod = self.store.peek("Pod", *place)
-            if pod is not None and pod["metadata"]["uid"] == uid:
-                self._later(pod, 0.0, what, step)
-
-    def connected(self, node: str) -> None:
-        """The node has its pod network: what could not start without it may."""
-        for pod in self.census.pods(self.store, self.census.on.get(node, set())):
-            states = [
-                each["state"].get("waiting", {})
-                for each in pod.get("status", {}).get("containerStatuses", [])
-            ]
-            if states and all(each.get("reason") == podstatus.WAITING for each in states):
-                self._later(pod, 0.0, "pull", self._pull)
-
-    def network_of(self, node: str) -> str | None:
-        """The node's part of the pod network, as Cilium knows it."""
-        found = self.store.peek("CiliumNode", "", node)
-        if found is None or not self.world.phase.reached(Phase.E):
-            return None
-        cidrs: list[str] = found["spec"]["ipam"].get("podCIDRs") or []
-        return cidrs[0] if cidrs else None
-
-    def address(self, pod: Object, node: str) -> bool:
-        """Give the pod an address; false where there is no network for it."""
-        if pod["spec"].get("hostNetwork"):
-            return True
-        cidr = self.network_of(node)
-        if cidr is not None:
-            podstatus.addressed(pod, self.census.free_address(self.store, node, cidr))
-        return cidr is not None
-
-    def _later(self, pod: Object, wait: float, what: str, step: Step) -> None:
-        """Do the step after a while, if the pod is still the same and its kubelet can talk."""
-        metadata = pod["metadata"]
-        place, uid = (metadata["namespace"], metadata["name"]), metadata["uid"]
-
-        def fire() -> None:
-            found = self.store.get("Pod", *place)
-            if found is None or found["metadata"]["uid"] != uid:
-                return
-            host = self.world.hosts.get(found["spec"]["nodeName"])
-            if host is None:
-                return
-            if host.posts:
-                step(found, host)
-            else:
-                self.held.setdefault(host.name, {})[place, what] = (uid, step)
-
-        self.work.soon(self.world, wait, (what, uid), fire)
-
-    def _accept(self, pod: Object, host: Host) -> None:
-        podstatus.accepted(pod, host.machine.address, self.world.now())
-        if pod["spec"].get("hostNetwork"):
-            podstatus.addressed(pod, host.machine.address)
-        self.store.put(pod)
-        self._later(pod, self.world.pace.pull, "pull", self._pull)
-
-    def _pull(self, pod: Object, host: Host) -> None:
-        absent = next(
-            (each["image"] for each in pod["spec"]["containers"] if not self._has(each["image"])),
-            None,
-        )
-        if absent is not None:
-            if pulls.failed(self.world, self.store, pod, absent):
-                self._later(pod, self.world.pace.backoff, "pull", self._pull)
-        elif pod["spec"].get("hostNetwork") or self.network_of(host.name) is not None:
-            self._later(pod, self.world.pace.container, "run", self._run)
-        else:
-            source = f"kubelet, {host.name}"
-            events.record(
-                self.world, self.store, pod, "FailedCreatePodSandBox", _NO_CNI, source=source
-            )
-
-    def _has(self, image: str) -> bool:
-        if self.world.trouble.cannot_pull(image):
-            return False
-        return image in self.images or image_of(image) is not None
-
-    def _run(self, pod: Object, host: Host) -> None:
-        now = self.world.now()
-        if pod["status"].get("phase") != "Pending":
-            # The machine has restarted meanwhile, and all its pods with it.
-            return
-        if self.world.trouble.crashes(pod):
-            self._crash(pod)
-            return
-        reason, why = volumes.why_not_mounted(self.world, self.store, pod)
-        if why:
-            if reason:
-                source = f"kubelet, {host.name}"
-                events.record(self.world, self.store, pod, reason, why, source=source)
-            self._later(pod, self.world.pace.backoff, "run", self._run)
-            return
-        if not self.address(pod, host.name):
-            return
-        podstatus.running(pod, now)
-        self.store.put(pod)
-        if networks.on_pod_network(pod) and self.world.phase.reached(Phase.E):
-            seed, address = self.world.seed, host.machine.address
-            self.store.put(networks.cilium_endpoint(seed, pod, address, now))
-        for status in pod["status"]["containerStatuses"]:
-            if argv := containers.entry(pod, status["name"]):
-                self.start(pod, status["name"], argv)
-
-    def start(self, pod: Object, name: str, argv: tuple[str, ...]) -> None:
-        """Run the container's own process in the background."""
-        container = self.world.containers.of(self.world, pod, name)
-        volumes.mount(self.world, self.store, pod, container)
-        place = (pod["metadata"]["namespace"], pod["metadata"]["name"])
-        uid = pod["metadata"]["uid"]
-
-        def ended(task: asyncio.Task[int]) -> None:
-            found = self.store.get("Pod", *place)
-            if task.cancelled() or found is None or found["metadata"]["uid"] != uid:
-                return
-            self._exited(found, name, task.result())
-
-        container.former, container.log = container.log, bytearray()
-        streams = Streams(Stdin(), container.log, container.log)
-        container.task = self.world.timeline.run(process(self.world, pod, name, argv, streams))
-        container.task.add_done_callback(ended)
-
-    def _exited(self, pod: Object, name: str, rc: int) -> None:
-        now, policy = self.world.now(), pod["spec"].get("restartPolicy", "Always")
-        status = podstatus.terminated(pod, name, rc, now)
-        if policy == "Always" or (policy == "OnFailure" and rc):
-            text = f"back-off 10s restarting failed container={name} pod={pod['metadata']['name']}"
-            status |= {
-                "lastState": dict(status["state"]),
-                "state": {"waiting": {"message": text, "reason": "CrashLoopBackOff"}},
-            }
-            podstatus.unready(pod, now)
-            wait = self.world.pace.backoff * 2 ** min(status["restartCount"], 5)
-            self._later(pod, wait, f"restart {name}", partial(self._restart, name))
-        elif all("terminated" in each["state"] for each in pod["status"]["containerStatuses"]):
-            podstatus.over(pod, now)
-        self.store.put(pod)
-
-    def _restart(self, name: str, pod: Object, host: Host) -> None:
-        del host
-        podstatus.again(pod, name, self.world.now())
-        self.store.put(pod)
-        self.start(pod, name, containers.entry(pod, name))
-
-    def _crash(self, pod: Object) -> None:
-        name = pod["metadata"]["name"]
-        text = f"back-off 5m0s restarting failed container in pod {name}"
-        pod["status"]["phase"] = "Running"
-        for status in pod["status"]["containerStatuses"]:
-            status["restartCount"] += 5
-        podstatus.waiting(pod, "CrashLoopBackOff", text, self.world.now())
-        self.store.put(pod)
-
-    def _patience(self, pod: Object) -> float:
-        """How long its containers take to end."""
+def notice(world: World, pod: Object) -> None:
+    """Act on a pod of a node that was made, bound, changed or deleted."""
+    status, pace = pod.get("status", {}), world.pace
+    if is_going(pod):
         grace = pod["metadata"].get("deletionGracePeriodSeconds", _GRACE)
-        pace = self.world.pace
-        runs = any(containers.entry(pod, each["name"]) for each in pod["spec"]["containers"])
-        return pace.stubborn * grace / _GRACE if runs else pace.terminate
+        stubborn = any(containers.entry(pod, each["name"]) for each in pod["spec"]["containers"])
+        _later(world, pod, pace.stubborn * grace / _GRACE if stubborn else pace.terminate, _end)
+    elif status.get("phase", "Pending") == "Pending" and "containerStatuses" not in status:
+        _later(world, pod, 0.0, _accept)
 
-    def _end(self, pod: Object, host: Host) -> None:
-        del host
-        if self.world.trouble.lasts(pod):
+
+def forget(world: World, pod: Object) -> None:
+    """The pod's object is gone; a static pod that still runs gets a new one."""
+
+    def mirror() -> None:
+        host = world.hosts.get(pod["spec"].get("nodeName", ""))
+        if host and host.posts and pod["spec"]["containers"][0]["name"] in host.processes:
+            fresh: Object = {"deletionTimestamp": None, "deletionGracePeriodSeconds": None}
+            fresh["uid"] = world.seed.uuid("mirror", world.next_serial())
+            fresh["creationTimestamp"] = stamp(world.now())
+            world.objects.put(merged(pod, {"metadata": fresh}))
+
+    world.containers.forget(pod["metadata"]["uid"])
+    if MIRROR in pod["metadata"].get("annotations", {}):
+        world.cluster.work.soon(world, world.pace.replace, ("mirror", *key_of(pod)), mirror)
+
+
+def connected(world: World, node: str) -> None:
+    """The node has its pod network: what could not start without it may."""
+    for pod in world.cluster.census.pods(node):
+        if {dig(each, "state.waiting.reason") for each in podstatus.of(pod)} == {podstatus.WAITING}:
+            _later(world, pod, 0.0, _pull)
+
+
+def launch(world: World, pod: Object) -> None:
+    """Run its containers in a sandbox with an address of its own, if the node has a network."""
+    node = pod["spec"]["nodeName"]
+    if not pod["spec"].get("hostNetwork"):
+        if not (cidr := _network_of(world, node)):
             return
-        uid = pod["metadata"]["uid"]
-        volumes.unmount(self.world, self.store, pod)
-        self.world.containers.forget(uid)
-        if pod["metadata"].get("finalizers"):
-            self.ended.add(uid)
-        else:
-            apiwrites.finish(self.world, self.store, pod)
+        podstatus.addressed(pod, _free_address(world, node, IPv4Network(cidr)))
+    podstatus.running(pod, world.now())
+    world.objects.put(pod)
+    if networks.on_pod_network(pod) and world.phase.reached(Phase.E):
+        address = world.hosts[node].machine.address
+        world.objects.put(networks.cilium_endpoint(world.seed, pod, address, world.now()))
+    for status in podstatus.of(pod):
+        if containers.entry(pod, status["name"]):
+            _start(world, pod, status["name"])
+
+
+def _network_of(world: World, node: str) -> str:
+    cidrs = dig(world.objects.peek("CiliumNode", "", node), "spec.ipam.podCIDRs")
+    return str(cidrs[0]) if cidrs and world.phase.reached(Phase.E) else ""
+
+
+def _free_address(world: World, node: str, network: IPv4Network) -> str:
+    taken = {pod["status"].get("podIP") for pod in world.cluster.census.pods(node)}
+    # The agent's own ones are below; addresses are not used again at once.
+    size = network.num_addresses - 130
+    for step in range(size):
+        if (address := str(network[128 + (world.objects.version + step) % size])) not in taken:
+            return address
+    raise ValueError(f"no address left in {network}")
+
+
+def _later(world: World, pod: Object, wait: float, step: Callable[..., None], *more: str) -> None:
+    """Do the step after a while, if the pod is still the same, once its kubelet can talk."""
+
+    def fire() -> None:
+        found = world.objects.current(pod)
+        host = world.hosts.get(found["spec"]["nodeName"]) if found else None
+        if host and host.posts:
+            step(world, found, *more)
+        elif host:
+            world.cluster.held[host.name].append(partial(_later, world, pod, 0.0, step, *more))
+
+    world.cluster.work.soon(world, wait, (step, pod["metadata"]["uid"], *more), fire)
+
+
+def _tell(world: World, pod: Object, reason: str, message: str) -> None:
+    source = f"kubelet, {pod['spec']['nodeName']}"
+    events.record(world, world.objects, pod, reason, message, source=source)
+
+
+def _accept(world: World, pod: Object) -> None:
+    podstatus.accepted(pod, world.hosts[pod["spec"]["nodeName"]].machine.address, world.now())
+    world.objects.put(pod)
+    _later(world, pod, world.pace.pull, _pull)
+
+
+def _pull(world: World, pod: Object) -> None:
+    for image in (each["image"] for each in pod["spec"]["containers"]):
+        known = image in world.cluster.images or image_of(image)
+        if not known or any(part in image for part in world.trouble.unpullable):
+            _pull_failed(world, pod, image)
+            return
+    if pod["spec"].get("hostNetwork") or _network_of(world, pod["spec"]["nodeName"]):
+        _later(world, pod, world.pace.container, _run)
+    else:
+        _tell(world, pod, "FailedCreatePodSandBox", _NO_CNI)
+
+
+def _pull_failed(world: World, pod: Object, image: str) -> None:
+    if dig(podstatus.of(pod)[0], "state.waiting.reason") == podstatus.WAITING:
+        why = (
+            f'rpc error: code = NotFound desc = failed to pull and unpack image "{image}": '
+            f'failed to resolve reference "{image}": {image}: not found'
+        )
+        podstatus.waiting(pod, "ErrImagePull", why, world.now())
+        _tell(world, pod, "Failed", f'Failed to pull image "{image}": {why}')
+        _later(world, pod, world.pace.backoff, _pull)
+    else:
+        why = f'Back-off pulling image "{image}"'
+        podstatus.waiting(pod, "ImagePullBackOff", why, world.now())
+        _tell(world, pod, "BackOff", why)
+    world.objects.put(pod)
+
+
+def _run(world: World, pod: Object) -> None:
+    if pod["status"].get("phase") != "Pending":
+        return  # The machine has restarted meanwhile, and all its pods with it.
+    if world.trouble.crashes(pod):
+        podstatus.crashing(pod, world.now())
+        world.objects.put(pod)
+        return
+    reason, why = volumes.why_not_mounted(world, world.objects, pod)
+    if why and reason:
+        _tell(world, pod, reason, why)
+    if why:
+        _later(world, pod, world.pace.backoff, _run)
+    else:
+        launch(world, pod)
+
+
+def _start(world: World, pod: Object, name: str) -> None:
+    """Run the container's own process in the background."""
+
+    def ended(task: asyncio.Task[int]) -> None:
+        if not task.cancelled() and (found := world.objects.current(pod)):
+            status = podstatus.exited(found, name, task.result(), world.now())
+            if "waiting" in status["state"]:
+                wait = world.pace.backoff * 2 ** min(status["restartCount"], 5)
+                _later(world, found, wait, _restart, name)
+            world.objects.put(found)
+
+    container = world.containers.of(world, pod, name)
+    volumes.mount(world, world.objects, pod, container)
+    container.former, container.log = container.log, bytearray()
+    container.task = world.timeline.run(_process(world, pod, name, container.log))
+    container.task.add_done_callback(ended)
+
+
+async def _process(world: World, pod: Object, name: str, log: bytearray) -> int:
+    node, argv = world.hosts[pod["spec"]["nodeName"]], list(containers.entry(pod, name))
+    shell = Shell(world, node, "root", {}, Journal())
+    try:
+        rc = await run_in_pod(shell, Streams(Stdin(), log, log), pod, name, argv)
+    except NotStartedError as error:
+        log += f"{error}\n".encode()
+        rc = podstatus.NOT_STARTED
+    if shell.journal.mysteries and world.log is not None:
+        line = f"container {pod['metadata']['name']}: {' '.join(argv)}"
+        world.log.write(node.name, line, rc, shell.journal.mysteries)
+    return rc
+
+
+def _restart(world: World, pod: Object, name: str) -> None:
+    podstatus.again(pod, name, world.now())
+    world.objects.put(pod)
+    _start(world, pod, name)
+
+
+def _end(world: World, pod: Object) -> None:
+    if any(pods.include(pod) for pods in world.trouble.lasting):
+        return
+    volumes.unmount(world, world.objects, pod)
+    world.containers.forget(pod["metadata"]["uid"])
+    if pod["metadata"].get("finalizers"):
+        world.cluster.ended.add(pod["metadata"]["uid"])
+    else:
+        writes.finish(world, world.objects, pod)
+
+
+def _stays(world: World, _store: Store, pod: Object) -> bool:
+    """Its kubelet has to end it first, unless it has none or nobody wants to wait."""
+    metadata = pod["metadata"]
+    done = metadata["uid"] in world.cluster.ended or metadata.get("deletionGracePeriodSeconds") == 0
+    return world.timeline.runs and not done and pod["spec"].get("nodeName") in world.hosts
+
+
+LINGERS["Pod"] = _stays

@@ -13,7 +13,17 @@ if TYPE_CHECKING:
     from rke2_acceptance.lab.api.objects import Object
 
 WAITING = "ContainerCreating"
-_UNREADY = "containers with unready status: [{}]"
+NOT_STARTED = 128
+
+
+def of(pod: Object) -> list[Object]:
+    """The statuses of its containers."""
+    return pod.get("status", {}).get("containerStatuses") or []
+
+
+def named(pod: Object, name: str) -> Object:
+    """The status of one container; empty without one."""
+    return next((each for each in of(pod) if each["name"] == name), {})
 
 
 def accepted(pod: Object, host_address: str, now: datetime) -> None:
@@ -23,12 +33,16 @@ def accepted(pod: Object, host_address: str, now: datetime) -> None:
     status.setdefault("startTime", stamp(now))
     status.setdefault("qosClass", "BestEffort")
     status["containerStatuses"] = [
-        _container(spec, {"waiting": {"reason": WAITING}}) for spec in pod["spec"]["containers"]
+        {"image": spec["image"], "imageID": "", "name": spec["name"], "restartCount": 0}
+        | {"lastState": {}, **_state("waiting", reason=WAITING)}
+        for spec in pod["spec"]["containers"]
     ]
     conditions.state(pod, "Initialized", now, holds=True)
-    if conditions.of(pod, "PodScheduled") == "":
+    if not conditions.of(pod, "PodScheduled"):
         conditions.state(pod, "PodScheduled", now, holds=True)
-    unready(pod, now)
+    _unready(pod, now)
+    if pod["spec"].get("hostNetwork"):
+        addressed(pod, host_address)
 
 
 def addressed(pod: Object, address: str) -> None:
@@ -38,116 +52,88 @@ def addressed(pod: Object, address: str) -> None:
 
 def waiting(pod: Object, reason: str, message: str, now: datetime) -> None:
     """Its containers wait, for this reason."""
-    for status in pod["status"]["containerStatuses"]:
-        status |= {
-            "ready": False,
-            "started": False,
-            "state": {"waiting": {"message": message, "reason": reason}},
-        }
-    unready(pod, now)
+    for status in of(pod):
+        status.update(_state("waiting", message=message, reason=reason))
+    _unready(pod, now)
 
 
-def running(pod: Object, now: datetime, *, ready: bool = True) -> None:
+def running(pod: Object, now: datetime) -> None:
     """All its containers run."""
-    for status in pod["status"]["containerStatuses"]:
-        status |= {
-            "ready": ready,
-            "started": True,
-            "state": {"running": {"startedAt": stamp(now)}},
-        }
+    for status in of(pod):
+        status.update(_state("running", startedAt=stamp(now)))
     pod["status"]["phase"] = "Running"
-    if not ready:
-        unready(pod, now)
-        return
-    for kind in ("PodReadyToStartContainers", "Ready", "ContainersReady"):
-        conditions.state(pod, kind, now, holds=True)
+    conditions.state(pod, "PodReadyToStartContainers", now, holds=True)
+    _readiness(pod, now)
 
 
-def terminated(pod: Object, name: str, rc: int, now: datetime) -> Object:
-    """One container has ended; its status."""
-    status: Object = next(
-        each for each in pod["status"]["containerStatuses"] if each["name"] == name
-    )
-    started = status["state"].get("running", {}).get("startedAt", stamp(now))
-    reasons = {0: "Completed", 128: "StartError"}
-    status |= {
-        "ready": False,
-        "started": False,
-        "state": {
-            "terminated": {
-                "exitCode": rc,
-                "finishedAt": stamp(now),
-                "reason": reasons.get(rc, "Error"),
-                "startedAt": started,
-            }
-        },
-    }
+def crashing(pod: Object, now: datetime) -> None:
+    """Its containers crash as often as they are started."""
+    pod["status"]["phase"] = "Running"
+    for status in of(pod):
+        status["restartCount"] += 5
+    text = f"back-off 5m0s restarting failed container in pod {pod['metadata']['name']}"
+    waiting(pod, "CrashLoopBackOff", text, now)
+
+
+def exited(pod: Object, name: str, rc: int, now: datetime) -> Object:
+    """One container has ended; its status, which is `waiting` if it will be started again."""
+    status, policy = named(pod, name), pod["spec"].get("restartPolicy", "Always")
+    reason = {0: "Completed", NOT_STARTED: "StartError"}.get(rc, "Error")
+    status.update(_state("terminated", **_end(status, rc, reason, now)))
+    if policy == "Always" or (policy == "OnFailure" and rc):
+        text = f"back-off 10s restarting failed container={name} pod={pod['metadata']['name']}"
+        status["lastState"] = status["state"]
+        status.update(_state("waiting", message=text, reason="CrashLoopBackOff"))
+        _unready(pod, now)
+    elif all("terminated" in each["state"] for each in of(pod)):
+        _over(pod, now)
     return status
 
 
-def restarted(pod: Object, now: datetime) -> None:
-    """Its containers have ended and were started again."""
-    for status in pod["status"]["containerStatuses"]:
-        last = status["state"]
-        ended = last.get("terminated") or {
-            "exitCode": 255,
-            "finishedAt": stamp(now),
-            "reason": "Unknown",
-            "startedAt": last.get("running", {}).get("startedAt", stamp(now)),
-        }
-        status["lastState"] = {"terminated": ended}
+def rebooted(pod: Object, now: datetime) -> None:
+    """Its containers are gone with the machine: for good, or until they are started again."""
+    lost = pod["spec"].get("restartPolicy") == "Never"
+    for status in of(pod):
+        end = status["state"].get("terminated") or _end(status, 255, "Unknown", now)
         status["restartCount"] += 1
-
-
-def lost(pod: Object, now: datetime) -> None:
-    """Its containers are gone with the machine, and are not started again."""
-    for status in pod["status"]["containerStatuses"]:
-        status["state"] = {"terminated": {**status["lastState"]["terminated"]}}
-        status |= {"ready": False, "started": False, "lastState": {}}
-    over(pod, now)
+        status["lastState"] = {} if lost else {"terminated": end}
+        if lost:
+            status.update(_state("terminated", **end))
+    if lost:
+        _over(pod, now)
+    elif "waiting" not in of(pod)[0]["state"]:
+        waiting(pod, WAITING, "", now)
 
 
 def again(pod: Object, name: str, now: datetime) -> None:
     """One container was started again."""
-    statuses = pod["status"]["containerStatuses"]
-    for status in statuses:
-        if status["name"] == name:
-            status |= {
-                "ready": True,
-                "restartCount": status["restartCount"] + 1,
-                "started": True,
-                "state": {"running": {"startedAt": stamp(now)}},
-            }
-    if all(status["ready"] for status in statuses):
-        for kind in ("Ready", "ContainersReady"):
-            conditions.state(pod, kind, now, holds=True)
+    status = named(pod, name)
+    status.update(_state("running", startedAt=stamp(now)), restartCount=status["restartCount"] + 1)
+    if all(each["ready"] for each in of(pod)):
+        _readiness(pod, now)
 
 
-def over(pod: Object, now: datetime) -> None:
-    """All its containers have ended for good."""
-    rcs = [each["state"]["terminated"]["exitCode"] for each in pod["status"]["containerStatuses"]]
-    pod["status"]["phase"] = "Failed" if any(rcs) else "Succeeded"
-    reason = "PodFailed" if any(rcs) else "PodCompleted"
-    for kind in ("Ready", "ContainersReady"):
-        conditions.state(pod, kind, now, holds=False, reason=reason)
+def _state(kind: str, **details: object) -> Object:
+    return {"ready": kind == "running", "started": kind == "running", "state": {kind: details}}
 
 
-def unready(pod: Object, now: datetime) -> None:
-    """None of its containers is ready."""
+def _end(status: Object, rc: int, reason: str, now: datetime) -> Object:
+    started = status["state"].get("running", {}).get("startedAt", stamp(now))
+    return {"exitCode": rc, "finishedAt": stamp(now), "reason": reason, "startedAt": started}
+
+
+def _over(pod: Object, now: datetime) -> None:
+    failed = any(each["state"]["terminated"]["exitCode"] for each in of(pod))
+    pod["status"]["phase"] = "Failed" if failed else "Succeeded"
+    _readiness(pod, now, reason="PodFailed" if failed else "PodCompleted")
+
+
+def _unready(pod: Object, now: datetime) -> None:
     names = " ".join(each["name"] for each in pod["spec"]["containers"])
-    why = {"reason": "ContainersNotReady", "message": _UNREADY.format(names)}
+    text = f"containers with unready status: [{names}]"
+    _readiness(pod, now, reason="ContainersNotReady", message=text)
+
+
+def _readiness(pod: Object, now: datetime, **why_not: str) -> None:
     for kind in ("Ready", "ContainersReady"):
-        conditions.state(pod, kind, now, holds=False, **why)
-
-
-def _container(spec: Object, state: Object) -> Object:
-    return {
-        "image": spec["image"],
-        "imageID": "",
-        "lastState": {},
-        "name": spec["name"],
-        "ready": False,
-        "restartCount": 0,
-        "started": False,
-        "state": state,
-    }
+        conditions.state(pod, kind, now, holds=not why_not, **why_not)

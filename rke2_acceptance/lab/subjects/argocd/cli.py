@@ -19,6 +19,10 @@ if TYPE_CHECKING:
 
 _FATAL = 20
 _BUILD = "1a2b3c4"
+_LOGGED_OUT = (
+    "rpc error: code = Unauthenticated desc = invalid session: token has invalid claims: "
+    "token is expired"
+)
 _SERVER = {"app.kubernetes.io/name": "argocd-server"}
 
 
@@ -33,47 +37,28 @@ async def argocd(call: Call) -> int:
         rc=_FATAL,
         clustered=False,
     )
-    words = " ".join(options.rest)
+    words, state = " ".join(options.rest), call.world.gitops
     if words == "version":
-        return await _version(call, options)
-    if words == "repo list":
-        return await _repositories(call, options)
-    raise UsageError(f'Error: unknown command "{words}" for "argocd"', _FATAL)
-
-
-async def _version(call: Call, options: Options) -> int:
-    if "--short" not in options:
-        call.mystery("argocd version in full")
-    state = call.world.gitops
-    call.say(f"argocd: {state.client}+{_BUILD}")
-    if "--client" in options:
-        return 0
-    reached = await _server(call, options)
-    if isinstance(reached, str):
-        return _fatal(call, reached)
-    call.say(f"argocd-server: {state.server}+{_BUILD}")
-    return 0
-
-
-async def _repositories(call: Call, options: Options) -> int:
+        if "--short" not in options:
+            call.mystery("argocd version in full")
+        call.say(f"argocd: {state.client}+{_BUILD}")
+        if "--client" in options:
+            return 0
+    elif words != "repo list":
+        raise UsageError(f'Error: unknown command "{words}" for "argocd"', _FATAL)
     store = await _server(call, options)
-    if isinstance(store, str):
-        return _fatal(call, store)
-    state = call.world.gitops
-    if not state.logged_in:
-        return _fatal(
-            call,
-            "rpc error: code = Unauthenticated desc = invalid session: token has invalid claims: "
-            "token is expired",
-        )
+    if isinstance(store, str) or (words == "repo list" and not state.logged_in):
+        why = json.dumps(store if isinstance(store, str) else _LOGGED_OUT)
+        call.complain(f'time="{stamp(call.world.now(call.host))}" level=fatal msg={why}')
+        return _FATAL
+    if words == "version":
+        call.say(f"argocd-server: {state.server}+{_BUILD}")
+        return 0
     missed(call.world, store, gitops.NAMESPACE, gitops.SECRET)
     if options.get("-o", "--output") != "json":
         call.mystery("argocd repo list as a table")
-    rows = [
-        _row(call, item, fresh=options.get("--refresh") == "hard")
-        for item in store.select("Secret", gitops.NAMESPACE)
-        if item["metadata"].get("labels", {}).get("argocd.argoproj.io/secret-type") == "repository"
-    ]
+    secrets = store.select("Secret", gitops.NAMESPACE, gitops.REPOSITORY)
+    rows = [_row(call, item, fresh=options.get("--refresh") == "hard") for item in secrets]
     call.say(json.dumps(rows, indent=2))
     return 0
 
@@ -108,9 +93,3 @@ async def _server(call: Call, options: Options) -> Store | str:
         selector = ",".join(f"{key}={value}" for key, value in _SERVER.items())
         return f"cannot find ready pod with selector: [{selector}] - use the --port-forward flags"
     return store
-
-
-def _fatal(call: Call, why: str) -> int:
-    now = f"{call.world.now(call.host):%Y-%m-%dT%H:%M:%SZ}"
-    call.complain(f'time="{now}" level=fatal msg={json.dumps(why)}')
-    return _FATAL

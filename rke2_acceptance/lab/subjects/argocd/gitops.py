@@ -7,8 +7,9 @@ from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.lab.api.kinds import stamp
-from rke2_acceptance.lab.api.objects import copied
+from rke2_acceptance.lab.api.kinds import new, stamp
+from rke2_acceptance.lab.api.objects import Object, copied, key_of, merged
+from rke2_acceptance.lab.cluster.work import soon
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.subjects.argocd.manifest import MANIFEST, sha256, text
@@ -19,12 +20,12 @@ from rke2_acceptance.lab.subjects.secrets.kube_secret import base64, secret
 if TYPE_CHECKING:
     from datetime import datetime
 
-    from rke2_acceptance.lab.api.objects import Object
     from rke2_acceptance.lab.model.world import World
 
 NAMESPACE: Final = "argocd"
 ROOT: Final = "root"
 TARGET: Final = "platform"
+REPOSITORY: Final = {"argocd.argoproj.io/secret-type": "repository"}
 URL: Final = "https://github.com/wetopi-platform/infrastructure.git"
 SECRET: Final = "repo-infra-https"  # noqa: S105 a name
 ADMIN: Final = "argocd-initial-admin-secret"
@@ -42,38 +43,29 @@ NAMES: Final = {
 }
 """As the inventory calls them."""
 
-_API: Final = "argoproj.io/v1alpha1"
 _CONTROLLER: Final = "argocd-application-controller-0"
+_SOURCE: Final = {"path": "kubernetes/platform", "repoURL": URL, "targetRevision": "main"}
+_SETTINGS: Final = ("ConfigMap", TARGET, "settings")
+_ROW: Final = {"kind": "ConfigMap", "name": "settings", "namespace": TARGET, "version": "v1"}
 
 
 @dataclass(slots=True)
 class GitOps:
-    """What Argo CD does, and what goes wrong with it.
+    """What Argo CD does, and what goes wrong with it."""
 
-    Attributes:
-        tracked: what Git says of the objects it manages, by kind and name.
-        client, server: versions, without their build.
-        logged_in: the operator has a session that counts.
-        connection: what the server says of the repository: state and message.
-        cached: it says so without having tried, as of long ago.
-        dateless: it does not say when it tried.
-        compares: the controller compares cluster and Git.
-        notices: it sees what differs.
-        heals: what drifts is brought back.
-        tells: of what it brought back, by a sync of its own.
-    """
-
-    tracked: dict[tuple[str, str], Object] = field(default_factory=dict)
-    client: str = VERSION
+    # What Git says of the ConfigMap, if it manages it.
+    tracked: Object = field(default_factory=dict)
+    client: str = VERSION  # versions, without their build
     server: str = VERSION
-    logged_in: bool = True
+    logged_in: bool = True  # the operator has a session that counts
+    # What the server says of the repository: state and message.
     connection: tuple[str, str] = ("Successful", "")
-    cached: bool = False
-    dateless: bool = False
-    compares: bool = True
-    notices: bool = True
-    heals: bool = True
-    tells: bool = True
+    cached: bool = False  # it says so without having tried, as of long ago
+    dateless: bool = False  # it does not say when it tried
+    compares: bool = True  # the controller compares cluster and Git
+    notices: bool = True  # it sees what differs
+    heals: bool = True  # what drifts is brought back
+    tells: bool = True  # of what it brought back, by a sync of its own
 
 
 def prepare(world: World) -> None:
@@ -86,18 +78,10 @@ def prepare(world: World) -> None:
     world.bastion.files.binary("/usr/local/bin/argocd", "argocd")
     store = world.objects
     store.put(secret(world, NAMESPACE, ADMIN, {"password": "bGFiLW9ubHktbm8tcGFzc3dvcmQ="}))
-    credential = secret(
-        world,
-        NAMESPACE,
-        SECRET,
-        {
-            "type": base64("git"),
-            "url": base64(URL),
-            "username": base64("box-daxter"),
-            "password": base64("lab-only-no-token-at-all"),
-        },
-    )
-    credential["metadata"]["labels"] = {"argocd.argoproj.io/secret-type": "repository"}
+    login = {"username": base64("box-daxter"), "password": base64("lab-only-no-token-at-all")}
+    data = {"type": base64("git"), "url": base64(URL), **login}
+    credential = secret(world, NAMESPACE, SECRET, data)
+    credential["metadata"]["labels"] = dict(REPOSITORY)
     world.storage.awaited[NAMESPACE, SECRET] = credential
     store.put(_application(world))
     store.views["Application"] = partial(_bring_up_to_date, world)
@@ -105,26 +89,15 @@ def prepare(world: World) -> None:
 
 def track(world: World) -> None:
     """Git manages a ConfigMap from now on."""
-    item: Object = {
-        "apiVersion": "v1",
-        "data": {"region": "gra", "tier": "platform"},
-        "kind": "ConfigMap",
-        "metadata": {
-            "annotations": {
-                "argocd.argoproj.io/tracking-id": f"{ROOT}:/ConfigMap:{TARGET}/settings"
-            },
-            "creationTimestamp": stamp(world.seed.born),
-            "labels": {"app.kubernetes.io/part-of": "platform"},
-            "name": "settings",
-            "namespace": TARGET,
-            "uid": world.seed.uuid("configmap", TARGET, "settings"),
-        },
+    item = new(*_SETTINGS, world.seed.born, world.seed.uuid("configmap", TARGET, "settings"))
+    item["metadata"] |= {
+        "annotations": {"argocd.argoproj.io/tracking-id": f"{ROOT}:/ConfigMap:{TARGET}/settings"},
+        "labels": {"app.kubernetes.io/part-of": "platform"},
     }
-    world.gitops.tracked["ConfigMap", "settings"] = copied(item)
+    item["data"] = {"region": "gra", "tier": "platform"}
+    world.gitops.tracked = copied(item)
     world.objects.put(item)
-    world.objects.merge(
-        "Application", NAMESPACE, ROOT, {"status": {"resources": _resources(world)}}
-    )
+    _say(world, resources=[_ROW | {"status": "Synced"}])
 
 
 def begin(world: World) -> None:
@@ -133,76 +106,43 @@ def begin(world: World) -> None:
 
 
 def _notice(world: World, before: Object | None, after: Object | None) -> None:
-    item = after or before
-    assert item is not None
-    key = (item["kind"], item["metadata"]["name"])
-    if key not in world.gitops.tracked or not (world.gitops.compares and world.gitops.notices):
-        return
-    if item["metadata"].get("namespace") == TARGET and _drifted(world, *key):
-        compare = partial(_compare, world, key)
-        world.cluster.work.soon(world, world.pace.compare, ("compare", *key), compare)
+    item, state = after or before, world.gitops
+    watches = state.tracked and state.compares and state.notices
+    if watches and item and key_of(item) == _SETTINGS and _drifted(world):
+        soon(world, world.pace.compare, _compare)
 
 
-def _drifted(world: World, kind: str, name: str) -> bool:
-    wanted = world.gitops.tracked[kind, name]
-    there = world.objects.peek(kind, TARGET, name)
-    return there is None or _desired(there) != _desired(wanted)
+def _drifted(world: World) -> bool:
+    there = world.objects.peek(*_SETTINGS)
+    return there is None or there != _desired(world, there)
 
 
-def _desired(item: Object) -> Object:
-    metadata = item["metadata"]
-    content = {
-        key: value for key, value in item.items() if key not in ("metadata", "apiVersion", "kind")
-    }
-    return {**content, "labels": metadata.get("labels", {})}
+def _desired(world: World, there: Object) -> Object:
+    """Git's content and labels; the other metadata are the cluster's."""
+    wanted: Object = copied(world.gitops.tracked)
+    return wanted | {"metadata": there["metadata"] | {"labels": wanted["metadata"]["labels"]}}
 
 
-def _compare(world: World, key: tuple[str, str]) -> None:
-    if not _drifted(world, *key):
-        return
-    _say(world, {"resources": _resources(world), "sync": {"status": "OutOfSync"}})
-    if world.gitops.heals:
-        heal = partial(_heal, world, key)
-        world.cluster.work.soon(world, world.pace.heal, ("heal", *key), heal)
+def _compare(world: World) -> None:
+    if _drifted(world):
+        _say(world, resources=[_ROW | {"status": "OutOfSync"}], sync={"status": "OutOfSync"})
+        if world.gitops.heals:
+            soon(world, world.pace.heal, _heal)
 
 
-def _heal(world: World, key: tuple[str, str]) -> None:
-    wanted = copied(world.gitops.tracked[key])
-    there = world.objects.peek(key[0], TARGET, key[1])
-    if there is None:
-        world.serial += 1
-        wanted["metadata"]["uid"] = world.seed.uuid(*key, str(world.serial))
-    else:
-        wanted["metadata"] = {**there["metadata"], "labels": wanted["metadata"]["labels"]}
-    world.objects.put(wanted)
-    said: Object = {"resources": _resources(world), "sync": {"status": "Synced"}}
-    if world.gitops.tells:
-        said["operationState"] = _operation(world, {"automated": True}, [_row(wanted)])
-    _say(world, said)
+def _heal(world: World) -> None:
+    if (there := world.objects.peek(*_SETTINGS)) is None:
+        uid = world.seed.uuid("ConfigMap", "settings", world.next_serial())
+        there = merged(world.gitops.tracked, {"metadata": {"uid": uid}})
+    world.objects.put(_desired(world, there))
+    told = {"operationState": _operation(world, heals=True)} if world.gitops.tells else {}
+    _say(world, resources=[_ROW | {"status": "Synced"}], sync={"status": "Synced"}, **told)
 
 
-def _say(world: World, status: Object) -> None:
+def _say(world: World, **status: object) -> None:
     if world.objects.peek("Application", NAMESPACE, ROOT) is not None:
         world.objects.merge("Application", NAMESPACE, ROOT, {"status": status})
         world.timeline.changed()
-
-
-def _resources(world: World) -> list[Object]:
-    rows = []
-    for key, item in world.gitops.tracked.items():
-        status = "OutOfSync" if _drifted(world, *key) else "Synced"
-        rows.append({**_row(item), "status": status})
-    return rows
-
-
-def _row(item: Object) -> Object:
-    metadata = item["metadata"]
-    return {
-        "kind": item["kind"],
-        "name": metadata["name"],
-        "namespace": metadata["namespace"],
-        "version": "v1",
-    }
 
 
 def _bring_up_to_date(world: World, item: Object) -> None:
@@ -218,70 +158,46 @@ def _bring_up_to_date(world: World, item: Object) -> None:
 
 def clock(world: World, name: str) -> datetime:
     """The time on the node on which pods of that name run: what they write has that time."""
-    for pod in world.objects.each("Pod"):
-        metadata = pod["metadata"]
-        if metadata.get("namespace") == NAMESPACE and metadata["name"].startswith(name):
-            host = world.hosts.get(pod["spec"].get("nodeName", ""))
-            return world.now(host) if host else world.now()
+    for pod in world.objects.each("Pod", NAMESPACE):
+        if pod["metadata"]["name"].startswith(name):
+            return world.now(world.hosts.get(pod["spec"].get("nodeName", "")))
     return world.now()
 
 
-def _revision() -> str:
-    return infrastructure().commits[-1]
-
-
 def _application(world: World) -> Object:
-    return {
-        "apiVersion": _API,
-        "kind": "Application",
-        "metadata": {
-            "creationTimestamp": stamp(world.seed.born),
-            "generation": 1,
-            "name": ROOT,
-            "namespace": NAMESPACE,
-            "uid": world.seed.uuid("application", ROOT),
-        },
+    born, uid = world.seed.born, world.seed.uuid("application", ROOT)
+    revision = {"revision": infrastructure().commits[-1]}
+    first = {"deployedAt": stamp(born), "id": 0, "initiatedBy": {"automated": True}}
+    automated = {"prune": True, "selfHeal": True}
+    return new("Application", NAMESPACE, ROOT, born, uid, generation=1) | {
         "spec": {
             "destination": {"namespace": TARGET, "server": "https://kubernetes.default.svc"},
             "project": "platform",
-            "source": {"path": "kubernetes/platform", "repoURL": URL, "targetRevision": "main"},
-            "syncPolicy": {
-                "automated": {"prune": True, "selfHeal": True},
-                "syncOptions": ["CreateNamespace=true"],
-            },
+            "source": dict(_SOURCE),
+            "syncPolicy": {"automated": automated, "syncOptions": ["CreateNamespace=true"]},
         },
         "status": {
             "controllerNamespace": NAMESPACE,
             "health": {"status": "Healthy"},
-            "history": [
-                {
-                    "deployedAt": stamp(world.seed.born),
-                    "id": 0,
-                    "initiatedBy": {"automated": True},
-                    "revision": _revision(),
-                }
-            ],
-            "operationState": _operation(world, {"username": "admin"}, []),
-            "reconciledAt": stamp(world.seed.born),
+            "history": [first | revision],
+            "operationState": _operation(world, heals=False),
+            "reconciledAt": stamp(born),
             "sourceType": "Directory",
-            "sync": {"revision": _revision(), "status": "Synced"},
+            "sync": revision | {"status": "Synced"},
         },
     }
 
 
-def _operation(world: World, by: Object, resources: list[Object]) -> Object:
-    now = clock(world, _CONTROLLER)
-    sync: Object = {"prune": True, "revision": _revision()}
-    source = {"path": "kubernetes/platform", "repoURL": URL, "targetRevision": "main"}
-    result: Object = {"revision": _revision(), "source": source}
-    if resources:
-        sync["resources"] = resources
-        result["resources"] = [{**row, "status": "Synced"} for row in resources]
+def _operation(world: World, *, heals: bool) -> Object:
+    now, revision = clock(world, _CONTROLLER), infrastructure().commits[-1]
+    sync: Object = {"prune": True, "revision": revision}
+    result: Object = {"revision": revision, "source": dict(_SOURCE)}
+    if heals:
+        sync["resources"], result["resources"] = [_ROW], [_ROW | {"status": "Synced"}]
+    by = {"automated": True} if heals else {"username": "admin"}
     return {
         "finishedAt": stamp(now),
-        "message": "successfully synced (no more tasks)"
-        if not resources
-        else "successfully synced (all tasks run)",
+        "message": f"successfully synced ({'all tasks run' if heals else 'no more tasks'})",
         "operation": {"initiatedBy": by, "retry": {"limit": 5}, "sync": sync},
         "phase": "Succeeded",
         "startedAt": stamp(now - timedelta(seconds=1)),

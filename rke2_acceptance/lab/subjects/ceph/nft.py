@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.model import layout
-from rke2_acceptance.lab.subjects.ceph.network import LEG, NETWORK, WAN, is_gateway
-from rke2_acceptance.lab.tools.call import UsageError
+from rke2_acceptance.lab.subjects.ceph.network import LEG, NETWORK, WAN, CephLan, is_gateway
+from rke2_acceptance.lab.tools.call import Call, UsageError
 
 if TYPE_CHECKING:
-    from rke2_acceptance.lab.subjects.ceph.network import CephLan
-    from rke2_acceptance.lab.tools.call import Call
+    from rke2_acceptance.lab.api.objects import Object
+
 
 _META = {"version": "1.0.9", "release_name": "Old Doc Yak #3", "json_schema_version": 1}
 
@@ -22,97 +22,52 @@ async def nft(call: Call) -> int:
         raise UsageError(f"nft: the lab knows `-j list ruleset` only, not {call.arguments}")
     if call.user != "root":
         call.complain("Operation not permitted (you must be root)")
-        call.complain("netlink: Error: cache initialization failed: Operation not permitted")
-        return 1
-    entries: list[dict[str, Any]] = [{"metainfo": _META}]
-    if is_gateway(call.host):
-        entries += tables(call.world.ceph_lan)
-    call.say(json.dumps({"nftables": entries}))
+        return call.fail("netlink: Error: cache initialization failed: Operation not permitted")
+    entries = tables(call.world.ceph_lan) if is_gateway(call.host) else []
+    call.say(json.dumps({"nftables": [{"metainfo": _META}, *entries]}))
     return 0
 
 
-def tables(lan: CephLan) -> list[dict[str, Any]]:
+def tables(lan: CephLan) -> list[Object]:
     """The gateway's tables, as the role nat_gateway renders them."""
-    return [*_filter(lan), *_nat(lan)]
+    nodes, wan = _match("saddr", _prefix(layout.NODE_LAN)), _match("oifname", WAN)
+    state = {"op": "in", "left": {"ct": {"key": "state"}}, "right": ["established", "related"]}
+    accepted: list[list[Object]] = [[{"match": state}], [_match("iifname", "eth0"), wan, nodes]]
+    if lan.leg and lan.forward_out:
+        accepted.append([nodes, _match("daddr", _prefix(str(NETWORK)))])
+    if lan.leg and lan.forward_back:
+        back = _match("iifname", LEG), _match("oifname", "eth0"), _match("saddr", "@ceph_net")
+        accepted.append([*back, {"counter": {"packets": 0, "bytes": 0}}])
+    masqueraded = [[nodes, wan], [nodes]] if lan.nat_everywhere else [[nodes, wan]]
+    inet, nat = (
+        {"family": "inet", "table": "wetopi_filter"},
+        {"family": "ip", "table": "wetopi_nat"},
+    )
+    named = {"family": "inet", "name": "ceph_net", **inet, "type": "ipv4_addr", "handle": 2}
+    return [
+        {"table": {"family": "inet", "name": "wetopi_filter", "handle": 1}},
+        _chain(inet, "forward", "filter", prio=0, policy="drop"),
+        {"set": named | {"flags": ["interval"], "elem": [_prefix(each) for each in lan.elements]}},
+        *(_rule(inet, "forward", matches, "accept") for matches in accepted),
+        {"table": {"family": "ip", "name": "wetopi_nat", "handle": 2}},
+        _chain(nat, "postrouting", "nat", prio=100, policy="accept"),
+        *(_rule(nat, "postrouting", matches, "masquerade") for matches in masqueraded),
+    ]
 
 
-def _chain(family: str, table: str, name: str, **base: object) -> dict[str, Any]:
-    named = {"family": family, "table": table, "name": name, "handle": 1}
-    return {"chain": named | base}
+def _chain(table: Object, hook: str, kind: str, **more: object) -> Object:
+    return {"chain": {**table, "name": hook, "handle": 1, "type": kind, "hook": hook, **more}}
 
 
-def _rule(family: str, table: str, chain: str, *statements: dict[str, Any]) -> dict[str, Any]:
-    place = {"family": family, "table": table, "chain": chain, "handle": 4}
-    return {"rule": place | {"expr": list(statements)}}
+def _rule(table: Object, chain: str, matches: list[Object], verdict: str) -> Object:
+    return {"rule": {**table, "chain": chain, "handle": 4, "expr": [*matches, {verdict: None}]}}
 
 
-def _match(left: dict[str, Any], right: object, op: str = "==") -> dict[str, Any]:
-    return {"match": {"op": op, "left": left, "right": right}}
+def _match(key: str, right: object) -> Object:
+    ip, meta = {"payload": {"protocol": "ip", "field": key}}, {"meta": {"key": key}}
+    return {"match": {"op": "==", "left": ip if key.endswith("addr") else meta, "right": right}}
 
 
-def _ip(field: str) -> dict[str, Any]:
-    return {"payload": {"protocol": "ip", "field": field}}
-
-
-def _prefix(network: str) -> dict[str, Any]:
+def _prefix(network: str) -> Object:
     address, _, length = network.partition("/")
     return {"prefix": {"addr": address, "len": int(length)}}
-
-
-def _meta(key: str) -> dict[str, Any]:
-    return {"meta": {"key": key}}
-
-
-def _filter(lan: CephLan) -> list[dict[str, Any]]:
-    family, table = "inet", "wetopi_filter"
-    at = (family, table, "forward")
-    named = {"family": family, "name": "ceph_net", "table": table, "type": "ipv4_addr", "handle": 2}
-    accept: dict[str, Any] = {"accept": None}
-    counter = {"counter": {"packets": 0, "bytes": 0}}
-    entries = [
-        {"table": {"family": family, "name": table, "handle": 1}},
-        _chain(*at, type="filter", hook="forward", prio=0, policy="drop"),
-        {"set": named | {"flags": ["interval"], "elem": [_prefix(each) for each in lan.elements]}},
-        _rule(*at, _match({"ct": {"key": "state"}}, ["established", "related"], "in"), accept),
-        _rule(
-            *at,
-            _match(_meta("iifname"), "eth0"),
-            _match(_meta("oifname"), WAN),
-            _match(_ip("saddr"), _prefix(layout.NODE_LAN)),
-            accept,
-        ),
-    ]
-    if lan.leg and lan.forward_out:
-        entries.append(
-            _rule(
-                *at,
-                _match(_ip("saddr"), _prefix(layout.NODE_LAN)),
-                _match(_ip("daddr"), _prefix(str(NETWORK))),
-                accept,
-            )
-        )
-    if lan.leg and lan.forward_back:
-        entries.append(
-            _rule(
-                *at,
-                _match(_meta("iifname"), LEG),
-                _match(_meta("oifname"), "eth0"),
-                _match(_ip("saddr"), "@ceph_net"),
-                counter,
-                accept,
-            )
-        )
-    return entries
-
-
-def _nat(lan: CephLan) -> list[dict[str, Any]]:
-    at = ("ip", "wetopi_nat", "postrouting")
-    source = _match(_ip("saddr"), _prefix(layout.NODE_LAN))
-    entries = [
-        {"table": {"family": "ip", "name": "wetopi_nat", "handle": 2}},
-        _chain(*at, type="nat", hook="postrouting", prio=100, policy="accept"),
-        _rule(*at, source, _match(_meta("oifname"), WAN), {"masquerade": None}),
-    ]
-    if lan.nat_everywhere:
-        entries.append(_rule(*at, source, {"masquerade": None}))
-    return entries

@@ -2,23 +2,23 @@
 
 from __future__ import annotations
 
-import json
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.subjects.ceph.network import ADDRESS
+from rke2_acceptance.lab.subjects.imitation import compact
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
+    from rke2_acceptance.lab.api.objects import Object
     from rke2_acceptance.lab.model.world import World
 
-CHDIR: Final = "~/wetopi-infrastructure/tofu/proxmox/environments/prod"
-FILE: Final = "ceph-leg.tfplan"
-PATH: Final = f"{layout.HOME}/wetopi-infrastructure/tofu/proxmox/environments/prod/{FILE}"
-GATEWAY: Final = "wetopi-natgw01"
-RESOURCE: Final = f'module.vm["{GATEWAY}"].proxmox_virtual_environment_vm.this'
-FACTS: Final = {
+
+CHDIR = "~/wetopi-infrastructure/tofu/proxmox/environments/prod"
+FILE = "ceph-leg.tfplan"
+PATH = f"{layout.HOME}/wetopi-infrastructure/tofu/proxmox/environments/prod/{FILE}"
+GATEWAY = "wetopi-natgw01"
+RESOURCE = f'module.vm["{GATEWAY}"].proxmox_virtual_environment_vm.this'
+FACTS = {
     "host": "bastion",
     "program": "~/bin/tofu",
     "chdir": CHDIR,
@@ -29,15 +29,23 @@ FACTS: Final = {
     "bridge": "vmbr2",
 }
 """What an inventory says of it."""
-
-_BASTION: Final = 'module.vm["wetopi-ops01"].proxmox_virtual_environment_vm.this'
-_SENSITIVE: Final = {"initialization": [{"user_account": [{"password": True}]}]}
-_MAGIC: Final = b"PK\x03\x04"
-
-
-def file(world: World) -> bytes:
-    """The plan file: binary for everybody but `tofu show`."""
-    return _MAGIC + json.dumps(document(world), separators=(",", ":")).encode() + b"\n"
+_SENSITIVE = {"initialization": [{"user_account": [{"password": True}]}]}
+_MAGIC = b"PK\x03\x04"
+_KIND = {"mode": "managed", "type": "proxmox_virtual_environment_vm", "name": "this"}
+WAYS = (
+    "cloud-init",
+    "destroys",
+    "drifted",
+    "errored",
+    "firewall",
+    "first-nic",
+    "forgets",
+    "more-memory",
+    "other-address",
+    "other-resource",
+    "replaces",
+    "two-nics",
+)
 
 
 def shown(content: bytes) -> bytes | None:
@@ -45,97 +53,81 @@ def shown(content: bytes) -> bytes | None:
     return content.removeprefix(_MAGIC) if content.startswith(_MAGIC) else None
 
 
-def document(world: World) -> dict[str, Any]:
+def document(world: World, how: str = "") -> Object:
     """The plan as `tofu show -json` tells it."""
     password = world.seed.hex("proxmox password", digits=24)
     before = _vm(GATEWAY, 8031, [_nic("vmbr4", "02:00"), _nic("vmbr0", "02:01")], password)
-    # An update does not mark the address of a new NIC as unknown: it is null.
-    new = _nic("vmbr2", "") | {"mac_address": None}
-    after = {key: value for key, value in before.items() if key != "ipv4_addresses"}
-    after |= {"network_device": [*before["network_device"], new]}
-    address = f"{ADDRESS}/20"
-    nics = [
-        {"bridge": "vmbr4", "ipv4_address": "10.72.0.2/23", "firewall": False},
-        {"bridge": "vmbr0", "ipv4_address": "203.0.113.31/24", "firewall": False},
-        {"bridge": "vmbr2", "ipv4_address": address, "firewall": False},
-    ]
-    other = _vm("wetopi-ops01", 8001, [_nic("vmbr4", "03:00")], password)
+    drifted = before | {"ipv4_addresses": [["127.0.0.1"]]}
+    drifted |= {"network_device": []} if how == "drifted" else {}
+    drift, changes = _change(RESOURCE, "update", drifted, before), _changes(before, password, how)
+    for change in (drift, *changes) if how == "other-resource" else ():
+        change["address"] = change["address"].replace("module.vm[", "module.vms[")
+    leg = "192.168.69.31" if how == "other-address" else ADDRESS
+    bridges = {"vmbr4": "10.72.0.2/23", "vmbr0": "203.0.113.31/24", "vmbr2": f"{leg}/20"}
+    nics = [{"bridge": name, "ipv4_address": ip, "firewall": False} for name, ip in bridges.items()]
+    vms = {GATEWAY: {"cores": 2, "nics": nics}, "wetopi-ops01": {"cores": 2}}
+    output = _difference("update", {GATEWAY: before["ipv4_addresses"]}, {}, sensitive=False)
+    # The NICs are `dynamic` blocks, of which a plan does not tell.
+    names = ("name", "node_name", "vm_id", "cpu", "initialization", "tags")
+    vm: Object = {"address": f"{_KIND['type']}.this", **_KIND, "provider_config_key": "proxmox"}
+    vm |= {"expressions": {name: {} for name in names}, "schema_version": 0}
     return {
         "format_version": "1.2",
         "terraform_version": "1.10.6",
-        "variables": {
-            "proxmox_password": {"value": password},
-            "vms": {"value": {GATEWAY: {"cores": 2, "nics": nics}, "wetopi-ops01": {"cores": 2}}},
-        },
+        "variables": {"proxmox_password": {"value": password}, "vms": {"value": vms}},
         "planned_values": {"root_module": {}},
-        "resource_drift": [
-            _change(RESOURCE, ["update"], before | {"ipv4_addresses": [["127.0.0.1"]]}, before, {}),
-        ],
-        "resource_changes": [
-            _change(
-                RESOURCE,
-                ["update"],
-                before,
-                after,
-                {
-                    "cpu": [{}],
-                    "initialization": [{"ip_config": [{"ipv4": [{}]}], "user_account": [{}]}],
-                    "ipv4_addresses": True,
-                    "memory": [],
-                    "network_device": [{}, {}, {}],
-                    "tags": [False],
-                },
-            ),
-            _change(_BASTION, ["no-op"], other, other, {}),
-        ],
-        "output_changes": {"ansible_inventory": _output()},
+        "resource_drift": [drift],
+        "resource_changes": changes,
+        "output_changes": {"ansible_inventory": output | {"after_unknown": {GATEWAY: True}}},
         "prior_state": {"format_version": "1.0", "terraform_version": "1.10.6", "values": {}},
-        "configuration": {
-            "root_module": {"module_calls": {"vm": {"module": {"resources": [_configured()]}}}}
-        },
+        "configuration": {"root_module": {"module_calls": {"vm": {"module": {"resources": [vm]}}}}},
         "relevant_attributes": [{"resource": RESOURCE, "attribute": ["ipv4_addresses"]}],
         "timestamp": "2026-08-30T02:10:00Z",
-        "errored": False,
+        "errored": how == "errored",
     }
 
 
-def _configured() -> dict[str, Any]:
-    # The NICs are `dynamic` blocks, of which a plan does not tell.
-    names = ("name", "node_name", "vm_id", "cpu", "initialization", "tags")
-    return {
-        "address": "proxmox_virtual_environment_vm.this",
-        "mode": "managed",
-        "type": "proxmox_virtual_environment_vm",
-        "name": "this",
-        "provider_config_key": "proxmox",
-        "expressions": {name: {} for name in names},
-        "schema_version": 0,
+def _changes(before: Object, password: str, how: str) -> list[Object]:
+    # An update does not mark the address of a new NIC as unknown: it is null.
+    new = _nic("vmbr2", "") | {"mac_address": None, "firewall": how == "firewall"}
+    old = before["network_device"]
+    nics = {"first-nic": [new, *old], "two-nics": [*old, new, _nic("vmbr2", "02:09")]}
+    after = _vm(GATEWAY, 8031, nics.get(how, [*old, new]), password)
+    del after["ipv4_addresses"]
+    gateway = _change(RESOURCE, "update", before, after)
+    gateway["change"]["after_unknown"] = {
+        "cpu": [{}],
+        "initialization": [{"ip_config": [{"ipv4": [{}]}], "user_account": [{}]}],
+        "ipv4_addresses": True,
+        "memory": [],
+        "network_device": [{}, {}, {}],
+        "tags": [False],
     }
+    other = _vm("wetopi-ops01", 8001, [_nic("vmbr4", "03:00")], password)
+    bastion = _change(RESOURCE.replace(GATEWAY, other["name"]), "no-op", other, other)
+    if action := {"destroys": "delete", "forgets": "forget"}.get(how):
+        bastion["change"] |= {"actions": [action], "after": None}
+    elif how == "replaces":
+        gateway["change"].update(actions=["delete", "create"], replace_paths=[["network_device"]])
+    elif how == "more-memory":
+        after["memory"] = [{"dedicated": 8192}]
+    elif how == "cloud-init":  # as the configuration of some modules does it
+        address = {"address": f"{ADDRESS}/20", "gateway": ""}
+        after["initialization"][0]["ip_config"].append({"ipv4": [address]})
+        read = _change("data.proxmox_virtual_environment_nodes.all", "read", None, {})
+        return [gateway, bastion, read | {"mode": "data"}]
+    return [gateway, bastion]
 
 
-def _output() -> dict[str, Any]:
-    return {
-        "actions": ["update"],
-        "before": {GATEWAY: [["127.0.0.1"], ["10.72.0.2"]]},
-        "after": {},
-        "after_unknown": {GATEWAY: True},
-        "before_sensitive": False,
-        "after_sensitive": False,
-    }
-
-
-def _vm(name: str, vm_id: int, nics: list[dict[str, Any]], password: str) -> dict[str, Any]:
+def _vm(name: str, vm_id: int, nics: list[Object], password: str) -> Object:
+    address = {"ipv4": [{"address": "10.72.0.2/23", "gateway": ""}]}
+    account = {"password": password, "username": "ubuntu"}
     return {
         "name": name,
         "node_name": "ns3243421",
         "vm_id": vm_id,
         "cpu": [{"cores": 2, "type": "host"}],
-        "initialization": [
-            {
-                "ip_config": [{"ipv4": [{"address": "10.72.0.2/23", "gateway": ""}]}],
-                "user_account": [{"password": password, "username": "ubuntu"}],
-            }
-        ],
+        "initialization": [{"ip_config": [address], "user_account": [account]}],
         "ipv4_addresses": [["127.0.0.1"], ["10.72.0.2"]],
         "memory": [],
         "network_device": nics,
@@ -144,129 +136,23 @@ def _vm(name: str, vm_id: int, nics: list[dict[str, Any]], password: str) -> dic
     }
 
 
-def _nic(bridge: str, mac: str) -> dict[str, Any]:
-    return {
-        "bridge": bridge,
-        "disconnected": False,
-        "enabled": True,
-        "firewall": False,
-        "mac_address": f"BC:24:11:00:{mac}",
-        "model": "virtio",
-        "mtu": 0,
-        "queues": 0,
-        "rate_limit": 0,
-        "vlan_id": 0,
-    }
+def _nic(bridge: str, mac: str) -> Object:
+    plugged = {"bridge": bridge, "disconnected": False, "enabled": True, "firewall": False}
+    unset = dict.fromkeys(("mtu", "queues", "rate_limit", "vlan_id"), 0)
+    return {**plugged, "mac_address": f"BC:24:11:00:{mac}", "model": "virtio", **unset}
 
 
-def _change(
-    address: str, actions: list[str], before: Any, after: Any, unknown: Any
-) -> dict[str, Any]:
-    return {
-        "address": address,
-        "module_address": address.partition(".proxmox")[0],
-        "mode": "managed",
-        "type": "proxmox_virtual_environment_vm",
-        "name": "this",
-        "provider_name": "registry.opentofu.org/bpg/proxmox",
-        "change": {
-            "actions": actions,
-            "before": before,
-            "after": after,
-            "after_unknown": unknown,
-            "before_sensitive": _SENSITIVE,
-            "after_sensitive": _SENSITIVE,
-        },
-    }
+def _change(address: str, action: str, before: object, after: object) -> Object:
+    where = {"address": address, "module_address": address.partition(".proxmox")[0], **_KIND}
+    change = _difference(action, before, after, sensitive=_SENSITIVE)
+    return {**where, "provider_name": "registry.opentofu.org/bpg/proxmox", "change": change}
 
 
-def changed(world: World, how: str) -> bytes:
-    """A plan file in which something is otherwise.
-
-    Raises:
-        KeyError: the lab does not know that way.
-    """
-    plan = document(world)
-    _WAYS[how](plan)
-    return _MAGIC + json.dumps(plan, separators=(",", ":")).encode() + b"\n"
+def _difference(action: str, before: object, after: object, sensitive: object) -> Object:
+    marks = {"after_unknown": {}, "before_sensitive": sensitive, "after_sensitive": sensitive}
+    return {"actions": [action], "before": before, "after": after, **marks}
 
 
-def _after(plan: dict[str, Any]) -> Any:
-    return plan["resource_changes"][0]["change"]["after"]
-
-
-def _other_actions(*actions: str) -> Callable[[dict[str, Any]], None]:
-    def change(plan: dict[str, Any]) -> None:
-        plan["resource_changes"][1]["change"] |= {"actions": [*actions], "after": None}
-
-    return change
-
-
-def _replaces(plan: dict[str, Any]) -> None:
-    plan["resource_changes"][0]["change"] |= {
-        "actions": ["delete", "create"],
-        "replace_paths": [["network_device"]],
-    }
-
-
-def _first_nic(plan: dict[str, Any]) -> None:
-    nics = _after(plan)["network_device"]
-    nics.insert(0, nics.pop())
-
-
-def _two_nics(plan: dict[str, Any]) -> None:
-    _after(plan)["network_device"].append(_nic("vmbr2", "02:09"))
-
-
-def _firewall(plan: dict[str, Any]) -> None:
-    _after(plan)["network_device"][-1]["firewall"] = True
-
-
-def _more_memory(plan: dict[str, Any]) -> None:
-    _after(plan)["memory"] = [{"dedicated": 8192}]
-
-
-def _drifted(plan: dict[str, Any]) -> None:
-    drift = plan["resource_drift"][0]["change"]
-    drift["before"] = drift["before"] | {"network_device": []}
-
-
-def _errored(plan: dict[str, Any]) -> None:
-    plan["errored"] = True
-
-
-def _other_resource(plan: dict[str, Any]) -> None:
-    """The configuration has the gateway at another address than the inventory says."""
-    for change in [*plan["resource_changes"], *plan["resource_drift"]]:
-        change["address"] = change["address"].replace("module.vm[", "module.vms[")
-
-
-def _other_address(plan: dict[str, Any]) -> None:
-    nics = plan["variables"]["vms"]["value"][GATEWAY]["nics"]
-    nics[-1] = nics[-1] | {"ipv4_address": "192.168.69.31/20"}
-
-
-def _cloud_init(plan: dict[str, Any]) -> None:
-    """As the configuration of some modules does it."""
-    before = _after(plan)["initialization"][0]["ip_config"]
-    after = [*before, {"ipv4": [{"address": f"{ADDRESS}/20", "gateway": ""}]}]
-    _after(plan)["initialization"] = [_after(plan)["initialization"][0] | {"ip_config": after}]
-    read = _change("data.proxmox_virtual_environment_nodes.all", ["read"], None, {}, {})
-    plan["resource_changes"].append(read | {"mode": "data"})
-
-
-_WAYS: Final[Mapping[str, Callable[[dict[str, Any]], None]]] = {
-    "cloud-init": _cloud_init,
-    "destroys": _other_actions("delete"),
-    "drifted": _drifted,
-    "errored": _errored,
-    "firewall": _firewall,
-    "first-nic": _first_nic,
-    "forgets": _other_actions("forget"),
-    "more-memory": _more_memory,
-    "other-address": _other_address,
-    "other-resource": _other_resource,
-    "replaces": _replaces,
-    "two-nics": _two_nics,
-}
-WAYS: Final = tuple(_WAYS)
+def changed(world: World, how: str = "") -> bytes:
+    """The plan file, binary for everybody but `tofu show`; otherwise in one of the WAYS."""
+    return _MAGIC + compact(document(world, how)).encode() + b"\n"

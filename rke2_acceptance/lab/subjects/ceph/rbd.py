@@ -2,50 +2,29 @@
 
 from __future__ import annotations
 
-import json
-from typing import TYPE_CHECKING
-
 from rke2_acceptance.lab.subjects.ceph.storage import POOL
-from rke2_acceptance.lab.tools.call import UsageError, split
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.tools.call import Call
-
-_NO_POOL = 2
+from rke2_acceptance.lab.subjects.imitation import compact
+from rke2_acceptance.lab.tools.call import Call, UsageError, split
 
 
 async def rbd(call: Call) -> int:
-    """`rbd ls POOL [--format json]`, `rbd trash ls POOL [--all] [--format json]`."""
-    options = split(
-        call.arguments,
-        flags=("--all", "-a"),
-        valued=("--format", "--id", "-p", "--pool"),
-        name="rbd",
-        refuse="rbd: unrecognised option '{flag}'",
-        clustered=False,
-    )
-    words, storage = options.rest, call.world.storage
-    whole = not {"--all", "-a"}.isdisjoint(options.values)
-    trash = storage.trash + (storage.removing if whole else [])
-    listed = {("ls",): storage.images, ("trash", "ls"): trash}.get(tuple(words[:-1]))
-    if listed is None:
-        raise UsageError(f"error: unknown option '{' '.join(words)}'\n")
-    if call.user != "root":
-        call.complain("rbd: couldn't connect to the cluster!\nrbd: error opening pool: (13)")
-        return 1
-    if storage.rbd_error:
-        call.complain(storage.rbd_error)
-        return 1
-    if words[-1] != POOL:
-        call.complain(
-            f"rbd: error opening pool '{words[-1]}': (2) No such file or directory\n"
-            "rbd: listing images failed: (2) No such file or directory"
-        )
-        return _NO_POOL
-    if options.get("--format") != "json":
-        for name in listed:
-            call.say(name if words[0] == "ls" else f"1e7a{name[-8:]} {name}")
-        return 0
-    rows = listed if words[0] == "ls" else [{"id": f"1e7a{n[-8:]}", "name": n} for n in listed]
-    call.write(json.dumps(rows, separators=(",", ":")))
+    """`rbd [--id USER] ls POOL [--format json]`, and the same with `trash ls [--all]`."""
+    refuse, storage = "rbd: unrecognised option '{flag}'", call.world.storage
+    options = split(call.arguments, flags=("--all",), valued=("--format", "--id"), refuse=refuse)
+    match options.rest:
+        case ["ls", pool]:
+            lines, document = storage.images, compact(storage.images)
+        case ["trash", "ls", pool]:
+            names = storage.trash + (storage.removing if "--all" in options else [])
+            rows = [{"id": f"1e7a{name[-8:]}", "name": name} for name in names]
+            lines, document = [" ".join(row.values()) for row in rows], compact(rows)
+        case _:
+            raise UsageError(f"error: unknown option '{' '.join(options.rest)}'\n")
+    if call.user != "root" or storage.rbd_fails:
+        why = "listing images failed" if call.user == "root" else "error opening pool: (13)"
+        return call.fail(f"rbd: couldn't connect to the cluster!\nrbd: {why}")
+    if pool != POOL:
+        call.complain(f"rbd: error opening pool '{pool}': (2) No such file or directory")
+        return call.fail("rbd: listing images failed: (2) No such file or directory", 2)
+    call.write(document if options.get("--format") == "json" else "\n".join([*lines, ""]))
     return 0

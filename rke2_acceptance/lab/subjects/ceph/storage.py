@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from datetime import timedelta
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api.kinds import stamp
 from rke2_acceptance.lab.model.phase import Phase
+from rke2_acceptance.lab.subjects.imitation import metadata_of
 from rke2_acceptance.lab.subjects.secrets.kube_secret import secret
 
 if TYPE_CHECKING:
@@ -17,58 +18,38 @@ if TYPE_CHECKING:
     from rke2_acceptance.lab.model.filesystem import FileSystem
     from rke2_acceptance.lab.model.world import World
 
-POOL: Final = "kubernetes"
-FSID: Final = "6c4f1d3e-8a07-4b5c-9d21-0f5e7a9b3c64"
-CLASS: Final = "ceph-rbd"
-DRIVER: Final = "rbd.csi.ceph.com"
-SECRET: Final = ("kube-system", "csi-rbd-secret")
+
+POOL = "kubernetes"
+FSID = "6c4f1d3e-8a07-4b5c-9d21-0f5e7a9b3c64"
+CLASS = "ceph-rbd"
+DRIVER = "rbd.csi.ceph.com"
+SECRET = ("kube-system", "csi-rbd-secret")
 
 
 @dataclass(slots=True)
 class Storage:
-    """What the pool holds, and what goes wrong with it.
-
-    Attributes:
-        images: names in the pool.
-        trash: names in the pool's trash.
-        removing: names there of which the removal was begun; they are not listed with the others.
-        contents: what is on a volume that no pod has mounted, by its handle.
-        awaited: Secrets that the operator makes as soon as somebody looks for them, by namespace
-            and name.
-        note: told of each that was made: namespace, name, time stamp.
-        raw: how etcd keeps a Secret by decree, by namespace and name; empty is for all others.
-        provisions: claims get their volumes.
-        keeps, trashes, halves: what is deleted stays in the pool, waits in its trash, or its
-            removal there is cut off.
-        stays: the image of a deleted claim goes, its volume stays.
-        forgets: what was written is lost with the pod.
-        device: what a pod has mounted for a volume.
-        mount_error: why no volume can be mounted.
-        rbd_error: why `rbd` fails.
-        errors: lines that the driver logs of each volume when it makes it.
-        last_errors: lines that it logs when it has removed it.
-        silent: it logs nothing of volumes.
-        restarts: it ends and is started again when it has removed a volume.
-    """
+    """What the pool holds, and what goes wrong with it: `faults.py` says what each switch does."""
 
     images: list[str] = field(default_factory=list)
     trash: list[str] = field(default_factory=list)
-    removing: list[str] = field(default_factory=list)
-    contents: dict[str, FileSystem] = field(default_factory=dict)
+    removing: list[str] = field(default_factory=list)  # in the trash, listed with `--all` only
+    contents: dict[str, FileSystem] = field(default_factory=dict)  # of unmounted volumes, by handle
+    # Secrets that the operator makes as soon as somebody looks for them, by namespace and name.
     awaited: dict[tuple[str, str], Object] = field(default_factory=dict)
-    note: Callable[[str, str, str], None] = lambda *_: None
+    note: Callable[[str, str, str], None] = lambda *_: None  # told of each: namespace, name, time
+    # How etcd keeps a Secret by decree, by namespace and name; empty ones stand for all others.
     raw: dict[tuple[str, str], str] = field(default_factory=dict)
+    device: str = "/dev/rbd0"  # what a pod has mounted for a volume
     provisions: bool = True
+    mounts: bool = True
     keeps: bool = False
     trashes: bool = False
     halves: bool = False
     stays: bool = False
     forgets: bool = False
-    device: str = "/dev/rbd0"
-    mount_error: str = ""
-    rbd_error: str = ""
-    errors: list[str] = field(default_factory=list)
-    last_errors: list[str] = field(default_factory=list)
+    rbd_fails: bool = False
+    errs: bool = False
+    gives_up: bool = False
     silent: bool = False
     restarts: bool = False
 
@@ -80,7 +61,8 @@ def prepare(world: World) -> None:
     # Of other claims: that there is no image of one's own says nothing of these.
     world.storage.images = ["csi-vol-0b1c2d3e-4f50-4617-8293-a4b5c6d7e8f9"]
     world.bastion.files.binary("/usr/bin/rbd", "rbd")
-    world.storage.awaited[SECRET] = _secret(world)
+    user, key = "a3ViZXJuZXRlcy1jc2k=", "QVFEX2xhYl9vbmx5X25vdF9hX2tleV9hdF9hbGxfPT0="
+    world.storage.awaited[SECRET] = secret(world, *SECRET, {"userID": user, "userKey": key})
     world.objects.put(_storage_class(world))
 
 
@@ -116,30 +98,16 @@ def stored(world: World, secret: Object) -> bytes:
     return f"k8s:enc:{kind}:v1:{known.key}:".encode() + bytes.fromhex(hidden)
 
 
-def _secret(world: World) -> Object:
-    data = {
-        "userID": "a3ViZXJuZXRlcy1jc2k=",
-        "userKey": "QVFEX2xhYl9vbmx5X25vdF9hX2tleV9hdF9hbGxfPT0=",
-    }
-    return secret(world, *SECRET, data)
-
-
 def _storage_class(world: World) -> Object:
     parameters = {"clusterID": FSID, "pool": POOL, "imageFeatures": "layering"}
     for step in ("provisioner", "controller-expand", "node-stage"):
-        parameters |= {
-            f"csi.storage.k8s.io/{step}-secret-name": SECRET[1],
-            f"csi.storage.k8s.io/{step}-secret-namespace": SECRET[0],
-        }
+        key = f"csi.storage.k8s.io/{step}-secret"
+        parameters |= {f"{key}-name": SECRET[1], f"{key}-namespace": SECRET[0]}
     return {
         "allowVolumeExpansion": True,
         "apiVersion": "storage.k8s.io/v1",
         "kind": "StorageClass",
-        "metadata": {
-            "creationTimestamp": stamp(world.seed.born),
-            "name": CLASS,
-            "uid": world.seed.uuid("storageclass", CLASS),
-        },
+        "metadata": metadata_of(CLASS, world.seed.uuid("storageclass", CLASS), world.seed.born),
         "parameters": parameters,
         "provisioner": DRIVER,
         "reclaimPolicy": "Delete",

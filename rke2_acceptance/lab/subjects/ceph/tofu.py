@@ -2,15 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from rke2_acceptance.lab.model.filesystem import FileError
 from rke2_acceptance.lab.subjects.ceph import plan
-from rke2_acceptance.lab.tools.call import UsageError
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.tools.call import Call
-
+from rke2_acceptance.lab.tools.call import Call, UsageError
 
 _NO_PLAN = """
 Error: Failed to read the given file as a state or plan file
@@ -35,12 +29,10 @@ async def tofu(call: Call) -> int:
         content = call.files.read(f"{folder}/{name}", call.user)
     except FileError:
         why = f"open {name}: no such file or directory"
-        call.complain(_NO_PLAN.format(state=f"loading statefile: {why}", plan=why))
-        return 1
+        return call.fail(_NO_PLAN.format(state=f"loading statefile: {why}", plan=why))
     shown = plan.shown(content)
     if shown is None:
         state = f"reading {name} as a statefile: 2 problems"
-        call.complain(_NO_PLAN.format(state=state, plan="zip: not a valid zip file"))
-        return 1
+        return call.fail(_NO_PLAN.format(state=state, plan="zip: not a valid zip file"))
     call.write(shown)
     return 0

@@ -2,13 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from rke2_acceptance.lab.subjects.ceph.network import inside, is_gateway
-from rke2_acceptance.lab.tools.call import UsageError, split
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.tools.call import Call
+from rke2_acceptance.lab.tools.call import Call, UsageError, split
 
 
 async def traceroute(call: Call) -> int:

@@ -7,23 +7,24 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api import writes as apiwrites
 from rke2_acceptance.lab.api.admission import admits
-from rke2_acceptance.lab.api.kinds import stamp
 from rke2_acceptance.lab.cluster import events
-from rke2_acceptance.lab.cluster.work import server
+from rke2_acceptance.lab.cluster.work import Work, server
 from rke2_acceptance.lab.model.filesystem import FileSystem
 from rke2_acceptance.lab.subjects.ceph.storage import DRIVER, FSID, POOL
+from rke2_acceptance.lab.subjects.imitation import metadata_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from rke2_acceptance.lab.api.objects import Object, Store
     from rke2_acceptance.lab.cluster.kubelet.containers import Container
-    from rke2_acceptance.lab.cluster.work import Work
     from rke2_acceptance.lab.model.world import World
+
 
 _CLAIM = "PersistentVolumeClaim"
 _VOLUME = "PersistentVolume"
 _DRIVER = "csi-rbdplugin"
+_LABELS = {"app": "ceph-csi-rbd", "component": "provisioner"}
 _PROVISIONER = f"{DRIVER}_ceph-csi-rbd-provisioner"
 
 
@@ -39,12 +40,10 @@ def begin(world: World, store: Store, work: Work) -> None:
     """Act on claims from now on."""
 
     def notice(before: Object | None, after: Object | None) -> None:
-        item = after or before
-        assert item is not None
-        if item["kind"] == _CLAIM and after is None:
-            _release(world, store, item)
-        elif item["kind"] == _CLAIM and after is not None and "volumeName" not in after["spec"]:
-            place = (item["metadata"]["namespace"], item["metadata"]["name"])
+        if before and not after and before["kind"] == _CLAIM:
+            _release(world, store, before)
+        elif after and after["kind"] == _CLAIM and "volumeName" not in after["spec"]:
+            place = after["metadata"]["namespace"], after["metadata"]["name"]
             act = partial(_provision, world, store, *place)
             work.soon(world, world.pace.provision, ("provision", *place), act)
 
@@ -70,11 +69,11 @@ def _provision(world: World, store: Store, namespace: str, name: str) -> None:
         return
     ident = world.seed.uuid("image", metadata["uid"])
     image, handle = f"csi-vol-{ident}", f"0001-0024-{FSID}-0000000000000002-{ident}"
-    for text in storage.errors:
-        line = text.replace("VOLUME", volume).replace("IMAGE", image)
-        _log(world, store, _DRIVER, "E", line)
     storage.images.append(image)
     call = f"ID: 27 Req-ID: {volume} GRPC "
+    if storage.errs:
+        why = f"an operation with the given Volume ID {volume} already exists"
+        _log(world, store, _DRIVER, "E", f"{call}error: rpc error: code = Aborted desc = {why}")
     _log(world, store, _DRIVER, "I", f"{call}call: CreateVolume")
     _log(world, store, _DRIVER, "I", f"{call}response: volume_id {handle}")
     text = f"successfully created PV {volume} for PVC {name} and csi volume name {handle}"
@@ -86,18 +85,14 @@ def _provision(world: World, store: Store, namespace: str, name: str) -> None:
 
 
 def _volume(world: World, of: Object, of_class: Object, image: str, handle: str) -> Object:
-    metadata = of["metadata"]
-    reference = {key: metadata[key] for key in ("name", "namespace", "uid")}
+    reference = {key: of["metadata"][key] for key in ("name", "namespace", "uid")}
+    uid = world.seed.uuid("volume", reference["uid"])
+    by = {"pv.kubernetes.io/provisioned-by": DRIVER}
     attributes = {"clusterID": FSID, "imageName": image, "pool": POOL}
     return {
         "apiVersion": "v1",
         "kind": _VOLUME,
-        "metadata": {
-            "annotations": {"pv.kubernetes.io/provisioned-by": DRIVER},
-            "creationTimestamp": stamp(world.now()),
-            "name": f"pvc-{metadata['uid']}",
-            "uid": world.seed.uuid("volume", metadata["uid"]),
-        },
+        "metadata": metadata_of(f"pvc-{reference['uid']}", uid, world.now(), annotations=by),
         "spec": {
             "accessModes": of["spec"].get("accessModes", []),
             "claimRef": {"apiVersion": "v1", "kind": _CLAIM, **reference},
@@ -112,63 +107,51 @@ def _volume(world: World, of: Object, of_class: Object, image: str, handle: str)
 
 def _release(world: World, store: Store, of: Object) -> None:
     """The claim is gone: its volume is released, and deleted unless it is to be retained."""
-    volume = store.get(_VOLUME, "", of["spec"].get("volumeName", ""))
-    if volume is None:
+    if not (volume := store.get(_VOLUME, "", of["spec"].get("volumeName", ""))):
         return
-    storage, csi = world.storage, volume["spec"]["csi"]
-    image = csi["volumeAttributes"]["imageName"]
-    if volume["spec"]["persistentVolumeReclaimPolicy"] != "Delete" or storage.keeps:
+    retained = volume["spec"]["persistentVolumeReclaimPolicy"] != "Delete" or world.storage.keeps
+    if not retained:
+        _remove_image(world, store, volume["metadata"]["name"], volume["spec"]["csi"])
+    if retained or world.storage.stays:
         volume["status"]["phase"] = "Released"
         store.put(volume)
-        return
-    storage.images.remove(image)
-    if storage.trashes:
-        storage.trash.append(image)
-    if storage.halves:
-        storage.removing.append(image)
-    storage.contents.pop(csi["volumeHandle"], None)
-    name = volume["metadata"]["name"]
-    for text in storage.last_errors:
-        line = text.replace("VOLUME", name).replace("IMAGE", image)
-        _log(world, store, _DRIVER, "E", line)
-    if not storage.last_errors:
-        text = f"persistent volume {name} with image {image} deleted"
-        _log(world, store, "csi-provisioner", "I", text)
-    if storage.restarts:
-        _restart(world, store)
-    host = server(world)
-    if storage.stays:
-        volume["status"]["phase"] = "Released"
-        store.put(volume)
-    elif host is not None:
+    elif server(world) is not None:
         apiwrites.finish(world, store, volume)
 
 
-def _restart(world: World, store: Store) -> None:
-    """The first provisioner's driver ends and is started again: its log is the former one now."""
-    pods = store.select("Pod", labels={"app": "ceph-csi-rbd", "component": "provisioner"})
-    for status in pods[0]["status"]["containerStatuses"] if pods else ():
-        if status["name"] == _DRIVER:
-            container = world.containers.of(world, pods[0], _DRIVER)
-            container.former = bytearray(container.log)
-            container.log.clear()
-            container.marks.clear()
-            status["restartCount"] = status.get("restartCount", 0) + 1
-            store.put(pods[0])
+def _remove_image(world: World, store: Store, name: str, csi: Object) -> None:
+    storage, image = world.storage, csi["volumeAttributes"]["imageName"]
+    storage.images.remove(image)
+    storage.trash += [image] if storage.trashes else []
+    storage.removing += [image] if storage.halves else []
+    storage.contents.pop(csi["volumeHandle"], None)
+    if storage.gives_up:
+        text = f"ID: 31 Req-ID: {name} failed to delete omap of image {image}: rados: ret=-110"
+        _log(world, store, _DRIVER, "E", text)
+    else:
+        text = f"persistent volume {name} with image {image} deleted"
+        _log(world, store, "csi-provisioner", "I", text)
+    for pod in store.select("Pod", labels=_LABELS)[:1] if storage.restarts else ():
+        for status in pod["status"]["containerStatuses"]:
+            if status["name"] == _DRIVER:
+                container = world.containers.of(world, pod, _DRIVER)
+                container.former = bytearray(container.log)
+                container.log.clear()
+                container.marks.clear()
+                status["restartCount"] = status.get("restartCount", 0) + 1
+                store.put(pod)
 
 
 def why_not_mounted(world: World, store: Store, pod: Object) -> tuple[str, str]:
-    """Reason and message of the event that tells why a pod's volumes are not mounted; empty if not.
-
-    A claim that is not bound yet is waited for without an event.
-    """
+    """Reason and message of the event that tells so; an unbound claim is waited for without one."""
     for _, volume in _claimed(store, pod):
         if volume is None:
             return "", "waits for its claim"
-        if world.storage.mount_error:
-            name = volume["metadata"]["name"]
-            return "FailedMount", f'MountVolume.MountDevice failed for volume "{name}" : ' + (
-                world.storage.mount_error
+        if not world.storage.mounts:
+            return "FailedMount", (
+                f'MountVolume.MountDevice failed for volume "{volume["metadata"]["name"]}" : rpc '
+                "error: code = Internal desc = rbd: map failed with error an error (exit status "
+                "110) occurred while running rbd args"
             )
     return "", ""
 
@@ -199,10 +182,8 @@ def unmount(world: World, store: Store, pod: Object) -> None:
 
 def _claimed(store: Store, pod: Object) -> Iterator[tuple[str, Object | None]]:
     """Where the pod's first container mounts claims, and their volumes."""
-    paths = {
-        each["name"]: each["mountPath"]
-        for each in pod["spec"]["containers"][0].get("volumeMounts", ())
-    }
+    mounts = pod["spec"]["containers"][0].get("volumeMounts", ())
+    paths = {each["name"]: each["mountPath"] for each in mounts}
     for each in pod["spec"].get("volumes", ()):
         if "persistentVolumeClaim" in each and each["name"] in paths:
             name = each["persistentVolumeClaim"]["claimName"]
@@ -213,7 +194,7 @@ def _claimed(store: Store, pod: Object) -> Iterator[tuple[str, Object | None]]:
 
 def _log(world: World, store: Store, container: str, level: str, text: str) -> None:
     """A klog line of the first provisioner."""
-    pods = store.select("Pod", labels={"app": "ceph-csi-rbd", "component": "provisioner"})
+    pods = store.select("Pod", labels=_LABELS)
     if pods and not world.storage.silent:
         now = world.now()
         line = f"{level}{now:%m%d %H:%M:%S.%f}       1 utils.go:240] {text}"

@@ -2,45 +2,60 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from datetime import timedelta
 from ipaddress import IPv4Network
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.api.kinds import stamp
 from rke2_acceptance.lab.faults.registry import FaultError, fault, host_of
-from rke2_acceptance.lab.subjects.cilium.cilium import HUBBLE_PORT, SYSTEM, Ailment, agent_on
+from rke2_acceptance.lab.subjects.cilium.cilium import (
+    CONFIG,
+    HUBBLE_PORT,
+    SYSTEM,
+    agent_on,
+    pods_of,
+)
 from rke2_acceptance.lab.subjects.cilium.networks import on_pod_network
+from rke2_acceptance.lab.subjects.imitation import metadata_of
 
 if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import Object
+    from rke2_acceptance.lab.api.objects import Object, Store
     from rke2_acceptance.lab.model.world import World
+
 
 _STATES = ("Warning", "Failure")
 _PARTS = ("cilium", "controller", "hubble", "kubernetes", "kvstore")
-_OURS = ("cilium", "hubble")
-_KINDS = ("DaemonSet", "Deployment", "ReplicaSet", "Pod", "Service")
+
+
+def _place(item: Object) -> tuple[str, str]:
+    return item["metadata"].get("namespace", ""), item["metadata"]["name"]
+
+
+def _uninstall(store: Store, *prefixes: str) -> None:
+    for kind in ("DaemonSet", "Deployment", "ReplicaSet", "Pod", "Service"):
+        for item in store.select(kind, SYSTEM):
+            if item["metadata"]["name"].startswith(prefixes):
+                store.delete(kind, *_place(item))
+
+
+def _not_ready(store: Store, pod: Object, **more: object) -> None:
+    why = {"status": "False", "reason": "ContainersNotReady"}
+    conditions = [{"type": kind, **why} for kind in ("Ready", "ContainersReady")]
+    rows = [{**each, "ready": False, **more} for each in pod["status"]["containerStatuses"]]
+    status = {"conditions": conditions, "containerStatuses": rows}
+    store.merge("Pod", *_place(pod), {"status": status})
 
 
 @fault("cilium-not-installed", "phase E is provisioned, and cilium.yml was not run yet")
 def not_installed(world: World) -> None:
     """Before the first addon."""
-    store = world.objects
-    for kind in _KINDS:
-        for item in store.select(kind, SYSTEM):
-            if item["metadata"]["name"].startswith(_OURS):
-                store.delete(kind, SYSTEM, item["metadata"]["name"])
-    for kind in ("CiliumNode", "CiliumEndpoint"):
-        for item in store.select(kind):
-            namespace = item["metadata"].get("namespace", "")
-            store.delete(kind, namespace, item["metadata"]["name"])
+    store, operations = world.objects, world.operations
+    _uninstall(store, "cilium", "hubble")
+    for item in (*store.each("CiliumNode"), *store.each("CiliumEndpoint")):
+        store.delete(item["kind"], *_place(item))
     waiting = {"phase": "Pending", "podIP": None, "podIPs": None, "containerStatuses": None}
-    for pod in store.select("Pod"):
-        if on_pod_network(pod):
-            place = pod["metadata"]["namespace"], pod["metadata"]["name"]
-            store.merge("Pod", *place, {"spec": {"nodeName": None}, "status": waiting})
-    store.delete("ConfigMap", SYSTEM, "cilium-config")
-    operations = world.operations
+    for pod in filter(on_pod_network, store.select("Pod")):
+        store.merge("Pod", *_place(pod), {"spec": {"nodeName": None}, "status": waiting})
+    store.delete("ConfigMap", SYSTEM, CONFIG)
     operations.releases = [each for each in operations.releases if each.name != "cilium"]
 
 
@@ -51,37 +66,21 @@ def foreign_cni(
     image: str = "rancher/hardened-flannel:v0.27.4",
     namespace: str = SYSTEM,
 ) -> None:
-    """It fights Cilium."""
-    if not world.etcd:
-        return
-    labels = {"k8s-app": name}
-    created = stamp(world.seed.born - timedelta(minutes=3))
-    world.objects.put(
-        {
-            "apiVersion": "apps/v1",
-            "kind": "DaemonSet",
-            "metadata": {
-                "creationTimestamp": created,
-                "generation": 1,
-                "labels": labels,
-                "name": name,
-                "namespace": namespace,
-                "uid": world.seed.uuid("daemonset", namespace, name),
-            },
-            "spec": {
-                "selector": {"matchLabels": labels},
-                "template": {
-                    "metadata": {"labels": labels},
-                    "spec": {
-                        "containers": [{"image": image, "name": "main"}],
-                        # No node has it, so that no pod of it is ever made.
-                        "nodeSelector": {"lab.example/nowhere": "true"},
-                    },
-                },
-            },
-            "status": {"desiredNumberScheduled": 0, "numberReady": 0, "observedGeneration": 1},
-        }
+    """It fights Cilium. No node has the label that it wants, so that no pod of it is ever made."""
+    labels, nowhere = {"k8s-app": name}, {"lab.example/nowhere": "true"}
+    uid, made = (
+        world.seed.uuid("daemonset", namespace, name),
+        world.seed.born - timedelta(minutes=3),
     )
+    pod = {"containers": [{"image": image, "name": "main"}], "nodeSelector": nowhere}
+    template = {"metadata": {"labels": labels}, "spec": pod}
+    item = {
+        "metadata": metadata_of(name, uid, made, generation=1, labels=labels, namespace=namespace),
+        "spec": {"selector": {"matchLabels": labels}, "template": template},
+        "status": {"desiredNumberScheduled": 0, "numberReady": 0, "observedGeneration": 1},
+    }
+    if world.etcd:
+        world.objects.put({"apiVersion": "apps/v1", "kind": "DaemonSet", **item})
 
 
 @fault("kube-proxy-missing", "the node has no kube-proxy, and its kubelet writes no mirror pod")
@@ -89,38 +88,24 @@ def kube_proxy_missing(world: World, node: str = "rke-cp02") -> None:
     """The static pod's manifest was not written again (rke2#4864)."""
     host = host_of(world, node)
     host.processes.discard("kube-proxy")
-    if world.objects.get("Pod", SYSTEM, f"kube-proxy-{host.name}"):
-        world.objects.delete("Pod", SYSTEM, f"kube-proxy-{host.name}")
+    world.objects.delete("Pod", SYSTEM, f"kube-proxy-{host.name}")
 
 
 @fault("agent-down", "the Cilium agent on the node runs and is not ready")
 def agent_down(world: World, node: str = "rke-cp02") -> None:
     """It crashes again and again; the API lists it as Running."""
-    pod = agent_on(world.objects, host_of(world, node))
-    if pod is None:
-        return
-    conditions = [
-        {"type": kind, "status": "False", "reason": "ContainersNotReady"}
-        for kind in ("Ready", "ContainersReady")
-    ]
-    waiting = {"waiting": {"reason": "CrashLoopBackOff", "message": "back-off 5m0s restarting"}}
-    containers = [
-        {**each, "ready": False, "started": False, "restartCount": 9, "state": waiting}
-        for each in pod["status"]["containerStatuses"]
-    ]
-    patch = {"status": {"conditions": conditions, "containerStatuses": containers}}
-    world.objects.merge("Pod", SYSTEM, pod["metadata"]["name"], patch)
+    if pod := agent_on(world.objects, host_of(world, node)):
+        waiting = {"reason": "CrashLoopBackOff", "message": "back-off 5m0s restarting"}
+        _not_ready(world.objects, pod, started=False, restartCount=9, state={"waiting": waiting})
 
 
 @fault("agent-not-serving", "the node's agent is Ready, and its taint agent-not-ready stays")
 def agent_not_serving(world: World, node: str = "rke-cp02") -> None:
     """Ready before it can serve (cilium#29405)."""
-    name = host_of(world, node).name
-    found = world.objects.get("Node", "", name)
-    if found is not None:
+    if found := world.objects.get("Node", "", host_of(world, node).name):
         taint = {"effect": "NoSchedule", "key": "node.cilium.io/agent-not-ready"}
         taints = [*(found["spec"].get("taints") or []), taint]
-        world.objects.merge("Node", "", name, {"spec": {"taints": taints}})
+        world.objects.merge("Node", "", node, {"spec": {"taints": taints}})
 
 
 @fault("agent-ails", f"the node's agent says that a part ({', '.join(_PARTS)}) is wrong")
@@ -134,19 +119,22 @@ def agent_ails(
     """`cilium status` counts it as an error, or as a warning."""
     if state not in _STATES or part not in _PARTS:
         raise FaultError(f"`state` is one of {', '.join(_STATES)}, `part` of {', '.join(_PARTS)}")
-    world.cilium.ailments[host_of(world, node).name] = Ailment(part, state, text)
+    world.cilium.ailments[host_of(world, node).name] = part, state, text
 
 
 @fault("hubble-disabled", "Cilium was installed without Hubble")
 def hubble_disabled(world: World) -> None:
     """No relay; `cilium status` calls it disabled, rc 0."""
-    store = world.objects
-    for kind in _KINDS:
-        for item in store.select(kind, SYSTEM):
-            if item["metadata"]["name"].startswith("hubble"):
-                store.delete(kind, SYSTEM, item["metadata"]["name"])
-    if store.get("ConfigMap", SYSTEM, "cilium-config"):
-        store.merge("ConfigMap", SYSTEM, "cilium-config", {"data": {"enable-hubble": "false"}})
+    _uninstall(world.objects, "hubble")
+    if world.objects.peek("ConfigMap", SYSTEM, CONFIG):
+        world.objects.merge("ConfigMap", SYSTEM, CONFIG, {"data": {"enable-hubble": "false"}})
+
+
+@fault("hubble-relay-down", "no pod of hubble-relay is ready")
+def hubble_relay_down(world: World) -> None:
+    """A port can be forwarded to the pod; nothing answers behind it."""
+    for pod in list(pods_of(world.objects, "hubble-relay")):
+        _not_ready(world.objects, pod)
 
 
 @fault("hubble-port-dropped", "the node's firewall drops what comes for TCP 4244")
@@ -176,20 +164,15 @@ def endpoint_health_off(world: World) -> None:
 @fault("cilium-pool", "Cilium gives pods addresses of this network, not of the cluster's")
 def cilium_pool(world: World, network: str = "10.0.0.0/8") -> None:
     """Node.spec.podCIDR goes on saying 10.64 (cilium#33861)."""
-    shares = IPv4Network(network).subnets(new_prefix=24)
-    store = world.objects
+    store, shares = world.objects, IPv4Network(network).subnets(new_prefix=24)
     for node, share in zip(store.select("CiliumNode"), shares, strict=False):
-        name = node["metadata"]["name"]
-        patch: Object = {"spec": {"ipam": {"podCIDRs": [str(share)]}}}
-        store.merge("CiliumNode", "", name, patch)
-        for number, pod in enumerate(store.select("Pod", on=name), 10):
+        store.merge("CiliumNode", *_place(node), {"spec": {"ipam": {"podCIDRs": [str(share)]}}})
+        for number, pod in enumerate(store.select("Pod", on=node["metadata"]["name"]), 10):
             if not pod["spec"].get("hostNetwork") and pod["status"].get("podIP"):
-                address = str(share[number])
-                place = pod["metadata"]["namespace"], pod["metadata"]["name"]
-                told = {"podIP": address, "podIPs": [{"ip": address}]}
-                store.merge("Pod", *place, {"status": told})
-                if store.get("CiliumEndpoint", *place):
-                    networking = {"addressing": [{"ipv4": address}]}
+                ip, place = str(share[number]), _place(pod)
+                store.merge("Pod", *place, {"status": {"podIP": ip, "podIPs": [{"ip": ip}]}})
+                if store.peek("CiliumEndpoint", *place):
+                    networking = {"addressing": [{"ipv4": ip}]}
                     store.merge("CiliumEndpoint", *place, {"status": {"networking": networking}})
 
 
@@ -202,10 +185,6 @@ def cilium_release(
     namespace: str = SYSTEM,
 ) -> None:
     """An upgrade that was interrupted, a chart that nobody pinned."""
-    operations = world.operations
-    operations.releases = [
-        replace(each, status=status, chart=chart, name=name, namespace=namespace)
-        if each.name == "cilium"
-        else each
-        for each in operations.releases
-    ]
+    for each in world.operations.releases:
+        if each.name == "cilium":
+            each.status, each.chart, each.name, each.namespace = status, chart, name, namespace

@@ -8,75 +8,50 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api.kinds import stamp
 from rke2_acceptance.lab.model.host import Link
-from rke2_acceptance.lab.subjects.cilium.cilium import serves, tunnelled
-from rke2_acceptance.lab.tools.call import UsageError, split
+from rke2_acceptance.lab.subjects.cilium.cilium import serves
+from rke2_acceptance.lab.tools.call import Call, UsageError
 
 if TYPE_CHECKING:
     from rke2_acceptance.lab.api.objects import Object
-    from rke2_acceptance.lab.model.host import Host
-    from rke2_acceptance.lab.model.world import World
-    from rke2_acceptance.lab.tools.call import Call
-
-_PORT = 4240
-_NO_SOCKET = (
-    'Error: Cannot get status: Get "http://localhost/v1beta/status": dial unix '
-    "/var/run/cilium/health.sock: connect: no such file or directory\n"
-)
 
 
 async def in_pod(call: Call, _pod: Object) -> int:
-    """`cilium-health status -o json [--probe]`."""
-    options = split(
-        call.arguments,
-        flags=("--probe", "--succinct", "--verbose"),
-        valued=("-o", "--output"),
-        name="cilium-health",
-        refuse="Error: unknown flag: {flag}",
-        clustered=False,
-    )
-    if options.rest != ["status"] or options.get("-o", "--output") != "json":
+    """`cilium-health status -o json`."""
+    if call.arguments != ("status", "-o", "json"):
         raise UsageError("cilium-health: the lab knows `status -o json` only")
     world, host = call.world, call.host
     if host.name in world.cilium.no_health:
-        call.complain(_NO_SOCKET)
-        return 1
-    at = stamp(world.now(host))
-    document = {
-        "local": {"name": host.name},
-        "nodes": [
-            _node(world, host, world.hosts[item["metadata"]["name"]], item)
-            for item in world.objects.each("CiliumNode")
-            if item["metadata"]["name"] in world.hosts
-        ],
-        "probeInterval": "1m36.566274746s",
-        "timestamp": at,
-    }
-    call.say(json.dumps(document, indent=2))
+        why = "dial unix /var/run/cilium/health.sock: connect: no such file or directory\n"
+        return call.fail(f'Error: Cannot get status: Get "http://localhost/v1beta/status": {why}')
+    items = world.objects.each("CiliumNode")
+    nodes = [_node(call, item) for item in items if item["metadata"]["name"] in world.hosts]
+    document = {"local": {"name": host.name}, "nodes": nodes, "probeInterval": "1m36.566274746s"}
+    call.say(json.dumps({**document, "timestamp": stamp(world.now(host))}, indent=2))
     return 0
 
 
-def _node(world: World, source: Host, target: Host, item: Object) -> Object:
-    alive = target.link is Link.UP and serves(world, target)
-    machine = _path(world, source, target.machine.address, alive=alive or target is source)
-    row = {"host": {"primary-address": machine, "secondary-addresses": []}, "name": target.name}
-    address = item["spec"].get("health", {}).get("ipv4", "")
-    if world.cilium.no_endpoint_health or not address:
+def _node(call: Call, item: Object) -> Object:
+    cilium, source, target = (
+        call.world.cilium,
+        call.host,
+        call.world.hosts[item["metadata"]["name"]],
+    )
+    alive = target is source or (target.link is Link.UP and serves(call.world, target))
+    row = {"host": _probed(call, target.machine.address, alive=alive), "name": target.name}
+    address = item["spec"].get("health", {}).get("ipv4")
+    if cilium.no_endpoint_health or not address:
         return row
-    endpoint = _path(world, source, address, alive=tunnelled(world, source, target))
-    return {
-        "endpoint": endpoint,
-        "health-endpoint": {"primary-address": endpoint, "secondary-addresses": []},
-        **row,
-    }
+    tunnel = source.link is Link.UP and not cilium.no_tunnel & {source.name, target.name}
+    endpoint = _probed(call, address, alive=target is source or (alive and tunnel))
+    return {"endpoint": endpoint["primary-address"], "health-endpoint": endpoint, **row}
 
 
-def _path(world: World, source: Host, address: str, *, alive: bool) -> Object:
-    probed = stamp(world.now(source) - timedelta(seconds=len(address)))
-    if alive:
-        http: Object = {"lastProbed": probed, "latency": 511_428}
-        icmp: Object = {"lastProbed": probed, "latency": 203_847}
-    else:
+def _probed(call: Call, address: str, *, alive: bool) -> Object:
+    at: Object = {"lastProbed": stamp(call.world.now(call.host) - timedelta(seconds=len(address)))}
+    http, icmp = at | {"latency": 511_428}, at | {"latency": 203_847}
+    if not alive:
         why = "context deadline exceeded (Client.Timeout exceeded while awaiting headers)"
-        http = {"lastProbed": probed, "status": f'Get "http://{address}:{_PORT}/hello": {why}'}
-        icmp = {"lastProbed": probed, "status": "Connection timed out"}
-    return {"http": http, "icmp": icmp, "ip": address}
+        http = at | {"status": f'Get "http://{address}:4240/hello": {why}'}
+        icmp = at | {"status": "Connection timed out"}
+    path = {"http": http, "icmp": icmp, "ip": address}
+    return {"primary-address": path, "secondary-addresses": []}

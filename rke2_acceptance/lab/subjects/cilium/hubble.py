@@ -1,93 +1,175 @@
-"""hubble, the command line v0.13.6 on the bastion; what it prints is protojson (flow_lines)."""
+"""hubble v0.13.6 on the bastion, and what the relay answers it: protojson with proto names."""
 
 from __future__ import annotations
 
-import json
 from datetime import UTC, datetime, timedelta
+from itertools import cycle
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.subjects.cilium import flow_lines
-from rke2_acceptance.lab.tools.call import UsageError, split
+from rke2_acceptance.lab.cluster.census import is_ready
+from rke2_acceptance.lab.model import layout
+from rke2_acceptance.lab.model.host import Link
+from rke2_acceptance.lab.subjects.cilium.cilium import HUBBLE_PORT, pods_of, runs
+from rke2_acceptance.lab.subjects.cilium.flows import CAPACITY, Event
+from rke2_acceptance.lab.subjects.cilium.networks import (
+    endpoint_id,
+    identity,
+    on_pod_network,
+    shown_labels,
+)
+from rke2_acceptance.lab.subjects.imitation import compact, go_flags
+from rke2_acceptance.lab.tools.call import Call, Options, UsageError
 from rke2_acceptance.lab.tools.clocks import duration
 
 if TYPE_CHECKING:
-    from rke2_acceptance.lab.tools.call import Call, Options
+    from collections.abc import Iterator
 
-_DEFAULT_SERVER = "localhost:4245"
-_VALUED = ("--server", "-o", "--output", "--since", "--last", "--namespace", "-n", "--verdict")
+    from rke2_acceptance.lab.api.objects import Object
+    from rke2_acceptance.lab.model.world import World
+
+
+# Every agent sees the kubelet's probes all the time, for longer than any ring buffer remembers.
+_PER_SECOND = 4
+_UP_BEFORE = timedelta(hours=3)
+_DROP_EVENT, _TRACE_EVENT, _POLICY_DENIED = 1, 4, 133
 
 
 async def hubble(call: Call) -> int:
-    """`hubble status|observe|version [OPTIONS]`."""
-    options = split(
-        call.arguments,
-        flags=("--all",),
-        valued=_VALUED,
-        name="hubble",
-        refuse="unknown flag: {flag}",
-        clustered=False,
-    )
-    verb = " ".join(options.rest)
-    if verb == "version":
-        version = call.world.operations.versions["hubble-cli"]
+    """`hubble version`, `status [-o json]`, `observe -o jsonpb [--since T] [--last N] [-n NS]`."""
+    options = go_flags("hubble", call.arguments, "", "--server -o --since --last --namespace -n")
+    world, as_json = call.world, options.get("-o") in ("json", "jsonpb")
+    if options.rest == ["version"]:
+        version = world.operations.versions["hubble-cli"]
         call.say(f"hubble {version}@HEAD-3e5d4a1 compiled with go1.22.5 on linux/amd64")
         return 0
-    if verb not in ("status", "observe"):
-        raise UsageError(f'unknown command "{verb}" for "hubble"')
-    server = options.get("--server") or _DEFAULT_SERVER
-    trouble = _trouble(call, server)
-    if trouble:
-        call.complain(f"failed to connect to '{server}': connection error: desc = \"{trouble}\"")
-        return 1
-    return _status(call, options) if verb == "status" else _observe(call, options)
+    if options.rest not in (["status"], ["observe"]):
+        raise UsageError(f'unknown command "{" ".join(options.rest)}" for "hubble"')
+    server = options.get("--server") or "localhost:4245"
+    if why := _trouble(world, server.replace("localhost", "127.0.0.1")):
+        return call.fail(f"failed to connect to '{server}': connection error: desc = \"{why}\"")
+    if not as_json and ("-o" in options or options.rest == ["observe"]):
+        raise UsageError("hubble: the lab prints JSON only, and the plain `status`")
+    if options.rest == ["observe"]:
+        _observe(call, options)
+    else:
+        _status(call, server, as_json=as_json)
+    return 0
 
 
-def _trouble(call: Call, server: str) -> str:
+def _trouble(world: World, server: str) -> str:
     """Why there is no connection to the relay; empty if there is one."""
-    address, _, port = server.rpartition(":")
-    local = address in ("localhost", "127.0.0.1")
-    if not local or not port.isdigit() or int(port) not in call.world.flows.forwards:
-        dialled = server.replace("localhost", "127.0.0.1")
-        return f"transport: error while dialing: dial tcp {dialled}: connect: connection refused"
-    return "" if flow_lines.relay_serves(call.world) else "error reading server preface: EOF"
+    if server not in (f"127.0.0.1:{port}" for port in world.flows.forwards):
+        return f"transport: error while dialing: dial tcp {server}: connect: connection refused"
+    return "" if _ready_on(world, "hubble-relay") else "error reading server preface: EOF"
 
 
-def _status(call: Call, options: Options) -> int:
-    status = flow_lines.status(call.world)
-    form = options.get("-o", "--output") or "compact"
-    if form in ("json", "jsonpb"):
-        call.say(json.dumps(status, separators=(",", ":")))
-        return 0
-    if form != "compact":
-        raise UsageError(f"invalid output format: {form}")
-    held, most = int(status["num_flows"]), int(status["max_flows"])
-    call.say(f"Healthcheck (via {options.get('--server') or _DEFAULT_SERVER}): Ok")
-    call.say(f"Current/Max Flows: {held:,}/{most:,} ({100 * held / most:.2f}%)")
-    call.say(f"Flows/s: {status['flows_rate']:.2f}")
-    missing = status.get("unavailable_nodes", [])
-    connected = status["num_connected_nodes"]
-    call.say(f"Connected Nodes: {connected}/{connected + len(missing)}")
+def _ready_on(world: World, component: str) -> set[str]:
+    pods = pods_of(world.objects, component)
+    return {pod["spec"].get("nodeName") for pod in pods if runs(pod) and is_ready(pod)}
+
+
+def _peers(world: World) -> tuple[list[str], list[str]]:
+    """Of the nodes with a CiliumNode: those whose agent the relay can ask, and the others."""
+    known = [item["metadata"]["name"] for item in world.objects.each("CiliumNode")]
+    up = {name for name, host in world.hosts.items() if host.link is Link.UP}
+    dropped = {name for name, port in world.cilium.dropped if port == HUBBLE_PORT}
+    asked = (up & _ready_on(world, "cilium")) - world.flows.apart - dropped
+    return [name for name in known if name in asked], [name for name in known if name not in asked]
+
+
+def _status(call: Call, server: str, *, as_json: bool) -> None:
+    flows, (asked, missing) = call.world.flows, _peers(call.world)
+    uptime = (
+        (flows.frozen or datetime.now(UTC)) - call.world.seed.born + _UP_BEFORE
+    ).total_seconds()
+    seen = int(uptime * _PER_SECOND * len(asked + missing)) + len(flows.recorded)
+    most, rate = (CAPACITY + 1) * len(asked), float(_PER_SECOND * len(asked))
+    held = min(seen, most)
+    if as_json:
+        # 64-bit numbers are strings, empty lists are left out.
+        long = {"num_flows": held, "max_flows": most, "seen_flows": seen, "uptime_ns": uptime * 1e9}
+        answer: Object = {key: str(int(number)) for key, number in long.items()}
+        answer |= {"num_connected_nodes": len(asked), "num_unavailable_nodes": len(missing)}
+        answer |= {"unavailable_nodes": missing} if missing else {}
+        answer |= {"version": f"hubble-relay v{layout.CILIUM}+gb9b8ea0", "flows_rate": rate}
+        call.say(compact(answer))
+        return
+    call.say(f"Healthcheck (via {server}): Ok")
+    call.say(f"Current/Max Flows: {held:,}/{most:,} ({100 * held / (most or 1):.2f}%)")
+    call.say(f"Flows/s: {rate:.2f}\nConnected Nodes: {len(asked)}/{len(asked + missing)}")
     if missing:
-        call.say(f"Unavailable Nodes: {len(missing)}")
-        for name in missing:
-            call.say(f"  - {name}")
-    return 0
+        call.say("\n  - ".join([f"Unavailable Nodes: {len(missing)}", *missing]))
 
 
-def _observe(call: Call, options: Options) -> int:
-    form = options.get("-o", "--output") or "compact"
-    if form not in ("json", "jsonpb"):
-        call.mystery(f"hubble observe -o {form}")
-        return 1
-    since = options.get("--since")
-    window = timedelta(seconds=duration("hubble", since)) if since else timedelta.max
-    now = datetime.now(UTC)
-    begin = now - window if since else datetime.fromtimestamp(0, UTC)
-    last = int(options.get("--last") or (0 if since or "--all" in options else 20))
-    namespace, verdict = options.get("--namespace", "-n"), options.get("--verdict")
-    selection = flow_lines.Selection(begin, now, last, namespace, verdict)
-    for line in flow_lines.seen(call.world, selection):
-        call.say(json.dumps(line, separators=(",", ":")))
-    for line in flow_lines.node_states(call.world):
-        call.complain(json.dumps(line, separators=(",", ":")))
-    return 0
+def _observe(call: Call, options: Options) -> None:
+    world, now, (asked, missing) = call.world, datetime.now(UTC), _peers(call.world)
+    since, space = options.get("--since"), options.get("--namespace", "-n")
+    begin = world.seed.born - _UP_BEFORE
+    if since:
+        begin = max(begin, now - timedelta(seconds=duration("hubble", since)))
+    last = int(options.get("--last") or (0 if since else 20)) or CAPACITY
+    end, found = world.flows.frozen or now, []
+    ticks = min(int((end - begin).total_seconds() * _PER_SECOND), last)
+    for node in () if world.flows.empty else asked:
+        # Ingress policy is enforced where the destination is.
+        own = [e for e in world.flows.recorded if e.at >= begin and _node(e.destination) == node]
+        events = sorted([*_probes(world, node, end, ticks), *own], key=lambda event: event.at)
+        found += [event for event in events if space is None or _touches(event, space)][-last:]
+    for event in sorted(found, key=lambda event: event.at):
+        flow = _flow(world, event)
+        call.say(compact({"flow": flow, "node_name": flow["node_name"], "time": flow["time"]}))
+    if missing:
+        state = {"node_status": {"state_change": "NODE_UNAVAILABLE", "node_names": missing}}
+        call.complain(compact({**state, "node_name": "hubble-relay", "time": _stamp(now)}))
+
+
+def _probes(world: World, node: str, end: datetime, ticks: int) -> Iterator[Event]:
+    pods = (pod for pod in world.objects.each("Pod") if _node(pod) == node and on_pod_network(pod))
+    for tick, pod in zip(range(1, ticks + 1), cycle(pods)):
+        yield Event(end - timedelta(seconds=tick / _PER_SECOND), None, pod, "FORWARDED", "", 8080)
+
+
+def _node(pod: Object) -> str:
+    return str(pod["spec"].get("nodeName", ""))
+
+
+def _touches(event: Event, space: str) -> bool:
+    return any(p and p["metadata"]["namespace"] == space for p in (event.source, event.destination))
+
+
+def _end(world: World, pod: Object | None) -> Object:
+    if pod is None:
+        return {"identity": 1, "labels": ["reserved:host"]}
+    space, labels = pod["metadata"]["namespace"], pod["metadata"].get("labels", {})
+    return {
+        "ID": endpoint_id(world.seed, pod),
+        "identity": identity(world.seed, space, labels),
+        "namespace": space,
+        "labels": shown_labels(space, labels),
+        "pod_name": pod["metadata"]["name"],
+    }
+
+
+def _flow(world: World, event: Event) -> Object:
+    time, reason, node = _stamp(event.at), event.reason, _node(event.destination)
+    ports = {"source_port": 32_768 + event.at.microsecond % 28_000, "destination_port": event.port}
+    dropped = {"type": _DROP_EVENT, "sub_type": _POLICY_DENIED}
+    return {
+        "time": time,
+        "uuid": world.seed.uuid("flow", time, node, event.destination["metadata"]["name"]),
+        "verdict": event.verdict,
+        **({"drop_reason": _POLICY_DENIED} if reason else {}),
+        "l4": {"TCP": {**ports, "flags": {"SYN": True}}},
+        "source": _end(world, event.source),
+        "destination": _end(world, event.destination),
+        "Type": "L3_L4",
+        "node_name": f"default/{node}",
+        "event_type": dropped if reason else {"type": _TRACE_EVENT},
+        "traffic_direction": "INGRESS",
+        **({"drop_reason_desc": reason} if reason else {"trace_observation_point": "TO_ENDPOINT"}),
+        "Summary": "TCP Flags: SYN",
+    }
+
+
+def _stamp(at: datetime) -> str:
+    return f"{at:%Y-%m-%dT%H:%M:%S.%f}137Z"

@@ -5,7 +5,9 @@ from __future__ import annotations
 from ipaddress import IPv4Network
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.api.kinds import stamp
+from rke2_acceptance.lab.subjects.cilium.cilium import runs
+from rke2_acceptance.lab.subjects.imitation import metadata_of
+from rke2_acceptance.lab.subjects.pods.objects import owned_by
 from rke2_acceptance.lab.subjects.pods.owners import ADDED_LABELS
 
 if TYPE_CHECKING:
@@ -15,40 +17,21 @@ if TYPE_CHECKING:
     from rke2_acceptance.lab.model.host import Host
     from rke2_acceptance.lab.model.seed import Seed
 
-# Identities below 256 are reserved; a cluster's own ones end at 65535.
-_FIRST_IDENTITY = 256
-_IDENTITIES = 65_280
-_INTERNAL, _HEALTH = 117, 118
-
 
 def cilium_node(seed: Seed, host: Host, pod_cidr: str, created: datetime) -> Object:
     """What Cilium's agent registers for its node."""
-    network = IPv4Network(pod_cidr)
+    network, name = IPv4Network(pod_cidr), host.name
+    owner = owned_by("Node", name, seed.uuid("node", name))
+    more = {"generation": 2, "labels": {"kubernetes.io/hostname": name}, "ownerReferences": owner}
+    addresses = {"InternalIP": host.machine.address, "CiliumInternalIP": str(network[117])}
     return {
         "apiVersion": "cilium.io/v2",
         "kind": "CiliumNode",
-        "metadata": {
-            "creationTimestamp": stamp(created),
-            "generation": 2,
-            "labels": {"kubernetes.io/hostname": host.name},
-            "name": host.name,
-            "ownerReferences": [
-                {
-                    "apiVersion": "v1",
-                    "kind": "Node",
-                    "name": host.name,
-                    "uid": seed.uuid("node", host.name),
-                }
-            ],
-            "uid": seed.uuid("ciliumnode", host.name),
-        },
+        "metadata": metadata_of(name, seed.uuid("ciliumnode", name), created, **more),
         "spec": {
-            "addresses": [
-                {"ip": host.machine.address, "type": "InternalIP"},
-                {"ip": str(network[_INTERNAL]), "type": "CiliumInternalIP"},
-            ],
+            "addresses": [{"ip": address, "type": kind} for kind, address in addresses.items()],
             "encryption": {},
-            "health": {"ipv4": str(network[_HEALTH])},
+            "health": {"ipv4": str(network[118])},
             "ipam": {"podCIDRs": [pod_cidr], "pools": {}},
         },
         "status": {"ipam": {"operator-status": {}}},
@@ -57,56 +40,43 @@ def cilium_node(seed: Seed, host: Host, pod_cidr: str, created: datetime) -> Obj
 
 def cilium_endpoint(seed: Seed, pod: Object, node_address: str, created: datetime) -> Object:
     """What Cilium's agent registers for a pod on the pod network."""
-    metadata, address = pod["metadata"], pod["status"]["podIP"]
-    namespace, name = metadata["namespace"], metadata["name"]
-    labels = {
-        key: value for key, value in metadata.get("labels", {}).items() if key not in ADDED_LABELS
+    space, name, uid = (pod["metadata"][key] for key in ("namespace", "name", "uid"))
+    labels, address = dict(pod["metadata"].get("labels", {})), pod["status"]["podIP"]
+    own = {key: value for key, value in labels.items() if key not in ADDED_LABELS}
+    more = {"labels": labels, "namespace": space, "ownerReferences": owned_by("Pod", name, uid)}
+    metadata = metadata_of(name, seed.uuid("ciliumendpoint", uid), created, generation=1, **more)
+    sandbox = seed.hex("sandbox", uid, address, digits=64)
+    of_sandbox = {"cni-attachment-id": f"{sandbox}:eth0", "container-id": sandbox}
+    of_pod = {"k8s-namespace": space, "k8s-pod-name": name, "pod-name": f"{space}/{name}"}
+    status = {
+        "encryption": {},
+        "external-identifiers": of_sandbox | of_pod,
+        "id": endpoint_id(seed, pod),
+        "identity": {"id": identity(seed, space, own), "labels": shown_labels(space, own)},
+        "networking": {"addressing": [{"ipv4": address}], "node": node_address},
+        "state": "ready",
     }
-    shown = [f"k8s:{key}={value}" for key, value in sorted(labels.items())]
-    shown.append(f"k8s:io.kubernetes.pod.namespace={namespace}")
-    container = seed.hex("sandbox", metadata["uid"], address, digits=64)
-    return {
-        "apiVersion": "cilium.io/v2",
-        "kind": "CiliumEndpoint",
-        "metadata": {
-            "creationTimestamp": stamp(created),
-            "generation": 1,
-            "labels": dict(metadata.get("labels", {})),
-            "name": name,
-            "namespace": namespace,
-            "ownerReferences": [
-                {"apiVersion": "v1", "kind": "Pod", "name": name, "uid": metadata["uid"]}
-            ],
-            "uid": seed.uuid("ciliumendpoint", metadata["uid"]),
-        },
-        "status": {
-            "encryption": {},
-            "external-identifiers": {
-                "cni-attachment-id": f"{container}:eth0",
-                "container-id": container,
-                "k8s-namespace": namespace,
-                "k8s-pod-name": name,
-                "pod-name": f"{namespace}/{name}",
-            },
-            "id": 1 + seed.integer("endpoint", metadata["uid"]) % 4095,
-            "identity": {"id": identity(seed, namespace, labels), "labels": shown},
-            "networking": {"addressing": [{"ipv4": address}], "node": node_address},
-            "state": "ready",
-        },
-    }
+    kind = {"apiVersion": "cilium.io/v2", "kind": "CiliumEndpoint"}
+    return {**kind, "metadata": metadata, "status": status}
+
+
+def endpoint_id(seed: Seed, pod: Object) -> int:
+    """The number under which its agent knows the pod."""
+    return 1 + seed.integer("endpoint", pod["metadata"]["uid"]) % 4095
 
 
 def identity(seed: Seed, namespace: str, labels: dict[str, str]) -> int:
-    """The number under which Cilium knows pods with these labels."""
+    """The number of pods with these labels: 256 to 65535, those below are reserved."""
     named = [f"{key}={value}" for key, value in sorted(labels.items()) if key not in ADDED_LABELS]
-    return _FIRST_IDENTITY + seed.integer("identity", namespace, *named) % _IDENTITIES
+    return 256 + seed.integer("identity", namespace, *named) % (65_536 - 256)
+
+
+def shown_labels(namespace: str, labels: dict[str, str]) -> list[str]:
+    """A pod's labels as Cilium writes them."""
+    pairs = [*sorted(labels.items()), ("io.kubernetes.pod.namespace", namespace)]
+    return [f"k8s:{key}={value}" for key, value in pairs]
 
 
 def on_pod_network(pod: Object) -> bool:
     """Whether the pod has an address of its own and runs: Cilium has an endpoint for it."""
-    status = pod["status"]
-    return (
-        not pod["spec"].get("hostNetwork")
-        and status.get("phase") == "Running"
-        and bool(status.get("podIP"))
-    )
+    return runs(pod) and not pod["spec"].get("hostNetwork") and bool(pod["status"].get("podIP"))

@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from dataclasses import dataclass, replace
 
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.phase import Phase
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
-
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Release:
     """A release at its last revision."""
 
@@ -20,11 +16,10 @@ class Release:
     chart: str
     app_version: str
     namespace: str = "kube-system"
-    revision: int = 1
     status: str = "deployed"
 
 
-_OF_RKE2 = (
+OF_RKE2 = (
     Release("rke2-coredns", "rke2-coredns-1.46.201", "1.13.1"),
     Release("rke2-metrics-server", "rke2-metrics-server-3.13.105", "0.8.0"),
     Release("rke2-runtimeclasses", "rke2-runtimeclasses-0.1.000", "0.1.0"),
@@ -35,11 +30,11 @@ _OF_RKE2 = (
 )
 
 
-def installed(phase: Phase) -> Iterator[Release]:
+def installed(phase: Phase) -> list[Release]:
     """The releases that exist at that phase."""
-    if phase.reached(Phase.B):
-        yield from _OF_RKE2
+    releases = [replace(each) for each in OF_RKE2 if phase.reached(Phase.B)]
     if phase.reached(Phase.E):
-        yield Release("cilium", f"cilium-{layout.CILIUM}", layout.CILIUM)
+        releases.append(Release("cilium", f"cilium-{layout.CILIUM}", layout.CILIUM))
     if phase.reached(Phase.F):
-        yield Release("ceph-csi-rbd", "ceph-csi-rbd-3.17.1", "3.17.1")
+        releases.append(Release("ceph-csi-rbd", "ceph-csi-rbd-3.17.1", "3.17.1"))
+    return releases

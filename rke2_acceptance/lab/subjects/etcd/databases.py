@@ -6,74 +6,46 @@ The file itself says so, so that moving, copying or removing the folder has the 
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass
-from enum import Enum, auto
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.model.filesystem import Entry, FileError, Kind
+from rke2_acceptance.lab.model.filesystem import Entry, Kind
 
 if TYPE_CHECKING:
     from rke2_acceptance.lab.model.host import Host
     from rke2_acceptance.lab.subjects.etcd.etcd import EtcdCluster, Member
 
+
 FOLDER = "/var/lib/rancher/rke2/server/db"
 ETCD = f"{FOLDER}/etcd"
 SNAPSHOTS = f"{FOLDER}/snapshots"
 RESET_FLAG = f"{FOLDER}/reset-flag"
-SIZE = 4_718_624
 _FILE = f"{ETCD}/member/snap/db"
-
-
-class Damage(Enum):
-    """What a failed restore leaves behind."""
-
-    TRUNCATED = auto()
-    FLIPPED = auto()
-
-
-@dataclass(frozen=True, slots=True)
-class Owner:
-    """The member a database belongs to."""
-
-    cluster: str
-    member: int
+# What a failed restore leaves in place of a database.
+TRUNCATED, FLIPPED = b"TRUNCATED", b"FLIPPED"
 
 
 def create(host: Host, cluster: EtcdCluster, member: Member) -> None:
     """Make the folder of that member, in place of what is there."""
-    text = json.dumps({"cluster": cluster.key, "member": member.id})
-    _write(host, text.encode())
+    write(host, owner(cluster, member))
     host.files.file(f"{ETCD}/name", member.name.encode(), 0o600)
 
 
-def damage(host: Host, kind: Damage) -> None:
-    """Leave what a restore of a damaged snapshot leaves: a folder that is no database."""
-    _write(host, kind.name.encode())
+def owner(cluster: EtcdCluster, member: Member) -> bytes:
+    """What the database of that member holds."""
+    return json.dumps({"cluster": cluster.key, "member": member.id}).encode()
 
 
-def found(host: Host) -> Owner | Damage | None:
-    """Whose database is there; None without one."""
-    try:
-        content = host.files.read(_FILE)
-    except FileError:
-        return None
-    for kind in Damage:
-        if content == kind.name.encode():
-            return kind
-    stored = json.loads(content)
-    return Owner(stored["cluster"], stored["member"])
+def found(host: Host) -> bytes | None:
+    """What the host's database holds: its owner or its damage; None without one."""
+    return host.files.read(_FILE) if host.files.has(_FILE) else None
 
 
-def _write(host: Host, content: bytes) -> None:
-    files = host.files
+def write(host: Host, content: bytes) -> None:
+    """Replace the host's database."""
+    files, wal = host.files, f"{ETCD}/member/wal"
     files.remove(ETCD)
-    files.folder(FOLDER, 0o700)
-    for folder in (ETCD, f"{ETCD}/member", f"{ETCD}/member/snap", f"{ETCD}/member/wal"):
+    for folder in (FOLDER, ETCD, f"{ETCD}/member", f"{ETCD}/member/snap", wal):
         files.folder(folder, 0o700)
     files.file(f"{ETCD}/config", b"log-outputs:\n- stderr\n", 0o600)
-    files.put(_FILE, Entry(Kind.FILE, 0o600, content=content, size=SIZE))
-    files.put(f"{ETCD}/member/wal/0000000000000000-0000000000000000.wal", _wal())
-
-
-def _wal() -> Entry:
-    return Entry(Kind.FILE, 0o600, size=64_000_000)
+    files.put(_FILE, Entry(Kind.FILE, 0o600, content=content, size=4_718_624))
+    files.put(f"{wal}/{0:016}-{0:016}.wal", Entry(Kind.FILE, 0o600, size=64_000_000))

@@ -2,45 +2,25 @@
 
 from __future__ import annotations
 
-import json
 import re
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.subjects.etcd import answers as etcd_answers
-from rke2_acceptance.lab.subjects.etcd import values as etcd_values
-from rke2_acceptance.lab.subjects.etcd.answers import TIMED_OUT
+from rke2_acceptance.lab.subjects.ceph.storage import stored
+from rke2_acceptance.lab.subjects.imitation import compact, go_flags
 from rke2_acceptance.lab.subjects.pods.in_container import not_found_container
-from rke2_acceptance.lab.tools.call import UsageError, split
+from rke2_acceptance.lab.tools.call import Call, Options, UsageError
 
 if TYPE_CHECKING:
     from rke2_acceptance.lab.api.objects import Object
     from rke2_acceptance.lab.subjects.etcd.etcd import EtcdCluster, Member
-    from rke2_acceptance.lab.tools.call import Call
+
 
 _TLS = "/var/lib/rancher/rke2/server/tls/etcd"
 # What RKE2's static pod mounts; client.crt is on the host but not in the container (handbook 3.2).
-_MOUNTED = frozenset(
-    f"{_TLS}/{name}"
-    for name in (
-        "server-ca.crt",
-        "server-client.crt",
-        "server-client.key",
-        "peer-ca.crt",
-        "peer-server-client.crt",
-        "peer-server-client.key",
-    )
-)
-
-
-@dataclass(frozen=True, slots=True)
-class _Asked:
-    words: list[str]
-    endpoint: str
-    form: str
-    everyone: bool
-    serializable: bool
-    hexadecimal: bool
+_MOUNTED = re.compile(rf"{_TLS}/((server|peer)-ca\.crt|(peer-)?server-client\.(crt|key))")
+_VALUED = "--endpoints --cacert --cert --key -w --write-out --command-timeout --dial-timeout"
+_TIMED_OUT = "context deadline exceeded"
+_QUOTA = 2**31
 
 
 async def in_pod(call: Call, _pod: Object) -> int:
@@ -51,60 +31,53 @@ async def in_pod(call: Call, _pod: Object) -> int:
 
 
 async def etcdctl(call: Call) -> int:
-    """`member list`, `endpoint health`, `endpoint status`, `get`."""
-    options = split(
-        call.arguments,
-        flags=("--cluster", "--hex", "--debug", "--print-value-only"),
-        valued=(
-            "--endpoints",
-            "--cacert",
-            "--cert",
-            "--key",
-            "-w",
-            "--write-out",
-            "--command-timeout",
-            "--dial-timeout",
-            "--consistency",
-        ),
-        refuse="Error: unknown flag: {flag}",
-        name="etcdctl",
-        clustered=False,
+    """`member list`, `endpoint health`, `endpoint status`, `get` of a Secret."""
+    options = go_flags(
+        "etcdctl", call.arguments, "--cluster --print-value-only", f"{_VALUED} --consistency"
     )
-    for flag in ("--cert", "--key", "--cacert"):
-        path = options.get(flag)
-        if path is not None and path not in _MOUNTED:
-            call.complain(f"Error: open {path}: no such file or directory")
-            return 128
+    for path in map(options.get, ("--cert", "--key", "--cacert")):
+        if path is not None and not _MOUNTED.fullmatch(path):
+            return call.fail(f"Error: open {path}: no such file or directory", 128)
     form = options.get("-w", "--write-out") or "simple"
     if form not in ("simple", "json"):
         raise UsageError(f"Error: unknown output format: {form}", 4)
-    asked = _Asked(
-        options.rest,
-        options.get("--endpoints") or "127.0.0.1:2379",
-        form,
-        "--cluster" in options,
-        options.get("--consistency") == "s",
-        "--hex" in options,
-    )
+    endpoint = options.get("--endpoints") or "127.0.0.1:2379"
     cluster = call.world.cluster_of(call.host)
     if "etcd" not in call.host.processes or cluster is None:
-        return _refused(call, asked)
-    own = next(member for member in cluster.members if member.node == call.host.name)
-    if asked.words == ["member", "list"]:
-        return _member_list(call, asked, cluster, own)
-    if asked.words == ["endpoint", "health"]:
-        return _health(call, asked, cluster, own)
-    if asked.words == ["endpoint", "status"]:
-        return _status(call, asked, cluster, own)
-    if asked.words[:1] == ["get"] and len(asked.words) == 2:
-        return _get(call, asked, cluster, alone="--print-value-only" in options)
-    raise UsageError(
-        f'Error: unknown command "{" ".join(asked.words)}" for "etcdctl"\n'
-        "Run 'etcdctl --help' for usage."
-    )
+        why = (
+            'latest balancer error: connection error: desc = "transport: Error while dialing: '
+            f'dial tcp {endpoint.rpartition("//")[2]}: connect: connection refused"'
+        )
+        return _timed_out(call, "Cluster/MemberList", why)
+    return _answer(call, options, cluster, endpoint, form)
 
 
-def _noise(call: Call, method: str, error: str) -> None:
+def _answer(call: Call, options: Options, cluster: EtcdCluster, endpoint: str, form: str) -> int:
+    own = cluster.on(call.host.name)[0]
+    # Members that never started have no client URL and are silently left out.
+    everyone = [(member.client_url, member) for member in cluster.members if member.started]
+    asked = everyone if "--cluster" in options else [(endpoint, own)]
+    reads = cluster.quorum or options.get("--consistency") == "s"
+    match options.rest:
+        case ["member", "list"]:
+            return (
+                _list(call, cluster, own, form) if reads else _timed_out(call, "Cluster/MemberList")
+            )
+        case ["endpoint", "health"] if "--cluster" in options and not cluster.quorum:
+            _warn(call, "Cluster/MemberList")
+            text = "failed to fetch endpoints from etcd cluster member list"
+            return call.fail(f"Error: {text}: {_TIMED_OUT}")
+        case ["endpoint", "health"]:
+            return _health(call, cluster, asked, form)
+        case ["endpoint", "status"]:
+            return _status(call, cluster, asked, form)
+        case ["get", key] if form == "simple":
+            return _get(call, cluster, key, options) if reads else _timed_out(call, "KV/Range")
+    said = f'Error: unknown command "{" ".join(options.rest)}" for "etcdctl"'
+    raise UsageError(f"{said}\nRun 'etcdctl --help' for usage.")
+
+
+def _warn(call: Call, method: str, error: str = _TIMED_OUT) -> None:
     line = {
         "level": "warn",
         "ts": f"{call.world.now(call.host):%Y-%m-%dT%H:%M:%S.%fZ}",
@@ -116,101 +89,99 @@ def _noise(call: Call, method: str, error: str) -> None:
         "attempt": 0,
         "error": f"rpc error: code = DeadlineExceeded desc = {error}",
     }
-    call.complain(json.dumps(line, separators=(",", ":")))
+    call.complain(compact(line))
 
 
-def _refused(call: Call, asked: _Asked) -> int:
-    address = re.sub(r"^https?://", "", asked.endpoint)
-    _noise(
-        call,
-        "Cluster/MemberList",
-        'latest balancer error: connection error: desc = "transport: Error while dialing: dial tcp '
-        f'{address}: connect: connection refused"',
-    )
-    call.complain(f"Error: {TIMED_OUT}")
-    return 1
+def _timed_out(call: Call, method: str, error: str = _TIMED_OUT) -> int:
+    _warn(call, method, error)
+    return call.fail(f"Error: {_TIMED_OUT}")
 
 
-def _member_list(call: Call, asked: _Asked, cluster: EtcdCluster, own: Member) -> int:
-    if not cluster.quorum and not asked.serializable:
-        _noise(call, "Cluster/MemberList", TIMED_OUT)
-        call.complain(f"Error: {TIMED_OUT}")
-        return 1
-    if asked.form == "json":
-        call.say(_compact(etcd_answers.listed(cluster, own, hexadecimal=asked.hexadecimal)))
-        return 0
-    for member in cluster.members:
-        call.say(etcd_answers.row(member))
+def _filled(**fields: object) -> Object:
+    """Go leaves out the fields that are empty."""
+    return {key: value for key, value in fields.items() if value}
+
+
+def _list(call: Call, cluster: EtcdCluster, own: Member, form: str) -> int:
+    rows = []
+    for each in cluster.members:
+        name, url = (each.name, each.client_url) if each.started else ("", "")
+        urls = {"peerURLs": [each.peer_url], "clientURLs": url and [url]}
+        rows.append(_filled(ID=each.id, name=name, **urls, isLearner=each.learner))
+        if form == "simple":
+            state, learner = "started" if each.started else "unstarted", compact(each.learner)
+            call.say(f"{each.id:x}, {state}, {name}, {each.peer_url}, {url}, {learner}")
+    if form == "json":
+        header = {"cluster_id": cluster.id, "member_id": own.id, "raft_term": cluster.term}
+        call.say(compact({"header": header, "members": rows}))
     return 0
 
 
-def _endpoints(cluster: EtcdCluster, own: Member, asked: _Asked) -> list[tuple[str, Member]]:
-    if not asked.everyone:
-        return [(asked.endpoint, own)]
-    # Members that never started have no client URL and are silently left out.
-    return [(member.client_url, member) for member in cluster.members if member.started]
+def _health(call: Call, cluster: EtcdCluster, asked: list[tuple[str, Member]], form: str) -> int:
+    rows: list[Object] = []
+    for endpoint, member in asked:
+        error = cluster.alarm and f"Active Alarm(s): {cluster.alarm} "
+        if member.node not in cluster.alive or not cluster.quorum:
+            error = _TIMED_OUT
+            _warn(call, "KV/Range")
+        elif member.learner:
+            error = "rpc error: code = Unavailable desc = etcdserver: rpc not supported for learner"
+        took = "5.000758050s" if error else f"{2.1 + member.id % 900 / 1000:.6f}ms"
+        rows.append({"endpoint": endpoint, "health": not error} | _filled(took=took, error=error))
+    if form == "json":
+        call.say(compact(rows))
+    for row in rows if form == "simple" else ():
+        who = row["endpoint"]
+        if row["health"]:
+            call.say(f"{who} is healthy: successfully committed proposal: took = {row['took']}")
+        else:
+            call.complain(f"{who} is unhealthy: failed to commit proposal: {row['error']}")
+    return 0 if all(row["health"] for row in rows) else call.fail("Error: unhealthy cluster")
 
 
-def _health(call: Call, asked: _Asked, cluster: EtcdCluster, own: Member) -> int:
-    if asked.everyone and not cluster.quorum:
-        _noise(call, "Cluster/MemberList", TIMED_OUT)
-        call.complain(
-            "Error: failed to fetch endpoints from etcd cluster member list: " + TIMED_OUT
-        )
-        return 1
-    rows: list[dict[str, object]] = []
-    for endpoint, member in _endpoints(cluster, own, asked):
-        problem = etcd_answers.problem(cluster, member)
-        took = f"{2.1 + member.id % 900 / 1000:.6f}ms" if problem is None else "5.000758050s"
-        rows.append({"endpoint": endpoint, "health": problem is None, "took": took})
-        if problem:
-            rows[-1]["error"] = problem
-            if problem == TIMED_OUT:
-                _noise(call, "KV/Range", TIMED_OUT)
-    bad = [row for row in rows if not row["health"]]
-    if asked.form == "json":
-        call.say(_compact(rows))
-    else:
-        for row in rows:
-            if row["health"]:
-                call.say(
-                    f"{row['endpoint']} is healthy: successfully committed proposal: "
-                    f"took = {row['took']}"
-                )
-            else:
-                call.complain(
-                    f"{row['endpoint']} is unhealthy: failed to commit proposal: {row['error']}"
-                )
-    if bad:
-        call.complain("Error: unhealthy cluster")
-    return 1 if bad else 0
-
-
-def _status(call: Call, asked: _Asked, cluster: EtcdCluster, own: Member) -> int:
-    documents: list[dict[str, object]] = []
-    failed = False
-    for endpoint, member in _endpoints(cluster, own, asked):
+def _status(call: Call, cluster: EtcdCluster, asked: list[tuple[str, Member]], form: str) -> int:
+    rows = []
+    leader, index, size = cluster.leader, cluster.revision + 220, _QUOTA * cluster.filled // 100
+    for endpoint, member in asked:
         if member.node not in cluster.alive:
-            failed = True
-            _noise(call, "Maintenance/Status", TIMED_OUT)
-            call.complain(f"Failed to get the status of endpoint {endpoint} ({TIMED_OUT})")
+            _warn(call, "Maintenance/Status")
+            call.complain(f"Failed to get the status of endpoint {endpoint} ({_TIMED_OUT})")
             continue
-        documents.append({"Endpoint": endpoint, "Status": etcd_answers.status(cluster, member)})
-    if asked.form == "json":
-        call.say(_compact(documents) if documents else "null")
-    else:
-        for document in documents:
-            call.say(etcd_answers.status_line(cluster, document))
-    return 1 if failed else 0
+        ids = {"cluster_id": cluster.id, "member_id": member.id}
+        status = _filled(
+            header=ids | {"revision": cluster.revision, "raft_term": cluster.term},
+            version="3.6.14",
+            dbSize=size or 4718624,
+            leader=leader and leader.id,
+            raftIndex=index,
+            raftTerm=cluster.term,
+            raftAppliedIndex=index,
+            errors=None if leader else ["etcdserver: no leader"],
+            dbSizeInUse=size or 2310144,
+            storageVersion="3.6.0",
+            dbSizeQuota=_QUOTA,
+            isLearner=member.learner,
+        )
+        rows.append({"Endpoint": endpoint, "Status": status | {"downgradeInfo": {}}})
+        if form == "simple":
+            call.say(
+                f"{endpoint}, {member.id:x}, 3.6.14, 3.6.0, 4.7 MB, 2.3 MB, 52%, 2.1 GB, "
+                f"{compact(member is leader)}, {compact(member.learner)}, "
+                f"{cluster.term}, {index}, {index}, , , false"
+            )
+    if form == "json":
+        call.say(compact(rows or None))
+    return int(len(rows) < len(asked))
 
 
-def _get(call: Call, asked: _Asked, cluster: EtcdCluster, *, alone: bool) -> int:
-    if not cluster.quorum and not asked.serializable:
-        _noise(call, "KV/Range", TIMED_OUT)
-        call.complain(f"Error: {TIMED_OUT}")
-        return 1
-    return etcd_values.get(call, cluster, asked.words[1], asked.form, alone=alone)
-
-
-def _compact(document: object) -> str:
-    return json.dumps(document, separators=(",", ":"))
+def _get(call: Call, cluster: EtcdCluster, key: str, options: Options) -> int:
+    """A missing key is no error, and prints nothing."""
+    place = re.fullmatch(r"/registry/secrets/([^/]+)/([^/]+)", key)
+    if place is None:
+        raise UsageError(f"etcdctl: the lab has the values of Secrets only, not {key}")
+    secret = call.world.store_of(cluster).peek("Secret", place[1], place[2])
+    if secret and (value := stored(call.world, secret)):
+        if "--print-value-only" not in options:
+            call.say(key)
+        call.write(value + b"\n")
+    return 0

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.faults.registry import FaultError, fault, host_of
 from rke2_acceptance.lab.model import actions
-from rke2_acceptance.lab.subjects.etcd.etcd import EtcdCluster, Member, new_cluster
+from rke2_acceptance.lab.subjects.etcd.etcd import Member, new_cluster
 
 if TYPE_CHECKING:
     from rke2_acceptance.lab.model.world import World
@@ -29,37 +28,27 @@ def quorum_lost(world: World, nodes: list[str] | None = None) -> None:
 @fault("etcd-learner", "the node's member is a learner; without a node, a fourth member is one")
 def learner(world: World, node: str | None = None) -> None:
     """A member without a vote."""
-    for cluster in world.etcd[:1]:
-        if node is not None:
-            cluster.change(host_of(world, node).name, learner=True)
-        else:
-            cluster.members.append(_stranger(world, cluster, learner=True, started=True))
+    for member in _member(world, node):
+        member.learner = True
 
 
 @fault("etcd-unstarted", "a member was added and never started")
 def unstarted(world: World, node: str | None = None) -> None:
     """Empty name; missing in `endpoint health --cluster`."""
-    for cluster in world.etcd[:1]:
-        if node is not None:
-            cluster.change(host_of(world, node).name, started=False)
-        else:
-            cluster.members.append(_stranger(world, cluster, learner=False, started=False))
+    for member in _member(world, node):
+        member.started = False
 
 
 @fault("etcd-extra-member", "a fourth voting member that is dead")
 def extra_member(world: World) -> None:
     """A node that left without being removed."""
-    for cluster in world.etcd[:1]:
-        cluster.members.append(_stranger(world, cluster, learner=False, started=True))
+    _member(world, None)
 
 
 @fault("etcd-member-missing", "the node's member was removed; its process goes on alone")
 def member_missing(world: World, node: str) -> None:
     """The others count one less."""
-    host = host_of(world, node)
-    for cluster in world.etcd[:1]:
-        cluster.members = [member for member in cluster.members if member.node != host.name]
-    world.etcd.append(new_cluster(world.seed, "left alone", (host.machine,)))
+    _split_off(world, [node], "left alone")
 
 
 @fault(
@@ -68,12 +57,8 @@ def member_missing(world: World, node: str) -> None:
 )
 def two_clusters(world: World, nodes: list[str]) -> None:
     """Two cluster ids, all healthy (rke2#2858)."""
-    if not world.etcd:
-        return
-    machines = tuple(host_of(world, name).machine for name in nodes)
-    first = world.etcd[0]
-    first.members = [member for member in first.members if member.node not in nodes]
-    world.etcd.append(new_cluster(world.seed, "second", machines))
+    if world.etcd:
+        _split_off(world, nodes, "second")
 
 
 @fault(
@@ -82,18 +67,12 @@ def two_clusters(world: World, nodes: list[str]) -> None:
 )
 def split_brain(world: World, nodes: list[str]) -> None:
     """All three readyz say ok; only the cluster id differs (measured: real-run 13)."""
-    if not world.etcd:
-        return
-    for name in nodes:
-        host_of(world, name)
-    old = new_cluster(world.seed, "old", world.layout.control_planes)
-    first = world.etcd[0]
-    first.members = [member for member in first.members if member.node not in nodes]
-    # A member of the old cluster on a node that left it is dead there, yet listed as started.
-    strangers = [
-        replace(member, node=member.node if member.node in nodes else "") for member in old.members
-    ]
-    world.etcd.append(EtcdCluster(old.id, old.term, old.revision, strangers, key="old"))
+    if world.etcd:
+        _split_off(world, nodes, "old")
+        old = world.etcd[-1] = new_cluster(world.seed, "old", world.layout.control_planes)
+        # A member of the old cluster on a node that left it is dead there, yet listed as started.
+        for node in {member.node for member in old.members}.difference(nodes):
+            old.leave(node)
 
 
 @fault("etcd-alarm", "etcd has an alarm (NOSPACE, CORRUPT): health is false everywhere")
@@ -105,12 +84,21 @@ def alarm(world: World, alarm: str = "NOSPACE") -> None:
         cluster.alarm = alarm
 
 
-def _stranger(world: World, cluster: EtcdCluster, *, learner: bool, started: bool) -> Member:
-    return Member(
-        id=world.seed.integer("etcd", "stranger", str(cluster.id)),
-        name=f"rke-cp04-{world.seed.hex('stranger', digits=8)}",
-        node="rke-cp04",
-        address="10.72.0.24",
-        learner=learner,
-        started=started,
-    )
+def _split_off(world: World, nodes: list[str], key: str) -> None:
+    machines = tuple(host_of(world, name).machine for name in nodes)
+    for first in world.etcd[:1]:
+        first.members = [member for member in first.members if member.node not in nodes]
+    world.etcd.append(new_cluster(world.seed, key, machines))
+
+
+def _member(world: World, node: str | None) -> list[Member]:
+    """The node's member, or a fourth one that is added; none before there is a cluster."""
+    if not world.etcd:
+        return []
+    cluster = world.etcd[0]
+    if node is not None:
+        return cluster.on(host_of(world, node).name)
+    number = world.seed.integer("etcd", "stranger", str(cluster.id))
+    name = f"rke-cp04-{world.seed.hex('stranger', digits=8)}"
+    cluster.members.append(Member(number, name, "rke-cp04", "10.72.0.24"))
+    return cluster.members[-1:]

@@ -1,14 +1,9 @@
 """What goes wrong with a cluster as the months go by."""
 
-from __future__ import annotations
-
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.faults.registry import fault, host_of
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.world import World
+from rke2_acceptance.lab.model.world import World
 
 
 @fault("certificates-end", "the node's certificates have so many days left")

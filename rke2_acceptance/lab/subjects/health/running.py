@@ -1,18 +1,13 @@
 """What a cluster has once it has run for a while."""
 
-from __future__ import annotations
-
 import hashlib
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rke2_acceptance.lab.api.objects import RESOURCES
 from rke2_acceptance.lab.model import layout
+from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.subjects.etcd.databases import SNAPSHOTS
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import Object
-    from rke2_acceptance.lab.model.world import World
 
 _PAGES: Final = bytes(651_264)
 _SNAPSHOT: Final = _PAGES + hashlib.sha256(_PAGES).digest()
@@ -32,7 +27,7 @@ def prepare(world: World) -> None:
         _put(world, "Lease", f"kube-system/{name}", spec={"holderIdentity": holder})
     of_nodes = world.objects.views["Lease"]
 
-    def renew(item: Object) -> None:
+    def renew(item: dict[str, Any]) -> None:
         if item["metadata"]["name"] not in _LEADERS:
             of_nodes(item)
         else:
@@ -55,25 +50,18 @@ def _snapshots(world: World) -> None:
         host.files.file(f"{SNAPSHOTS}/{name}", _SNAPSHOT, 0o600)
         world.bastion.files.file(f"{copies}/{name}", _SNAPSHOT, 0o600, layout.USER)
         world.bastion.files.change(f"{copies}/{name}", modified=made.timestamp())
-        spec = {
-            "snapshotName": name,
-            "nodeName": host.name,
-            "location": f"file://{SNAPSHOTS}/{name}",
-        }
-        status = {
-            "size": str(len(_SNAPSHOT)),
-            "creationTime": f"{made:%Y-%m-%dT%H:%M:%SZ}",
-            "readyToUse": True,
-        }
+        location, size = f"file://{SNAPSHOTS}/{name}", str(len(_SNAPSHOT))
+        spec = {"snapshotName": name, "nodeName": host.name, "location": location}
+        status = {"size": size, "creationTime": f"{made:%Y-%m-%dT%H:%M:%SZ}", "readyToUse": True}
         labels = {"etcd.rke2.cattle.io/snapshot-storage-node": host.name}
         _put(world, "ETCDSnapshotFile", f"local-{name}", labels, spec=spec, status=status)
 
 
-def _condition(kind: str, status: str) -> Object:
+def _condition(kind: str, status: str) -> dict[str, Any]:
     return {"conditions": [{"type": kind, "status": status}]}
 
 
-def _put(world: World, kind: str, path: str, labels: Object | None = None, **parts: Any) -> None:
+def _put(world: World, kind: str, path: str, labels: object = None, **parts: Any) -> None:
     namespace, _, name = path.rpartition("/")
     metadata = {"name": name, "uid": world.seed.uuid(kind, path), "labels": labels or {}}
     metadata |= {"namespace": namespace} if namespace else {}

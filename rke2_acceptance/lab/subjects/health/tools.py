@@ -1,7 +1,5 @@
 """The programs that a health run calls on a node, and etcd's metrics."""
 
-from __future__ import annotations
-
 import json
 from datetime import timedelta
 
@@ -49,18 +47,16 @@ async def openssl(call: Call) -> int:
         text = call.files.read(path[0], call.user) if path else await call.streams.stdin.read()
         end = x509.load_pem_x509_certificate(text).not_valid_after_utc
     except (FileError, ValueError):
-        call.complain("Unable to load certificate")
-        return 1
+        return call.fail("Unable to load certificate")
     call.say(f"notAfter={end:%b %e %H:%M:%S %Y} GMT")
     return 0
 
 
-async def timedatectl(call: Call) -> int:
+async def timedatectl(call: Call) -> None:
     """A clock that a fault has set is not synchronized."""
     if call.arguments != ("show", "-p", "NTPSynchronized", "--value"):
         raise UsageError("timedatectl: the lab shows NTPSynchronized only")
     call.say("no" if call.host.clock_offset else "yes")
-    return 0
 
 
 async def nice(call: Call) -> int:

@@ -16,37 +16,15 @@ if TYPE_CHECKING:
     from rke2_acceptance.lab.subjects.etcd.etcd import EtcdCluster
 
 
-@dataclass(frozen=True, slots=True)
-class _Standing:
-    """What the leader sees of a node: its member and that member's state."""
-
-    member: str = ""
-    reason: str = "NotAMember"
-
-    def condition(self) -> Object:
-        voter = self.reason == "MemberNotLearner"
-        return {
-            "type": "EtcdIsVoter",
-            "status": str(voter),
-            "reason": self.reason,
-            "message": "Node is a voting member of the etcd cluster"
-            if voter
-            else "Node is not a voting member of the etcd cluster",
-        }
-
-
 @dataclass(slots=True)
 class Controllers:
-    """Remembers what was written last, so that only changes are written.
+    """Writes only changes: what a scenario put there stays until the state behind it changes.
 
-    What a scenario put into the objects stays until the state behind it changes.
-
-    Attributes:
-        returning: machines that have booted, whose nodes are brought back elsewhere.
+    `returning` are machines that have booted, whose nodes are brought back elsewhere.
     """
 
     returning: set[str] = field(default_factory=set)
-    _standings: dict[tuple[str, str], _Standing] = field(default_factory=dict)
+    _standings: dict[tuple[str, str], tuple[str, str]] = field(default_factory=dict)
     _posting: dict[tuple[str, str], bool] = field(default_factory=dict)
     _before: dict[tuple[str, str], Object] = field(default_factory=dict)
     _speaking: dict[str, bool] = field(default_factory=dict)
@@ -60,9 +38,7 @@ class Controllers:
                 cluster.led_by = leader.node if leader else ""
             for host in world.control_planes:
                 self._standings[cluster.key, host.name] = _standing(cluster, host)
-        for cluster in world.etcd:
-            for host in world.hosts.values():
-                self._posting[cluster.key, host.name] = host.posts
+            self._posting |= {(cluster.key, name): host.posts for name, host in world.hosts.items()}
         self._speaking = {host.name: host.posts for host in world.hosts.values()}
 
     def react(self, world: World) -> None:
@@ -77,9 +53,8 @@ class Controllers:
                 if self._standings.get((cluster.key, host.name)) != _standing(cluster, host):
                     self._soon(world, world.pace.status, ("member", cluster.key, host.name))
             for host in world.hosts.values():
-                posts = host.posts
-                if self._posting.get((cluster.key, host.name), True) != posts:
-                    wait = world.pace.status if posts else world.pace.grace
+                if self._posting.get((cluster.key, host.name), True) != host.posts:
+                    wait = world.pace.status if host.posts else world.pace.grace
                     self._soon(world, wait, ("kubelet", cluster.key, host.name))
 
     def _listen(self, world: World, host: Host) -> None:
@@ -110,28 +85,30 @@ class Controllers:
 
     def _write(self, world: World, cluster: EtcdCluster, host: Host) -> None:
         store = world.store_of(cluster)
-        now = _standing(cluster, host)
-        self._standings[cluster.key, host.name] = now
-        if store.get("Node", "", host.name) is None:
-            return
-        condition = now.condition() | {"lastTransitionTime": _now()}
+        member, reason = self._standings[cluster.key, host.name] = _standing(cluster, host)
+        voter = reason == "MemberNotLearner"
+        condition = {
+            "type": "EtcdIsVoter",
+            "status": str(voter),
+            "reason": reason,
+            "message": f"Node is {'a' if voter else 'not a'} voting member of the etcd cluster",
+            "lastTransitionTime": stamp(datetime.now(UTC)),
+        }
         patch: Object = {"status": {"conditions": [condition]}}
-        if now.member:
-            patch["metadata"] = {"annotations": {"etcd.rke2.cattle.io/node-name": now.member}}
-        store.merge("Node", "", host.name, patch)
+        if member:
+            patch["metadata"] = {"annotations": {"etcd.rke2.cattle.io/node-name": member}}
+        if store.peek("Node", "", host.name):
+            store.merge("Node", "", host.name, patch)
 
     def _post(self, world: World, cluster: EtcdCluster, host: Host) -> None:
-        store = world.store_of(cluster)
-        key = (cluster.key, host.name)
-        posts = host.posts
+        store, key = world.store_of(cluster), (cluster.key, host.name)
         node = store.get("Node", "", host.name)
-        if node is None or self._posting.get(key, True) == posts:
+        if node is None or self._posting.get(key, True) == host.posts:
             return
-        self._posting[key] = posts
-        if not posts:
-            self._before[key] = next(
-                (each for each in node["status"]["conditions"] if each["type"] == "Ready"), {}
-            )
+        self._posting[key] = host.posts
+        if not host.posts:
+            conditions = node["status"]["conditions"]
+            self._before[key] = next((each for each in conditions if each["type"] == "Ready"), {})
             nodes.silent(world, store, host.name)
             return
         before = self._before.pop(key, {})
@@ -162,14 +139,10 @@ def _elect(world: World, cluster: EtcdCluster) -> None:
         elected()
 
 
-def _standing(cluster: EtcdCluster, host: Host) -> _Standing:
+def _standing(cluster: EtcdCluster, host: Host) -> tuple[str, str]:
+    """What the leader sees of a node: its member's name and state."""
     member = next((each for each in cluster.members if each.node == host.name), None)
     if member is None:
-        return _Standing()
-    if host.name not in cluster.alive:
-        return _Standing(member.name, "Unhealthy")
-    return _Standing(member.name, "MemberIsLearner" if member.learner else "MemberNotLearner")
-
-
-def _now() -> str:
-    return stamp(datetime.now(UTC))
+        return "", "NotAMember"
+    state = "MemberIsLearner" if member.learner else "MemberNotLearner"
+    return member.name, state if host.name in cluster.alive else "Unhealthy"

@@ -1,22 +1,16 @@
 """Faults of the Kubernetes objects: nodes and pods."""
 
-from __future__ import annotations
-
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from ipaddress import IPv4Network
-from typing import TYPE_CHECKING
+from typing import Any
 
 from rke2_acceptance.lab.api import kinds
 from rke2_acceptance.lab.faults.registry import fault, host_of
+from rke2_acceptance.lab.model.host import Host
+from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.subjects.cilium import networks
 from rke2_acceptance.lab.subjects.pods.objects import PodShape, pod
-
-if TYPE_CHECKING:
-    from datetime import datetime
-
-    from rke2_acceptance.lab.model.host import Host
-    from rke2_acceptance.lab.model.world import World
 
 _PLATFORM = {"wetopi.io/role": "platform"}
 
@@ -56,30 +50,23 @@ def platform_pod(world: World, node: str, namespace: str = "kube-system") -> Non
 @fault("platform-selector-on-cp", "a pod that selects platform nodes runs on the control plane")
 def platform_selector(world: World, node: str, namespace: str = "kube-system") -> None:
     """The node carries a worker's label."""
-    _pod(world, node, "picky", namespace, labels={"app": "picky"}, selector=_PLATFORM)
+    _pod(world, node, "picky", namespace, node_selector=_PLATFORM)
 
 
 @fault("foreign-pod-on-cp", "a Deployment's pod outside kube-system runs on the control plane")
 def foreign_pod(world: World, node: str, namespace: str = "default") -> None:
     """An ordinary workload on a control plane without the taint."""
-    _pod(world, node, "web", namespace, labels={"app": "web"})
+    _pod(world, node, "web", namespace)
 
 
 @fault("daemonset-pod-on-cp", "a DaemonSet's pod outside kube-system runs on the control plane")
 def daemon_pod(world: World, node: str, namespace: str = "monitoring") -> None:
     """Allowed: DaemonSets run everywhere."""
-    _pod(world, node, "exporter", namespace, labels={"app": "exporter"}, owner="DaemonSet")
+    _pod(world, node, "exporter", namespace, owner="DaemonSet")
 
 
 def _pod(
-    world: World,
-    node: str,
-    name: str,
-    namespace: str,
-    *,
-    labels: dict[str, str],
-    selector: dict[str, str] | None = None,
-    owner: str = "ReplicaSet",
+    world: World, node: str, name: str, namespace: str, owner: str = "ReplicaSet", **changes: Any
 ) -> None:
     host = host_of(world, node)
     if world.objects.get("Node", "", host.name) is None:
@@ -87,19 +74,19 @@ def _pod(
     created = world.seed.born - timedelta(minutes=5)
     if world.objects.get("Namespace", "", namespace) is None:
         world.objects.put(kinds.namespace(world.seed, namespace, created))
+    parent = f"{name}-7d876db474" if owner == "ReplicaSet" else name
     shape = PodShape(
-        name=f"{name}-7d876db474-mgh2p" if owner == "ReplicaSet" else f"{name}-mgh2p",
+        name=f"{parent}-mgh2p",
         namespace=namespace,
         node=host.name,
-        labels=labels,
-        owner=(owner, f"{name}-7d876db474" if owner == "ReplicaSet" else name),
+        labels={"app": name},
+        owner=(owner, parent),
         container=name,
         image=f"docker.io/library/{name}:1",
         address="10.64.0.77",
         host_address=host.machine.address,
-        node_selector=selector,
     )
-    place(world, host, shape, created)
+    place(world, host, replace(shape, **changes), created)
 
 
 def place(world: World, host: Host, shape: PodShape, created: datetime) -> None:

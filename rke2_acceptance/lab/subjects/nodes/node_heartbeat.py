@@ -48,12 +48,9 @@ def _renew(world: World, item: Object) -> None:
     if item["spec"].get("renewTime") != precise(datetime.fromisoformat(made)):
         # A scenario wrote a time of its own.
         return
-    stale = world.trouble.stale_leases.get(host.name)
-    moment = (
-        last_posted(world, host, timedelta(seconds=world.pace.lease))
-        if stale is None
-        else world.now(host) - timedelta(seconds=stale)
-    )
+    moment = last_posted(world, host, timedelta(seconds=world.pace.lease))
+    if host.name in world.trouble.stale_leases:
+        moment = world.now(host) - timedelta(seconds=world.trouble.stale_leases[host.name])
     item["spec"]["renewTime"] = precise(moment)
 
 

@@ -1,18 +1,14 @@
 """Faults of RKE2 on the control planes: API, supervisor, configuration, how far it is applied."""
 
-from __future__ import annotations
-
+import re
 from dataclasses import fields, replace
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab import build
 from rke2_acceptance.lab.faults.registry import FaultError, fault, host_of
 from rke2_acceptance.lab.model import actions
+from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.provision import CONFIG
 from rke2_acceptance.lab.model.world import KEEPALIVED, SERVER, World
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.host import Host
 
 
 @fault("applied-control-planes", "only so many control planes are applied; first in the list")
@@ -95,32 +91,23 @@ def keepalived_absent(world: World, node: str) -> None:
 @fault("config-line", "a line of the node's config.yaml is replaced, added or, without text, gone")
 def config_line(world: World, node: str, key: str, text: str = "") -> None:
     """`key` is where the line, with its list below, begins; `text` stands there instead."""
-    host = host_of(world, node)
-    if not _applied(host):
-        return
-    kept: list[str] = []
-    skipping = False
-    for line in host.files.read(CONFIG).decode().splitlines():
-        skipping = line.startswith(f"{key}:") or (skipping and line.startswith((" ", "-")))
-        if not skipping:
-            kept.append(line)
-    kept += text.splitlines()
-    host.files.change(CONFIG, content=("\n".join(kept) + "\n").encode())
+    if _applied(host := host_of(world, node)):
+        lines = host.files.read(CONFIG).decode()
+        kept = re.sub(rf"(?m)^{re.escape(key)}:.*\n?(^[ -].*\n?)*", "", lines).splitlines()
+        host.files.change(CONFIG, content=("\n".join(kept + text.splitlines()) + "\n").encode())
 
 
 @fault("config-drop-in", "the node has a file in config.yaml.d with this text")
 def config_drop_in(world: World, node: str, text: str, name: str = "50-local.yaml") -> None:
     """Later files beat config.yaml."""
-    host = host_of(world, node)
-    if _applied(host):
+    if _applied(host := host_of(world, node)):
         host.files.file(f"{CONFIG}.d/{name}", text.encode(), 0o600)
 
 
 @fault("config-folder-mode", "the folder /etc/rancher/rke2 has this mode")
 def config_folder_mode(world: World, node: str, mode: str = "0755") -> None:
     """Others may look into it."""
-    host = host_of(world, node)
-    if _applied(host):
+    if _applied(host := host_of(world, node)):
         host.files.change("/etc/rancher/rke2", mode=int(mode, 8))
 
 

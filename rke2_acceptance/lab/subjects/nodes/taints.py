@@ -19,8 +19,7 @@ BOTH = ("NoSchedule", "NoExecute")
 
 def of(node: Object) -> list[Object]:
     """The node's taints."""
-    taints: list[Object] = node["spec"].get("taints") or []
-    return taints
+    return node["spec"].get("taints") or []
 
 
 def has(node: Object, key: str) -> bool:

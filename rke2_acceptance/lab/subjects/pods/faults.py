@@ -11,6 +11,7 @@ from rke2_acceptance.lab.cluster.kubelet import podstatus
 from rke2_acceptance.lab.faults.registry import FaultError, fault, host_of
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.trouble import Pods
+from rke2_acceptance.lab.subjects.imitation import metadata_of
 from rke2_acceptance.lab.subjects.nodes.faults import place
 from rke2_acceptance.lab.subjects.pods.objects import PodShape
 from rke2_acceptance.lab.subjects.pods.owners import owners
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.lab.api.objects import Object
     from rke2_acceptance.lab.model.world import World
 
+
 _SYSTEM = "kube-system"
 _IMAGE = "docker.io/library/nginx:1.27"
 
@@ -28,8 +30,7 @@ _IMAGE = "docker.io/library/nginx:1.27"
 @fault("pods-crash-loop", "the pods with the label crash as often as they are started")
 def crash_loop(world: World, label: str, namespace: str = _SYSTEM, node: str = "") -> None:
     """Those that come in their place, too."""
-    pods = _pods(label, namespace, node)
-    world.trouble.crashing.append(pods)
+    world.trouble.crashing.append(pods := _pods(label, namespace, node))
     for item in _chosen(world, pods):
         for status in item["status"].get("containerStatuses", []):
             status["restartCount"] = status.get("restartCount", 0) + 7
@@ -43,7 +44,8 @@ def crash_loop(world: World, label: str, namespace: str = _SYSTEM, node: str = "
 def pods_missing(world: World, label: str, namespace: str = _SYSTEM, node: str = "") -> None:
     """One fewer, all others Running."""
     for item in _chosen(world, _pods(label, namespace, node)):
-        _remove(world, item)
+        for kind in ("Pod", "CiliumEndpoint"):
+            world.objects.delete(kind, namespace, item["metadata"]["name"])
 
 
 @fault("pods-moved", "the pods with the label on one node run on another, beside those there")
@@ -63,8 +65,7 @@ def pods_moved(
 @fault("pod-terminating", "the pods with the label are deleted, and do not go")
 def pod_terminating(world: World, label: str, namespace: str = _SYSTEM, node: str = "") -> None:
     """Their phase is Running still."""
-    pods = _pods(label, namespace, node)
-    world.trouble.lasting.append(pods)
+    world.trouble.lasting.append(pods := _pods(label, namespace, node))
     for item in _chosen(world, pods):
         item["metadata"]["deletionTimestamp"] = kinds.stamp(world.now())
         item["metadata"]["deletionGracePeriodSeconds"] = 30
@@ -80,22 +81,17 @@ def pod_stays(world: World, label: str, namespace: str = _SYSTEM, node: str = ""
 @fault("pods-pending", "the pods with the label are not scheduled: no node is as they want it")
 def pods_pending(world: World, label: str, namespace: str = _SYSTEM, node: str = "") -> None:
     """Their template asks for a label that no node has."""
-    for item in _chosen(world, _pods(label, namespace, node)):
-        world.objects.delete("CiliumEndpoint", namespace, item["metadata"]["name"])
-        item["spec"] = {**item["spec"], "nodeSelector": {"lab.example/nowhere": "true"}}
-        item["spec"].pop("nodeName", None)
-        count = sum(1 for _ in world.objects.each("Node"))
-        item["status"] = {"phase": "Pending", "qosClass": "BestEffort"}
-        why = f"0/{count} nodes are available: {count} node(s) didn't match Pod's node affinity/"
-        conditions.state(
-            item,
-            "PodScheduled",
-            world.now(),
-            holds=False,
-            message=f"{why}selector.",
-            reason="Unschedulable",
-        )
-        world.objects.put(item)
+    count, now = len(list(world.objects.each("Node"))), world.now()
+    why = (
+        f"0/{count} nodes are available: {count} node(s) didn't match Pod's node affinity/selector."
+    )
+    for pod in _chosen(world, _pods(label, namespace, node)):
+        world.objects.delete("CiliumEndpoint", namespace, pod["metadata"]["name"])
+        pod["spec"]["nodeSelector"] = {"lab.example/nowhere": "true"}
+        pod["spec"].pop("nodeName", None)
+        pod["status"] = {"phase": "Pending", "qosClass": "BestEffort"}
+        conditions.state(pod, "PodScheduled", now, holds=False, message=why, reason="Unschedulable")
+        world.objects.put(pod)
 
 
 @fault("image-pull-fails", "no registry has images whose name contains this")
@@ -118,25 +114,13 @@ def pdb_forbids(
     world: World, label: str, namespace: str = _SYSTEM, name: str = "nothing-may-go"
 ) -> None:
     """A drain waits for ever."""
-    pods = _pods(label, namespace, "")
-    if not world.etcd:
-        return
-    world.objects.put(
-        {
-            "apiVersion": "policy/v1",
-            "kind": "PodDisruptionBudget",
-            "metadata": {
-                "creationTimestamp": kinds.stamp(world.seed.born),
-                "generation": 1,
-                "name": name,
-                "namespace": namespace,
-                "uid": world.seed.uuid("budget", namespace, name),
-            },
-            "spec": {"maxUnavailable": 0, "selector": {"matchLabels": pods.labels}},
-            "status": {},
-        }
-    )
-    disruption.observe(world, world.objects, namespace, name)
+    spec = {"maxUnavailable": 0, "selector": {"matchLabels": _pods(label, namespace, "").labels}}
+    if world.etcd:
+        uid = world.seed.uuid("budget", namespace, name)
+        metadata = metadata_of(name, uid, world.seed.born, generation=1, namespace=namespace)
+        kind = {"apiVersion": "policy/v1", "kind": "PodDisruptionBudget"}
+        world.objects.put({**kind, "metadata": metadata, "spec": spec, "status": {}})
+        disruption.observe(world, world.objects, namespace, name)
 
 
 @fault("unmanaged-pod", "a pod without a controller runs on the node")
@@ -155,30 +139,20 @@ def emptydir_pod(
     _run(world, node, name, namespace, scratch=("cache",))
 
 
-def _run(
-    world: World, node: str, name: str, namespace: str, *, scratch: tuple[str, ...] = ()
-) -> None:
-    host, store = host_of(world, node), world.objects
-    if store.peek("Node", "", host.name) is None or not world.phase.reached(Phase.E):
+def _run(world: World, node: str, name: str, namespace: str, scratch: tuple[str, ...] = ()) -> None:
+    host, store, seed = host_of(world, node), world.objects, world.seed
+    if store.peek("Node", "", node) is None or not world.phase.reached(Phase.E):
         return
-    created = world.seed.born - timedelta(minutes=4)
-    hashed = world.seed.suffix(name, digits=9)
-    labels = {"app": name} | ({"pod-template-hash": hashed} if scratch else {})
-    shape = PodShape(
-        name=f"{name}-{hashed}-{world.seed.suffix(name, node, digits=5)}" if scratch else name,
-        namespace=namespace,
-        node=host.name,
-        labels=labels,
-        owner=("ReplicaSet", f"{name}-{hashed}") if scratch else None,
-        container=name,
-        image=_IMAGE,
-        host_address=host.machine.address,
-        scratch=scratch,
-    )
+    shape = PodShape(name, namespace, node, {"app": name}, None, name, _IMAGE, scratch=scratch)
+    shape.host_address, created = host.machine.address, seed.born - timedelta(minutes=4)
+    if scratch:
+        hashed = shape.labels["pod-template-hash"] = seed.suffix(name, digits=9)
+        shape.name = f"{name}-{hashed}-{seed.suffix(name, node, digits=5)}"
+        shape.owner = "ReplicaSet", f"{name}-{hashed}"
     if store.peek("Namespace", "", namespace) is None:
-        store.put(kinds.namespace(world.seed, namespace, created))
+        store.put(kinds.namespace(seed, namespace, created))
     place(world, host, shape, created)
-    for owner in owners(world.seed, [shape], created):
+    for owner in owners(seed, [shape], created):
         store.put(owner)
 
 
@@ -190,12 +164,4 @@ def _pods(label: str, namespace: str, node: str) -> Pods:
 
 
 def _chosen(world: World, pods: Pods) -> Iterator[Object]:
-    for item in world.objects.select("Pod", pods.namespace):
-        if pods.include(item):
-            yield item
-
-
-def _remove(world: World, item: Object) -> None:
-    place = item["metadata"]["namespace"], item["metadata"]["name"]
-    world.objects.delete("Pod", *place)
-    world.objects.delete("CiliumEndpoint", *place)
+    return filter(pods.include, world.objects.select("Pod", pods.namespace))

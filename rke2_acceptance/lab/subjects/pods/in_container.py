@@ -10,33 +10,22 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.cluster.kubelet import containers
 from rke2_acceptance.lab.cluster.kubelet.images import image_of
-from rke2_acceptance.lab.shell.streams import Exit
+from rke2_acceptance.lab.shell.streams import Exit, Streams
 from rke2_acceptance.lab.tools.call import Call, UsageError
 
 if TYPE_CHECKING:
     from rke2_acceptance.lab.api.objects import Object
     from rke2_acceptance.lab.model.host import Host
     from rke2_acceptance.lab.model.world import World
-    from rke2_acceptance.lab.replies import Reply
     from rke2_acceptance.lab.shell.interpreter import Shell
-    from rke2_acceptance.lab.shell.streams import Streams
-
-_ENDED = frozenset({"Succeeded", "Failed"})
-_KILLED = 137
 
 
 class NotStartedError(Exception):
-    """The program was not started; the text is the API's.
-
-    Attributes:
-        code: HTTP status of the refusal; None if the API found out after it had agreed to run it.
-        reason: of the Status.
-    """
+    """The API's refusal to start a program; without an HTTP `code` it had agreed to run it."""
 
     def __init__(self, text: str, code: int | None = None, reason: str = "InternalError") -> None:
         super().__init__(text)
-        self.code = code
-        self.reason = reason
+        self.code, self.reason = code, reason
 
 
 def not_found_container(name: str) -> NotStartedError:
@@ -47,11 +36,7 @@ def not_found_container(name: str) -> NotStartedError:
 
 
 def located(world: World, pod: Object, container: str) -> Host:
-    """The host whose kubelet runs the container, as far as the API can tell.
-
-    Raises:
-        NotStartedError: there is none.
-    """
+    """The host whose kubelet runs the container; a NotStartedError if the API finds none."""
     name = pod["metadata"]["name"]
     host = world.hosts.get(pod["spec"].get("nodeName", ""))
     if container not in [each["name"] for each in pod["spec"]["containers"]]:
@@ -60,36 +45,30 @@ def located(world: World, pod: Object, container: str) -> Host:
     if host is None:
         raise NotStartedError(f"pod {name} does not have a host assigned", 400, "BadRequest")
     if not host.posts:
-        raise NotStartedError(
-            "error dialing backend: proxy error from 127.0.0.1:9345 while "
-            f"dialing {host.machine.address}:10250, code 502: 502 Bad Gateway",
-            500,
-            "",
+        text = (
+            f"127.0.0.1:9345 while dialing {host.machine.address}:10250, code 502: 502 Bad Gateway"
         )
+        raise NotStartedError(f"error dialing backend: proxy error from {text}", 500, "")
     return host
 
 
 async def run_in_pod(
     shell: Shell, streams: Streams, pod: Object, container: str, command: list[str]
 ) -> int:
-    """Run a command in a container through the kubelet of the pod's node; its exit status.
-
-    `container` is the first one if it is empty. What the lab does not know is noted in the shell's
-    journal.
-
-    Raises:
-        NotStartedError: it does not begin.
-    """
+    """Run a command in that container, or in the first; its exit status, or a NotStartedError."""
     namespace, name = pod["metadata"]["namespace"], pod["metadata"]["name"]
     container = container or pod["spec"]["containers"][0]["name"]
     host = located(shell.world, pod, container)
-    if pod.get("status", {}).get("phase") in _ENDED:
+    if pod.get("status", {}).get("phase") in ("Succeeded", "Failed"):
         raise not_found_container(container)
     line = " ".join(command)
     place = f"{namespace}/{name}"
-    reply = next((r for r in shell.world.replies if r.answers_pod(place, line)), None)
-    if reply is not None:
-        return await _replied(streams, reply)
+    for reply in shell.world.replies:
+        if reply.answers_pod(place, line):
+            await reply.take()
+            streams.out += reply.stdout * reply.repeat
+            streams.err += reply.stderr * reply.repeat
+            return reply.rc
     image = image_of(containers.container_spec(pod, container)["image"])
     if image is None:
         shell.journal.mysteries.append(f"exec in {place}: {line}")
@@ -116,12 +95,9 @@ async def in_pod(call: Call) -> int:
     assert place is not None
     pod = world.objects.get("Pod", *place)
     if pod is None:
-        return _KILLED
-    image = next(
-        image
-        for image in (image_of(each["image"]) for each in pod["spec"]["containers"])
-        if image is not None and call.name in image.plays
-    )
+        return 137  # killed with its pod
+    images = (image_of(each["image"]) for each in pod["spec"]["containers"])
+    image = next(image for image in images if image and call.name in image.plays)
     inside = call.shell.child()
     inside.host = world.hosts[pod["spec"]["nodeName"]]
     return await _play(Call(inside, call.argv, call.streams), pod, image.plays[call.name])
@@ -129,16 +105,12 @@ async def in_pod(call: Call) -> int:
 
 async def _play(call: Call, pod: Object, function: str) -> int:
     family, _, attribute = function.rpartition(".")
+    program = getattr(import_module(f"rke2_acceptance.lab.subjects.{family}"), attribute)
     try:
-        return int(
-            await getattr(import_module(f"rke2_acceptance.lab.subjects.{family}"), attribute)(
-                call, pod
-            )
-        )
+        return int(await program(call, pod))
     except UsageError as error:
         call.mystery(f"{call.name}: {error.text.splitlines()[0]}")
-        call.complain(error.text)
-        return error.rc
+        return call.fail(error.text, error.rc)
 
 
 async def execute_in_pod(call: Call, pod: Object, container: str, command: list[str]) -> int:
@@ -147,18 +119,10 @@ async def execute_in_pod(call: Call, pod: Object, container: str, command: list[
         rc = await run_in_pod(call.shell, call.streams, pod, container, command)
     except NotStartedError as refusal:
         server = "Error from server" + (f" ({refusal.reason})" if refusal.reason else "")
-        call.complain(f"{'error' if refusal.code is None else server}: {refusal}")
-        return 1
+        return call.fail(f"{'error' if refusal.code is None else server}: {refusal}")
     if rc:
         call.complain(f"command terminated with exit code {rc}")
     return rc
-
-
-async def _replied(streams: Streams, reply: Reply) -> int:
-    await reply.take()
-    streams.out += reply.stdout * reply.repeat
-    streams.err += reply.stderr * reply.repeat
-    return reply.rc
 
 
 def _absent(program: str) -> NotStartedError:

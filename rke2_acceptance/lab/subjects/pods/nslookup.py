@@ -6,62 +6,46 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.cluster import names
 from rke2_acceptance.lab.model import layout
-from rke2_acceptance.lab.tools.call import UsageError
+from rke2_acceptance.lab.tools.call import Call, UsageError
 
 if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import Object, Store
-    from rke2_acceptance.lab.tools.call import Call
+    from collections.abc import Iterable
 
-_SILENT = ";; connection timed out; no servers could be reached\n"
+    from rke2_acceptance.lab.api.objects import Object
 
 
 async def bind(call: Call, pod: Object) -> int:
     """`nslookup NAME`: the search list comes first, and only IPv4 is asked for."""
-    name, store = _asked(call), call.world.objects
-    if not names.answered(store):
-        call.say(_SILENT)
+    if not _reaches_server(call, "#"):
         return 1
-    _server(call, "#")
-    found = names.resolved(store, pod, name)
-    if found is None:
-        call.say(f"** server can't find {name}: NXDOMAIN\n")
-        return 1
-    for address in found[1]:
-        call.say(f"Name:\t{found[0]}\nAddress: {address}")
-    call.say("")
-    return 0
+    (name,) = call.arguments
+    found = names.resolved(call.world.objects, pod, name)
+    return _print(call, *found) if found else _print(call, name, None)
 
 
 async def busybox(call: Call, pod: Object) -> int:
     """`nslookup NAME`: a name with a dot is asked for as it is, whatever the search list."""
-    name, store = _asked(call), call.world.objects
-    if not names.answered(store):
-        call.say(_SILENT)
+    if not _reaches_server(call, ":"):
         return 1
-    _server(call, ":")
+    (name,) = call.arguments
     wanted = [name] if "." in name else [f"{name}.{each}" for each in names.search_list(pod)]
-    missing = [_print(call, store, each, ipv6=ipv6) for ipv6 in (False, True) for each in wanted]
-    return int(any(missing))
+    ipv4 = [(each, names.addresses(call.world.objects, each)) for each in wanted]
+    ipv6 = [(each, None if found is None else found[:0]) for each, found in ipv4]
+    return max(_print(call, *answer) for answer in ipv4 + ipv6)
 
 
-def _print(call: Call, store: Store, name: str, *, ipv6: bool) -> bool:
-    """Print what is known of the name, which never has an IPv6 address; whether it is missing."""
-    found = names.addresses(store, name)
-    if found is None:
-        call.say(f"** server can't find {name}: NXDOMAIN\n")
-        return True
-    for address in () if ipv6 else found:
-        call.say(f"Name:\t{name}\nAddress: {address}")
-    call.say("")
-    return False
-
-
-def _asked(call: Call) -> str:
-    words = [word for word in call.arguments if not word.startswith("-")]
-    if len(words) != 1 or len(call.arguments) != 1:
+def _reaches_server(call: Call, mark: str) -> bool:
+    if len(call.arguments) != 1 or call.arguments[0].startswith("-"):
         raise UsageError(f"nslookup: the lab knows one name and no option, not {call.arguments}")
-    return words[0]
+    answered = names.answered(call.world.objects)
+    server = f"Server:\t\t{layout.DNS}\nAddress:\t{layout.DNS}{mark}53\n"
+    call.say(server if answered else ";; connection timed out; no servers could be reached\n")
+    return answered
 
 
-def _server(call: Call, mark: str) -> None:
-    call.say(f"Server:\t\t{layout.DNS}\nAddress:\t{layout.DNS}{mark}53\n")
+def _print(call: Call, name: str, addresses: Iterable[str] | None) -> int:
+    if addresses is None:
+        call.say(f"** server can't find {name}: NXDOMAIN\n")
+        return 1
+    call.say("".join(f"Name:\t{name}\nAddress: {address}\n" for address in addresses))
+    return 0

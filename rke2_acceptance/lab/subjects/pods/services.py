@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from ipaddress import IPv4Network
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.lab.api.kinds import stamp
 from rke2_acceptance.lab.api.objects import has_labels
+from rke2_acceptance.lab.cluster.census import is_ready
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.phase import Phase
+from rke2_acceptance.lab.subjects.imitation import metadata_of
+from rke2_acceptance.lab.subjects.pods.objects import owned_by
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -19,112 +20,54 @@ if TYPE_CHECKING:
     from rke2_acceptance.lab.model.host import Host
     from rke2_acceptance.lab.model.seed import Seed
 
+
 _RANGE = IPv4Network(layout.SERVICES)
-_DNS, _FIRST_FREE = 10, 16
 OWNER_LABEL = "kubernetes.io/service-name"
-
-
-@dataclass(frozen=True, slots=True)
-class _Known:
-    """A Service that a chart brings; `number` is its place in the service range."""
-
-    name: str
-    number: int
-    selector: dict[str, str]
-    ports: tuple[tuple[str, int, int, str], ...]
-    since: Phase = Phase.E
-    namespace: str = "kube-system"
-
-
-_KUBERNETES = _Known(
-    "kubernetes", 1, {}, (("https", 443, 6443, "TCP"),), since=Phase.B, namespace="default"
+_FIRST_FREE = 16
+_DNS_PORTS = [("udp-53", 53, "UDP", 53), ("tcp-53", 53, "TCP", 53)]
+# Name, place in the service range, selector and ports; the first two are there before a CNI.
+_SERVICES: tuple[tuple[str, int, dict[str, str], list[tuple[str, int, str, int]]], ...] = (
+    ("kubernetes", 1, {}, [("https", 443, "TCP", 6443)]),
+    ("rke2-coredns-rke2-coredns", 10, {"k8s-app": "kube-dns"}, _DNS_PORTS),
+    ("rke2-metrics-server", 11, {"app": "rke2-metrics-server"}, [("https", 443, "TCP", 10250)]),
+    ("hubble-relay", 12, {"k8s-app": "hubble-relay"}, [("grpc", 80, "TCP", 4245)]),
+    ("hubble-peer", 13, {"k8s-app": "cilium"}, [("peer-service", 443, "TCP", 4244)]),
+    ("hubble-ui", 14, {"k8s-app": "hubble-ui"}, [("http", 80, "TCP", 8081)]),
 )
-_KNOWN = (
-    _Known(
-        "rke2-coredns-rke2-coredns",
-        _DNS,
-        {"k8s-app": "kube-dns"},
-        (("udp-53", 53, 53, "UDP"), ("tcp-53", 53, 53, "TCP")),
-        since=Phase.B,
-    ),
-    _Known(
-        "rke2-metrics-server",
-        11,
-        {"app": "rke2-metrics-server"},
-        (("https", 443, 10250, "TCP"),),
-    ),
-    _Known("hubble-relay", 12, {"k8s-app": "hubble-relay"}, (("grpc", 80, 4245, "TCP"),)),
-    _Known("hubble-peer", 13, {"k8s-app": "cilium"}, (("peer-service", 443, 4244, "TCP"),)),
-    _Known("hubble-ui", 14, {"k8s-app": "hubble-ui"}, (("http", 80, 8081, "TCP"),)),
-)
+_LABELS = {1: {"component": "apiserver", "provider": "kubernetes"}, 10: {"k8s-app": "kube-dns"}}
+_PORT = ("name", "port", "protocol", "targetPort")
 
 
 def built_in(
     seed: Seed, phase: Phase, servers: Iterable[Host], created: datetime
 ) -> Iterator[Object]:
     """The Services that exist at that phase, and the slice of `kubernetes`, which has no pods."""
-    api = _service(seed, _KUBERNETES, created)
-    api["metadata"]["labels"] = {"component": "apiserver", "provider": "kubernetes"}
-    yield api
-    yield {
-        "addressType": "IPv4",
-        "apiVersion": "discovery.k8s.io/v1",
-        "endpoints": [
-            {"addresses": [host.machine.address], "conditions": {"ready": True}} for host in servers
-        ],
-        "kind": "EndpointSlice",
-        "metadata": {
-            "creationTimestamp": stamp(created),
-            "labels": {OWNER_LABEL: "kubernetes"},
-            "name": "kubernetes",
-            "namespace": "default",
-            "uid": seed.uuid("endpointslice", "default", "kubernetes"),
-        },
-        "ports": [{"name": "https", "port": 6443, "protocol": "TCP"}],
-    }
-    for known in _KNOWN:
-        if phase.reached(known.since):
-            item = _service(seed, known, created)
-            if known.number == _DNS:
-                item["metadata"]["labels"] = dict(known.selector)
-            yield item
-
-
-def _service(
-    seed: Seed,
-    known: _Known,
-    created: datetime,
-) -> Object:
-    """The Service of that description."""
-    namespace, name, selector = known.namespace, known.name, known.selector
-    address = str(_RANGE[known.number])
-    spec: Object = {
-        "clusterIP": address,
-        "clusterIPs": [address],
-        "internalTrafficPolicy": "Cluster",
-        "ipFamilies": ["IPv4"],
-        "ipFamilyPolicy": "SingleStack",
-        "ports": [
-            {"name": label, "port": port, "protocol": protocol, "targetPort": target}
-            for label, port, target, protocol in known.ports
-        ],
-        "sessionAffinity": "None",
-        "type": "ClusterIP",
-    }
-    if selector:
-        spec["selector"] = dict(selector)
-    return {
-        "apiVersion": "v1",
-        "kind": "Service",
-        "metadata": {
-            "creationTimestamp": stamp(created),
-            "name": name,
-            "namespace": namespace,
-            "uid": seed.uuid("service", namespace, name),
-        },
-        "spec": spec,
-        "status": {"loadBalancer": {}},
-    }
+    count = len(_SERVICES) if phase.reached(Phase.E) else 2 if phase.reached(Phase.B) else 1
+    for name, number, selector, ports in _SERVICES[:count]:
+        space, address = "kube-system" if selector else "default", str(_RANGE[number])
+        metadata = metadata_of(name, seed.uuid("service", space, name), created, namespace=space)
+        if number in _LABELS:
+            metadata["labels"] = dict(_LABELS[number])
+        spec = {
+            "clusterIP": address,
+            "clusterIPs": [address],
+            "internalTrafficPolicy": "Cluster",
+            "ipFamilies": ["IPv4"],
+            "ipFamilyPolicy": "SingleStack",
+            "ports": [dict(zip(_PORT, port, strict=True)) for port in ports],
+            "sessionAffinity": "None",
+            "type": "ClusterIP",
+            **({"selector": dict(selector)} if selector else {}),
+        }
+        item = {"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}
+        yield {**item, "status": {"loadBalancer": {}}}
+        if not selector:
+            uid, labels = seed.uuid("endpointslice", space, name), {OWNER_LABEL: name}
+            addresses = (host.machine.address for host in servers)
+            ends = [{"addresses": [each], "conditions": {"ready": True}} for each in addresses]
+            yield _slice(
+                metadata_of(name, uid, created, labels=labels, namespace=space), spec, ends
+            )
 
 
 def free_address(store: Store, seed: Seed, *names: str) -> str:
@@ -139,69 +82,40 @@ def free_address(store: Store, seed: Seed, *names: str) -> str:
 
 def endpoint_slice(seed: Seed, store: Store, item: Object, created: datetime) -> Object | None:
     """The slice that the Service's selector makes of the pods there are; None without selector."""
-    metadata, spec = item["metadata"], item["spec"]
-    selector = spec.get("selector")
-    if not selector:
+    if not (selector := item["spec"].get("selector")):
         return None
-    namespace, name = metadata["namespace"], metadata["name"]
-    pods = [pod for pod in store.each("Pod", namespace) if has_labels(pod, selector)]
-    made = store.peek("EndpointSlice", namespace, _slice_name(seed, namespace, name))
-    return {
-        "addressType": "IPv4",
-        "apiVersion": "discovery.k8s.io/v1",
-        "endpoints": [_endpoint(pod) for pod in pods if pod["status"].get("podIP")],
-        "kind": "EndpointSlice",
-        "metadata": dict(made["metadata"])
-        if made
-        else {
-            "creationTimestamp": stamp(created),
-            "labels": {OWNER_LABEL: name},
-            "name": _slice_name(seed, namespace, name),
-            "namespace": namespace,
-            "ownerReferences": [
-                {
-                    "apiVersion": "v1",
-                    "controller": True,
-                    "kind": "Service",
-                    "name": name,
-                    "uid": metadata["uid"],
-                }
-            ],
-            "uid": seed.uuid("endpointslice", metadata["uid"]),
-        },
-        "ports": [
-            {
-                "name": port.get("name", ""),
-                "port": port.get("targetPort", port["port"]),
-                "protocol": port.get("protocol", "TCP"),
-            }
-            for port in spec.get("ports", [])
-        ],
-    }
+    space, service, uid = (item["metadata"][key] for key in ("namespace", "name", "uid"))
+    name = f"{service}-{seed.suffix('slice', space, service, digits=5)}"
+    if made := store.peek("EndpointSlice", space, name):
+        metadata = dict(made["metadata"])
+    else:
+        owner = owned_by("Service", service, uid, controller=True)
+        more = {"labels": {OWNER_LABEL: service}, "namespace": space, "ownerReferences": owner}
+        metadata = metadata_of(name, seed.uuid("endpointslice", uid), created, **more)
+    pods = (pod for pod in store.each("Pod", space) if has_labels(pod, selector))
+    ends = [_endpoint(pod) for pod in pods if pod["status"].get("podIP")]
+    return _slice(metadata, item["spec"], ends)
 
 
-def _slice_name(seed: Seed, namespace: str, name: str) -> str:
-    return f"{name}-{seed.suffix('slice', namespace, name, digits=5)}"
+def _slice(metadata: Object, service: Object, endpoints: list[Any]) -> Object:
+    ports = [
+        {
+            "name": port.get("name", ""),
+            "port": port.get("targetPort", port["port"]),
+            "protocol": port.get("protocol", "TCP"),
+        }
+        for port in service.get("ports", [])
+    ]
+    head = {"addressType": "IPv4", "apiVersion": "discovery.k8s.io/v1", "endpoints": endpoints}
+    return {**head, "kind": "EndpointSlice", "metadata": metadata, "ports": ports}
 
 
 def _endpoint(pod: Object) -> Object:
-    metadata, status = pod["metadata"], pod["status"]
-    ready = "deletionTimestamp" not in metadata and any(
-        condition["type"] == "Ready" and condition["status"] == "True"
-        for condition in status.get("conditions", [])
-    )
+    ready, goes = is_ready(pod), "deletionTimestamp" in pod["metadata"]
+    reference = {key: pod["metadata"][key] for key in ("name", "namespace", "uid")}
     return {
-        "addresses": [status["podIP"]],
-        "conditions": {
-            "ready": ready,
-            "serving": ready,
-            "terminating": "deletionTimestamp" in metadata,
-        },
+        "addresses": [pod["status"]["podIP"]],
+        "conditions": {"ready": ready, "serving": ready, "terminating": goes},
         "nodeName": pod["spec"].get("nodeName", ""),
-        "targetRef": {
-            "kind": "Pod",
-            "name": metadata["name"],
-            "namespace": metadata["namespace"],
-            "uid": metadata["uid"],
-        },
+        "targetRef": {"kind": "Pod", **reference},
     }

@@ -2,25 +2,39 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
+from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.phase import Phase
+from rke2_acceptance.lab.subjects.cilium.releases import OF_RKE2
 from rke2_acceptance.lab.subjects.pods.objects import PodShape
-from rke2_acceptance.lab.subjects.pods.programs import (
-    KUBERNETES,
-    PROGRAMS,
-    RANCHER,
-    STATEFUL,
-    SYSTEM,
-    Program,
-)
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterator
 
     from rke2_acceptance.lab.model.host import Host
     from rke2_acceptance.lab.model.seed import Seed
+
+
+SYSTEM = "kube-system"
+RANCHER = "index.docker.io/rancher/"
+KUBERNETES = "hardened-kubernetes:v1.36.3-rke2r1-build20260716"
+_NAME = "app.kubernetes.io/name"
+_SERVERS_TAINTS = ("node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/etcd")
+# By where a chart runs its pods; an empty key is every taint.
+_TOLERATED = {"servers": _SERVERS_TAINTS, "agents": (), "all": ("",)}
+_ARGOCD = (
+    "application-controller",
+    "applicationset-controller",
+    "dex-server",
+    "notifications-controller",
+    "redis",
+    "repo-server",
+    "server",
+)
+
 
 _STATIC = {
     "etcd": "hardened-etcd:v3.6.14-k3s1-build20260716",
@@ -29,15 +43,6 @@ _STATIC = {
     "kube-scheduler": KUBERNETES,
     "cloud-controller-manager": "rke2-cloud-provider:v1.36.0-rc1",
 }
-_CHARTS = (
-    "rke2-coredns",
-    "rke2-metrics-server",
-    "rke2-runtimeclasses",
-    "rke2-snapshot-controller",
-    "rke2-snapshot-controller-crd",
-    "rke2-traefik",
-    "rke2-traefik-crd",
-)
 
 
 def namespaces(phase: Phase) -> Iterator[str]:
@@ -53,118 +58,99 @@ class Workloads:
     """The pods of one cluster: `servers` and `agents` are the nodes that have joined."""
 
     def __init__(self, seed: Seed, phase: Phase, servers: list[Host], agents: list[Host]) -> None:
-        self._seed = seed
-        self._phase = phase
-        self._servers = servers
-        self._agents = agents
-        self._next_address: dict[str, int] = {}
+        self._seed, self._phase = seed, phase
+        self._hosts = {"servers": servers, "agents": agents or servers, "all": servers + agents}
+        self._addresses = Counter[str]()
 
     def shapes(self) -> Iterator[PodShape]:
         """Every pod."""
-        for host in self._servers:
-            for component, image in _STATIC.items():
-                yield self._static(host, component, image)
-        for host in (*self._servers, *self._agents):
-            yield self._static(host, "kube-proxy", KUBERNETES)
-        yield from self._installers()
-        for program in PROGRAMS:
-            if self._phase.reached(program.since):
-                yield from self._controlled(program)
+        static = [(host, *each) for host in self._hosts["servers"] for each in _STATIC.items()]
+        static += [(host, "kube-proxy", KUBERNETES) for host in self._hosts["all"]]
+        for host, name, image in static:
+            labels = {"component": name, "tier": "control-plane"}
+            pod = _template(name, labels, RANCHER + image, host_network=True)
+            yield self._placed(pod, host, f"{name}-{host.name}", ("Node", host.name))
+        yield from (self._installer(release.name) for release in OF_RKE2)
+        for pod, on, replicas in _charts(self._phase) if self._phase.reached(Phase.B) else ():
+            pod.tolerates = _TOLERATED[on]
+            yield from self._controlled(pod, self._hosts[on], replicas)
 
-    def _static(self, host: Host, component: str, image: str) -> PodShape:
-        return PodShape(
-            name=f"{component}-{host.name}",
-            namespace=SYSTEM,
-            node=host.name,
-            labels={"component": component, "tier": "control-plane"},
-            owner=("Node", host.name),
-            container=component,
-            image=RANCHER + image,
-            address=host.machine.address,
-            host_address=host.machine.address,
-            host_network=True,
-        )
+    def _installer(self, chart: str) -> PodShape:
+        job, image = f"helm-install-{chart}", f"{RANCHER}klipper-helm:v0.9.10-build20260701"
+        labels = {"batch.kubernetes.io/job-name": job, "helmcharts.helm.cattle.io/chart": chart}
+        pod = _template(job, labels, image, "helm", phase="Succeeded", tolerates=_SERVERS_TAINTS)
+        # Only the charts marked bootstrap run on the host's network, before any CNI.
+        pod.host_network = chart == "rke2-coredns"
+        name = f"{job}-{self._seed.suffix(chart, digits=5)}"
+        return self._placed(pod, self._hosts["servers"][0], name, ("Job", job))
 
-    def _installers(self) -> Iterator[PodShape]:
-        for chart in _CHARTS:
-            program = Program(
-                f"helm-install-{chart}",
-                {
-                    "batch.kubernetes.io/job-name": f"helm-install-{chart}",
-                    "helmcharts.helm.cattle.io/chart": chart,
-                },
-                "helm",
-                f"{RANCHER}klipper-helm:v0.9.10-build20260701",
-                # Only the charts marked bootstrap run on the host's network, before any CNI.
-                host_network=chart == "rke2-coredns",
-            )
-            name = f"{program.name}-{self._suffix(chart)}"
-            host = self._servers[0] if self._networked or program.host_network else None
-            shape = self._pod(program, name, ("Job", program.name), host)
-            yield replace(shape, phase="Succeeded" if host else "Pending")
+    def _controlled(self, pod: PodShape, hosts: list[Host], replicas: int) -> Iterator[PodShape]:
+        if pod.name == "argocd-application-controller":
+            yield self._placed(pod, hosts[0], f"{pod.name}-0", ("StatefulSet", pod.name))
+            return
+        hashed = self._seed.suffix(pod.name, digits=9)
+        pod.labels["pod-template-hash" if replicas else "controller-revision-hash"] = hashed
+        owner = ("ReplicaSet", f"{pod.name}-{hashed}") if replicas else ("DaemonSet", pod.name)
+        for index, host in enumerate(hosts[: replicas or None]):
+            suffix = self._seed.suffix(f"{pod.name} {index if replicas else host.name}", digits=5)
+            yield self._placed(pod, host, f"{owner[1]}-{suffix}", owner)
 
-    @property
-    def _networked(self) -> bool:
-        """Whether there is a CNI: without one nothing runs on the pod network."""
-        return self._phase.reached(Phase.E)
-
-    def _controlled(self, program: Program) -> Iterator[PodShape]:
-        hosts = self._hosts(program)
-        suffix = self._seed.suffix(program.name, digits=9)
-        if not program.replicas:
-            for host in hosts:
-                name = f"{program.name}-{self._suffix(f'{program.name} {host.name}')}"
-                shape = self._pod(program, name, ("DaemonSet", program.name), host)
-                yield _labelled(shape, "controller-revision-hash", suffix)
-        elif program.name in STATEFUL:
-            yield self._pod(program, f"{program.name}-0", ("StatefulSet", program.name), hosts[0])
-        else:
-            owner = f"{program.name}-{suffix}"
-            for index in range(min(program.replicas, len(hosts))):
-                name = f"{owner}-{self._suffix(f'{program.name} {index}')}"
-                placed = hosts[index] if self._networked else None
-                shape = self._pod(program, name, ("ReplicaSet", owner), placed)
-                yield _labelled(shape, "pod-template-hash", suffix)
-
-    def _hosts(self, program: Program) -> Sequence[Host]:
-        if program.on == "servers":
-            return self._servers
-        if program.on == "agents":
-            return self._agents or self._servers
-        return (*self._servers, *self._agents)
-
-    def _pod(
-        self, program: Program, name: str, owner: tuple[str, str], host: Host | None
+    def _placed(
+        self, template: PodShape, host: Host, name: str, owner: tuple[str, str]
     ) -> PodShape:
-        address = None
-        if host:
-            address = host.machine.address if program.host_network else self._pod_address(host)
-        return PodShape(
-            name=name,
-            namespace=program.namespace,
-            node=host.name if host else None,
-            labels=program.labels,
-            owner=owner,
-            container=program.container,
-            image=program.image,
-            phase="Running" if host else "Pending",
-            address=address,
-            host_address=host.machine.address if host else None,
-            host_network=program.host_network,
-            tolerates=program.tolerates,
-            scratch=program.scratch,
-            sidecars=program.sidecars,
-        )
-
-    def _pod_address(self, host: Host) -> str:
-        index = [*self._servers, *self._agents].index(host)
-        number = self._next_address.get(host.name, 10)
-        self._next_address[host.name] = number + 7
-        return f"10.{64 + index // 256}.{index % 256}.{number % 254}"
-
-    def _suffix(self, name: str) -> str:
-        return self._seed.suffix(name, digits=5)
+        pod = replace(template, name=name, owner=owner)
+        if not pod.host_network and not self._phase.reached(Phase.E):
+            return replace(pod, phase="Pending")  # there is no CNI yet
+        pod.node = host.name
+        pod.address = pod.host_address = host.machine.address
+        if not pod.host_network:
+            index, number = self._hosts["all"].index(host), 10 + 7 * self._addresses[host.name]
+            self._addresses[host.name] += 1
+            pod.address = f"10.{64 + index // 256}.{index % 256}.{number % 254}"
+        return pod
 
 
-def _labelled(shape: PodShape, key: str, value: str) -> PodShape:
-    return replace(shape, labels={**shape.labels, key: value})
+def _template(
+    name: str, labels: dict[str, str], image: str, main: str = "", **more: Any
+) -> PodShape:
+    return PodShape(name, SYSTEM, None, labels, None, main or name, image, **more)
+
+
+def _cilium(name: str, **more: Any) -> PodShape:
+    return _template(name, {"k8s-app": name}, f"quay.io/cilium/{name}:v{layout.CILIUM}", **more)
+
+
+def _ceph(part: str, main: str, *sidecars: str) -> PodShape:
+    labels = {"app": "ceph-csi-rbd", "release": "ceph-csi-rbd", "component": part}
+    image = f"quay.io/cephcsi/cephcsi:v{layout.CEPH_CSI}"
+    return _template(f"ceph-csi-rbd-{part}", labels, image, main, sidecars=sidecars)
+
+
+def _charts(phase: Phase) -> Iterator[tuple[PodShape, str, int]]:
+    """The pods that charts have brought: where they run, and how many; 0 is one on each node."""
+    name, image = "rke2-coredns-rke2-coredns", f"{RANCHER}hardened-coredns:v1.13.1-build20260710"
+    yield _template(name, {"k8s-app": "kube-dns"}, image, "coredns"), "servers", 2
+    name, image = f"{name}-autoscaler", f"{RANCHER}hardened-cluster-autoscaler:v1.10.2"
+    yield _template(name, {"k8s-app": "kube-dns-autoscaler"}, image, "autoscaler"), "servers", 1
+    if not phase.reached(Phase.E):
+        return
+    name, image = "rke2-metrics-server", f"{RANCHER}hardened-k8s-metrics-server:v0.8.0"
+    yield _template(name, {"app": name}, image, "metrics-server", scratch=("tmp",)), "servers", 1
+    name, image = "rke2-snapshot-controller", f"{RANCHER}hardened-snapshot-controller:v8.3.0"
+    yield _template(name, {_NAME: name}, image), "servers", 1
+    name, image = "rke2-traefik", f"{RANCHER}hardened-traefik:v3.6.2"
+    yield _template(name, {_NAME: name}, image), "all", 0
+    yield _cilium("cilium", main="cilium-agent", host_network=True), "all", 0
+    yield _cilium("cilium-envoy", host_network=True), "all", 0
+    labels = {"io.cilium/app": "operator", "name": "cilium-operator"}
+    yield replace(_cilium("cilium-operator", host_network=True), labels=labels), "servers", 2
+    yield _cilium("hubble-relay"), "agents", 1
+    yield _cilium("hubble-ui", scratch=("tmp-dir",)), "agents", 1
+    if phase.reached(Phase.F):
+        sidecars = "csi-resizer", "csi-snapshotter", "csi-attacher", "csi-rbdplugin"
+        yield _ceph("provisioner", "csi-provisioner", *sidecars), "agents", 3
+        pod = _ceph("nodeplugin", "driver-registrar", "csi-rbdplugin", "liveness-prometheus")
+        yield replace(pod, host_network=True), "agents", 0
+    for part in _ARGOCD if phase.reached(Phase.G) else ():
+        name, image = f"argocd-{part}", "quay.io/argoproj/argocd:v3.4.8"
+        yield replace(_template(name, {_NAME: name}, image, part), namespace="argocd"), "agents", 1

@@ -2,13 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from rke2_acceptance.lab.subjects.preconditions.bastion import CHECKOUT
-from rke2_acceptance.lab.tools.call import UsageError
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.tools.call import Call
+from rke2_acceptance.lab.tools.call import Call, UsageError
 
 
 async def ansible_playbook(call: Call) -> int:

@@ -3,54 +3,40 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from datetime import timedelta
-from typing import TYPE_CHECKING, Final
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from datetime import datetime
-
     from rke2_acceptance.lab.model.layout import Layout
     from rke2_acceptance.lab.model.seed import Seed
 
-NAME: Final = "pre-rke2-apply"
+NAME = "pre-rke2-apply"
 
 
-@dataclass(frozen=True, slots=True)
-class Snapshot:
-    """One snapshot of a VM.
+@dataclass(slots=True)
+class Vm:
+    """A VM on its Proxmox node, with its one snapshot."""
 
-    Attributes:
-        state: `prepare` or `delete` of one whose making or removal was cut short; empty is whole.
-    """
-
-    name: str
+    node: str
     taken: datetime
-    description: str = ""
-    state: str = ""
+    snapshot: str = NAME
+    description: str = "no-description"
+    state: str = ""  # `prepare` or `delete` if its making or removal was cut short
 
 
 @dataclass(slots=True)
 class Proxmox:
-    """All VMs.
+    """All VMs by their ids, and the Proxmox nodes whose access the inventory does not tell."""
 
-    Attributes:
-        nodes: the Proxmox node of each VM, by its id.
-        snapshots: of each VM, by its id; each is the parent of the next.
-        untold: the Proxmox nodes whose access the inventory does not tell.
-    """
-
-    nodes: dict[int, str] = field(default_factory=dict)
-    snapshots: dict[int, list[Snapshot]] = field(default_factory=dict)
+    vms: dict[int, Vm] = field(default_factory=dict)
     untold: set[str] = field(default_factory=set)
 
 
 def prepared(seed: Seed, layout: Layout) -> Proxmox:
     """Every VM where the runbook's table has it, with its snapshot from before phase B."""
-    proxmox = Proxmox()
+    proxmox, first = Proxmox(), seed.born - timedelta(minutes=110)
     for order, machine in enumerate(layout.machines):
-        proxmox.nodes[machine.vm_id] = machine.proxmox_node
-        taken = seed.born - timedelta(minutes=110) + timedelta(seconds=7 * order)
-        proxmox.snapshots[machine.vm_id] = [Snapshot(NAME, taken.replace(microsecond=0))]
+        proxmox.vms[machine.vm_id] = Vm(machine.proxmox_node, first + timedelta(seconds=7 * order))
     return proxmox
 
 

@@ -7,15 +7,8 @@ pve-guest-common, the printer of `qm config` of qemu-server, and `load_config` f
 from __future__ import annotations
 
 from datetime import timedelta, timezone
-from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.tools.call import UsageError, split
-
-if TYPE_CHECKING:
-    from datetime import datetime
-
-    from rke2_acceptance.lab.subjects.preconditions.proxmox import Snapshot
-    from rke2_acceptance.lab.tools.call import Call
+from rke2_acceptance.lab.tools.call import Call, UsageError
 
 # perl's die ends with errno: a configuration that is not there leaves ENOENT behind.
 _NOT_THERE = 2
@@ -25,63 +18,26 @@ _LOCAL = timezone(timedelta(hours=2))
 
 async def qm(call: Call) -> int:
     """`qm listsnapshot VMID`, `qm config VMID --snapshot NAME`."""
-    verb, *words = call.arguments or ("",)
-    valued = {"listsnapshot": (), "config": ("--snapshot", "-snapshot")}.get(verb)
-    if valued is None:
-        raise UsageError(f"ERROR: unknown command 'qm {verb}'", 255)
-    options = split(words, valued=valued, name="qm", refuse="Unknown option: {letter}", rc=255)
+    match call.arguments:
+        case ("listsnapshot", number) | ("config", number, "--snapshot", _) if number.isdigit():
+            vm = call.world.proxmox.vms.get(int(number))
+        case _:
+            raise UsageError(f"ERROR: unknown command 'qm {' '.join(call.arguments[:1])}'", 255)
     if call.user != "root":
         call.complain("ipcc_send_rec[1] failed: Unknown error -1")
-        call.complain("Unable to load access control list: Unknown error -1")
-        return 255
-    if len(options.rest) != 1 or not options.rest[0].isdigit():
-        raise UsageError(f"400 not enough arguments\nqm {verb} <vmid> [OPTIONS]", 255)
-    vm_id = int(options.rest[0])
-    if call.world.proxmox.nodes.get(vm_id) != call.host.name:
-        where = f"nodes/{call.host.name}/qemu-server/{vm_id}.conf"
-        call.complain(f"Configuration file '{where}' does not exist")
-        return _NOT_THERE
-    snapshots = call.world.proxmox.snapshots[vm_id]
-    if verb == "listsnapshot":
-        _tree(call, snapshots)
-        return 0
-    return _config(call, snapshots, options.get("--snapshot", "-snapshot"))
-
-
-def _tree(call: Call, snapshots: list[Snapshot]) -> None:
-    rows = [(each.name, _local(call, each.taken), each.description) for each in snapshots]
-    for depth, (name, taken, description) in enumerate([*rows, ("current", "", "You are here!")]):
-        prefix = f"{' ' * depth}`->"
-        width = max(0, 30 - len(prefix))
-        first = (description or "no-description").split("\n")[0]
-        call.say(f"{prefix} {name:<{width}} {taken:<23} {first}")
-
-
-def _config(call: Call, snapshots: list[Snapshot], name: str | None) -> int:
-    if name is None:
-        call.mystery("qm config without --snapshot")
-        return 255
-    found = next((each for each in snapshots if each.name == name), None)
-    if found is None:
-        call.complain(f"snapshot '{name}' does not exist")
-        return 255
-    values = {
-        "boot": "order=scsi0",
-        "cores": "4",
-        "memory": "8192",
-        "snaptime": str(int(_written(call, found.taken).timestamp())),
-    }
-    if found.state:
-        values["snapstate"] = found.state
-    for key in sorted(values):
-        call.say(f"{key}: {values[key]}")
+        return call.fail("Unable to load access control list: Unknown error -1", 255)
+    if vm is None or vm.node != call.host.name:
+        where = f"nodes/{call.host.name}/qemu-server/{number}.conf"
+        return call.fail(f"Configuration file '{where}' does not exist", _NOT_THERE)
+    taken = vm.taken.replace(microsecond=0) + timedelta(seconds=call.host.clock_offset)
+    if call.arguments[0] == "listsnapshot":
+        local = f"{taken.astimezone(_LOCAL):%Y-%m-%d %H:%M:%S}"
+        call.say(f"`-> {vm.snapshot:<27} {local:<23} {vm.description}")
+        call.say(f" `-> {'current':<50} You are here!")
+    elif call.arguments[-1] == vm.snapshot:
+        state = f"snapstate: {vm.state}\n" if vm.state else ""
+        call.say("boot: order=scsi0\ncores: 4\nmemory: 8192")
+        call.say(f"{state}snaptime: {int(taken.timestamp())}")
+    else:
+        return call.fail(f"snapshot '{call.arguments[-1]}' does not exist", 255)
     return 0
-
-
-def _written(call: Call, taken: datetime) -> datetime:
-    """The time as the host's own clock had it."""
-    return taken + timedelta(seconds=call.host.clock_offset)
-
-
-def _local(call: Call, taken: datetime) -> str:
-    return f"{_written(call, taken).astimezone(_LOCAL):%Y-%m-%d %H:%M:%S}"

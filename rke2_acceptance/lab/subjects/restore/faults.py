@@ -3,35 +3,21 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.faults.registry import FaultError, fault, host_of
 from rke2_acceptance.lab.model.provision import RKE2
 from rke2_acceptance.lab.model.trouble import Murmur, Rejoin, Reset, Save
+from rke2_acceptance.lab.subjects.switches import one_of
 
 if TYPE_CHECKING:
-    from enum import StrEnum
-
     from rke2_acceptance.lab.model.world import World
 
-    Way = TypeVar("Way", bound=StrEnum)
 
-
-def _listed(ways: type[StrEnum]) -> str:
-    return ", ".join(way.value for way in ways)
-
-
-def _way(ways: type[Way], how: str) -> Way:
-    try:
-        return ways(how)
-    except ValueError:
-        raise FaultError(f"`how` is one of {_listed(ways)}, not `{how}`") from None
-
-
-@fault("snapshot-save", f"what becomes of a save: {_listed(Save)}")
+@fault("snapshot-save", f"what becomes of a save: {', '.join(Save)}")
 def snapshot_save(world: World, how: str) -> None:
     """Rc 0 alone proves nothing (facts/real-run 17)."""
-    world.trouble.save = _way(Save, how)
+    world.trouble.save = Save(one_of("how", how, list(Save)))
 
 
 @fault("snapshot-copy-damaged", "a byte of what is copied to the host gets lost")
@@ -52,16 +38,16 @@ def disk_full(world: World, host: str, bytes: int = 4096) -> None:  # noqa: A002
     host_of(world, host).free = bytes
 
 
-@fault("cluster-reset", f"what becomes of a cluster-reset: {_listed(Reset)}")
+@fault("cluster-reset", f"what becomes of a cluster-reset: {', '.join(Reset)}")
 def cluster_reset(world: World, how: str) -> None:
     """The rows of facts/real-run, Restore, and commands.md 4.2."""
-    world.trouble.reset = _way(Reset, how)
+    world.trouble.reset = Reset(one_of("how", how, list(Reset)))
 
 
-@fault("peer-rejoins", f"how the node comes up without its database: {_listed(Rejoin)}")
+@fault("peer-rejoins", f"how the node comes up without its database: {', '.join(Rejoin)}")
 def peer_rejoins(world: World, how: str, node: str = "rke-cp02") -> None:
     """A third voter that never is one."""
-    world.trouble.rejoin[host_of(world, node).name] = _way(Rejoin, how)
+    world.trouble.rejoin[host_of(world, node).name] = Rejoin(one_of("how", how, list(Rejoin)))
 
 
 @fault("stray-pod", "the node's container runtime runs a pod that the API does not know")

@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.lab.model.world import World
     from rke2_acceptance.lab.subjects.etcd.etcd import EtcdCluster
 
+
 # A page of a database comes first, so that the file looks like one for its size as well.
 _MAGIC = b"\0\0\0\0\0\0\0\0\4\0\0\0\0\0\0\0\xed\xda\x0c\xed\2\0\0\0lab snapshot\n"
 _PAGE = 512
@@ -33,25 +34,16 @@ def capture(world: World, cluster: EtcdCluster) -> bytes:
 
 
 def restored(path: str, content: bytes) -> Store:
-    """The objects in a snapshot.
-
-    Raises:
-        SnapshotError: as etcd refuses damaged files (captures: k3s-reset.out).
-    """
+    """The objects in a snapshot; a damaged one is refused as by etcd (captures: k3s-reset.out)."""
     if len(content) < _TRAILER:
         raise SnapshotError(f"seek {path}: invalid argument")
     if len(content) % _PAGE != _TRAILER:
         raise SnapshotError("snapshot missing hash but --skip-hash-check=false")
     body, trailer = content[:-_TRAILER], content[-_TRAILER:]
-    computed = hashlib.sha256(body).digest()
-    if computed != trailer:
-        raise SnapshotError(f"expected sha256 [{_bytes(trailer)}], got [{_bytes(computed)}]")
-    text = body.removeprefix(_MAGIC).rstrip(b"\0")
+    expected, got = (" ".join(map(str, each)) for each in (trailer, hashlib.sha256(body).digest()))
+    if got != expected:
+        raise SnapshotError(f"expected sha256 [{expected}], got [{got}]")
     store = Store()
-    for item in json.loads(text)["objects"]:
+    for item in json.loads(body.removeprefix(_MAGIC).rstrip(b"\0"))["objects"]:
         store.put(item)
     return store
-
-
-def _bytes(digest: bytes) -> str:
-    return " ".join(str(byte) for byte in digest)

@@ -17,12 +17,8 @@ _HASH = "rke2.io/encryption-config-hash"
 
 async def status(call: Call, words: list[str]) -> int:
     """`status [-o json]`; everything but JSON prints the text form."""
-    options = split(
-        words,
-        valued=("-o", "--output"),
-        name="rke2",
-        refuse="Incorrect Usage: flag provided but not defined: {flag}",
-    )
+    refuse = "Incorrect Usage: flag provided but not defined: {flag}"
+    options = split(words, valued=("-o", "--output"), name="rke2", refuse=refuse)
     if options.rest != ["status"]:
         raise UsageError(f"No help topic for '{' '.join(options.rest)}'", 3)
     host, world = call.host, call.world
@@ -33,12 +29,9 @@ async def status(call: Call, words: list[str]) -> int:
             "127.0.0.1:9345: connect: connection refused",
         )
     if not world.api_ready(host):
-        text = "see server log for details: Internal error occurred: secret-encrypt error ID 59737"
-        rc = journal.fatal(call, text)
-        journal.logrus(
-            world, host, "error", "secret-encrypt error ID 59737: runtime core not ready"
-        )
-        return rc
+        error = "secret-encrypt error ID 59737"
+        journal.logrus(world, host, "error", f"{error}: runtime core not ready")
+        return journal.fatal(call, f"see server log for details: Internal error occurred: {error}")
     known, problem = host.encryption, _disagreement(call)
     if options.get("-o", "--output") == "json":
         call.say(json.dumps(_document(known, problem), indent="\t"))
@@ -49,29 +42,19 @@ async def status(call: Call, words: list[str]) -> int:
 
 def _disagreement(call: Call) -> str:
     """Only nodes with the annotation are compared: one without it is skipped."""
-    hashes: dict[str, str] = {}
-    for node in call.world.objects_of(call.host).select("Node"):
-        found = node["metadata"].get("annotations", {}).get(_HASH)
-        if found:
-            hashes[node["metadata"]["name"]] = found
-    names = list(hashes)
-    for other in names[1:]:
-        if hashes[other] != hashes[names[0]]:
-            return f"hash does not match between {names[0]} and {other}"
-    return ""
+    first_with: dict[str, str] = {}
+    for node in call.world.objects_of(call.host).each("Node"):
+        if found := node["metadata"].get("annotations", {}).get(_HASH):
+            first_with.setdefault(found, node["metadata"]["name"])
+    names = list(first_with.values())
+    return f"hash does not match between {names[0]} and {names[1]}" if names[1:] else ""
 
 
 def _document(known: Encryption, problem: str) -> dict[str, object]:
-    document: dict[str, object] = {"stage": known.stage}
-    document["activekey"] = f"{known.kind} {known.key}" if known.enabled else ""
-    document["enable"] = known.enabled
-    if not problem:
-        document["hashmatch"] = True
-    else:
-        document["hasherror"] = problem
-    if not known.enabled:
-        document["inactivekeys"] = [f"{known.kind} {known.key}"]
-    return document
+    key = f"{known.kind} {known.key}"
+    told = {"stage": known.stage, "activekey": key, "enable": known.enabled}
+    told |= {"hasherror": problem} if problem else {"hashmatch": True}
+    return told if known.enabled else told | {"activekey": "", "inactivekeys": [key]}
 
 
 def _text(known: Encryption, problem: str) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from base64 import b64decode, b64encode
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.api.kinds import stamp
+from rke2_acceptance.lab.api.kinds import new
 
 if TYPE_CHECKING:
     from rke2_acceptance.lab.api.objects import Object
@@ -14,18 +14,8 @@ if TYPE_CHECKING:
 
 def secret(world: World, namespace: str, name: str, data: Object) -> Object:
     """A Secret."""
-    return {
-        "apiVersion": "v1",
-        "data": data,
-        "kind": "Secret",
-        "metadata": {
-            "creationTimestamp": stamp(world.seed.born),
-            "name": name,
-            "namespace": namespace,
-            "uid": world.seed.uuid("secret", namespace, name),
-        },
-        "type": "Opaque",
-    }
+    uid = world.seed.uuid("secret", namespace, name)
+    return new("Secret", namespace, name, world.seed.born, uid) | {"data": data, "type": "Opaque"}
 
 
 def base64(content: str) -> str:

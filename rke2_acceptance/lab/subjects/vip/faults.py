@@ -1,16 +1,19 @@
-"""Faults of the VIP and of keepalived's processes."""
+"""Faults of the VIP and of keepalived: its process, its configuration, its check script."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import re
+from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.lab.faults.registry import fault, host_of
-from rke2_acceptance.lab.model import actions, layout
-from rke2_acceptance.lab.model.host import Address
-from rke2_acceptance.lab.model.world import KEEPALIVED
+from rke2_acceptance.lab.model import actions, configs, layout
+from rke2_acceptance.lab.model.host import Address, Vrrp
+from rke2_acceptance.lab.model.provision import CHECK_SCRIPT, KEEPALIVED_CONF
+from rke2_acceptance.lab.model.world import KEEPALIVED, World
+from rke2_acceptance.lab.subjects.switches import one_of
 
 if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.world import World
+    from collections.abc import Sequence
 
 
 @fault("vip-held-by", "these control planes, and only they, have the VIP on an interface")
@@ -42,16 +45,14 @@ def vip_prefix(world: World, prefix: int = 32) -> None:
 @fault("keepalived-stopped", "keepalived was stopped on the node; the VIP moves on")
 def keepalived_stopped(world: World, node: str) -> None:
     """A clean stop."""
-    host = host_of(world, node)
-    if KEEPALIVED in host.units:
+    if KEEPALIVED in (host := host_of(world, node)).units:
         actions.stop_unit(world, host, KEEPALIVED)
 
 
 @fault("keepalived-failed", "keepalived ended with an error on the node; the VIP moves on")
 def keepalived_failed(world: World, node: str) -> None:
     """A unit in state failed."""
-    host = host_of(world, node)
-    if KEEPALIVED in host.units:
+    if KEEPALIVED in (host := host_of(world, node)).units:
         actions.fail_unit(world, host, KEEPALIVED)
 
 
@@ -61,8 +62,7 @@ def keepalived_failed(world: World, node: str) -> None:
 )
 def keepalived_killed(world: World, node: str) -> None:
     """Two holders (keepalived#2361)."""
-    host = host_of(world, node)
-    if KEEPALIVED in host.units:
+    if KEEPALIVED in (host := host_of(world, node)).units:
         actions.kill_unit(world, host, KEEPALIVED)
 
 
@@ -70,3 +70,159 @@ def keepalived_killed(world: World, node: str) -> None:
 def ping_loses(world: World, lost: int = 1) -> None:
     """Partial loss: ping's rc is 0."""
     world.ping_lost = lost
+
+
+_ANONYMOUS = """\
+#!/bin/bash
+curl -sfk --max-time 2 https://127.0.0.1:6443/readyz >/dev/null || exit 1
+timeout 2 bash -c '</dev/tcp/127.0.0.1/9345' 2>/dev/null || exit 1
+"""
+
+
+def _render(world: World, node: str, peers: Sequence[str] = (), **changes: Any) -> None:
+    host = host_of(world, node)
+    if host.vrrp:
+        others = [each.address for each in world.layout.control_planes if each is not host.machine]
+        text = configs.keepalived(host.machine, list(peers or others), **changes)
+        host.files.change(KEEPALIVED_CONF, content=text.encode())
+        if changes.keys() & {"priority", "weight"}:
+            host.vrrp = Vrrp(**{"priority": host.vrrp.priority, **changes})
+
+
+def _change_script(world: World, node: str, **changes: Any) -> None:
+    if (host := host_of(world, node)).vrrp:
+        host.files.change(CHECK_SCRIPT, **changes)
+
+
+@fault("keepalived-vrid", "the node uses another virtual router id")
+def vrid(world: World, node: str, vrid: int = 52) -> None:
+    """Two groups that do not hear each other."""
+    _render(world, node, vrid=vrid)
+
+
+@fault("keepalived-priority", "the node has another priority than the design's")
+def priority(world: World, node: str, priority: int) -> None:
+    """The order of succession is another one."""
+    _render(world, node, priority=priority)
+
+
+@fault("keepalived-weight", "the node's check script has a weight, so a failure is no fault state")
+def weight(world: World, node: str, weight: int = -5) -> None:
+    """A failing script lowers the priority instead of giving the VIP away."""
+    _render(world, node, weight=weight)
+
+
+@fault("keepalived-nopreempt", "`nopreempt` is set on the node")
+def nopreempt(world: World, node: str) -> None:
+    """The highest priority would not take the VIP back."""
+    _render(world, node, nopreempt=True)
+
+
+@fault(
+    "priority-chain",
+    "the node's API is refused, but the script's weight only lowers its priority: it keeps the VIP",
+)
+def priority_chain(world: World, node: str, weight: int = -5) -> None:
+    """150 becomes 145, still above 100 (ansible-role-rke2#60)."""
+    _render(world, node, weight=weight)
+    host_of(world, node).processes.discard("kube-apiserver")
+
+
+@fault("keepalived-peers", "the node lists these unicast peers instead of the two others")
+def peers(world: World, node: str, peers: list[str]) -> None:
+    """A missing peer never hears the node's advertisements."""
+    _render(world, node, peers=[str(peer) for peer in peers])
+
+
+@fault("keepalived-timing", "the check script has another interval, fall or rise on the node")
+def timing(world: World, node: str, interval: int = 2, fall: int = 3, rise: int = 2) -> None:
+    """The failover takes another time than the runbook promises."""
+    _render(world, node, interval=interval, fall=fall, rise=rise)
+
+
+@fault("keepalived-interface", "the node announces on another interface")
+def interface(world: World, node: str, interface: str = "eth1") -> None:
+    """The VIP would be on the wrong network."""
+    _render(world, node, interface=interface)
+
+
+@fault("keepalived-vip-prefix", "the node's configuration gives the VIP another prefix length")
+def configured_prefix(world: World, node: str, prefix: int = 32) -> None:
+    """/32 instead of the LAN's /23."""
+    _render(world, node, prefix=prefix)
+
+
+@fault("keepalived-source", "the node sends its advertisements from another address")
+def source(world: World, node: str, address: str = "10.72.0.99") -> None:
+    """Peers drop advertisements of an address they do not know."""
+    _render(world, node, source=address)
+
+
+@fault("keepalived-included", "the instance stands in an included file, all as designed")
+def included(world: World, node: str, folder: str = "/etc/keepalived/conf.d") -> None:
+    """`include conf.d/*.conf`: a reader of the main file alone finds nothing."""
+    host = host_of(world, node)
+    if host.vrrp is None:
+        return
+    text = host.files.read(KEEPALIVED_CONF).decode()
+    at = text.index("vrrp_instance")
+    host.files.file(f"{folder}/vi_1.conf", text[at:].encode())
+    host.files.change(KEEPALIVED_CONF, content=f"{text[:at]}include {folder}/*.conf\n".encode())
+
+
+@fault(
+    "keepalived-no-script-user", "no script_user is configured: keepalived_script is the default"
+)
+def no_script_user(world: World, node: str, exists: bool = True) -> None:
+    """The default user cannot read the API server's key."""
+    host = host_of(world, node)
+    _render(world, node, script_user=None)
+    if host.vrrp and exists:
+        accounts = host.files.read("/etc/passwd")
+        line = b"keepalived_script:x:997:997::/nonexistent:/usr/sbin/nologin\n"
+        host.files.file("/etc/passwd", accounts + line)
+
+
+@fault("keepalived-script-user", "the check script runs as this user")
+def script_user(world: World, node: str, user: str = "nobody") -> None:
+    """A user without access to the key makes every check fail."""
+    _render(world, node, script_user=user)
+
+
+@fault("check-script-mode", "the check script has this mode (0644 cannot run, 0757 all may change)")
+def script_mode(world: World, node: str, mode: str = "0644") -> None:
+    """An unsafe or a useless script."""
+    _change_script(world, node, mode=int(mode, 8))
+
+
+@fault("check-script-owner", "the check script belongs to this user")
+def script_owner(world: World, node: str, owner: str = "ubuntu") -> None:
+    """Whoever owns it can change what root runs."""
+    _change_script(world, node, owner=owner, group=owner)
+
+
+@fault(
+    "check-script-content",
+    "what the check script does: `anonymous` (no certificate), `always-well` (exit 0), "
+    "`no-supervisor` (port 9345 is not probed)",
+)
+def script_content(world: World, node: str, content: str) -> None:
+    """A script that cannot tell a healthy control plane."""
+    texts = {
+        "anonymous": _ANONYMOUS,
+        "always-well": "#!/bin/bash\nexit 0\n",
+        "no-supervisor": re.sub(r".*9345.*\n", "", configs.CHECK_SCRIPT),
+    }
+    _change_script(world, node, content=texts[one_of("content", content, texts)].encode())
+
+
+@fault("check-script-missing", "the check script is not there")
+def script_missing(world: World, node: str) -> None:
+    """Keepalived ignores a script it cannot find."""
+    host_of(world, node).files.remove(CHECK_SCRIPT)
+
+
+@fault("keepalived-conf-missing", "keepalived.conf is not there")
+def conf_missing(world: World, node: str) -> None:
+    """Nothing to judge."""
+    host_of(world, node).files.remove(KEEPALIVED_CONF)

@@ -14,15 +14,12 @@ async def keepalived(call: Call) -> int:
         raise UsageError("keepalived: the lab knows `-t -f FILE` only")
     path = call.arguments[2]
     if not call.files.has(path):
-        call.complain(f"Failed to find config file '{path}'")
-        return 4
+        return call.fail(f"Failed to find config file '{path}'", 4)
     text = re.sub(r"[#!].*", "", call.files.read(path).decode(errors="replace"))
     rc, guarded = 0, "enable_script_security" in text
     for found in re.finditer(r'vrrp_script\s+(\S+)\s*\{[^}]*?script\s+"?([^\s"]+)', text):
         name, script = found[1], PurePosixPath(found[2])
-        way = [
-            call.files.entry(str(e)) for e in (script, *script.parents) if call.files.has(str(e))
-        ]
+        way = map(call.files.entry, filter(call.files.has, map(str, (script, *script.parents))))
         insecure = any(
             each.owner != "root" or each.mode & (0o002 if each.group == "root" else 0o022)
             for each in way

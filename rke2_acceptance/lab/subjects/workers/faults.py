@@ -1,19 +1,19 @@
-"""Faults of nodes from phase D on: Ready, Leases, labels, taints, cordons, CiliumNodes."""
+"""Faults of nodes from phase D on: Ready, Leases, labels, taints, cordons, CiliumNodes, reboots."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.api.kinds import CONTROL_PLANE_TAINT
+from rke2_acceptance.lab.api.kinds import CONTROL_PLANE
 from rke2_acceptance.lab.cluster import nodes
-from rke2_acceptance.lab.faults.registry import fault, host_of
+from rke2_acceptance.lab.faults.registry import FaultError, fault, host_of
+from rke2_acceptance.lab.model.trouble import Reboot
 from rke2_acceptance.lab.subjects.nodes import taints
 
 if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.host import Host
+    from rke2_acceptance.lab.api.objects import Object
     from rke2_acceptance.lab.model.world import World
 
-_LABEL = "wetopi.io/role"
 _UNWELL = {"message": "PLEG is not healthy: pleg was last seen active 3m2s ago"}
 
 
@@ -57,34 +57,32 @@ def taint_stays(
 @fault("label-lost", "the node has lost the label wetopi.io/role")
 def label_lost(world: World, node: str) -> None:
     """It registered anew without it."""
-    _label(world, host_of(world, node), None)
+    _label(world, node, None)
 
 
 @fault("label-differs", "the node's label wetopi.io/role has another value")
 def label_differs(world: World, node: str, value: str = "platforms") -> None:
     """Nearly right."""
-    _label(world, host_of(world, node), value)
+    _label(world, node, value)
 
 
 @fault("label-on-control-plane", "a control plane has the label wetopi.io/role=platform, too")
 def label_on_control_plane(world: World, node: str = "rke-cp03") -> None:
     """Platform pods may go there."""
-    _label(world, host_of(world, node), "platform")
+    _label(world, node, "platform")
 
 
 @fault("cp-taint-missing", "the control plane has no taint control-plane:NoSchedule")
 def cp_taint_missing(world: World, node: str = "rke-cp02") -> None:
     """Whatever has no selector may be scheduled there."""
-    taints.remove(world.objects, host_of(world, node).name, CONTROL_PLANE_TAINT["key"])
+    taints.remove(world.objects, host_of(world, node).name, CONTROL_PLANE)
 
 
 @fault("node-cordoned", "the node is unschedulable")
 def node_cordoned(world: World, node: str) -> None:
     """A human had a reason."""
-    name = host_of(world, node).name
-    if world.objects.peek("Node", "", name) is not None:
-        world.objects.merge("Node", "", name, {"spec": {"unschedulable": True}})
-        taints.add(world.objects, name, taints.UNSCHEDULABLE, "NoSchedule")
+    _patch(world, "Node", node, {"spec": {"unschedulable": True}})
+    taints.add(world.objects, node, taints.UNSCHEDULABLE, "NoSchedule")
 
 
 @fault("drained-node-stays-cordoned", "`kubectl uncordon` says that it did it, and it did not")
@@ -102,11 +100,27 @@ def ciliumnode_missing(world: World, node: str) -> None:
 @fault("ciliumnode-cidr", "the node's CiliumNode has this podCIDR")
 def ciliumnode_cidr(world: World, node: str, cidr: str = "10.0.3.0/24") -> None:
     """A foreign one, or another node's."""
-    name = host_of(world, node).name
-    if world.objects.peek("CiliumNode", "", name) is not None:
-        world.objects.merge("CiliumNode", "", name, {"spec": {"ipam": {"podCIDRs": [cidr]}}})
+    _patch(world, "CiliumNode", node, {"spec": {"ipam": {"podCIDRs": [cidr]}}})
 
 
-def _label(world: World, host: Host, value: str | None) -> None:
-    if world.objects.peek("Node", "", host.name) is not None:
-        world.objects.merge("Node", "", host.name, {"metadata": {"labels": {_LABEL: value}}})
+@fault("reboot", f"what becomes of a node that reboots, `how` is {', '.join(Reboot)}")
+def reboot(world: World, how: str, node: str = "rke-platform02") -> None:
+    """See `Reboot`."""
+    if how not in list(Reboot):
+        raise FaultError(f"`how` is one of {', '.join(Reboot)}, not `{how}`")
+    world.trouble.reboot[host_of(world, node).name] = Reboot(how)
+
+
+@fault("boot-takes", "the machine answers again only so many seconds after its reboot")
+def boot_takes(world: World, seconds: float, node: str = "rke-platform02") -> None:
+    """Long enough for its node to turn Unknown."""
+    world.trouble.boot_takes[host_of(world, node).name] = float(seconds)
+
+
+def _label(world: World, node: str, value: str | None) -> None:
+    _patch(world, "Node", node, {"metadata": {"labels": {"wetopi.io/role": value}}})
+
+
+def _patch(world: World, kind: str, node: str, patch: Object) -> None:
+    if world.objects.peek(kind, "", host_of(world, node).name):
+        world.objects.merge(kind, "", node, patch)

@@ -13,12 +13,8 @@ from rke2_acceptance.lab.tools.call import Call, Options, UsageError
 if TYPE_CHECKING:
     from rke2_acceptance.lab.api.objects import Store
 
-_COMMANDS = {
-    "connectivity test": "connectivity",
-    "hubble port-forward": "hubble",
-    "status": "status",
-    "version": "version",
-}
+
+_COMMANDS = (("connectivity", "test"), ("hubble", "port-forward"), ("status",))
 # What kubectl says of the way to the API, and the same in the words of the Go client.
 _WAYS = {
     "refused": "connect: connection refused",
@@ -29,13 +25,16 @@ _WAYS = {
 
 async def cilium(call: Call) -> int:
     """`cilium COMMAND …`: the file of that command has a function `run(call, arguments)`."""
-    for command, file in _COMMANDS.items():
-        words = tuple(command.split())
+    if call.arguments == ("version", "--client"):
+        version = call.world.operations.versions["cilium-cli"]
+        call.say(f"cilium-cli: {version} compiled with go1.25.5 on linux/amd64")
+        call.say("cilium image (default): v1.18.5\ncilium image (stable): unknown")
+        return 0
+    for words in _COMMANDS:
         if call.arguments[: len(words)] == words:
-            function = import_module(f"rke2_acceptance.lab.subjects.cilium.cli.{file}").run
-            return int(await function(call, call.arguments[len(words) :]))
-    said = " ".join(call.arguments[:2])
-    raise UsageError(f'Error: unknown command "{said}" for "cilium"')
+            file = import_module(f"{__package__}.{words[0]}")
+            return int(await file.run(call, call.arguments[len(words) :]))
+    raise UsageError(f'Error: unknown command "{" ".join(call.arguments[:2])}" for "cilium"')
 
 
 async def objects(call: Call, path: str) -> Store | str:

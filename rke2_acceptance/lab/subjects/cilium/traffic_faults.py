@@ -1,11 +1,15 @@
-"""Faults of `cilium connectivity test`: what it finds, and how it ends."""
+"""Faults of what passes between pods: the connectivity test, Hubble's flows, NetworkPolicies."""
 
 from __future__ import annotations
 
+import math
+from datetime import UTC, datetime
+from functools import partial
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.faults.registry import FaultError, fault
+from rke2_acceptance.lab.faults.registry import FaultError, fault, host_of
 from rke2_acceptance.lab.subjects.cilium.connectivity import SUITE
+from rke2_acceptance.lab.subjects.switches import switch
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -44,12 +48,6 @@ def connectivity_filtered(world: World, tests: list[str] | None = None) -> None:
     world.connectivity.filtered |= set(_known(tests or ["*"]))
 
 
-@fault("connectivity-single-node", "the connectivity test takes the cluster for a single node")
-def connectivity_single_node(world: World) -> None:
-    """What crosses nodes is left out."""
-    world.connectivity.one_node = True
-
-
 @fault("connectivity-hangs", "the connectivity test never ends, once it is at this test")
 def connectivity_hangs(world: World, test: str = "client-egress") -> None:
     """Until somebody ends it."""
@@ -62,19 +60,42 @@ def connectivity_killed(world: World, test: str = "client-egress") -> None:
     (world.connectivity.dies,) = _known([test])
 
 
-@fault("connectivity-silent", "the connectivity test does not show what it tries")
-def connectivity_silent(world: World) -> None:
-    """As without --verbose."""
-    world.connectivity.silent = True
+_test = partial(switch, "connectivity")
+_test(
+    "connectivity-single-node",
+    "the connectivity test takes the cluster for a single node",
+    one_node=True,
+)
+_test("connectivity-silent", "the connectivity test does not show what it tries", silent=True)
+_test("connectivity-old", "the connectivity test's report has the form of long ago", old=True)
+_test("connectivity-retries", "a step of the connectivity test fails at first", hiccup=True)
 
 
-@fault("connectivity-old", "the connectivity test's report has the form of long ago")
-def connectivity_old(world: World) -> None:
-    """It ends with rc 0."""
-    world.connectivity.old = True
+@fault("hubble-unavailable-node", "hubble-relay cannot connect to the agents of these nodes")
+def hubble_unavailable_node(world: World, nodes: list[str]) -> None:
+    """`hubble status` ends with rc 0 all the same."""
+    world.flows.apart |= {host_of(world, name).name for name in nodes}
 
 
-@fault("connectivity-retries", "a step of the connectivity test fails at first")
-def connectivity_retries(world: World) -> None:
-    """Signs of failure in a test that passes."""
-    world.connectivity.hiccup = True
+@fault("port-forward-refused", "`cilium hubble port-forward` ends at once")
+def port_forward_refused(
+    world: World, reason: str = "error upgrading connection: pods is forbidden"
+) -> None:
+    """Nothing is known of Hubble then."""
+    world.flows.refused = reason
+
+
+@fault("flows-frozen", "the agents see no new flow")
+def flows_frozen(world: World) -> None:
+    """The relay serves and is connected to every node; its counts stand still."""
+    world.flows.frozen = datetime.now(UTC)
+
+
+@fault("policies-late", "NetworkPolicies are enforced only so many seconds after they were made")
+def policies_late(world: World, seconds: float = 1.0) -> None:
+    """As long as an agent takes to regenerate its endpoints."""
+    world.trouble.policy_delay = float(seconds)
+
+
+switch("trouble", "policies-ignored", "nobody enforces NetworkPolicies", policy_delay=math.inf)
+switch("flows", "flows-empty", "the agents count flows, and keep none", empty=True)

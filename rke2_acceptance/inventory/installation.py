@@ -1,17 +1,14 @@
 """Where the suite's own files are, and what somebody types to run it."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
 
-PROGRAM: Final = "rke2-acceptance"
-PACKAGE: Final = Path(__file__).resolve().parents[1]
-INSTALLED: Final = (PACKAGE / "suite").is_dir()
-SUITE: Final = PACKAGE / "suite" if INSTALLED else PACKAGE.parent
+PROGRAM = "rke2-acceptance"
+PACKAGE = Path(__file__).resolve().parents[1]
+INSTALLED = (PACKAGE / "suite").is_dir()
+SUITE = PACKAGE / "suite" if INSTALLED else PACKAGE.parent
 """The folder that holds `tests/`, `fixtures/`, `conftest.py` and `pyproject.toml`."""
 
 
@@ -28,7 +25,7 @@ class Commands:
         self.gates, self.log, self.lab = PROGRAM, f"{PROGRAM} log", f"{PROGRAM} lab"
 
 
-COMMAND: Final = Commands()
+COMMAND = Commands()
 if INSTALLED:
     COMMAND.use_program()
 

@@ -1,11 +1,6 @@
 """The names of hosts as people say them."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
+from collections.abc import Collection
 
 
 def full_name(name: str, names: Collection[str]) -> str:

@@ -55,10 +55,8 @@ class ClusterClient(ApiClient):
     def __setattr__(self, name: str, value: Any) -> None:
         # `kubernetes.stream` puts its own socket in this place, past the door and the bastion.
         if name == "call_api" and getattr(value, "__self__", None) is not self:
-            raise Undecided(
-                "refused: kubernetes.stream (exec, attach, port-forward) would go past the "
-                "bastion; next: run kubectl with `host.run` on a control plane"
-            )
+            seen = "refused: kubernetes.stream would bypass the bastion"
+            raise Undecided(Finding(seen, look="run kubectl with `host.run` on a control plane"))
         super().__setattr__(name, value)
 
 
@@ -94,9 +92,10 @@ class _Door:
         # Whole objects hold environments and annotations: they are no evidence.
         self.asker.note(replace(answer, body=b"") if answer.status < 300 else answer)
         if answer.status in _NEXT or answer.status >= 500:
-            seen = f"{method} {request.path}: the Kubernetes API answered {answer.status}"
+            seen = f"the Kubernetes API answers {answer.status}"
+            rows = f"{method} {request.path}", message(answer)
             look = _NEXT.get(answer.status, "is it ready (gate C.2)?")
-            raise self.asker.undecided(request, Finding(f"{seen}: {message(answer)}", look=look))
+            raise self.asker.undecided(request, Finding(seen, rows=rows, look=look))
         if request.secret:
             self._learn_values(answer.body)
         text = urlsplit(url).path.endswith("/log") or not answer.body.lstrip().startswith(b"{")
@@ -122,10 +121,8 @@ class _Door:
         if method == "GET" and not _ACTS.search(unquote(parts.path)):
             return KubeGet(path, limit, secret)
         if not self.may_change():
-            raise Undecided(
-                f"refused: {method} {path} was not sent, `kube` only reads; a test that changes "
-                "something is marked `drill` and run with --authorize=NAME"
-            )
+            seen, look = f"refused: {method} {path}", "mark the test `drill`, add --authorize=NAME"
+            raise Undecided(Finding(seen, right="`kube` only reads", look=look))
         return KubeChange(method, path, limit, body, secret, kind)
 
     def _learn_values(self, body: bytes) -> None:

@@ -8,7 +8,7 @@ import threading
 from collections import deque
 from dataclasses import replace
 from itertools import zip_longest
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from rke2_acceptance.asking.requests import (
     CONTROLLER,
@@ -27,9 +27,10 @@ from rke2_acceptance.reach import controller
 from rke2_acceptance.reach.bundles import bundle, is_short, unbundle
 from rke2_acceptance.reach.deadline import Stopwatch
 from rke2_acceptance.reach.errors import ChannelRefusedError, LinkError, completed
-from rke2_acceptance.reach.following import Following
+from rke2_acceptance.reach.following import awaited, follow
 from rke2_acceptance.reach.kube.link import KubeLink
-from rke2_acceptance.reach.ssh.login_noise import NOISY
+from rke2_acceptance.reach.ssh.channel import NOISY
+from rke2_acceptance.reach.text import ignore
 
 if TYPE_CHECKING:
     import ssl
@@ -40,10 +41,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.reach.ssh.bastion import BastionLink
 
-    _Results: TypeAlias = queue.SimpleQueue[tuple[Request, Answer | Exception]]
 
-
-_GLANCE = 0.2
 _THREADS = 48
 """So many hosts at most are dialled at once; the limit of each begins with its turn."""
 
@@ -63,20 +61,16 @@ class RemoteAsker:
         cluster: Cluster,
         bastion: BastionLink,
         *,
-        progress: Callable[[str], None] | None = None,
-        learn: Callable[[str], None] | None = None,
+        progress: Callable[[str], object] = ignore,
+        learn: Callable[[str], object] = ignore,
     ) -> None:
-        self.cluster = cluster
-        self.bastion = bastion
-        self.progress = progress
+        self.cluster, self.bastion, bastion.say = cluster, bastion, progress
         self.hushed = False
-        self._kube = KubeLink(cluster, bastion, learn or (lambda _secret: None))
-        self._cap = cluster.limits.read_cap_bytes
+        self._kube = KubeLink(cluster, bastion, learn)
         self._answers: dict[Request, Answer] = {}
         self._used: dict[tuple[Request, datetime], Answer] = {}
         self.unanswered: dict[Request, str] = {}
         self._noisy: set[str] = set()
-        bastion.say = self._say
 
     def ask(self, requests: Sequence[Request]) -> Mapping[Request, Answer]:
         """Answer each request, from this batch or by asking now, all missing ones at once.
@@ -87,7 +81,7 @@ class RemoteAsker:
         if missing:
             place, *others = dict.fromkeys(map(_place, missing))
             if not self.hushed:
-                self._say(f"asking {place}" + (f" and {len(others)} more" if others else ""))
+                self.bastion.say(f"asking {place}" + (f" and {len(others)} more" if others else ""))
             self._answers.update(self._ask_now(missing))
         answers = {request: self._answers[request] for request in requests}
         for request, answer in answers.items():
@@ -117,9 +111,7 @@ class RemoteAsker:
         self._kube.kubeconfig.retry()
         if self._kube.reading in requests:
             self._kube.kubeconfig.reread()
-        self.bastion.renew(
-            {request.host for request in requests if isinstance(request, HostCommand)}
-        )
+        self.bastion.renew(set(map(_place, requests)))
         return self.ask(requests)
 
     def once(self, request: Request) -> Answer:
@@ -135,14 +127,9 @@ class RemoteAsker:
         return Undecided(why)
 
     def follow(self, request: HostCommand, told: Callable[[str | None], None]) -> Answer:
-        """Send one long command now, and tell each line of its stdout as it comes.
-
-        Args:
-            request: the command; its answer is not remembered.
-            told: called in this thread, with None while there is nothing new.
-        """
+        """Send one long command past the batch; tell each line as it comes, None in a pause."""
         self.bastion.prepare()
-        answer = Following(self.bastion, request, told).answer()
+        answer = follow(self.bastion, request, told)
         self.note(answer)
         return answer
 
@@ -169,11 +156,7 @@ class RemoteAsker:
         return [f"{hosts}: {NOISY}"] if names else []
 
     def api_context(self) -> ssl.SSLContext:
-        """What speaks TLS with the API as its administrator, for streams that are kept open.
-
-        Raises:
-            LinkError: the certificate cannot be had.
-        """
+        """What speaks TLS with the API as its administrator, for streams that are kept open."""
         return self._kube.rke2_yaml.context()
 
     def forget(self) -> None:
@@ -188,23 +171,28 @@ class RemoteAsker:
 
     def _ask_now(self, requests: Sequence[Request]) -> Iterator[tuple[Request, Answer]]:
         self.bastion.prepare()
-        results: _Results = queue.SimpleQueue()
+        results: queue.SimpleQueue[tuple[Request, Answer | Exception]] = queue.SimpleQueue()
         interruptions = self.bastion.interruptions
         by_host: dict[str, list[Request]] = {}
         for request in requests:
             by_host.setdefault(_place(request), []).append(request)
         # Host by host in turn: a silent one must not take up every thread.
         waiting = deque(each for row in zip_longest(*by_host.values()) for each in row if each)
+
+        def work() -> None:
+            with contextlib.suppress(IndexError):
+                while request := waiting.popleft():
+                    try:
+                        results.put((request, self._answer(request, interruptions)))
+                    except Exception as error:
+                        # Handed to the caller, who waits for it.
+                        results.put((request, error))
+
         try:
             for _ in requests[:_THREADS]:
                 # Not an executor: its threads are waited for when the interpreter exits.
-                threading.Thread(
-                    target=self._work,
-                    args=(waiting, interruptions, results),
-                    name="asking",
-                    daemon=True,
-                ).start()
-            answers = [_next(results) for _ in requests]
+                threading.Thread(target=work, name="asking", daemon=True).start()
+            answers = [awaited(results) for _ in requests]
         except BaseException:
             waiting.clear()
             self.bastion.interrupt()
@@ -214,15 +202,6 @@ class RemoteAsker:
             if isinstance(answer, Exception):
                 raise answer
             yield request, answer
-
-    def _work(self, waiting: deque[Request], interruptions: int, results: _Results) -> None:
-        with contextlib.suppress(IndexError):
-            while request := waiting.popleft():
-                try:
-                    results.put((request, self._answer(request, interruptions)))
-                except Exception as error:
-                    # Handed to the caller, who waits for it.
-                    results.put((request, error))
 
     def _answer(self, request: Request, interruptions: int) -> Answer:
         watch = Stopwatch()
@@ -239,7 +218,7 @@ class RemoteAsker:
 
     def _run(self, request: HostCommand, interruptions: int) -> Output:
         if request.host == CONTROLLER:
-            return controller.run(request, self._cap)
+            return controller.run(request, self.cluster.limits.read_cap_bytes)
         output = self.bastion.host(request.host).run(request, interruptions)
         if output.login_noise:
             self._noisy.add(request.host)
@@ -258,19 +237,8 @@ class RemoteAsker:
             return None
         return (self._kube.rke2_yaml if isinstance(request, ApiGet) else self._kube.kubeconfig).read
 
-    def _say(self, text: str) -> None:
-        if self.progress is not None:
-            self.progress(text)
-
 
 def _place(request: Request) -> str:
     if isinstance(request, HostCommand):
         return request.host
     return request.address if isinstance(request, ApiGet | TcpProbe) else KUBERNETES
-
-
-def _next(results: _Results) -> tuple[Request, Answer | Exception]:
-    """The next result. A signal that comes just before a wait does not end it, hence short ones."""
-    while True:
-        with contextlib.suppress(queue.Empty):
-            return results.get(timeout=_GLANCE)

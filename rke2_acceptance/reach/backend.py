@@ -11,7 +11,8 @@ from testinfra.backend.base import BaseBackend, CommandResult
 from rke2_acceptance.asking.findings import Finding
 from rke2_acceptance.asking.requests import HostCommand, Output, Silence
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.reach.text import printable, quoted
+from rke2_acceptance.reach.errors import failed
+from rke2_acceptance.reach.text import printable
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -51,12 +52,7 @@ class BastionBackend(BaseBackend):  # type: ignore[misc]  # testinfra is not typ
         return str(self.quote("sudo -n -u %s /bin/sh -c %s", sudo_user, command))
 
     def run(self, command: str, *args: str, **_kwargs: object) -> CommandResult:
-        """Run one command; its exit code is the command's own, 255 included.
-
-        Raises:
-            Undecided: no answer, which is no exit code; sudo refused it; or more output than the
-                read cap, so the rest cannot be judged.
-        """
+        """Run one command; its exit code is its own, 255 included. What has none is undecided."""
         line, asker = self.get_command(command, *args), self._asker
         request = HostCommand(self.hostname, line, asker.cluster.limits.command)
         output = asker.once(request)
@@ -64,29 +60,21 @@ class BastionBackend(BaseBackend):  # type: ignore[misc]  # testinfra is not typ
         if isinstance(output, Silence):
             raise asker.undecided(request, output.reason)
         assert isinstance(output, Output)
-        asked = f"{self.hostname}: {quoted(line)}"
         if output.cut:
-            raise asker.undecided(
-                request, f"{asked} printed {output.cut} bytes more than the read cap"
-            )
+            cut = failed(request, f"printed {output.cut} bytes more than the read cap")
+            raise asker.undecided(request, cut.finding)
         # sudo refuses with 1, which to testinfra is "no such file" and "not installed".
         if output.rc and (refusal := next(filter(_SUDO.match, output.complaints), None)):
-            then = "the login needs sudo without a password (--ping tries it)"
-            seen = f"{asked} was not run: {printable(refusal)}"
-            raise asker.undecided(request, Finding(seen, where=self.hostname, look=then))
+            look = "the login needs sudo without a password (--ping tries it)"
+            refused = failed(request, f"was not run: {printable(refusal)}", look=look)
+            raise asker.undecided(request, refused.finding)
         # Not `self.result`: it logs what was printed, secrets included.
         return CommandResult(self, output.rc, line.encode(), output.stdout, output.stderr)
 
     def decode(self, data: bytes) -> str:
-        """UTF-8 as text.
-
-        Raises:
-            Undecided: it is not UTF-8; `stdout_bytes` and `stderr_bytes` have it as it came.
-        """
+        """UTF-8 as text; anything else is undecided."""
         try:
             return data.decode("utf-8")
         except UnicodeDecodeError as error:
-            raise Undecided(
-                f"{self.hostname}: a command printed bytes that are not UTF-8 ({error.reason} at "
-                f"byte {error.start})"
-            ) from None
+            seen = f"a command's output is not UTF-8 at byte {error.start}"
+            raise Undecided(Finding(seen, where=self.hostname, look="use stdout_bytes")) from None

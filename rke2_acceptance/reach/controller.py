@@ -10,26 +10,20 @@ from contextlib import suppress
 
 from rke2_acceptance.asking.requests import HostCommand, Output
 from rke2_acceptance.reach.deadline import Stopwatch
-from rke2_acceptance.reach.errors import LinkError
-from rke2_acceptance.reach.text import quoted
-
-_SHELL = "/bin/sh"
+from rke2_acceptance.reach.errors import failed
 
 
 def run(request: HostCommand, cap: int) -> Output:
-    """Run the command with a shell and collect its answer, within its limit.
+    """Run the command with a shell and collect its answer within its limit; else `LinkError`.
 
     It gets the operator's environment without what would point Git elsewhere, and in English, so
     that tools say what the parsers know. Git asks nobody for a password, and fetches nothing that
     a partial clone lacks. Of each stream `cap` bytes are kept.
-
-    Raises:
-        LinkError: it could not be started, or did not end in time.
     """
     watch = Stopwatch()
     try:
         process = subprocess.Popen(
-            [_SHELL, "-c", request.command],
+            ["/bin/sh", "-c", request.command],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
@@ -38,18 +32,15 @@ def run(request: HostCommand, cap: int) -> Output:
             start_new_session=True,
         )
     except OSError as error:
-        raise LinkError(
-            f"{request.host}: {quoted(request.command)} could not be started: {error.strerror}"
-        ) from None
+        raise failed(request, f"could not be started: {error.strerror}") from None
     try:
         stdout, stderr = process.communicate(request.stdin or b"", timeout=request.limit)
-    except subprocess.TimeoutExpired:
-        _end(process)
-        raise LinkError(
-            f"{request.host}: {quoted(request.command)} did not end within {request.limit:g} s"
-        ) from None
-    except BaseException:
-        _end(process)
+    except BaseException as error:
+        with suppress(OSError):
+            os.killpg(process.pid, signal.SIGKILL)
+        process.communicate()
+        if isinstance(error, subprocess.TimeoutExpired):
+            raise failed(request, f"did not end within {request.limit:g} s") from None
         raise
     cut = max(0, len(stdout) - cap) + max(0, len(stderr) - cap)
     rc = process.returncode if process.returncode >= 0 else 128 - process.returncode
@@ -62,9 +53,3 @@ def _environment() -> dict[str, str]:
     # Ansible refuses a locale that is not UTF-8, and macOS has no C.UTF-8.
     locale = "en_US.UTF-8" if sys.platform == "darwin" else "C.UTF-8"
     return {**kept, **git, "LC_ALL": locale, "LANGUAGE": "C"}
-
-
-def _end(process: subprocess.Popen[bytes]) -> None:
-    with suppress(OSError):
-        os.killpg(process.pid, signal.SIGKILL)
-    process.communicate()

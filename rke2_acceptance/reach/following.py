@@ -10,11 +10,12 @@ from __future__ import annotations
 import contextlib
 import queue
 import threading
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from rke2_acceptance.asking.requests import Silence
-from rke2_acceptance.reach.deadline import Stopwatch
+from rke2_acceptance.reach.deadline import GLANCE, Stopwatch
 from rke2_acceptance.reach.errors import LinkError, completed
+from rke2_acceptance.reach.text import ignore
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -22,9 +23,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.asking.requests import Answer, HostCommand
     from rke2_acceptance.reach.ssh.bastion import BastionLink
 
-GLANCE: Final = 0.2
-"""Seconds between two signs that it is still waited for."""
 
+T = TypeVar("T")
 _LONGEST: Final = 64 * 1024
 
 
@@ -47,81 +47,56 @@ class Lines:
         return self.taken(b"\n") if self._begun else []
 
 
-class _Ended(Exception):  # noqa: N818
-    """The run was interrupted: the command is told to end."""
+def follow(
+    bastion: BastionLink, request: HostCommand, told: Callable[[str | None], None]
+) -> Answer:
+    """Send the command, and tell in this thread each line of its stdout, or None in a pause.
 
-
-class Following:
-    """One command that is followed.
-
-    Args:
-        bastion: the way to its host.
-        request: the command.
-        told: each line of its stdout, as it comes, and None when there was none for `GLANCE`.
+    Whatever is raised here meanwhile, Ctrl-C too, ends the command on its host first.
     """
+    heard: queue.SimpleQueue[list[str] | Answer | Exception] = queue.SimpleQueue()
+    lines, stop, interruptions = Lines(), threading.Event(), bastion.interruptions
 
-    def __init__(
-        self, bastion: BastionLink, request: HostCommand, told: Callable[[str | None], None]
-    ) -> None:
-        self._bastion = bastion
-        self._request = request
-        self._told = told
-        self._lines = Lines()
-        self._heard: queue.SimpleQueue[str | Answer | Exception] = queue.SimpleQueue()
-        self._stop = threading.Event()
-        self._interruptions = bastion.interruptions
+    def watch(data: bytes) -> None:
+        if stop.is_set():
+            raise LinkError("the run was interrupted")
+        if complete := lines.taken(data):
+            heard.put(complete)
 
-    def answer(self) -> Answer:
-        """Send the command, tell of its lines in this thread, and give its answer.
-
-        Whatever is raised here meanwhile, Ctrl-C too, ends the command on its host first.
-        """
-        work = threading.Thread(target=self._work, name="following", daemon=True)
-        work.start()
+    def work() -> None:
+        clock = Stopwatch()
+        end: Answer | Exception
         try:
-            return self._listen()
-        except BaseException:
-            self._stop.set()
-            # What was not sent yet is not sent any more.
-            self._bastion.interruptions += 1
-            with contextlib.suppress(BaseException):
-                work.join(self._bastion.cluster.limits.command)
-            raise
-
-    def _listen(self) -> Answer:
-        while True:
-            # A signal that comes just before a wait does not end it, hence short ones.
-            try:
-                heard = self._heard.get(timeout=GLANCE)
-            except queue.Empty:
-                self._told(None)
-                continue
-            if isinstance(heard, Exception):
-                raise heard
-            if not isinstance(heard, str):
-                return heard
-            self._told(heard)
-
-    def _work(self) -> None:
-        watch = Stopwatch()
-        try:
-            answer: Answer = self._bastion.host(self._request.host).run(
-                self._request, self._interruptions, self._watch
-            )
+            end = bastion.host(request.host).run(request, interruptions, watch)
         except LinkError as error:
-            answer = Silence(self._request, completed(error, self._request.host), *watch.read())
-        except _Ended:
-            return
+            end = Silence(request, completed(error, request.host), *clock.read())
         except Exception as error:
             # Handed to who waits for it.
-            self._heard.put(error)
-            return
-        for line in self._lines.rest():
-            self._heard.put(line)
-        self._heard.put(answer)
+            end = error
+        heard.put(lines.rest())
+        heard.put(end)
 
-    def _watch(self, data: bytes) -> None:
-        if self._stop.is_set():
-            raise _Ended
-        for line in self._lines.taken(data):
-            self._heard.put(line)
+    worker = threading.Thread(target=work, name="following", daemon=True)
+    worker.start()
+    try:
+        while isinstance(news := awaited(heard, lambda: told(None)), list):
+            for line in news:
+                told(line)
+    except BaseException:
+        stop.set()
+        # What was not sent yet is not sent any more.
+        bastion.interruptions += 1
+        with contextlib.suppress(BaseException):
+            worker.join(bastion.cluster.limits.command)
+        raise
+    if isinstance(news, Exception):
+        raise news
+    return news
+
+
+def awaited(results: queue.SimpleQueue[T], meanwhile: Callable[[], None] = ignore) -> T:
+    """The next result, in waits that are short enough for Ctrl-C."""
+    while True:
+        with contextlib.suppress(queue.Empty):
+            return results.get(timeout=GLANCE)
+        meanwhile()

@@ -10,10 +10,12 @@ from testinfra.modules.service import SystemdService
 from testinfra.modules.socket import LinuxSocketSS
 
 from rke2_acceptance.asking.findings import Finding
+from rke2_acceptance.asking.requests import HostCommand
 from rke2_acceptance.inventory.names import full_name
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.reach.backend import BastionBackend
-from rke2_acceptance.reach.text import printable, quoted
+from rke2_acceptance.reach.errors import failed
+from rke2_acceptance.reach.text import printable
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -24,17 +26,13 @@ if TYPE_CHECKING:
 
 
 class ClusterHost(Host):  # type: ignore[misc]  # testinfra is not typed
-    """One host of the inventory.
-
-    Raises:
-        Undecided: the inventory has no host of that name.
-    """
+    """One host of the inventory."""
 
     def __init__(self, asker: RemoteAsker, name: str) -> None:
         name = full_name(name, asker.bastion.names)
         if name not in asker.bastion.names:
-            known = ", ".join(asker.bastion.names)
-            raise Undecided(f"the inventory has no host {name!r}; it has {known}")
+            known = f"it has {', '.join(asker.bastion.names)}"
+            raise Undecided(Finding(f"the inventory has no host {name!r}", rows=[known]))
         super().__init__(BastionBackend(asker, name))
         self.backend.set_host(self)
         # Every host has Linux and systemd: finding that out would take four round trips.
@@ -44,31 +42,22 @@ class ClusterHost(Host):  # type: ignore[misc]  # testinfra is not typed
     def run_expect(
         self, expected: Sequence[int], command: str, *args: str, **more: Any
     ) -> CommandResult:
-        """The result, if its exit code is one that says yes or no.
-
-        Raises:
-            Undecided: it is another one.
-        """
+        """The result, if its exit code is one that says yes or no; else undecided."""
         result = self.run(command, *args, **more)
         if result.rc not in expected:
             raise _failed(result)
         return result
 
     def check_output(self, command: str, *args: str, **more: Any) -> str:
-        """What a command printed.
-
-        Raises:
-            Undecided: it failed.
-        """
+        """What a command printed; undecided if it failed."""
         return str(self.run_expect([0], command, *args, **more).stdout.rstrip("\r\n"))
 
 
 def _failed(result: CommandResult) -> Undecided:
     said = result.stderr_bytes.decode(errors="replace").strip()
     then = "ask inside `with host.sudo():`" if "denied" in said else "run it by hand"
-    host, why = result.backend.hostname, printable(said) or "it did not say why"
-    seen = f"{host}: {quoted(result.command.decode())} ended with {result.rc}: {why}"
-    return Undecided(Finding(seen, where=host, look=then))
+    request = HostCommand(result.backend.hostname, result.command.decode(), 0)
+    return failed(request, f"ended with {result.rc}", printable(said), look=then)
 
 
 class _File(GNUFile):  # type: ignore[misc]

@@ -2,117 +2,65 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, NamedTuple
 
 from rke2_acceptance.asking.clock import CLOCK, measured_skew
-from rke2_acceptance.asking.requests import HostCommand, Output, Silence
-from rke2_acceptance.reach.ssh.login_noise import NOISY
+from rke2_acceptance.asking.findings import Finding
+from rke2_acceptance.asking.requests import Answer, Asker, HostCommand, Output, Silence
+from rke2_acceptance.reach.ssh.channel import NOISY
 from rke2_acceptance.reach.text import printable
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
+    from collections.abc import Iterator
 
-    from rke2_acceptance.asking.clock import Skew
-    from rke2_acceptance.asking.requests import Answer, Request
     from rke2_acceptance.inventory.cluster import Cluster
 
-_SUDO = "sudo -n true"
-_MACHINE = "cat /etc/machine-id"
-_NAME = "hostname"
+_ASKED = (CLOCK, "sudo -n true", "cat /etc/machine-id", "hostname")
 
 
-class _Asks(Protocol):
-    def refresh(self, requests: Sequence[Request]) -> Mapping[Request, Answer]: ...
+class Reachability(NamedTuple):
+    """Whether gates can be asked on one host, and what the terminal says of it."""
+
+    ok: bool
+    line: str
 
 
-@dataclass(frozen=True, slots=True)
-class Reachability:
-    """What one host answered.
-
-    Attributes:
-        trouble: what is wrong, one sentence each; empty if nothing is.
-        hostname, machine_id: as the host says, None without an answer.
-        skew: None without an answer.
-    """
-
-    name: str
-    address: str
-    user: str
-    hostname: str | None
-    machine_id: str | None
-    skew: Skew | None
-    trouble: tuple[str, ...]
-    noisy: bool = False
-
-    @property
-    def ok(self) -> bool:
-        """Whether gates can be asked here."""
-        return not self.trouble
-
-    @property
-    def line(self) -> str:
-        """One line for the terminal."""
-        who = f"{self.name} ({self.address}, as {self.user})"
-        if self.skew is None:
-            return f"{who}: {'; '.join(self.trouble)}"
-        clock = f"clock {self.skew.ahead:+.2f} s ±{self.skew.within:.2f} s"
-        clock += f"; {NOISY}" if self.noisy else ""
-        return f"{who}: {'; '.join(self.trouble) or 'reachable, sudo works'}; {clock}"
-
-
-def ping(cluster: Cluster, asker: _Asks) -> Iterator[Reachability]:
+def ping(cluster: Cluster, asker: Asker) -> Iterator[Reachability]:
     """Ask the bastion and every node, all at once; answers in inventory order."""
-    bastion = cluster.bastion
-    hosts = [(bastion.name, bastion.address)]
-    hosts += [(node.name, str(node.address)) for node in cluster.nodes]
-    limit = cluster.limits.command
-    requests = [
-        HostCommand(name, command, limit)
-        for name, _ in hosts
-        for command in (CLOCK, _SUDO, _MACHINE, _NAME)
-    ]
-    answers = asker.refresh(requests)
-    for name, address in hosts:
-        mine = [answers[HostCommand(name, command, limit)] for command in (CLOCK, _SUDO)]
-        texts = [_word(answers[HostCommand(name, command, limit)]) for command in (_NAME, _MACHINE)]
-        skew = measured_skew(mine[0])
-        yield Reachability(
-            name,
-            address,
-            bastion.user,
-            texts[0],
-            texts[1],
-            skew,
-            tuple(_trouble(mine, texts[0], skew, cluster, name)),
-            isinstance(mine[0], Output) and bool(mine[0].login_noise),
-        )
+    bastion, limit = cluster.bastion, cluster.limits.command
+    hosts = {bastion.name: bastion.address} | {e.name: str(e.address) for e in cluster.nodes}
+    answers = asker.refresh([HostCommand(name, each, limit) for name in hosts for each in _ASKED])
+    for name, address in hosts.items():
+        clock, sudo, _, hostname = (answers[HostCommand(name, each, limit)] for each in _ASKED)
+        trouble = list(map(Finding, _trouble(cluster, name, clock, sudo, hostname)))
+        said = [", ".join(filter(None, (each.seen, each.right))) for each in trouble]
+        said = said or ["reachable, sudo works"]
+        if skew := measured_skew(clock):
+            said.append(f"clock {skew.ahead:+.2f} s ±{skew.within:.2f} s")
+        lines = [f"{name} ({address}, as {bastion.user}): {'; '.join(said)}"]
+        lines += [f"  seen    {row}" for each in trouble for row in each.rows]
+        lines += [f"  look    {step}" for each in trouble for step in each.look.splitlines()]
+        if isinstance(clock, Output) and clock.login_noise:
+            lines.append(f"  note    {NOISY}")
+        yield Reachability(not trouble, "\n".join(lines))
 
 
 def _trouble(
-    answers: Sequence[Answer], hostname: str | None, skew: Skew | None, cluster: Cluster, name: str
+    cluster: Cluster, name: str, clock: Answer, sudo: Answer, hostname: Answer
 ) -> Iterator[str]:
-    clock, sudo = answers
     if isinstance(clock, Silence):
         yield clock.reason
         return
-    if skew is None:
-        yield f"`{CLOCK}` gave no time"
-    elif skew.beyond(cluster.limits.clock_skew):
-        yield (
-            f"its clock differs by {skew.ahead:+.2f} s from this machine's, more than "
-            f"{cluster.limits.clock_skew:g} s: times cannot be compared; check chrony on both"
-        )
+    if (skew := measured_skew(clock)) is None:
+        yield Finding("it tells no time", look=f"on {name}: {CLOCK}")
+    elif skew.beyond(allowed := cluster.limits.clock_skew):
+        look = f"here and on {name}: chronyc tracking"
+        yield Finding(f"its clock is off by more than {allowed:g} s", look=look)
     if isinstance(sudo, Silence):
         yield sudo.reason
     elif isinstance(sudo, Output) and sudo.rc != 0:
-        complaint = printable(sudo.complaint) or f"exit code {sudo.rc}"
-        yield f"`{_SUDO}` is refused ({complaint}): {cluster.bastion.user} needs NOPASSWD"
-    if hostname is not None and hostname.partition(".")[0] != name:
-        yield f"it calls itself {hostname!r}: is the address right?"
-
-
-def _word(answer: Answer) -> str | None:
-    if not isinstance(answer, Output) or answer.rc != 0:
-        return None
-    return printable(answer.stdout, 80) or None
+        said, user = printable(sudo.complaint) or f"exit code {sudo.rc}", cluster.bastion.user
+        yield Finding("sudo refuses", rows=[said], look=f"give {user} its NOPASSWD rule back")
+    own = isinstance(hostname, Output) and hostname.rc == 0 and printable(hostname.stdout, 80)
+    if own and own.partition(".")[0] != name:
+        yield Finding(f"it calls itself {own!r}", look="check its address in the inventory")

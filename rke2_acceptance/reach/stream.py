@@ -12,15 +12,22 @@ from __future__ import annotations
 
 import re
 import time
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.asking.findings import Finding
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.reach.deadline import Deadline
-from rke2_acceptance.reach.errors import LinkError, LinkLostError, NotConnectedError, SilentError
-from rke2_acceptance.reach.ssh import execution
-from rke2_acceptance.reach.text import printable, quoted
+from rke2_acceptance.reach.errors import (
+    LinkError,
+    LinkLostError,
+    NotConnectedError,
+    SilentError,
+    failed,
+)
+from rke2_acceptance.reach.ssh.execution import Execution
+from rke2_acceptance.reach.text import ignore, printable
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -30,7 +37,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.reach.ssh.bastion import BastionLink
     from rke2_acceptance.reach.ssh.channel import Channel
 
-    Progress = Callable[[int, int, float], None]
 
 _BETWEEN: Final = 0.2
 _STAT = re.compile(r"(?:regular file|regular empty file) (?P<size>\d{1,18}) \d{1,12}\n?")
@@ -39,8 +45,36 @@ _SUM = re.compile(r"\\?(?P<digest>[0-9a-f]{64}) [ *].+\n?", re.DOTALL)
 
 
 @dataclass(frozen=True, slots=True)
+class Streamer:
+    """Copies files.
+
+    Attributes:
+        progress: told (bytes on the target, bytes of the file, seconds), a few times a second.
+        before: told each command that changes something or moves data, before it is sent.
+        note: told each answer, for the evidence.
+    """
+
+    link: BastionLink
+    progress: Callable[[int, int, float], None] = ignore
+    before: Callable[[HostCommand], None] = ignore
+    note: Callable[[Output], None] = ignore
+
+    def copy(self, copy: Copy) -> Copied:
+        """Copy, going on once where a cut link left off. If undecided, what arrived stays."""
+        copied = Copied(self, copy)
+        try:
+            copied.attempt()
+        except (LinkLostError, NotConnectedError, SilentError):
+            if copied.deadline.expired:
+                raise
+            self.link.renew({copy.source, copy.target})
+            copied.resumed = True
+            copied.attempt()
+        return copied
+
+
 class Copied:
-    """What a copy took.
+    """One copy, and what it took.
 
     Attributes:
         sent: bytes that went over the wire; fewer than the file has if some were there already.
@@ -48,197 +82,115 @@ class Copied:
         aside: whether another file had the copy's name; it is kept beside it.
     """
 
-    sent: int
-    seconds: float
-    resumed: bool
-    aside: bool
+    def __init__(self, streamer: Streamer, copy: Copy) -> None:
+        self.sent, self.resumed, self.aside = 0, False, False
+        self.deadline, self._started = Deadline(copy.limit), time.monotonic()
+        self._by, self._copy = streamer, copy
 
-
-def _nothing(*_: object) -> None:
-    pass
-
-
-class Streamer:
-    """Copies files.
-
-    Args:
-        link: to the hosts.
-        progress: told (bytes on the target, bytes of the file, seconds), a few times a second and
-            at the end.
-        before: told each command that changes something or moves data, before it is sent.
-        note: told each answer, for the evidence.
-    """
-
-    def __init__(
-        self,
-        link: BastionLink,
-        *,
-        progress: Progress = _nothing,
-        before: Callable[[HostCommand], None] = _nothing,
-        note: Callable[[Output], None] = _nothing,
-    ) -> None:
-        self._link = link
-        self._progress = progress
-        self._before = before
-        self._note = note
-
-    def copy(self, copy: Copy) -> Copied:
-        """Copy, going on once where a cut link left off. A copy that is there is left alone.
-
-        Another file of that name is kept beside the copy; a piece of another file is removed.
-
-        Raises:
-            LinkError: the link was cut twice, or the time is over; what arrived stays for the next
-                try.
-            Undecided: a host refused, or what lies on the target cannot be told from this copy.
-        """
-        started, deadline, done = time.monotonic(), Deadline(copy.limit), _Done()
-        for resumed in (False, True):
-            try:
-                self._attempt(copy, deadline, started, done)
-            except (LinkLostError, NotConnectedError, SilentError):
-                if resumed or deadline.expired:
-                    raise
-                self._link.renew({copy.source, copy.target})
-            else:
-                return Copied(done.sent, time.monotonic() - started, resumed, done.aside)
-        raise AssertionError
-
-    def _attempt(self, copy: Copy, deadline: Deadline, started: float, done: _Done) -> None:
-        whole = self._size(copy, copy.name)
+    def attempt(self) -> None:
+        """A whole copy is left alone, a piece of it continued, a piece of another file removed."""
+        copy = self._copy
+        whole = self._size(copy.name)
         if whole == copy.size and self._equal(copy.summing(copy.name)):
-            self._progress(copy.size, copy.size, time.monotonic() - started)
+            self._tell(copy.size)
             return
         self._change(copy.making())
-        there = self._begun(copy)
+        there = self._size(copy.part) or 0
+        if there and not (there <= copy.size and self._equal(copy.summing(copy.part, there))):
+            self._change(copy.removing())
+            there = 0
         if there < copy.size:
-            self._transfer(copy, there, deadline, started, done)
-            there = self._size(copy, copy.part) or 0
-        self._must_be_whole(copy, there)
-        self._progress(there, copy.size, time.monotonic() - started)
+            try:
+                self._transfer(there)
+            except TimeoutError:
+                seen = f"the copy from {copy.source} to {copy.target} takes over {copy.limit:g} s"
+                kept = f"what arrived stays in {copy.folder}/{copy.part}"
+                raise LinkError(seen, kept, look="copy again: it goes on there") from None
+            there = self._size(copy.part) or 0
+        if there != copy.size:
+            seen = f"the copy on {copy.target} has {there:,} bytes"
+            rows = f"from {copy.source}:{copy.path}", f"to {copy.folder}/{copy.part}"
+            look = "find out who else writes to one of the two, then copy again"
+            raise Undecided(Finding(seen, right=f"must be {copy.size:,}", rows=rows, look=look))
+        self._tell(there)
         self._change(copy.syncing())
-        done.aside = done.aside or whole is not None
+        self.aside |= whole is not None
         self._change(copy.renaming())
 
-    def _begun(self, copy: Copy) -> int:
-        """How much of this file is there to go on from; a piece of another one is removed."""
-        there = self._size(copy, copy.part) or 0
-        if there == 0:
-            return 0
-        if there <= copy.size and self._equal(copy.summing(copy.part, there)):
-            return there
-        self._change(copy.removing())
-        return 0
+    def _transfer(self, offset: int) -> None:
+        reading, writing, told = self._copy.reading(offset), self._copy.writing(), 0.0
+        with self._session(reading) as source, self._session(writing) as target:
+            source.start(reading.command)
+            target.start(writing.command, fed=True)
+            while received := source.receive(self.deadline):
+                data = source.noise.without(received)
+                if not target.feed(data, self.deadline):
+                    break
+                self.sent += len(data)
+                offset += len(data)
+                if (now := time.monotonic()) - told >= _BETWEEN:
+                    told = now
+                    self._tell(offset)
+            if target.ended or target.lost:
+                # Not the source's answer: it would wait for ever for somebody to read.
+                self._end(target, writing)
+                raise _undecided(writing, "ended before its input")
+            self._end(source, reading)
+            target.shutdown_write()
+            self._end(target, writing)
 
-    def _size(self, copy: Copy, name: str) -> int | None:
-        request = copy.sizing(name)
-        output = self._run(request)
+    @contextmanager
+    def _session(self, request: HostCommand) -> Iterator[Channel]:
+        self._by.before(request)
+        session = self._by.link.host(request.host).beside(self.deadline)
+        try:
+            yield session
+        finally:
+            session.stop()
+
+    def _size(self, name: str) -> int | None:
+        output = self._run(self._copy.sizing(name))
         if output.rc == 1 and not output.stdout and output.complaint.endswith(_ABSENT):
             return None
-        match = _STAT.fullmatch(output.text) if output.rc == 0 else None
-        if match is None:
-            raise _failed(output, f"on {request.host}: {request.command}", printable(output.stdout))
-        return int(match["size"])
+        if match := _STAT.fullmatch(_well(output).text):
+            return int(match["size"])
+        raise _undecided(output.request, "finds no regular file", output.stdout)
 
     def _equal(self, requests: tuple[HostCommand, HostCommand]) -> bool:
         """Whether both hosts compute the same digest, each of its own file."""
-        return len({self._digest(request) for request in requests}) == 1
+        digests = set()
+        for output in map(self._run, requests):
+            # The rc is that of the last command of a pipe: the first one can only complain.
+            if output.rc or output.complaints or not (match := _SUM.fullmatch(output.text)):
+                raise _undecided(output.request, "gives no SHA-256", output.stdout, output.stderr)
+            digests.add(match["digest"])
+        return len(digests) == 1
 
-    def _digest(self, request: HostCommand) -> str:
-        output = self._run(request)
-        # The rc is that of the last command of a pipe: the first one can only complain.
-        said = output.rc == 0 and not output.complaints
-        match = _SUM.fullmatch(output.text) if said else None
-        if match is None:
-            doubt = "whether what lies on the target is this copy is not known"
-            raise _failed(output, "repair that, then copy again", printable(output.stdout), doubt)
-        return match["digest"]
-
-    def _must_be_whole(self, copy: Copy, size: int) -> None:
-        if size != copy.size:
-            raise Undecided(
-                f"{copy.target}: {copy.folder}/{copy.part} has {size:,} bytes when all has "
-                f"arrived, {copy.path} on {copy.source} had {copy.size:,}: either somebody else "
-                "writes to the one, or the other has changed; next: find out who does it, then "
-                "copy again"
-            )
+    def _tell(self, arrived: int) -> None:
+        self._by.progress(arrived, self._copy.size, time.monotonic() - self._started)
 
     def _change(self, request: HostCommand) -> None:
-        self._before(request)
-        self._must_end_well(self._run(request))
+        self._by.before(request)
+        _well(self._run(request))
 
     def _run(self, request: HostCommand) -> Output:
-        output = self._link.host(request.host).run(request)
-        self._note(output)
+        output = self._by.link.host(request.host).run(request)
+        self._by.note(output)
         return output
 
-    def _transfer(
-        self, copy: Copy, offset: int, deadline: Deadline, started: float, done: _Done
-    ) -> None:
-        reading, writing = copy.reading(offset), copy.writing()
-        sessions: list[Channel] = []
-        try:
-            for request in (reading, writing):
-                self._before(request)
-                sessions.append(self._link.host(request.host).beside(deadline))
-            source, target = sessions
-            source.start(reading.command)
-            target.start(writing.command, fed=True)
-            before = done.sent
-            for _ in _pumped(source, target, deadline, done):
-                arrived = offset + done.sent - before
-                self._progress(arrived, copy.size, time.monotonic() - started)
-            if target.ended or target.lost:
-                # Not the source's answer: it would wait for ever for somebody to read.
-                self._end(target, writing, deadline)
-                raise Undecided(f"{copy.target}: {quoted(writing.command)} ended before its input")
-            self._end(source, reading, deadline)
-            target.shutdown_write()
-            self._end(target, writing, deadline)
-        except TimeoutError:
-            raise LinkError(
-                f"{copy.source} to {copy.target}: {copy.path} was not copied within "
-                f"{copy.limit:g} s; what arrived stays in {copy.folder}/{copy.part}, so that the "
-                "next try goes on there"
-            ) from None
-        finally:
-            for session in sessions:
-                session.stop()
-
-    def _end(self, session: Channel, request: HostCommand, deadline: Deadline) -> None:
-        cap = self._link.cluster.limits.read_cap_bytes
-        output = execution.run(session, request, deadline, cap, begun=True)
-        self._note(output)
-        self._must_end_well(output)
-
-    def _must_end_well(self, output: Output) -> None:
-        if output.rc != 0:
-            raise _failed(output, "repair that, then copy again: it goes on where it ended")
+    def _end(self, session: Channel, request: HostCommand) -> None:
+        cap = self._by.link.cluster.limits.read_cap_bytes
+        output = Execution(session, request, self.deadline, cap).run(begun=True)
+        self._by.note(output)
+        _well(output)
 
 
-def _failed(output: Output, look: str, *rows: str) -> Undecided:
-    host, said = output.request.host, printable(output.stderr) or "without a word"
-    seen = f"{host}: {quoted(output.request.command)} ended with rc {output.rc}: {said}"
-    return Undecided(Finding(seen, where=host, look=look, rows=filter(None, rows)))
+def _well(output: Output) -> Output:
+    if output.rc != 0:
+        raise _undecided(output.request, f"ended with rc {output.rc}", output.stderr)
+    return output
 
 
-@dataclass(slots=True)
-class _Done:
-    sent: int = 0
-    aside: bool = False
-
-
-def _pumped(source: Channel, target: Channel, deadline: Deadline, done: _Done) -> Iterator[None]:
-    """Pass on what the source says until it ends, or the target takes no more.
-
-    Yields now and then, for the progress.
-    """
-    told = 0.0
-    while received := source.receive(deadline):
-        data = source.noise.without(received)
-        if not target.feed(data, deadline):
-            return
-        done.sent += len(data)
-        if (now := time.monotonic()) - told >= _BETWEEN:
-            told = now
-            yield
+def _undecided(request: HostCommand, how: str, *said: bytes) -> Undecided:
+    look = "repair that, then copy again: it goes on where it ended"
+    return Undecided(failed(request, how, *map(printable, said), look=look).finding)

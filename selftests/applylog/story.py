@@ -1,81 +1,69 @@
 """A log that is only told, never written: for what is computed from many lines."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance import gates
+from rke2_acceptance.applylog.counting import history
+from rke2_acceptance.applylog.counting.log import Log
 from rke2_acceptance.applylog.record import EMPTY, GateRecord, Kind, Line
 from rke2_acceptance.inventory.verdicts import Verdict
 
-if TYPE_CHECKING:
-    from rke2_acceptance.applylog.canonical import JSON
-
-AT: Final = datetime(2026, 11, 30, 3, 4, 5, tzinfo=UTC)
-IDENTITY: Final = "ab" * 32
-NODES: Final[dict[str, list[str]]] = {
+AT = datetime(2026, 11, 30, 3, 4, 5, tzinfo=UTC)
+IDENTITY, OTHER = "ab" * 32, "cd" * 32
+NODES = {
     "control-plane": ["rke-cp01", "rke-cp02", "rke-cp03"],
     "worker": ["rke-platform01", "rke-platform02", "rke-platform03"],
 }
 
 
+def record_of(key, verdict=Verdict.PASS, summary="as the runbook asks", **more):
+    gate, _, node = key.partition("[")
+    given = {name: each for name, each in more.items() if each is not None}
+    return GateRecord(
+        gate, node.removesuffix("]") or None, Verdict(verdict), summary, AT, 0.5, **given
+    )
+
+
 @dataclass
 class Story:
-    """Lines of a log, each after the one before."""
-
     lines: list[Line] = field(default_factory=list)
 
-    def add(self, kind: Kind, run: str = "one", **fields: JSON) -> None:
-        """One more line."""
+    @property
+    def log(self):
+        return Log.of(self.lines)
+
+    def add(self, kind, run="one", **fields):
         head = self.lines[-1].head if self.lines else EMPTY
         self.lines.append(Line.after(head, at=AT, run=run, kind=kind, fields=fields))
+        return self
 
-    def decide(
-        self,
-        key: str,
-        verdict: Verdict = Verdict.PASS,
-        identity: str | None = IDENTITY,
-        **facts: JSON,
-    ) -> None:
-        """A gate's line, for a cluster of that identity."""
-        gate, _, node = key.partition("[")
-        record = GateRecord(
-            gate=gate,
-            node=node.removesuffix("]") or None,
-            verdict=verdict,
-            summary="as the runbook asks",
-            started=AT,
-            seconds=0.5,
-            facts=facts,
-        )
-        self.add(Kind.GATE, identity=identity, **record.fields())
+    def bind(self, identity=IDENTITY, **more):
+        return self.add(Kind.IDENTITY, identity=identity, **more)
 
-    def restore(self) -> None:
-        """The reset of a restore begins."""
-        self.add(Kind.STEP, gate="F6-3", step="reset", state="sending", stales=True)
+    def decide(self, key, verdict=Verdict.PASS, identity=IDENTITY, **facts):
+        fields = record_of(key, verdict, facts=facts).fields()
+        return self.add(Kind.GATE, identity=identity, **fields)
 
-    def accept(self) -> None:
-        """A whole apply: every gate of the table, each with the verdict that it comes to."""
-        self.add(Kind.RUN_START, nodes={role: list(names) for role, names in NODES.items()})
-        self.add(Kind.IDENTITY, identity=IDENTITY)
+    def restore(self):
+        return self.add(Kind.STEP, gate="F6-3", step="reset", state="sending", stales=True)
+
+    def accept(self):
+        """A whole apply that goes well."""
+        self.add(Kind.RUN_START, nodes=NODES).bind()
         for gate in gates.GATES:
             if gate.id == "F6-3":
                 self.restore()
             for key in keys(gate):
                 self.decide(key, usual(gate))
+        return self
 
 
-def usual(gate: gates.Gate) -> Verdict:
-    """What the gate comes to in an apply that goes well."""
+def usual(gate):
     if gate.id == "G.9":
         return Verdict.DEFERRED
     return Verdict.ATTESTED if gate.attested else Verdict.PASS
 
 
-def keys(gate: gates.Gate) -> list[str]:
-    """The keys under which the gate is recorded."""
-    if gate.each is gates.Each.CLUSTER:
-        return [gate.id]
-    return [f"{gate.id}[{node}]" for node in NODES[gate.each.value]]
+def keys(gate):
+    return list(history.keys(gate, NODES))

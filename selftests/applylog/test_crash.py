@@ -1,133 +1,78 @@
 """A writer that is killed: before each of its system calls, and in the middle of a write."""
 
-from __future__ import annotations
-
+import itertools
 import os
 import random
 import signal
-from typing import TYPE_CHECKING, Any
+from functools import partial
 
 import pytest
 
-from rke2_acceptance.applylog import anchors
-from rke2_acceptance.applylog.ledger import Ledger
+from rke2_acceptance.applylog.anchors import verify
+from rke2_acceptance.applylog.ledger import HEAD, Ledger
 from rke2_acceptance.applylog.record import Kind
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
 
-CALLS = ("open", "write", "fsync", "replace", "ftruncate", "lseek", "close", "fstat")
+def writer(reports, sizes, fatal=0):
+    """A fork that dies at its `fatal` system call; its pid, and a pipe with a dot for each line."""
+    (reading, writing), write, calls = os.pipe(), os.write, itertools.count(1)
+    if pid := os.fork():
+        os.close(writing)
+        return pid, os.fdopen(reading, "rb")
 
+    def counted(real, *given, **more):
+        if next(calls) == fatal:
+            if real is write:
+                write(given[0], given[1][: len(given[1]) // 2])
+            os.kill(os.getpid(), signal.SIGKILL)
+        return real(*given, **more)
 
-class Fuse:
-    """Kills this process at the n-th system call; a write is half done by then."""
-
-    def __init__(self, count: int) -> None:
-        self._left = count
-
-    def wrap(self, name: str) -> Callable[..., Any]:
-        real = getattr(os, name)
-
-        def call(*arguments: Any, **more: Any) -> Any:
-            self._left -= 1
-            if self._left == 0:
-                if name == "write":
-                    real(arguments[0], bytes(arguments[1])[: len(arguments[1]) // 2])
-                os.kill(os.getpid(), signal.SIGKILL)
-            return real(*arguments, **more)
-
-        return call
-
-
-def child(reports: Path, acknowledge: int, work: Callable[[Ledger], None], fuse: int) -> None:
-    """In a fork: write until the fuse burns."""
     try:
         ledger = Ledger.open(reports, "lab", run="killed")
-        burning = Fuse(fuse)
-        for name in CALLS:
-            setattr(os, name, burning.wrap(name))
-        work(ledger)
+        for name in ("open", "write", "fsync", "replace", "ftruncate", "lseek", "close", "fstat"):
+            setattr(os, name, partial(counted, getattr(os, name)))
+        for size in sizes:
+            ledger.append(Kind.STEP, padding="x" * size)
+            write(writing, b".")
     finally:
         os._exit(0)
 
 
-def killed(reports: Path, fuse: int) -> tuple[bool, int]:
-    """Whether the fuse burnt, and how many lines were acknowledged before."""
-    reading, writing = os.pipe()
-    real_write = os.write
-
-    def work(ledger: Ledger) -> None:
-        for _ in range(2):
-            ledger.append(Kind.STEP, padding="x" * 300)
-            real_write(writing, b".")
-
-    pid = os.fork()
-    if pid == 0:
-        child(reports, writing, work, fuse)
-    os.close(writing)
-    _, status = os.waitpid(pid, 0)
-    with os.fdopen(reading, "rb") as acknowledged:
-        return os.WIFSIGNALED(status), len(acknowledged.read())
+def goes_on(reports, acknowledged):
+    found = verify(reports / "lab")
+    assert found.lines >= acknowledged
+    assert Ledger.open(reports, "lab").append(Kind.RUN_START).seq == found.lines + 1
+    assert found.problems == verify(reports / "lab").problems == ()
+    assert not list(reports.rglob("*.tmp"))
+    return found
 
 
-def test_a_kill_at_any_system_call_leaves_a_log_that_verifies(tmp_path: Path) -> None:
-    fuse, burnt = 0, True
-    while burnt:
-        fuse += 1
-        reports = tmp_path / str(fuse)
+def test_a_kill_at_any_system_call_leaves_a_log_that_verifies(tmp_path):
+    fatal, killed = 0, True
+    while killed:
+        reports = tmp_path / str(fatal := fatal + 1)
         Ledger.open(reports, "lab", run="before").append(Kind.RUN_START)
-
-        burnt, acknowledged = killed(reports, fuse)
-
-        found = anchors.verify(reports / "lab")
-        assert found.problems == ()
-        assert found.lines >= 1 + acknowledged
-        line = Ledger.open(reports, "lab", run="after").append(Kind.RUN_START)
-        assert line.seq == found.lines + 1
-        assert anchors.verify(reports / "lab").problems == ()
-        assert not [path for path in (reports / "lab").iterdir() if path.suffix == ".tmp"]
-    assert fuse > 40
+        pid, dots = writer(reports, [300, 300], fatal)
+        killed = os.WIFSIGNALED(os.waitpid(pid, 0)[1])
+        with dots:
+            goes_on(reports, 1 + len(dots.read()))
+    assert fatal > 40
 
 
-def test_a_kill_at_a_random_moment_leaves_a_log_that_verifies(tmp_path: Path) -> None:
-    seed = random.Random(20261130)
-    for _ in range(4):
-        reading, writing = os.pipe()
-        pid = os.fork()
-        if pid == 0:
-            try:
-                ledger = Ledger.open(tmp_path, "lab", run="killed")
-                while True:
-                    ledger.append(Kind.STEP, padding="x" * 20_000)
-                    os.write(writing, b".")
-            finally:
-                os._exit(1)
-        os.close(writing)
-        with os.fdopen(reading, "rb", buffering=0) as acknowledged:
-            got = 0
-            for _ in range(seed.randint(1, 30)):
-                got += len(acknowledged.read(1))
+def test_a_kill_at_a_random_moment_leaves_a_log_that_verifies(tmp_path):
+    for lines in random.Random(20261130).sample(range(1, 31), 4):
+        pid, dots = writer(tmp_path, itertools.repeat(20_000))
+        with dots:
+            dots.read(lines)
             os.kill(pid, signal.SIGKILL)
             os.waitpid(pid, 0)
-            got += len(acknowledged.read())
-
-        assert anchors.verify(tmp_path / "lab").problems == ()
-        lines = [line for line in Ledger.open(tmp_path, "lab").lines() if line.kind is Kind.STEP]
-        assert len(lines) >= got
+            goes_on(tmp_path, lines + len(dots.read()))
 
 
 @pytest.mark.parametrize("cut", [1, 40, 200])
-def test_every_length_of_a_torn_last_line_is_settled(tmp_path: Path, cut: int) -> None:
-    ledger = Ledger.open(tmp_path, "lab")
-    ledger.append(Kind.STEP)
-    head = (ledger.folder / "apply-log.head").read_bytes()
+def test_every_length_of_a_torn_last_line_is_settled(tmp_path, ledger, cut):
+    first = ledger.append(Kind.STEP)
     ledger.append(Kind.STEP, padding="x" * 100)
-    with ledger.path.open("rb+") as log:
-        log.truncate(ledger.path.stat().st_size - cut)
-    (ledger.folder / "apply-log.head").write_bytes(head)
-
-    found = anchors.verify(ledger.folder)
-    assert found.problems == ()
-    assert "moves them aside" in found.notes[0]
-    assert Ledger.open(tmp_path, "lab").append(Kind.STEP).seq == 2
+    ledger.path.write_bytes(ledger.path.read_bytes()[:-cut])
+    (ledger.folder / HEAD).write_bytes(first.head.encode())
+    assert "after line 1; the next run moves them aside" in goes_on(tmp_path, 1).notes[0]

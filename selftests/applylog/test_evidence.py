@@ -1,9 +1,6 @@
-from __future__ import annotations
-
 import hashlib
 import stat
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -12,28 +9,23 @@ from rke2_acceptance.applylog import evidence
 from rke2_acceptance.applylog.redaction.redact import MARK, Redactor
 from rke2_acceptance.asking.requests import ApiGet, HostCommand, Output, Refusal, Response, Silence
 
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from rke2_acceptance.asking.requests import Answer
-
 AT = datetime(2026, 11, 30, 3, 4, 5, tzinfo=UTC)
 READYZ = ApiGet("10.72.0.20", "/readyz", 5)
 
 
-def output(stdout: bytes = b"", stderr: bytes = b"", **more: Any) -> Output:
+def output(stdout=b"", stderr=b"", **more):
     request = HostCommand(
         "rke-cp01", more.pop("command", "ip addr"), 15, secret=more.pop("secret", False)
     )
     return Output(request, more.pop("rc", 0), stdout, stderr, AT, 0.12345, **more)
 
 
-def entry(answer: Answer, cap: int = 4096, folder: Path | None = None) -> dict[str, Any]:
+def entry(answer, cap=4096, folder=None):
     (found,) = evidence.of([answer], cap, folder=folder)
     return dict(found)
 
 
-def test_a_commands_answer() -> None:
+def test_a_commands_answer():
     assert entry(output(b"out\n", b"err\n", rc=3)) == {
         "host": "rke-cp01",
         "command": "ip addr",
@@ -45,7 +37,7 @@ def test_a_commands_answer() -> None:
     }
 
 
-def test_answers_of_the_api() -> None:
+def test_answers_of_the_api():
     assert entry(Response(READYZ, 200, b"ok", AT, 0.03)) == {
         "host": "10.72.0.20",
         "request": "GET /readyz",
@@ -59,7 +51,7 @@ def test_answers_of_the_api() -> None:
     assert refused["status"] is None
 
 
-def test_what_was_not_answered_says_why() -> None:
+def test_what_was_not_answered_says_why():
     request = HostCommand("rke-cp01", "true", 15)
     silent = entry(Silence(request, "no answer; password=hunter2hunter2 \x1b[0m", AT, 15))
 
@@ -67,20 +59,20 @@ def test_what_was_not_answered_says_why() -> None:
     assert silent["unanswered"] == f"no answer; password={MARK} \\x1b[0m"
 
 
-def test_secret_answers_are_never_evidence() -> None:
+def test_secret_answers_are_never_evidence():
     kept = entry(output(b"-----BEGIN", b"also secret", secret=True))
 
     assert kept["stdout"] == "[not kept: key material, 10 bytes]"
     assert kept["stderr"] == "[not kept: key material, 11 bytes]"
 
 
-def test_undecodable_and_invisible_bytes_are_spelled_out() -> None:
+def test_undecodable_and_invisible_bytes_are_spelled_out():
     kept = entry(output(b"\xff\xfe\x1b[31m\xe2\x80\xae\x00\n"))
 
     assert kept["stdout"] == "\\xff\\xfe\\x1b[31m\\u202e\\x00\n"
 
 
-def test_commands_and_streams_are_redacted() -> None:
+def test_commands_and_streams_are_redacted():
     kept = entry(output(b"token: abcdefgh\n", b"passwd=x\n", command="tool --password abcdefgh"))
 
     assert kept["stdout"] == f"token: {MARK}\n"
@@ -88,7 +80,7 @@ def test_commands_and_streams_are_redacted() -> None:
     assert kept["command"] == f"tool --password {MARK}"
 
 
-def test_a_secret_asked_for_by_name_is_hidden_though_its_kind_was_cut_off() -> None:
+def test_a_secret_asked_for_by_name_is_hidden_though_its_kind_was_cut_off():
     text = b'{"apiVersion":"v1","data":{"url":"aHR0cHM6Ly94"},"ki'
 
     kept = entry(output(text, command="kubectl -n argocd get secret repo -o json"))
@@ -96,7 +88,7 @@ def test_a_secret_asked_for_by_name_is_hidden_though_its_kind_was_cut_off() -> N
     assert '"url"' in kept["stdout"]
 
 
-def test_a_long_stream_is_cut_and_kept_beside_the_log(tmp_path: Path) -> None:
+def test_a_long_stream_is_cut_and_kept_beside_the_log(tmp_path):
     (tmp_path / "lab").mkdir(mode=0o700)
     text = b"".join(b"row %d\n" % number for number in range(5000))
 
@@ -120,14 +112,14 @@ def test_a_long_stream_is_cut_and_kept_beside_the_log(tmp_path: Path) -> None:
     assert stat.S_IMODE(file.parent.stat().st_mode) == 0o700
 
 
-def test_a_side_file_is_redacted_too(tmp_path: Path) -> None:
+def test_a_side_file_is_redacted_too(tmp_path):
     entry(output(b"password=hunter2hunter2\n" * 1000), folder=tmp_path)
 
     (file,) = (tmp_path / "evidence").iterdir()
     assert b"hunter2" not in file.read_bytes()
 
 
-def test_no_room_for_a_side_file_is_said_and_no_reason_to_fail(tmp_path: Path) -> None:
+def test_no_room_for_a_side_file_is_said_and_no_reason_to_fail(tmp_path):
     (tmp_path / "evidence").write_text("not a folder")
 
     kept = entry(output(b"x" * 10_000), folder=tmp_path)
@@ -136,7 +128,7 @@ def test_no_room_for_a_side_file_is_said_and_no_reason_to_fail(tmp_path: Path) -
     assert kept["cut"][0]["file"] is None
 
 
-def test_all_streams_of_a_gate_share_one_cap() -> None:
+def test_all_streams_of_a_gate_share_one_cap():
     answers = [output(b"x" * 10_000) for _ in range(40)]
 
     kept = evidence.of(answers, 4096)
@@ -145,12 +137,12 @@ def test_all_streams_of_a_gate_share_one_cap() -> None:
     assert total < evidence.GATE_CAPS * 4096 + 40 * 1300
 
 
-def test_what_was_never_read_is_counted() -> None:
+def test_what_was_never_read_is_counted():
     assert entry(output(b"x", cut=1_000_000))["unread"] == 1_000_000
 
 
 @given(st.binary(max_size=3000), st.integers(1, 64))
-def test_a_cut_keeps_characters_whole(raw: bytes, cap: int) -> None:
+def test_a_cut_keeps_characters_whole(raw, cap):
     kept = entry(output(raw * 3), cap)
     whole = entry(output(raw * 3), 100_000)["stdout"]
 
@@ -158,7 +150,7 @@ def test_a_cut_keeps_characters_whole(raw: bytes, cap: int) -> None:
     assert whole.startswith(shown)
 
 
-def test_a_secret_across_the_border_of_a_cut_stays_in_neither_part(tmp_path: Path) -> None:
+def test_a_secret_across_the_border_of_a_cut_stays_in_neither_part(tmp_path):
     """Where the log's part ends, and where reading ended."""
     redactor = Redactor()
     redactor.learn(secret := "Pl4nt0123456789abcdef0123")

@@ -1,7 +1,5 @@
 """What was learnt to be a secret is hidden in every form, whole or cut in two."""
 
-from __future__ import annotations
-
 import base64
 import json
 import urllib.parse
@@ -13,7 +11,7 @@ from selftests.applylog.test_redact import BODY, HEX32
 
 
 @pytest.mark.parametrize("secret", ["p@ss wörd/+=&9", HEX32, "a" * 8, f"{BODY}\n{BODY}x"])
-def test_learnt_secrets_are_hidden_in_every_form(secret: str) -> None:
+def test_learnt_secrets_are_hidden_in_every_form(secret):
     redactor = Redactor()
     assert redactor.learn(secret)
     raw = secret.encode()
@@ -26,7 +24,6 @@ def test_learnt_secrets_are_hidden_in_every_form(secret: str) -> None:
         base64.b64encode(b"x" + raw + b"y").decode(): base64.b64encode(b"x" + raw).decode()[2:-4],
         base64.b64encode(b"xy" + raw + b"z").decode(): base64.b64encode(b"xy" + raw).decode()[3:-4],
     }
-
     for whole, part in forms.items():
         assert part in whole
         assert part not in redactor.text(f"before ({whole}) after")
@@ -35,11 +32,10 @@ def test_learnt_secrets_are_hidden_in_every_form(secret: str) -> None:
 ROWS = ["MIIEvQIBADANBgkqhkiG9w0BAQEFAASCBKcwggSj", "AgEAAoIBAQC7bV3xqk", "c0ffee=="]
 
 
-def test_a_learnt_key_does_not_hide_how_other_keys_are_recognised() -> None:
+def test_a_learnt_key_does_not_hide_how_other_keys_are_recognised():
     redactor = Redactor()
     own = "-----BEGIN PRIVATE KEY-----\nbGVhcm50IGtleSBtYXRlcmlhbCBvZiB0aGUgcnVu\n"
     redactor.learn(f"{own}-----END PRIVATE KEY-----\n")
-
     said = redactor.text("-----BEGIN PRIVATE KEY-----\n" + "\n".join(ROWS) + "\n# cut here\n")
     assert not [row for row in ROWS if row in said]
     assert said.endswith("# cut here\n")
@@ -47,22 +43,21 @@ def test_a_learnt_key_does_not_hide_how_other_keys_are_recognised() -> None:
 
 
 @pytest.mark.parametrize("end", [" -----END PRIVATE KEY-----", ""])
-def test_a_key_on_one_line_does_not_survive(end: str) -> None:
+def test_a_key_on_one_line_does_not_survive(end):
     said = redact(
         f"seen `-----BEGIN PRIVATE KEY----- {' '.join(ROWS[: 1 if not end else 3])}{end}`"
     )
     assert not [row for row in ROWS if row in said]
 
 
-def test_a_secret_too_short_to_recognise_is_not_learnt() -> None:
+def test_a_secret_too_short_to_recognise_is_not_learnt():
     redactor = Redactor()
-
     assert not redactor.learn("eth0")
     assert redactor.text("eth0 is up") == "eth0 is up"
 
 
 @pytest.mark.parametrize("form", ["as it is", "base64", "in a URL"])
-def test_a_learnt_secret_that_was_cut_in_two_is_hidden_at_either_end(form: str) -> None:
+def test_a_learnt_secret_that_was_cut_in_two_is_hidden_at_either_end(form):
     """A stream that is cut may be cut within a secret: eight characters give it away."""
     redactor = Redactor()
     secret = "Pl4nt/0123+456789abcdef01"

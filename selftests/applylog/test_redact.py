@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import base64
 import json
 
@@ -120,9 +118,8 @@ KEPT = [
 
 
 @pytest.mark.parametrize("name", PLANTED)
-def test_planted_secrets_do_not_survive(name: str) -> None:
+def test_planted_secrets_do_not_survive(name):
     cleaned = redact(PLANTED[name])
-
     assert SECRET not in cleaned
     assert B64 not in cleaned
     assert "hunter2" not in cleaned
@@ -130,9 +127,8 @@ def test_planted_secrets_do_not_survive(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", WHOLE)
-def test_key_material_does_not_survive(name: str) -> None:
+def test_key_material_does_not_survive(name):
     cleaned = redact(WHOLE[name])
-
     for part in (BODY, BODY[-20:], "secretEnd", SECRET, base64.b64encode(PEM.encode()).decode()):
         assert part not in cleaned
     for row in base64.encodebytes(PEM.encode()).decode().splitlines():
@@ -140,35 +136,33 @@ def test_key_material_does_not_survive(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", TOKENS)
-def test_known_token_shapes_do_not_survive(name: str) -> None:
+def test_known_token_shapes_do_not_survive(name):
     cleaned = redact(TOKENS[name])
-
     assert MARK in cleaned
     for part in (HEX32, "0123456789abcdef", JWT[-16:], "a1B2a1B2", "a1B2_", "IOSFODNN7"):
         assert part not in cleaned
 
 
 @pytest.mark.parametrize("text", KEPT)
-def test_evidence_survives(text: str) -> None:
+def test_evidence_survives(text):
     assert redact(text) == text
 
 
-def test_the_rest_of_a_line_survives() -> None:
+def test_the_rest_of_a_line_survives():
     assert redact("a: 1\npassword: x y\nb: 2") == f"a: 1\npassword: {MARK}\nb: 2"
     assert redact(f"tool --password {SECRET} --quiet") == f"tool --password {MARK} --quiet"
     assert redact('{"password": "x", "b": 2}') == f'{{"password": "{MARK}", "b": 2}}'
     assert redact(PEM) == (f"-----BEGIN RSA PRIVATE KEY-----{MARK}-----END RSA PRIVATE KEY-----\n")
 
 
-def secret_object(**data: str) -> dict[str, object]:
+def secret_object(**data):
     return {"apiVersion": "v1", "data": data, "kind": "Secret", "metadata": {"name": "repo"}}
 
 
-def test_a_secret_printed_as_json_keeps_its_keys_only() -> None:
+def test_a_secret_printed_as_json_keeps_its_keys_only():
     found = secret_object(url=B64, sshKnown=B64)
     listed = {"kind": "List", "items": [found, secret_object(other="e30=}")], "x": "kept"}
     cleaned = redact(json.dumps(listed, indent=4))
-
     back = json.loads(cleaned)
     assert B64 not in cleaned
     assert back["items"][0]["data"] == {"url": MARK, "sshKnown": MARK}
@@ -177,44 +171,40 @@ def test_a_secret_printed_as_json_keeps_its_keys_only() -> None:
     assert back["items"][0]["metadata"] == {"name": "repo"}
 
 
-def test_a_secret_inside_an_annotation_is_one_too() -> None:
+def test_a_secret_inside_an_annotation_is_one_too():
     applied = json.dumps({**secret_object(), "stringData": {"plain": f'{{"a":"{SECRET}"}}'}})
     cleaned = redact(json.dumps({"annotations": {"last-applied": applied}}))
-
     assert SECRET not in cleaned
     assert "plain" in cleaned
 
 
-def test_a_secret_cut_off_in_its_data_is_hidden_to_the_end() -> None:
+def test_a_secret_cut_off_in_its_data_is_hidden_to_the_end():
     text = json.dumps({"kind": "Secret", "data": {"a": B64, "b": B64}})[:-12]
-
     assert B64[:12] not in redact(text)
 
 
-def test_a_secret_printed_as_yaml_keeps_its_keys_only() -> None:
+def test_a_secret_printed_as_yaml_keeps_its_keys_only():
     text = (
         "apiVersion: v1\ndata:\n"
         f"  url: {B64}\n  tls.crt: |\n    {SECRET}\n    {SECRET}\n"
         f"  last: {B64}\nkind: Secret\nmetadata:\n  name: repo\n"
     )
     cleaned = redact(text)
-
     assert SECRET not in cleaned
     assert B64 not in cleaned
     assert cleaned.endswith(f"  last: {MARK}\nkind: Secret\nmetadata:\n  name: repo\n")
 
 
 @pytest.mark.parametrize("any_", ["interface {}", "interface{}", "any"])
-def test_an_object_as_kubectl_dumps_it_is_hidden(any_: str) -> None:
+def test_an_object_as_kubectl_dumps_it_is_hidden(any_):
     head = "error: uid is not found.\n\tobject given to jsonpath engine was:\n"
     dump = f'map[string]{any_}{{"data":map[string]{any_}{{"url":"{B64}", "x":"{SECRET}"}}}}'
     cleaned = redact(f"{head}\t\t{dump}\n\nnext line")
-
     assert cleaned == f"{head}\t\t{MARK}\n\nnext line"
     assert redact("a map[string]string of labels") == "a map[string]string of labels"
 
 
-def test_values_under_keys_named_like_secrets_are_hidden() -> None:
+def test_values_under_keys_named_like_secrets_are_hidden():
     found = Redactor().fields(
         {
             "password": "short",
@@ -224,7 +214,6 @@ def test_values_under_keys_named_like_secrets_are_hidden() -> None:
             "sha256": CA,
         }
     )
-
     assert found == {
         "password": MARK,
         "pin": 1,
@@ -234,7 +223,7 @@ def test_values_under_keys_named_like_secrets_are_hidden() -> None:
     }
 
 
-def test_what_is_not_json_becomes_its_text_without_secrets() -> None:
+def test_what_is_not_json_becomes_its_text_without_secrets():
     found = Redactor().value(
         {
             "tuple": (f"password={SECRET}", ({"token": SECRET},)),
@@ -244,7 +233,6 @@ def test_what_is_not_json_becomes_its_text_without_secrets() -> None:
             1: b"x",
         }
     )
-
     assert found == {
         "tuple": [f"password={MARK}", [{"token": MARK}]],
         "set": ["a", "b"],

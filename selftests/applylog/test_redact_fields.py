@@ -1,7 +1,5 @@
 """Secrets that no name stands directly before: fields, columns, options, sentences, shapes."""
 
-from __future__ import annotations
-
 import base64
 import json
 import urllib.parse
@@ -17,7 +15,7 @@ BODY = base64.urlsafe_b64encode(b'{"iss":"kubernetes/serviceaccount","sub":"ci"}
 JWT = f"{HEAD}.{BODY.rstrip('=')}.{'c2lnbmF0dXJl' * 8}"
 
 
-def encoded(text: str, times: int) -> str:
+def encoded(text, times):
     for _ in range(times):
         text = base64.b64encode(text.encode()).decode()
     return text
@@ -106,7 +104,7 @@ KEPT = [
 
 
 @pytest.mark.parametrize("name", HIDDEN)
-def test_a_secret_is_hidden_wherever_it_is_told(name: str) -> None:
+def test_a_secret_is_hidden_wherever_it_is_told(name):
     hidden = redact(f"before\n{HIDDEN[name]}") if "\n" not in HIDDEN[name] else redact(HIDDEN[name])
     assert MARK in hidden
     assert not [each for each in SEEN if each in hidden]
@@ -114,11 +112,11 @@ def test_a_secret_is_hidden_wherever_it_is_told(name: str) -> None:
 
 
 @pytest.mark.parametrize("text", KEPT)
-def test_what_only_looks_like_it_is_kept(text: str) -> None:
+def test_what_only_looks_like_it_is_kept(text):
     assert redact(text) == text
 
 
-def test_what_stands_beside_it_is_kept() -> None:
+def test_what_stands_beside_it_is_kept():
     assert redact(HIDDEN["a table"]) == f"USER   PASSWORD   AGE\nadmin  {MARK}  3d\n"
     assert redact(f"{HIDDEN['separated by commas']}\nadmin,kept,x") == (
         f"user,password,host\nadmin,{MARK},x\n\nadmin,kept,x"

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
@@ -8,87 +6,34 @@ from rke2_acceptance.applylog.redaction.redact import MARK, Redactor, redact
 from selftests.applylog.test_redact import KEPT, PLANTED, TOKENS, WHOLE
 
 HOSTILE = [
-    "password=",
-    'password="',
-    "password='x\" ",
-    "\\",
-    '\\"',
-    "eyJ",
-    "eyJ.",
-    "a" * 50,
-    "-----BEGIN RSA PRIVATE KEY-----",
-    "-----BEGIN A-----A",
-    "-----END A-----",
-    "A\n-----END A-----",
-    "LS0tLS1CRUdJT",
-    "LS0tLS1CRUdJT\n",
-    "token ",
-    "token\n",
-    " token: |\n",
-    "--password ",
-    "--a",
-    "://",
-    "://a:",
-    "://a@",
-    "kind: Secret\n data:\n",
-    '"kind":"Secret" "data":{',
-    '"data":{"',
-    "authorization: ",
-    "bearer ",
-    "k8s:enc:a:v1:",
-    "K10" + "a" * 64 + "::",
-    " ",
-    "\n",
-    "\t\n ",
-    "-",
-    "_token_secret_password",
-    "-u a:",
-    "abcdef.0123456789abcde",
-    "name: password\n",
-    "value: x\n",
-    '"name":"password","value":"',
-    '"value":"x","name":"password",',
-    "name=password value=x ",
-    '"password":{',
-    "<password>",
-    "<password ",
-    "USER  TOKEN\n",
-    "USER  TOKEN\na  b\n\n",
-    "A  ",
-    "a,token\n",
-    "a,",
-    "|token",
-    "a |",
-    "mysql ",
-    "mysql -p",
-    "docker login -a ",
-    "secret value ",
-    "password 'x",
-    "password for a ",
-    "PVE:a:",
-    "$6$",
-    "AQAA",
-    "password: a\n  bbbbbbbb",
-    "eyJa\n" + "a" * 16,
+    *("password=", 'password="', "password='x\" ", "\\", '\\"', "eyJ", "eyJ.", "a" * 50),
+    *("-----BEGIN RSA PRIVATE KEY-----", "-----BEGIN A-----A", "-----END A-----"),
+    *("A\n-----END A-----", "LS0tLS1CRUdJT", "LS0tLS1CRUdJT\n", "token ", "token\n", " token: |\n"),
+    *("--password ", "--a", "://", "://a:", "://a@", "kind: Secret\n data:\n"),
+    *('"kind":"Secret" "data":{', '"data":{"', "authorization: ", "bearer ", "k8s:enc:a:v1:"),
+    *("K10" + "a" * 64 + "::", " ", "\n", "\t\n ", "-", "_token_secret_password", "-u a:"),
+    *("abcdef.0123456789abcde", "name: password\n", "value: x\n", '"name":"password","value":"'),
+    *('"value":"x","name":"password",', "name=password value=x ", '"password":{', "<password>"),
+    *("<password ", "USER  TOKEN\n", "USER  TOKEN\na  b\n\n", "A  ", "a,token\n", "a,", "|token"),
+    *("a |", "mysql ", "mysql -p", "docker login -a ", "secret value ", "password 'x"),
+    *("password for a ", "PVE:a:", "$6$", "AQAA", "password: a\n  bbbbbbbb", "eyJa\n" + "a" * 16),
     "hooks.slack.com/a/",
 ]
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("unit", HOSTILE)
-def test_repeated_hostile_text_takes_time_in_proportion(unit: str) -> None:
+def test_repeated_hostile_text_takes_time_in_proportion(unit):
     """A quadratic pattern would need minutes for each of these."""
     text = ("kind: Secret\n" + unit * (200_000 // len(unit)))[:200_000]
-
     assert len(redact(text)) <= len(text) * 4
 
 
 @settings(deadline=None, max_examples=4)
 @given(st.lists(st.sampled_from(HOSTILE), min_size=2, max_size=6).map("".join))
 @pytest.mark.thorough
-def test_a_megabyte_of_mixed_hostile_text_is_finished(unit: str) -> None:
+def test_a_megabyte_of_mixed_hostile_text_is_finished(unit):
     text = (unit * (1_000_000 // len(unit) + 1))[:1_000_000]
-
     assert len(redact(text)) <= len(text) * 4
 
 
@@ -109,22 +54,19 @@ fragments = st.lists(
 @example("-----BEGIN RSA PRIVATE KEY-----invalid basic information was given")
 @example("""{"kind":"Secret","data":{"a":"b" password='} "c":"d" e""")
 @example("""{"kind":"Secret","data":{password='x" tool --secret "hunter2 and more" --quiet""")
-def test_redacting_twice_changes_nothing_more(text: str) -> None:
+def test_redacting_twice_changes_nothing_more(text):
     once = redact(text)
-
     assert redact(once) == once
 
 
-def test_what_does_not_settle_is_hidden_whole(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_what_does_not_settle_is_hidden_whole(monkeypatch):
     redactor = Redactor()
     monkeypatch.setattr(redactor, "_once", lambda text: f"{text}x")
-
     assert redactor.text("a") == MARK
 
 
 @pytest.mark.parametrize("secret", ["redacted", MARK])
-def test_the_mark_is_no_secret(secret: str) -> None:
+def test_the_mark_is_no_secret(secret):
     redactor = Redactor()
-
     assert not redactor.learn(secret)
     assert redactor.text("password=abc") == f"password={MARK}"

@@ -1,151 +1,126 @@
-"""A drill whose run was killed owes its undo until somebody has seen that all is well."""
-
-from __future__ import annotations
+"""A drill that was not finished owes its undo until somebody has seen that all is well."""
 
 from datetime import timedelta
-from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.applylog.counting import done
-from rke2_acceptance.applylog.counting.log import Log
 from rke2_acceptance.applylog.counting.standing import standings
+from rke2_acceptance.applylog.counting.unfinished import unfinished
 from rke2_acceptance.applylog.record import Kind
-from rke2_acceptance.asking.milestones import LOCKING, LOOKED_AFTER, RECOVERED
-from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.asking.milestones import LOOKED_AFTER
 from rke2_acceptance.report.advice import next_step
-from rke2_acceptance.report.console import done_lines, status_lines
-from selftests.applylog.story import AT, Story
+from rke2_acceptance.report.console import status_lines
+from selftests.applylog.story import AT, OTHER
+from selftests.applylog.test_done import opened, text
 
-if TYPE_CHECKING:
-    from rke2_acceptance.applylog.canonical import JSON
+LOCK, STOP, RESET = [(step, "sending") for step in ("take the lock", "stop rke2-server", "reset")]
+DONE, FAILED = ("recovery", "done"), ("recovery", "failed")
+OWED = ["C.6.undo UNKNOWN"]
 
 
-@pytest.fixture
-def story() -> Story:
-    """A whole apply, then one more drill of C.6 that was killed after its stop."""
-    story = Story()
-    story.accept()
-    story.add(Kind.RUN_END, status=0)
-    drill(story, "killed", LOCKING, "stop rke2-server")
+def drill(story, *steps, run="killed", gate="C.6"):
+    story.add(Kind.RUN_START, run, operator="ada@desk", command="pytest --gate=C.6 --lab")
+    for step, state in steps:
+        story.add(Kind.STEP, run, gate=gate, step=step, state=state, host="rke-cp01")
     return story
 
 
-def drill(story: Story, run: str, *steps: str, gate: str = "C.6") -> None:
-    story.add(Kind.RUN_START, run, operator="ada@desk", command="pytest --gate=C.6 --lab")
-    for step in steps:
-        story.add(Kind.STEP, run, gate=gate, step=step, state="sending", host="rke-cp01")
+def look(story, state, of="killed"):
+    return story.add(Kind.STEP, "later", gate="C.6", step=LOOKED_AFTER, state=state, of=of)
 
 
-def told(story: Story) -> list[str]:
-    return [f"{record.key} {record.verdict}" for record in Log.of(story.lines).undos]
+def told(story):
+    return [f"{record.key} {record.verdict}" for record in story.log.undos]
 
 
-def look(story: Story, state: str, of: str = "killed", gate: str = "C.6") -> None:
-    story.add(Kind.STEP, "later", gate=gate, step=LOOKED_AFTER, state=state, of=of)
+def begun(story):
+    return [each.gate for each in unfinished(story.lines)]
 
 
-def test_the_definition_of_done_is_not_complete_after_it(story: Story) -> None:
-    assert told(story) == ["C.6.undo UNKNOWN"]
-    assert not done.of(Log.of(story.lines)).complete
-    text = "\n".join(done_lines(done.of(Log.of(story.lines))))
-    assert "\nNOT complete: 1 open" in text
-    assert "C.6.undo UNKNOWN" in text
-    look(story, "done")
-    assert told(story) == []
-    assert done.of(Log.of(story.lines)).complete
-
-
-def test_the_status_begins_with_it_and_says_what_to_type(story: Story) -> None:
-    rows = list(status_lines(Log.of(story.lines), AT + timedelta(minutes=4), every=True))
-    undo = next(row for row in rows if row.startswith("C.6.undo"))
-    assert rows[0].startswith("NOT UNDONE  C.6")
-    assert "UNKNOWN" in undo
-    assert "4 min" in undo
-    assert "C.6 of run killed (ada@desk) was not finished" in undo
-    assert "`stop rke2-server` on rke-cp01" in undo
-    assert rows[-1] == "next: pytest -m gate_b --lab"
-
-    story.decide("C.6.undo", Verdict.FAIL)
-    assert list(status_lines(Log.of(story.lines), AT))[-1] == (
-        "next: bring back what C.6.undo names, then let a run look: pytest -m gate_b --lab"
-    )
-    story.add(Kind.LATCH, state="cleared", whole=False, by="Ada: it will be fine")
-    assert told(story) == ["C.6.undo FAIL"]
-    story.add(Kind.LATCH, state="cleared", whole=True, by="Ada: seen")
-    assert list(status_lines(Log.of(story.lines), AT))[-1] == "every gate of the table is shown"
-    assert next_step(standings(Log.of(story.lines)), Log.of(story.lines)) is None
-
-
-@pytest.mark.parametrize("state", ["failed", "unknown"])
-def test_it_stands_while_a_later_run_does_not_see_that_all_is_well(
-    story: Story, state: str
-) -> None:
-    look(story, state)
-    assert told(story) == ["C.6.undo UNKNOWN"]
-
-
-def test_it_is_settled_by_the_drill_itself_and_by_no_word(story: Story) -> None:
-    for verdict in (Verdict.ATTESTED, Verdict.DEFERRED, Verdict.BLOCKED):
-        story.decide("C.6", verdict)
-        assert told(story) == ["C.6.undo UNKNOWN"]
-    story.decide("C.5")
-    assert told(story) == ["C.6.undo UNKNOWN"]
-    for identity in (None, "cd" * 32):
-        story.decide("C.6", identity=identity)
-        assert told(story) == ["C.6.undo UNKNOWN"], "nobody knows of which cluster that is"
-    story.decide("C.6")
-    assert told(story) == []
-
-
-def test_whoever_releases_the_dead_run_s_lock_has_said_nothing_of_what_it_changed(
-    story: Story,
-) -> None:
-    story.add(Kind.LATCH, state="releasing", by="Ada: that run is dead")
-    story.add(Kind.LATCH, state="lock released", by="Ada: that run is dead")
-    assert told(story) == ["C.6.undo UNKNOWN"]
-    story.add(Kind.LATCH, state="cleared", whole=True, by="Ada: seen")
-    assert told(story) == []
-
-
-def test_of_two_that_were_killed_the_first_is_owed_when_the_second_had_recovered(
-    story: Story,
-) -> None:
-    drill(story, "second", LOCKING, "stop rke2-server")
-    story.add(Kind.STEP, "second", gate="C.6", step=RECOVERED, state="done")
-    assert told(story) == ["C.6.undo UNKNOWN"]
-    look(story, "done", of="second")
-    assert told(story) == ["C.6.undo UNKNOWN"]
-    look(story, "done")
-    assert told(story) == []
+@pytest.fixture
+def killed(applied):
+    return drill(applied.add(Kind.RUN_END, status=0), LOCK, STOP)
 
 
 @pytest.mark.parametrize(
-    "more",
+    ("gate", "steps", "if_killed", "if_ended"),
     [
-        # It never came further than its lock.
-        [],
-        # It was back before the run was killed.
-        [("stop rke2-server", "sending"), (RECOVERED, "done")],
+        ("C.5", [LOCK], True, False),
+        ("C.5", [LOCK, STOP], True, True),
+        ("C.5", [LOCK, STOP, DONE], True, False),  # it may have left its lock
+        ("C.5", [LOCK, STOP, FAILED], True, True),
+        ("F6-3", [LOCK, RESET], True, True),
+        ("F6-3", [LOCK, RESET, ("the restore has ended", "done")], True, False),
+        ("P2", [("make marker 1", "sending")], False, False),
+        ("C.5", [], False, False),
     ],
 )
-def test_a_drill_that_changed_nothing_or_was_back_owes_none(more: list[tuple[str, str]]) -> None:
-    story = Story()
-    story.accept()
-    drill(story, "killed", LOCKING)
-    for step, state in more:
-        fields: dict[str, JSON] = {"gate": "C.6", "step": step, "state": state}
-        story.add(Kind.STEP, "killed", **fields)
-    assert told(story) == []
+def test_what_is_unfinished(story, gate, steps, if_killed, if_ended):
+    assert begun(drill(story, *steps, gate=gate)) == [gate] * if_killed
+    assert begun(story.add(Kind.RUN_END, "killed")) == [gate] * if_ended
 
 
-def test_a_drill_that_its_run_decided_is_told_by_that_verdict() -> None:
-    story = Story()
-    story.accept()
-    drill(story, "one", LOCKING, "stop rke2-server")
-    assert told(story) == ["C.6.undo UNKNOWN"]
-    story.decide("C.6", Verdict.FAIL)
-    assert told(story), "the line of its undo may not have found room"
-    story.add(Kind.RUN_END)
-    assert told(story) == []
-    assert done.of(Log.of(story.lines)).open[0].key == "C.6"
+def test_only_the_last_drill_of_a_dead_run_says_how_far_it_came(story):
+    (found,) = unfinished(drill(drill(story, LOCK, STOP, DONE), LOCK, RESET, gate="F6-3").lines)
+    assert found.froze
+    assert str(found) == (
+        "F6-3 of run killed (ada@desk) was not finished: last step `reset` on rke-cp01, "
+        "sending, at 2026-11-30 03:04:05Z"
+    )
+
+
+def test_it_is_open_until_a_later_run_sees_that_all_is_well(killed):
+    assert "C.6.undo UNKNOWN" in text(killed).partition("\nNOT complete: 1 open")[2]
+    for seen in (["failed"], ["unknown"], ["done", "another run"]):
+        assert (told(look(killed, *seen)), begun(killed)) == (OWED, ["C.6"])
+    assert (told(look(killed, "done")), begun(killed), opened(killed)) == ([], [], {})
+
+
+def test_the_status_begins_with_it_and_says_what_to_type(killed):
+    rows = list(status_lines(killed.log, AT + timedelta(minutes=4), every=True))
+    undo = next(row for row in rows if row.startswith("C.6.undo"))
+    assert rows[0].startswith("NOT UNDONE  C.6")
+    assert all(part in undo for part in ("UNKNOWN", "4 min", str(*unfinished(killed.lines))))
+    assert rows[-1] == "next: pytest -m gate_b --lab"
+    assert list(status_lines(killed.decide("C.6.undo", "FAIL").log, AT))[-1] == (
+        "next: bring back what C.6.undo names, then let a run look: pytest -m gate_b --lab"
+    )
+    log = killed.add(Kind.LATCH, state="cleared", whole=True).log
+    assert list(status_lines(log, AT))[-1] == "every gate of the table is shown"
+    assert next_step(standings(log), log) is None
+
+
+def test_it_is_settled_by_the_drill_itself_and_by_no_word(killed, story):
+    for each in (killed, story.decide("C.6.undo", "UNKNOWN")):
+        for said in (["ATTESTED"], ["DEFERRED"], ["BLOCKED"], ["PASS", None], ["PASS", OTHER]):
+            assert told(each.decide("C.6", *said)) == OWED
+        assert told(each.decide("C.5")) == OWED
+        assert told(each.decide("C.6")) == []
+
+
+def test_a_latch_settles_them_only_if_the_cluster_was_seen_whole(killed):
+    killed.decide("C.5", "FAIL").decide("C.5.undo", "FAIL").decide("W-1.undo", "UNKNOWN")
+    for state in ("releasing", "lock released", "clearing"):
+        killed.add(Kind.LATCH, state=state, by="Ada: that run is dead")
+    killed.add(Kind.LATCH, state="cleared", whole=False)
+    assert told(killed) == ["C.5.undo FAIL", "W-1.undo UNKNOWN", *OWED]
+    assert told(killed.decide("C.6.undo", "FAIL"))[2:] == ["C.6.undo FAIL"]
+    assert told(killed.add(Kind.LATCH, state="cleared", whole=True)) == []
+
+
+def test_of_two_that_were_killed_the_first_is_owed_when_the_second_had_recovered(killed):
+    assert told(drill(killed, LOCK, STOP, DONE, run="second")) == OWED
+    assert told(look(killed, "done", of="second")) == OWED
+    assert told(look(killed, "done")) == []
+
+
+@pytest.mark.parametrize("more", [[], [STOP, DONE]])
+def test_a_drill_that_changed_nothing_or_was_back_owes_none(applied, more):
+    assert told(drill(applied, LOCK, *more)) == []
+
+
+def test_a_drill_that_its_run_decided_is_told_by_that_verdict(applied):
+    assert told(drill(applied, LOCK, STOP, run="one")) == OWED
+    assert told(applied.decide("C.6", "FAIL")), "the line of its undo may not have found room"
+    assert told(applied.add(Kind.RUN_END)) == []
+    assert next(iter(opened(applied))) == "C.6"

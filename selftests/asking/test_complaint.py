@@ -1,7 +1,5 @@
 """Which line of stderr says why."""
 
-from __future__ import annotations
-
 import pytest
 
 from rke2_acceptance.asking.answers import complaint
@@ -24,6 +22,6 @@ DUMP = 'error: no template\n\tobject was:\n\t\tmap[string]interface {}{"data":"h
         ("why\n  because\n\n", "`why`"),
     ],
 )
-def test_the_telling_line(stderr: str, said: str) -> None:
+def test_the_telling_line(stderr, said):
     request = HostCommand("rke-cp01", "true", 1.0)
     assert complaint(Output(request, 1, b"", stderr.encode(), AT, 0.0)) == said

@@ -1,7 +1,5 @@
 """One line of a log has its own level, whatever it quotes."""
 
-from __future__ import annotations
-
 import json
 
 import pytest
@@ -51,25 +49,25 @@ WHEN = "2026-11-30T13:22:42Z"
         ("", None, ""),
     ],
 )
-def test_a_line(line: str, level: Level | None, message: str | None) -> None:
+def test_a_line(line, level, message):
     parsed = parse_line(line)
     assert parsed.level is level
     assert message is None or parsed.message == message
     assert parsed.error is (level in {Level.ERROR, Level.FATAL, Level.PANIC})
 
 
-def test_where_a_line_was_written_is_not_what_it_says() -> None:
+def test_where_a_line_was_written_is_not_what_it_says():
     line = '{"level":"error","caller":"corrupt.go:1","msg":"m","error":"e","stacktrace":"panic"}'
     assert parse_line(line).text == "m e"
 
 
-def test_fields_of_logrus_are_detail() -> None:
+def test_fields_of_logrus_are_detail():
     parsed = parse_line('level=error msg="m" error="disk" url="wss://x"')
     assert (parsed.message, parsed.detail) == ("m", 'error="disk" url="wss://x"')
 
 
 @given(st.text())
-def test_any_line_is_read(line: str) -> None:
+def test_any_line_is_read(line):
     parse_line(line)
 
 
@@ -77,18 +75,18 @@ def test_any_line_is_read(line: str) -> None:
     st.sampled_from(["info", "error", "fatal"]),
     st.text(st.characters(exclude_categories=["Cs"], exclude_characters="\x1b")),
 )
-def test_a_quoted_message_comes_back_whole(level: str, message: str) -> None:
+def test_a_quoted_message_comes_back_whole(level, message):
     parsed = parse_line(f'time="{WHEN}" level={level} msg={json.dumps(message)}')
     assert (parsed.level, parsed.message) == (level, message)
 
 
 @given(st.text(max_size=40))
-def test_other_text_stays_as_it_is(content: str) -> None:
+def test_other_text_stays_as_it_is(content):
     assert unquoted(f"x{content}") == f"x{content}"
 
 
 @pytest.mark.parametrize("name", ["snapshot", "encrypt", "reset", "logs"])
-def test_no_line_of_logrus_in_the_captures_goes_without_a_level(name: str) -> None:
+def test_no_line_of_logrus_in_the_captures_goes_without_a_level(name):
     lines = [line for line in k3s.text(name).splitlines() if line.startswith('time="')]
     assert lines
     cut = [line for line in lines if parse_line(line).level is None]

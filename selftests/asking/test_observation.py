@@ -1,25 +1,18 @@
 """How an observation is called: from the batch, anew, and for a wait."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 
 from rke2_acceptance.asking.host.units import Units
 from rke2_acceptance.asking.requests import HostCommand
 from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.subjects.texts import SHOW_KEEPALIVED, unit
-from selftests.subjects.world import Reply, World, healthy
-
-if TYPE_CHECKING:
-    from rke2_acceptance.inventory.cluster import Node
+from selftests.subjects.world import Reply, healthy
 
 UNIT = "keepalived.service"
 
 
 @pytest.fixture
-def world() -> World:
+def world():
     world = healthy()
     world.say(
         "rke-cp01",
@@ -30,17 +23,17 @@ def world() -> World:
 
 
 @pytest.fixture
-def node(world: World) -> Node:
+def node(world):
     return world.cluster.node("rke-cp01")
 
 
-def test_two_calls_share_the_answer_of_the_batch(world: World, node: Node) -> None:
+def test_two_calls_share_the_answer_of_the_batch(world, node):
     observe = Units(world.cluster, world).keepalived
     assert [observe(node).active, observe(node).active] == ["first", "first"]
     assert len(world.sent) == 1
 
 
-def test_again_asks_anew(world: World, node: Node) -> None:
+def test_again_asks_anew(world, node):
     observe = Units(world.cluster, world).keepalived
     assert [observe(node).active, observe.again(node).active, observe(node).active] == [
         "first",
@@ -49,20 +42,20 @@ def test_again_asks_anew(world: World, node: Node) -> None:
     ]
 
 
-def test_polling_takes_the_first_from_the_batch(world: World, node: Node) -> None:
+def test_polling_takes_the_first_from_the_batch(world, node):
     units = Units(world.cluster, world)
     units.keepalived(node)
     poll = units.keepalived.polling()
     assert [poll(node).active for _ in range(4)] == ["first", "second", "third", "third"]
 
 
-def test_what_is_asked_is_known_without_asking(world: World, node: Node) -> None:
+def test_what_is_asked_is_known_without_asking(world, node):
     expected = HostCommand("rke-cp01", SHOW_KEEPALIVED, world.cluster.limits.command)
     assert Units.keepalived.requests(world.cluster, node) == [expected]
     assert world.sent == []
 
 
-def test_an_observation_carries_the_words_of_its_method() -> None:
+def test_an_observation_carries_the_words_of_its_method():
     assert Units.keepalived.__doc__ is not None
     assert "keepalived.service" in Units.keepalived.__doc__
 
@@ -80,9 +73,7 @@ def test_an_observation_carries_the_words_of_its_method() -> None:
         (Reply(unit(UNIT), cut=9), "9 bytes more than the read cap"),
     ],
 )
-def test_what_cannot_be_decided_says_where_what_and_what_next(
-    world: World, node: Node, reply: Reply, says: str
-) -> None:
+def test_what_cannot_be_decided_says_where_what_and_what_next(world, node, reply, says):
     world.say("rke-cp01", SHOW_KEEPALIVED, reply)
     with pytest.raises(Undecided) as raised:
         Units(world.cluster, world).keepalived(node)

@@ -43,7 +43,7 @@ class Kubelet:
 
     def __init__(self, answers):
         self.answers = answers
-        self.asked: list[str] = []
+        self.asked = []
 
     def ask(self, requests):
         return self.refresh(requests)

@@ -2,6 +2,8 @@
 
 import pytest
 
+from rke2_acceptance.inventory.file import InventoryError, load
+
 GOOD = """\
 name: example
 rehearsal: true
@@ -117,3 +119,9 @@ def write(tmp_path):
         return path
 
     return write_
+
+
+def refused(path, hosts=None):
+    with pytest.raises(InventoryError) as caught:
+        load(path, hosts_json=hosts)
+    return caught.value

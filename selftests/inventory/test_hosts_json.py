@@ -7,7 +7,8 @@ from ipaddress import IPv4Address
 
 import pytest
 
-from rke2_acceptance.inventory.file import InventoryError, load
+from rke2_acceptance.inventory.file import load
+from selftests.inventory.conftest import refused
 
 JUMP = {"ansible_ssh_common_args": "-o ProxyJump=ubuntu@192.0.2.10"}
 LOCAL = {"ansible_connection": "local", "ansible_become": False}
@@ -62,8 +63,7 @@ def dynamic(addresses):
     }
 
 
-SHAPES = {"grouped": grouped, "nested": nested, "dynamic": dynamic}
-shapes = pytest.mark.parametrize("shape", SHAPES.values(), ids=SHAPES.keys())
+shapes = pytest.mark.parametrize("shape", [grouped, nested, dynamic])
 
 
 @pytest.fixture
@@ -72,32 +72,16 @@ def bare(good):
     return re.sub(r"(?<! ns1:)\n +address: \S+", "", good)
 
 
-def refused(path, hosts):
-    with pytest.raises(InventoryError) as caught:
-        load(path, hosts_json=hosts)
-    return caught.value
-
-
 @shapes
 @pytest.mark.parametrize("indent", [None, 2, "\t"])
-def test_it_gives_every_address(shape, indent, bare, write):
+def test_it_gives_or_repeats_every_address(shape, indent, good, bare, write):
     hosts = write(json.dumps(shape(ADDRESSES), indent=indent), "hosts.json")
-    cluster = load(write(bare), hosts_json=hosts)
-    assert {node.name: str(node.address) for node in cluster.nodes} == {
-        name: ADDRESSES[name] for name in ("cp01", "cp02", "cp03", "worker01")
-    }
-    assert cluster.gateway is not None
-    assert cluster.gateway.address == IPv4Address("10.72.0.2")
-    assert (cluster.bastion.address, str(cluster.bastion.lan_address)) == (
-        "192.0.2.10",
-        "10.72.0.10",
-    )
-
-
-@shapes
-def test_it_may_repeat_what_the_inventory_says(shape, good, write):
-    hosts = write(json.dumps(shape(ADDRESSES)), "hosts.json")
-    assert load(write(good), hosts_json=hosts).nodes == load(write(good)).nodes
+    for inventory in (bare, good):
+        cluster = load(write(inventory), hosts_json=hosts)
+        machines = (cluster.bastion, *cluster.nodes, cluster.gateway)
+        assert {each.name: str(each.address) for each in machines} == ADDRESSES
+        assert cluster.bastion.lan_address == IPv4Address("10.72.0.10")
+        assert cluster.nodes == load(write(good)).nodes
 
 
 def test_the_key_names_it_relative_to_the_inventory_and_the_argument_beats_the_key(bare, write):
@@ -133,7 +117,6 @@ def test_an_unknown_vm(shape, bare, write):
     hosts = write(json.dumps(shape({**ADDRESSES, "cp04": "10.72.0.24"}), indent=1), "hosts.json")
     error = refused(write(bare), hosts)
     assert error.file == str(hosts)
-    assert error.line is not None
     assert "10.72.0.24" in hosts.read_text().splitlines()[error.line - 1]
     assert "unknown VM 'cp04', expected only VMs of the inventory" in str(error)
 

@@ -1,8 +1,6 @@
 """Whatever a file holds, loading gives a cluster or an `InventoryError` of one printable line."""
 
-import copy
 import json
-import random
 import string
 
 import pytest
@@ -39,15 +37,13 @@ TREES = st.recursive(
 
 def judged(path, hosts=None):
     """Whether it loads; anything but a cluster or one printable line is a failed test."""
-    mistake = None
     try:
-        load(path, hosts_json=hosts)
+        return bool(load(path, hosts_json=hosts))
     except InventoryError as error:
-        mistake = error
-    if mistake is not None:
-        assert str(mistake).isprintable()
-        assert str(mistake).startswith((str(path), str(hosts)))
-    return mistake is None
+        said = str(error)
+    assert said.isprintable()
+    assert said.startswith((str(path), str(hosts)))
+    return False
 
 
 def spots(tree, at=()):
@@ -62,11 +58,8 @@ def changed(tree, at, value):
     """A copy of a tree with another value in one place."""
     if not at:
         return value
-    tree = copy.deepcopy(tree)
-    holder = tree
-    for key in at[:-1]:
-        holder = holder[key]
-    holder[at[-1]] = value
+    tree = tree.copy()
+    tree[at[0]] = changed(tree[at[0]], at[1:], value)
     return tree
 
 
@@ -130,38 +123,19 @@ def test_hosts_json(tree, path, good):
     assert not judged(path, hosts)
 
 
-@given(
-    draw=st.fixed_dictionaries(
-        {
-            "seed": st.integers(0, 2**32),
-            "indent": st.integers(2, 6),
-            "flow": st.sampled_from([True, None]),
-            "port": st.integers(1, 65535),
-            "connect": st.floats(0.001, 10**6).map(lambda seconds: round(seconds, 3)),
-            "priorities": st.lists(st.integers(1, 254), min_size=3, max_size=3, unique=True),
-            "name": st.from_regex(r"[a-z0-9][a-z0-9.-]{0,30}", fullmatch=True),
-        }
-    )
-)
+@given(data=st.data())
 @RELAXED
-def test_valid_variations_load(draw, path, good):
-    tree = yaml.safe_load(good)
-    tree["name"] = draw["name"]
-    tree["bastion"]["port"] = draw["port"]
-    tree["limits"]["connect"] = draw["connect"]
-    for node, priority in zip(tree["nodes"], draw["priorities"], strict=False):
+def test_valid_variations_load(data, path, good):
+    tree = dict(data.draw(st.permutations(list(yaml.safe_load(good).items()))))
+    tree["name"] = name = data.draw(st.from_regex(r"[a-z0-9][a-z0-9.-]{0,30}", fullmatch=True))
+    tree["bastion"]["port"] = port = data.draw(st.integers(1, 65535))
+    tree["limits"]["connect"] = connect = round(data.draw(st.floats(0.001, 10**6)), 3)
+    priorities = data.draw(st.lists(st.integers(1, 254), min_size=3, max_size=3, unique=True))
+    for node, priority in zip(tree["nodes"], priorities, strict=False):
         node["vip_priority"] = priority
-    keys = list(tree)
-    random.Random(draw["seed"]).shuffle(keys)
-    text = yaml.safe_dump(
-        {key: tree[key] for key in keys},
-        sort_keys=False,
-        indent=draw["indent"],
-        default_flow_style=draw["flow"],
-    )
+    indent, flow = data.draw(st.integers(2, 6)), data.draw(st.sampled_from([True, None]))
+    text = yaml.safe_dump(tree, sort_keys=False, indent=indent, default_flow_style=flow)
     path.write_text(f"# comment\n{text}", encoding="utf-8")
     cluster = load(path)
-    assert cluster.name == draw["name"]
-    assert cluster.bastion.port == draw["port"]
-    assert cluster.limits.connect == draw["connect"]
-    assert [node.vip_priority for node in cluster.control_planes] == draw["priorities"]
+    assert (cluster.name, cluster.bastion.port, cluster.limits.connect) == (name, port, connect)
+    assert [node.vip_priority for node in cluster.control_planes] == priorities

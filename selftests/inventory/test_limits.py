@@ -1,42 +1,22 @@
 """Each limit is positive, finite and says where it comes from."""
 
-import ast
 import inspect
 import math
 import re
-
-import pytest
 
 from rke2_acceptance.inventory.limits import Limits
 from selftests.project.tree import ROOT
 
 
-def sources():
-    body = ast.parse(inspect.getsource(Limits)).body[0]
-    assert isinstance(body, ast.ClassDef)
-    found = {}
-    for statement, following in zip(body.body, body.body[1:], strict=False):
-        if isinstance(statement, ast.AnnAssign) and isinstance(statement.target, ast.Name):
-            assert isinstance(following, ast.Expr), statement.target.id
-            found[statement.target.id] = ast.literal_eval(following.value)
-    return found
-
-
-@pytest.mark.parametrize("name", Limits.names())
-def test_source_and_value(name):
-    assert sources()[name].startswith(("Suite:", "Design", "Runbook", "Handbook", "gates.md"))
-    value = getattr(Limits(), name)
-    assert value > 0
-    assert math.isfinite(value)
+def test_source_and_value():
+    source = r'(\w+): .*\n    """(?:Suite:|Design|Runbook|Handbook|gates.md)'
+    assert tuple(re.findall(source, inspect.getsource(Limits))) == Limits.names()
+    assert all(0 < getattr(Limits(), name) < math.inf for name in Limits.names())
 
 
 def test_whole_limits():
-    assert Limits.whole() == {
-        "parallel_commands",
-        "read_cap_bytes",
-        "evidence_cap_bytes",
-        "hubble_last",
-    }
+    counted = {"parallel_commands", "read_cap_bytes", "evidence_cap_bytes", "hubble_last"}
+    assert Limits.whole() == counted
 
 
 def test_each_limit_limits_something():

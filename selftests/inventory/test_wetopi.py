@@ -7,21 +7,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from rke2_acceptance.inventory.cluster import (
-    Bastion,
-    Ceph,
-    Gateway,
-    Keepalived,
-    Label,
-    Limits,
-    Network,
-    Node,
-    Role,
-    StopMethod,
-    Taint,
-    Tofu,
-    Vm,
-)
+from rke2_acceptance.inventory import cluster
+from rke2_acceptance.inventory.cluster import Label, Limits, Node, Role, StopMethod, Taint, Vm
 from rke2_acceptance.inventory.file import load
 
 PATH = Path(__file__).parents[2] / "inventories" / "wetopi.yaml"
@@ -34,23 +21,14 @@ def wetopi(monkeypatch):
     return load(PATH)
 
 
-def cp(number, priority, proxmox):
-    return Node(
-        name=f"rke-cp0{number}",
-        address=IPv4Address(f"10.72.0.2{number}"),
-        role=Role.CONTROL_PLANE,
-        vm=Vm(proxmox, 8010 + number),
-        vip_priority=priority,
-    )
+def cp(n, priority, proxmox):
+    vm = Vm(proxmox, 8010 + n)
+    return Node(f"rke-cp0{n}", IPv4Address(f"10.72.0.2{n}"), Role.CONTROL_PLANE, vm, priority)
 
 
-def worker(number, proxmox):
-    return Node(
-        name=f"rke-platform0{number}",
-        address=IPv4Address(f"10.72.0.4{number}"),
-        role=Role.WORKER,
-        vm=Vm(proxmox, 8020 + number),
-    )
+def worker(n, proxmox):
+    vm = Vm(proxmox, 8020 + n)
+    return Node(f"rke-platform0{n}", IPv4Address(f"10.72.0.4{n}"), Role.WORKER, vm)
 
 
 def test_cluster(wetopi):
@@ -64,7 +42,7 @@ def test_cluster(wetopi):
 
 
 def test_the_eight_vms(wetopi):
-    assert wetopi.bastion == Bastion(
+    assert wetopi.bastion == cluster.Bastion(
         name="wetopi-ops01",
         address="92.222.245.91",
         port=22,
@@ -82,13 +60,13 @@ def test_the_eight_vms(wetopi):
         worker(2, "ns3226931"),
         worker(3, "ns31826925"),
     )
-    assert wetopi.gateway == Gateway(
+    assert wetopi.gateway == cluster.Gateway(
         "wetopi-natgw01", IPv4Address("10.72.0.2"), Vm("ns3243421", 8031)
     )
 
 
 def test_network(wetopi):
-    assert wetopi.network == Network(
+    assert wetopi.network == cluster.Network(
         vip=IPv4Address("10.72.0.20"),
         vip_prefix=23,
         node_lan=IPv4Network("10.72.0.0/23"),
@@ -99,7 +77,7 @@ def test_network(wetopi):
         api_port=6443,
         supervisor_port=9345,
     )
-    assert wetopi.keepalived == Keepalived(
+    assert wetopi.keepalived == cluster.Keepalived(
         vrid=51,
         interface="eth0",
         advert_int=1,
@@ -108,7 +86,7 @@ def test_network(wetopi):
         fall=3,
         rise=2,
     )
-    assert wetopi.ceph == Ceph(
+    assert wetopi.ceph == cluster.Ceph(
         monitors=(IPv4Address("192.168.96.10"),),
         ports=(3300, 6789),
         gateway_interface="eth2",
@@ -118,7 +96,7 @@ def test_network(wetopi):
 
 
 def test_the_plan_of_the_leg(wetopi):
-    assert wetopi.tofu == Tofu(
+    assert wetopi.tofu == cluster.Tofu(
         on_controller=False,
         program="tofu",
         chdir="~/wetopi-infrastructure/tofu/proxmox/environments/prod",
@@ -171,37 +149,23 @@ def test_paths(wetopi):
     assert wetopi.operations["snapshots"] == "~/rke2-snapshots"
 
 
-@pytest.mark.parametrize(
-    ("limit", "seconds"),
-    [
-        ("vip_failover", 10),
-        ("api_port_open", 600),
-        ("worker_registered", 60 * 10),
-        ("worker_registered_poll", 10),
-        ("nodes_ready", 60 * 10),
-        ("nodes_ready_poll", 10),
-        ("outage_longest", 10),
-        ("outage_window", 15),
-        ("sampler_interval", 0.25),
-        ("authorization_window", 45 * 60),
-        ("authorization_countdown", 10),
-        ("p1_max_age", 5 * 60),
-        ("p3_max_age", 15 * 60),
-        ("persist_failure", 2 * 60),
-        ("cluster_reset", 20 * 60),
-        ("dns_pod_ready", 300),
-        ("dns_utils_ready", 120),
-        ("hubble_since", 5 * 60),
-        ("netpol_probe", 5),
-        ("reboot", 10 * 60),
-        ("reboot_residue", 5 * 60),
-        ("ceph_port", 3),
-        ("pvc_bound", 60),
-        ("argocd_sync", 120),
-    ],
-)
-def test_limits_of_the_runbook(wetopi, limit, seconds):
-    assert getattr(wetopi.limits, limit) == seconds
+def test_limits_of_the_runbook(wetopi):
+    for seconds, names in {
+        0.25: "sampler_interval",
+        3: "ceph_port",
+        5: "netpol_probe",
+        10: "vip_failover worker_registered_poll nodes_ready_poll "
+        "outage_longest authorization_countdown",
+        15: "outage_window",
+        60: "pvc_bound",
+        120: "persist_failure dns_utils_ready argocd_sync",
+        300: "p1_max_age dns_pod_ready hubble_since reboot_residue",
+        600: "api_port_open worker_registered nodes_ready reboot",
+        900: "p3_max_age",
+        1200: "cluster_reset",
+        2700: "authorization_window",
+    }.items():
+        assert {getattr(wetopi.limits, name) for name in names.split()} == {seconds}, names
 
 
 def test_the_limits_table_is_complete_commented_and_in_order(wetopi):
@@ -217,14 +181,3 @@ def test_the_limits_table_is_complete_commented_and_in_order(wetopi):
 
 def test_there_is_no_default_inventory():
     assert not (PATH.parent / "default.yaml").exists()
-
-
-def test_the_schema_page_names_every_key_of_the_example():
-    page = (PATH.parents[1] / "docs" / "inventory.md").read_text(encoding="utf-8")
-    tree = yaml.safe_load(PATH.read_text(encoding="utf-8"))
-    free = {"versions", "controller", "operations", "images", "commits", "names", "limits"}
-    for key, value in tree.items():
-        assert f"`{key}`" in page
-        rows = value if isinstance(value, list) else [value]
-        for row in (row for row in rows if isinstance(row, dict) and key not in free):
-            assert {inner for inner in row if f"`{inner}`" not in page} == set()

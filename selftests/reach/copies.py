@@ -1,20 +1,11 @@
 """Two hosts that run real commands, and a file that is copied from one to the other."""
 
-from __future__ import annotations
-
 import os
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.reach.copying import Copy
-from rke2_acceptance.reach.stream import Copied, Streamer
+from rke2_acceptance.reach.stream import Streamer
 from selftests.reach.conftest import BASTION
 from selftests.reach.shells import ShellHost
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from rke2_acceptance.asking.requests import HostCommand, Output
-    from selftests.reach.conftest import Site
 
 SIZE = 3 * 1024 * 1024 + 32
 NAME = "pre-addons-fase6-rke-cp01-1796044509"
@@ -23,9 +14,9 @@ NAME = "pre-addons-fase6-rke-cp01-1796044509"
 class Sites:
     """A site whose bastion and first control plane run real commands."""
 
-    def __init__(self, site: Site, folder: Path) -> None:
+    def __init__(self, site, folder):
         self.site = site
-        self.hosts: list[ShellHost] = []
+        self.hosts = []
         accepted = [site.user_key.convert_to_public()]
         for old in (site.bastion, site.cp01):
             home = folder / f"home{len(self.hosts)}"
@@ -41,36 +32,36 @@ class Sites:
         self.original.parent.mkdir()
         self.original.write_bytes(os.urandom(SIZE))
         self.folder = self.bastion.home / "rke2-snapshots"
-        self.told: list[tuple[int, int, float]] = []
-        self.sent: list[HostCommand] = []
-        self.noted: list[Output] = []
+        self.told = []
+        self.sent = []
+        self.noted = []
 
     @property
-    def copy(self) -> Copy:
+    def copy(self):
         return Copy(
             "rke-cp01", str(self.original), SIZE, BASTION, "~/rke2-snapshots", NAME, 20.0, 5.0
         )
 
     @property
-    def part(self) -> Path:
+    def part(self):
         return self.folder / f"{NAME}.part"
 
     @property
-    def beside(self) -> dict[str, bytes]:
+    def beside(self):
         """What else is in the folder, by what follows the copy's name."""
         found = {path.name.removeprefix(NAME): path for path in self.folder.iterdir()}
         return {name: path.read_bytes() for name, path in found.items() if name}
 
-    def put(self, path: Path, content: bytes) -> None:
+    def put(self, path, content):
         self.folder.mkdir(mode=0o700, exist_ok=True)
         path.write_bytes(content)
 
-    def replace(self, host: ShellHost, tool: str, script: str) -> None:
+    def replace(self, host, tool, script):
         path = host.home / "bin" / tool
         path.write_text(f"#!/bin/sh\n{script}\n")
         path.chmod(0o755)
 
-    def run(self, copy: Copy | None = None) -> Copied:
+    def run(self, copy=None):
         streamer = Streamer(
             self.site.link(),
             progress=lambda *told: self.told.append(told),
@@ -79,7 +70,7 @@ class Sites:
         )
         return streamer.copy(copy or self.copy)
 
-    def is_whole(self) -> bool:
+    def is_whole(self):
         copied = self.folder / NAME
         return (
             copied.read_bytes() == self.original.read_bytes()

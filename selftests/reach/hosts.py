@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections import deque
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING
 
 import asyncssh
 
@@ -13,7 +14,7 @@ from rke2_acceptance.inventory.preamble import MARKER, PREAMBLE
 from selftests.reach.loop import BACKGROUND
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Callable
 
 FOREVER = 3600
 USER = "ubuntu"
@@ -57,72 +58,73 @@ class SshHost:
     gauge: Gauge = field(default_factory=Gauge)
     signals: deque[str] = field(default_factory=deque)
     started: asyncio.Event = field(default_factory=asyncio.Event)
-    hold: asyncio.Event = field(default_factory=asyncio.Event)
     tasks: set[asyncio.Task[object]] = field(default_factory=set)
     server: asyncssh.SSHAcceptor | None = None
 
     @property
-    def port(self) -> int:
-        assert self.server is not None
+    def port(self):
         return self.server.get_port()
 
-    def start(self) -> SshHost:
+    def start(self):
         self.server = BACKGROUND.run(self._listen(0))
         return self
 
-    def restart(self) -> None:
+    def restart(self):
         """Listen on the same port again, with what is configured now."""
         port = self.port
         self.stop()
         self.server = BACKGROUND.run(self._listen(port))
 
-    def stop(self) -> None:
+    def stop(self):
         for task in list(self.tasks):
             BACKGROUND.call(task.cancel)
         if self.server is not None:
             BACKGROUND.call(self.server.close)
             BACKGROUND.run(self.server.wait_closed())
 
-    def drop_connections(self) -> None:
+    def drop_connections(self):
         """Cut every connection without a word."""
 
-        def cut() -> None:
+        def cut():
             for connection in self.connections:
                 connection.abort()
 
         BACKGROUND.call(cut)
 
-    async def _listen(self, port: int) -> asyncssh.SSHAcceptor:
+    async def _listen(self, port):
         return await asyncssh.listen(
             "127.0.0.1",
             port,
-            server_factory=lambda: _Server(self),
+            server_factory=self._server,
             server_host_keys=self.host_keys,
             encoding=None,
             line_editor=False,
             login_timeout=FOREVER,
         )
 
+    def _server(self):
+        return _Server(self)
+
 
 class _Server(asyncssh.SSHServer):
-    def __init__(self, host: SshHost) -> None:
+    def __init__(self, host):
         self._host = host
-        self._connection: Any = None
+        self._connection = None
 
-    def connection_made(self, conn: asyncssh.SSHServerConnection) -> None:
+    def connection_made(self, conn):
         self._connection = conn
         self._host.connections.append(conn)
 
-    def begin_auth(self, username: str) -> bool:
+    def begin_auth(self, username):
         return True
 
-    def public_key_auth_supported(self) -> bool:
+    def public_key_auth_supported(self):
         return self._host.takes_keys
 
-    def password_auth_supported(self) -> bool:
+    def password_auth_supported(self):
         return not self._host.takes_keys
 
-    async def validate_public_key(self, username: str, key: asyncssh.SSHKey) -> bool:
+    async def validate_public_key(self, username, key):
         self._host.offers.append(key.get_fingerprint())
         if not self._host.answers_auth:
             await asyncio.sleep(FOREVER)
@@ -135,26 +137,24 @@ class _Server(asyncssh.SSHServer):
             self._connection.abort()
         return accepted
 
-    def session_requested(self) -> Any:
+    def session_requested(self):
         if self._host.crowded:
             self._host.crowded -= 1
-            raise asyncssh.ChannelOpenError(asyncssh.OPEN_CONNECT_FAILED, "open failed")
+            raise refusing("open failed")
         if not self._host.runs_commands:
             return _NoCommands()
         process = asyncssh.SSHServerProcess(self._serve, None, 0, allow_scp=False)
         return self._connection.create_server_channel(encoding=None), process
 
-    async def connection_requested(
-        self, dest_host: str, dest_port: int, orig_host: str, orig_port: int
-    ) -> Any:
-        target = self._host.forwards.get((dest_host, dest_port), _REFUSED)
+    async def connection_requested(self, dest_host, dest_port, orig_host, orig_port):
+        target = self._host.forwards.get((dest_host, dest_port), refusing("Connection refused"))
         if target is None:
             await asyncio.sleep(FOREVER)
         if isinstance(target, asyncssh.ChannelOpenError):
             raise target
         return await self._connection.forward_connection("127.0.0.1", target)
 
-    async def _serve(self, process: asyncssh.SSHServerProcess[bytes]) -> None:
+    async def _serve(self, process):
         host = self._host
         command = process.command or ""
         if command.startswith(PREAMBLE):
@@ -163,7 +163,6 @@ class _Server(asyncssh.SSHServer):
             process.stderr.write(MARKER)
         host.commands.append(command)
         task = asyncio.current_task()
-        assert task is not None
         host.tasks.add(task)
         host.gauge.now += 1
         host.gauge.most = max(host.gauge.most, host.gauge.now)
@@ -178,7 +177,7 @@ class _Server(asyncssh.SSHServer):
             host.gauge.now -= 1
             host.tasks.discard(task)
 
-    async def _behave(self, process: asyncssh.SSHServerProcess[bytes], command: str) -> None:
+    async def _behave(self, process, command):
         host = self._host
         word, _, rest = command.partition(" ")
         if command in host.behaviours:
@@ -189,109 +188,51 @@ class _Server(asyncssh.SSHServer):
             process.stdout.write(stdout)
             process.stderr.write(stderr)
             process.exit(rc)
-        elif word == "hold":
-            await host.hold.wait()
-            process.exit(0)
-        elif word == "cut":
+        elif word == "exit":
+            process.stdout.write(b"out\n")
+            process.stderr.write(b"err\n")
+            process.exit(int(rest))
+        elif word == "kill":
+            process.exit_with_signal(rest)
+        elif word in {"cut", "vanish", "hang"}:
             process.stdout.write(b"half")
-            await process.stdout.drain()
-            self._connection.abort()
-        elif word in _COMMANDS:
-            await _COMMANDS[word](process, rest)
+            await asyncio.sleep(FOREVER if word == "hang" else 0)
+            (self._connection.abort if word == "cut" else process.channel.close)()
         else:
-            process.stderr.write(f"sh: 1: {word}: not found\n".encode())
-            process.exit(127)
-
-
-Process: TypeAlias = asyncssh.SSHServerProcess[bytes]
-
-
-async def _out(process: Process, size: str) -> None:
-    await _both(process, f"{size} 0")
-
-
-async def _err(process: Process, size: str) -> None:
-    await _both(process, f"0 {size}")
-
-
-async def _both(process: Process, sizes: str) -> None:
-    stdout, stderr = map(int, sizes.split())
-    await _flood(process, stdout, stderr)
-    process.exit(0)
-
-
-async def _exit(process: Process, code: str) -> None:
-    process.stdout.write(b"out\n")
-    process.stderr.write(b"err\n")
-    process.exit(int(code))
-
-
-async def _kill(process: Process, name: str) -> None:
-    process.exit_with_signal(name)
-
-
-async def _vanish(process: Process, _: str) -> None:
-    process.stdout.write(b"half")
-    process.channel.close()
-
-
-async def _cat(process: Process, _: str) -> None:
-    process.stdout.write(await process.stdin.read())
-    process.exit(0)
-
-
-async def _hang(process: Process, _: str) -> None:
-    process.stdout.write(b"half")
-    await process.stdin.read()
-    await asyncio.sleep(FOREVER)
-
-
-async def _sleep(process: Process, seconds: str) -> None:
-    await asyncio.sleep(float(seconds))
-    process.exit(0)
-
-
-async def _spin(process: Process, _: str) -> None:
-    while True:
-        process.stdout.write(b"x" * 32768)
-        await process.stdout.drain()
-
-
-async def _wait_for_signal(process: Process, _: str) -> None:
-    while True:
-        await process.stdin.read(1)
-        await asyncio.sleep(0.01)
-
-
-_COMMANDS: dict[str, Callable[[Process, str], Awaitable[None]]] = {
-    "out": _out,
-    "err": _err,
-    "both": _both,
-    "exit": _exit,
-    "kill": _kill,
-    "vanish": _vanish,
-    "cat": _cat,
-    "hang": _hang,
-    "sleep": _sleep,
-    "spin": _spin,
-    "wait-for-signal": _wait_for_signal,
-}
-
-
-async def _flood(process: asyncssh.SSHServerProcess[bytes], stdout: int, stderr: int) -> None:
-    async def pour(writer: asyncssh.SSHWriter[bytes], count: int) -> None:
-        while count > 0:
-            size = min(count, 1 << 18)
-            writer.write(b"\xff" * size)
-            count -= size
-            await writer.drain()
-
-    await asyncio.gather(pour(process.stdout, stdout), pour(process.stderr, stderr))
+            process.exit(await _program(process, word, *map(float, re.findall(r"\d[\d.]*", rest))))
 
 
 class _NoCommands(asyncssh.SSHServerSession[bytes]):
-    def exec_requested(self, command: str) -> bool:
+    def exec_requested(self, command):
         return False
 
 
-_REFUSED = asyncssh.ChannelOpenError(asyncssh.OPEN_CONNECT_FAILED, "Connection refused")
+async def _program(process, word, *numbers):
+    match word:
+        case "out" | "err" | "both" | "spin":
+            streams = [process.stderr] if word == "err" else [process.stdout, process.stderr]
+            await asyncio.gather(*map(_pour, streams, numbers or [1 << 60]))
+        case "cat":
+            process.stdout.write(await process.stdin.read())
+        case "sleep" | "hold":
+            await asyncio.sleep(*numbers or [FOREVER])
+        case "wait-for-signal":
+            while True:
+                await process.stdin.read(1)
+                await asyncio.sleep(0.01)
+        case _:
+            return 127
+    return 0
+
+
+async def _pour(writer, count):
+    for left in range(int(count), 0, -32768):
+        writer.write(b"\xff" * min(left, 32768))
+        await writer.drain()
+
+
+def refusing(reason):
+    return asyncssh.ChannelOpenError(asyncssh.OPEN_CONNECT_FAILED, reason)
+
+
+FORBIDDEN = asyncssh.ChannelOpenError(asyncssh.OPEN_ADMINISTRATIVELY_PROHIBITED, "open failed")

@@ -1,13 +1,8 @@
 """One background event loop for all servers of the tests."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
-from typing import TYPE_CHECKING, Any, TypeVar
-
-if TYPE_CHECKING:
-    from collections.abc import Coroutine
+from typing import TypeVar
 
 T = TypeVar("T")
 
@@ -15,18 +10,18 @@ T = TypeVar("T")
 class BackgroundLoop:
     """Runs coroutines in a thread of its own."""
 
-    def __init__(self) -> None:
+    def __init__(self):
         self.loop = asyncio.new_event_loop()
         threading.Thread(target=self.loop.run_forever, daemon=True).start()
 
-    def run(self, work: Coroutine[Any, Any, T]) -> T:
+    def run(self, work):
         """Run to the end and give its result."""
         return asyncio.run_coroutine_threadsafe(work, self.loop).result(30)
 
-    def call(self, function: Any, *args: Any) -> None:
+    def call(self, function, *args):
         """Call in the loop's thread, and wait until it has been called."""
 
-        async def wrapped() -> None:
+        async def wrapped():
             function(*args)
 
         self.run(wrapped())

@@ -9,24 +9,20 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from ipaddress import IPv4Address
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
 DAY = timedelta(days=1)
 
 
-def name(common: str) -> x509.Name:
+def name(common):
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common)])
 
 
-def pem(key: ec.EllipticCurvePrivateKey) -> bytes:
+def pem(key):
     return key.private_bytes(
         serialization.Encoding.PEM,
         serialization.PrivateFormat.TraditionalOpenSSL,
@@ -45,7 +41,7 @@ class Pair:
 class Authority:
     """Signs certificates."""
 
-    def __init__(self) -> None:
+    def __init__(self):
         self._key = ec.generate_private_key(ec.SECP256R1())
         self._name = name("rke2-server-ca")
         now = datetime.now(UTC)
@@ -62,14 +58,7 @@ class Authority:
         )
         self.certificate = certificate.public_bytes(serialization.Encoding.PEM)
 
-    def issue(
-        self,
-        common: str,
-        addresses: Sequence[str] = (),
-        *,
-        start: timedelta = -DAY,
-        end: timedelta = DAY,
-    ) -> Pair:
+    def issue(self, common, addresses=(), *, start=-DAY, end=DAY):
         """A certificate valid from now + `start` to now + `end`."""
         key = ec.generate_private_key(ec.SECP256R1())
         now = datetime.now(UTC)
@@ -88,7 +77,7 @@ class Authority:
         certificate = builder.sign(self._key, hashes.SHA256())
         return Pair(certificate.public_bytes(serialization.Encoding.PEM), pem(key))
 
-    def server_context(self, pair: Pair) -> ssl.SSLContext:
+    def server_context(self, pair):
         """A server that asks for a certificate of this authority and takes none other."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_verify_locations(cadata=self.certificate.decode())
@@ -100,7 +89,7 @@ class Authority:
         return context
 
 
-def kubeconfig(authority: bytes, admin: Pair, server: str = "https://127.0.0.1:6443") -> bytes:
+def kubeconfig(authority, admin, server="https://127.0.0.1:6443"):
     """rke2.yaml as RKE2 writes it; on the bastion it leads to the VIP."""
     encoded = [base64.b64encode(part).decode() for part in (authority, *vars(admin).values())]
     return f"""\

@@ -6,15 +6,9 @@ import asyncio
 import contextlib
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
-
-import asyncssh
 
 from selftests.reach import hosts
 from selftests.reach.hosts import SshHost
-
-if TYPE_CHECKING:
-    from asyncssh import SSHServerProcess
 
 _BLOCK = 65536
 
@@ -31,27 +25,20 @@ class ShellHost(SshHost):
     home: Path = Path()
     cut_after: int | None = None
 
-    def __post_init__(self) -> None:
+    def __post_init__(self):
         tools = self.home / "bin"
         tools.mkdir(parents=True, exist_ok=True)
         sudo = tools / "sudo"
         sudo.write_text('#!/bin/sh\n[ "$1" = -n ] && shift\nexec "$@"\n')
         sudo.chmod(0o755)
 
-    async def _listen(self, port: int) -> asyncssh.SSHAcceptor:
-        return await asyncssh.listen(
-            "127.0.0.1",
-            port,
-            server_factory=lambda: _Server(self),
-            server_host_keys=self.host_keys,
-            encoding=None,
-            line_editor=False,
-        )
+    def _server(self):
+        return _Server(self)
 
 
 class _Server(hosts._Server):
-    async def _behave(self, process: SSHServerProcess[bytes], command: str) -> None:
-        host: Any = self._host
+    async def _behave(self, process, command):
+        host = self._host
         environment = {"HOME": str(host.home), "PATH": f"{host.home}/bin:/usr/bin:/bin"}
         pipes = asyncio.subprocess.PIPE
         running = await asyncio.create_subprocess_exec(
@@ -62,9 +49,6 @@ class _Server(hosts._Server):
             cwd=host.home,
             env=environment,
         )
-        assert running.stdin
-        assert running.stdout
-        assert running.stderr
         try:
             feeding = asyncio.create_task(self._pass(process.stdin, running.stdin))
             await self._pass(running.stdout, process.stdout)
@@ -76,8 +60,8 @@ class _Server(hosts._Server):
             with contextlib.suppress(ProcessLookupError):
                 running.terminate()
 
-    async def _pass(self, reader: Any, writer: Any) -> None:
-        host: Any = self._host
+    async def _pass(self, reader, writer):
+        host = self._host
         count = 0
         while data := await reader.read(_BLOCK):
             with contextlib.suppress(BrokenPipeError, ConnectionError):

@@ -1,45 +1,40 @@
 """Raw TCP servers: silent, rude, and a relay that can be frozen or cut."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import struct
-from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field
+from contextlib import closing, suppress
 
 from selftests.reach.loop import BACKGROUND
 
-Behaviour = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
-
-async def silent(reader: asyncio.StreamReader, _writer: asyncio.StreamWriter) -> None:
+async def silent(reader, _writer):
     """Take everything, say nothing."""
     while await reader.read(65536):
         pass
 
 
-async def reset(_reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def reset(_reader, writer):
     """Reset at once, as a firewall or MaxStartups does."""
     connection = writer.get_extra_info("socket")
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
     writer.transport.abort()
 
 
-def saying(text: bytes) -> Behaviour:
+def saying(text):
     """Say `text`, then nothing."""
 
-    async def say(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def say(reader, writer):
         writer.write(text)
         await silent(reader, writer)
 
     return say
 
 
-def hanging_up_after(text: bytes) -> Behaviour:
+def hanging_up_after(text):
     """Say `text` and close."""
 
-    async def say(_reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def say(_reader, writer):
         writer.write(text)
         await writer.drain()
         writer.close()
@@ -47,40 +42,29 @@ def hanging_up_after(text: bytes) -> Behaviour:
     return say
 
 
-@dataclass
 class RawServer:
     """Listens on loopback; the n-th connection gets the n-th behaviour, then the last one."""
 
-    behaviours: list[Behaviour]
-    accepted: int = 0
-    server: asyncio.Server | None = None
+    def __init__(self, behaviours, tls=None):
+        self.behaviours, self.tls, self.accepted = behaviours, tls, 0
 
-    @property
-    def port(self) -> int:
-        assert self.server is not None
-        return int(self.server.sockets[0].getsockname()[1])
-
-    def start(self) -> RawServer:
-        self.server = BACKGROUND.run(asyncio.start_server(self._serve, "127.0.0.1", 0))
+    def start(self):
+        listening = asyncio.start_server(self._serve, "127.0.0.1", 0, ssl=self.tls)
+        self.server = BACKGROUND.run(listening)
+        self.port = self.server.sockets[0].getsockname()[1]
         return self
 
-    def stop(self) -> None:
-        if self.server is not None:
-            BACKGROUND.call(self.server.close)
+    def stop(self):
+        BACKGROUND.call(self.server.close)
 
-    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _serve(self, reader, writer):
         behaviour = self.behaviours[min(self.accepted, len(self.behaviours) - 1)]
         self.accepted += 1
-        try:
+        with closing(writer), suppress(ConnectionError, asyncio.CancelledError):
             await behaviour(reader, writer)
-        except (ConnectionError, asyncio.CancelledError):
-            pass
-        finally:
-            writer.close()
 
 
-@dataclass
-class Relay:
+class Relay(RawServer):
     """Passes bytes on to `target`, each way `delay` seconds late.
 
     Attributes:
@@ -88,57 +72,16 @@ class Relay:
         greetings: behaviours of the first connections, instead of passing them on.
     """
 
-    target: int
-    delay: float = 0.0
-    greetings: list[Behaviour] = field(default_factory=list)
-    accepted: int = 0
-    turns: int = 0
-    frozen: asyncio.Event = field(default_factory=asyncio.Event)
-    server: asyncio.Server | None = None
-    _server_spoke: bool = True
-    _writers: list[asyncio.StreamWriter] = field(default_factory=list)
+    def __init__(self, target, delay=0.0, greetings=()):
+        super().__init__([*greetings, self._relay])
+        self.target, self.delay, self.turns, self.frozen = target, delay, 0, asyncio.Event()
+        self._server_spoke, self._writers = True, []
 
-    @property
-    def port(self) -> int:
-        assert self.server is not None
-        return int(self.server.sockets[0].getsockname()[1])
-
-    def start(self) -> Relay:
-        self.server = BACKGROUND.run(asyncio.start_server(self._serve, "127.0.0.1", 0))
-        return self
-
-    def stop(self) -> None:
-        if self.server is not None:
-            BACKGROUND.call(self.server.close)
+    def stop(self):
+        super().stop()
         self.cut()
 
-    def settle(self) -> None:
-        """Wait until what is under way has arrived."""
-        BACKGROUND.run(asyncio.sleep(4 * self.delay))
-
-    def freeze(self) -> None:
-        """Pass nothing on any more, and keep the connections open."""
-        BACKGROUND.call(self.frozen.set)
-
-    def thaw(self) -> None:
-        BACKGROUND.call(self.frozen.clear)
-
-    def cut(self) -> None:
-        """Close every connection that passes through."""
-
-        BACKGROUND.call(self.cut_soon)
-
-    def cut_soon(self) -> None:
-        """The same, called in the loop's thread."""
-        for writer in self._writers:
-            writer.transport.abort()
-        self._writers.clear()
-
-    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self.accepted += 1
-        if self.accepted <= len(self.greetings):
-            await self.greetings[self.accepted - 1](reader, writer)
-            return
+    async def _relay(self, reader, writer):
         there_reader, there_writer = await asyncio.open_connection("127.0.0.1", self.target)
         self._writers += [writer, there_writer]
         await asyncio.gather(
@@ -147,9 +90,29 @@ class Relay:
             return_exceptions=True,
         )
 
-    async def _pass(
-        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, *, from_client: bool
-    ) -> None:
+    def settle(self):
+        """Wait until what is under way has arrived."""
+        BACKGROUND.run(asyncio.sleep(4 * self.delay))
+
+    def freeze(self):
+        """Pass nothing on any more, and keep the connections open."""
+        BACKGROUND.call(self.frozen.set)
+
+    def thaw(self):
+        BACKGROUND.call(self.frozen.clear)
+
+    def cut(self):
+        """Close every connection that passes through."""
+
+        BACKGROUND.call(self.cut_soon)
+
+    def cut_soon(self):
+        """The same, called in the loop's thread."""
+        for writer in self._writers:
+            writer.transport.abort()
+        self._writers.clear()
+
+    async def _pass(self, reader, writer, *, from_client):
         loop = asyncio.get_running_loop()
         while data := await reader.read(1 << 20):
             if self.frozen.is_set():
@@ -165,6 +128,6 @@ class Relay:
         writer.close()
 
     @staticmethod
-    def _write(writer: asyncio.StreamWriter, data: bytes) -> None:
+    def _write(writer, data):
         if not writer.is_closing():
             writer.write(data)

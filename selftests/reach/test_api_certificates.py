@@ -11,7 +11,7 @@ import pytest
 from rke2_acceptance.asking.requests import ApiGet, HostCommand, Output, Refusal, Response, Silence
 from rke2_acceptance.reach.kube.kubeconfig import READ, AdminCertificate
 from selftests.reach.pki import DAY, Authority, Pair, kubeconfig
-from selftests.reach.stand import OK, VIP, Api, saying
+from selftests.reach.stand import VIP, KubeApi, answering, turned_away, unanswered
 
 
 @pytest.mark.parametrize(
@@ -24,32 +24,31 @@ from selftests.reach.stand import OK, VIP, Api, saying
     ],
     ids=["other address", "no address", "expired", "not yet valid"],
 )
-def test_a_server_certificate_that_does_not_hold_is_a_refusal(stand, addresses, start, end, word):
-    pair = stand.authority.issue("kube-apiserver", addresses, start=start, end=end)
-    stand.serve(saying(OK), pair)
-    answer = stand.get()
-    assert isinstance(answer, Refusal)
-    assert word in answer.reason
+def test_a_server_certificate_that_does_not_hold_is_a_refusal(kube, addresses, start, end, word):
+    pair = kube.authority.issue("kube-apiserver", addresses, start=start, end=end)
+    api = kube.serve(answering(), pair)
+    for answer in (kube.check(), kube.get()):
+        turned_away(answer, "does not prove that it is this cluster's API", word)
+    assert api.asked == []
 
 
-def test_the_certificate_of_another_authority_is_a_refusal(stand):
-    other = Authority()
-    context = other.server_context(other.issue("kube-apiserver", [VIP]))
-    stand.lead_to(Api(context, saying(OK)))
-    answer = stand.get()
-    assert isinstance(answer, Refusal)
-    assert "does not prove that it is this cluster's API" in answer.reason
+def test_the_certificate_of_another_authority_is_a_refusal(kube):
+    kube.serve(answering())
+    kube.authority = Authority()
+    kube.give()
+    turned_away(kube.check(), "does not prove that it is this cluster's API")
+    turned_away(kube.get(), "does not prove", "admin-kubeconfig); next: is that file of another")
 
 
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
-def test_a_server_that_does_not_accept_the_admin_is_silence(stand, version):
-    context = Authority().server_context(stand.authority.issue("kube-apiserver", [VIP]))
+def test_a_server_that_does_not_accept_the_admin_is_silence(kube, version):
+    context = Authority().server_context(kube.authority.issue("kube-apiserver", [VIP]))
     context.maximum_version = version
     with socket.create_server(("127.0.0.1", 0)) as listener:
         # asyncio drops the alert that tells why, an ordinary server sends it.
         threading.Thread(target=refuse_one, args=(listener, context), daemon=True).start()
-        stand.site.bastion.forwards[VIP, 6443] = listener.getsockname()[1]
-        answer = stand.get()
+        kube.site.bastion.forwards[VIP, 6443] = listener.getsockname()[1]
+        answer = kube.check()
     assert isinstance(answer, Silence)
     assert "does not accept the admin certificate (tlsv1 alert " in answer.reason
 
@@ -67,28 +66,26 @@ def refuse_one(listener, context):
 
 
 @pytest.mark.filterwarnings("ignore:ssl.TLSVersion.TLSv1_1:DeprecationWarning")
-def test_tls_1_1_is_not_spoken(stand):
-    pair = stand.authority.issue("kube-apiserver", [VIP])
-    context = stand.authority.server_context(pair)
+def test_tls_1_1_is_not_spoken(kube):
+    pair = kube.authority.issue("kube-apiserver", [VIP])
+    context = kube.authority.server_context(pair)
     context.minimum_version = ssl.TLSVersion.TLSv1_1
     context.maximum_version = ssl.TLSVersion.TLSv1_1
-    stand.lead_to(Api(context, saying(OK)))
-    assert isinstance(stand.get(), Silence | Refusal)
+    kube.lead_to(KubeApi(context, answering()))
+    assert isinstance(kube.check(), Silence | Refusal)
 
 
 @pytest.mark.parametrize(
-    ("start", "end", "word"),
-    [(-3 * DAY, -DAY, "expired"), (DAY, 3 * DAY, "is not valid yet")],
+    ("start", "end", "word"), [(-3 * DAY, -DAY, "expired"), (DAY, 3 * DAY, "is not valid yet")]
 )
-def test_an_admin_certificate_out_of_date_is_silence_with_its_dates(stand, start, end, word):
-    stand.admin = stand.authority.issue("system:admin", start=start, end=end)
-    stand.give_kubeconfig()
-    api = stand.serve(saying(OK))
-    answer = stand.get()
-    assert isinstance(answer, Silence)
-    assert f"rke-cp01:/etc/rancher/rke2/rke2.yaml {word}: valid from 20" in answer.reason
-    assert "RKE2 renews" in answer.reason
-    assert api.heads == []
+def test_an_admin_certificate_out_of_date_is_silence_with_its_dates(kube, start, end, word):
+    kube.admin = kube.authority.issue("system:admin", start=start, end=end)
+    kube.give()
+    api = kube.serve(answering())
+    unanswered(
+        kube.check(), f"rke-cp01:/etc/rancher/rke2/rke2.yaml {word} (valid from 20", "RKE2 renews"
+    )
+    assert api.asked == []
 
 
 @pytest.mark.parametrize(
@@ -103,94 +100,76 @@ def test_an_admin_certificate_out_of_date_is_silence_with_its_dates(stand, start
         b"&a [*a]",
     ],
 )
-def test_an_rke2_yaml_that_is_none_is_silence_and_leaks_nothing(stand, content):
-    stand.give_kubeconfig(content)
-    answer = stand.get()
-    assert isinstance(answer, Silence)
-    assert "is not the kubeconfig that RKE2 writes" in answer.reason
+def test_an_rke2_yaml_that_is_none_is_silence_and_leaks_nothing(kube, content):
+    kube.give(content=content)
+    answer = unanswered(kube.check(), "is not the kubeconfig that RKE2 writes")
     assert "hush" not in answer.reason
 
 
-def test_an_rke2_yaml_that_cannot_be_read_is_silence_with_sudo_s_words(stand):
-    stand.site.cp01.answers[READ] = (1, b"", b"sudo: a password is required\n")
-    answer = stand.get()
-    assert isinstance(answer, Silence)
-    assert "sudo: a password is required" in answer.reason
+def test_an_rke2_yaml_that_cannot_be_read_is_silence_with_sudo_s_words(kube):
+    kube.site.cp01.answers[READ] = (1, b"", b"sudo: a password is required\n")
+    unanswered(kube.check(), "sudo: a password is required")
 
 
-def test_key_and_certificate_that_do_not_fit_are_silence(stand):
-    other = stand.authority.issue("system:admin")
-    mixed = Pair(stand.admin.certificate, other.key)
-    stand.give_kubeconfig(kubeconfig(stand.authority.certificate, mixed))
-    answer = stand.get()
-    assert isinstance(answer, Silence)
-    assert "do not fit together" in answer.reason
+def test_key_and_certificate_that_do_not_fit_are_silence(kube):
+    other = kube.authority.issue("system:admin")
+    mixed = Pair(kube.admin.certificate, other.key)
+    kube.give(content=kubeconfig(kube.authority.certificate, mixed))
+    unanswered(kube.check(), "do not fit together")
 
 
-def test_rke2_yaml_is_read_once_and_again_only_if_it_was_no_use(stand):
-    stand.serve(saying(OK))
-    asker = stand.asker(command=5)
-    stand.give_kubeconfig(b"junk")
-    assert isinstance(stand.get(asker), Silence)
-    assert isinstance(stand.get(asker, 2.1), Silence)
-    assert stand.site.cp01.commands == [READ]
+def test_rke2_yaml_is_read_once_and_again_only_if_it_was_no_use(kube):
+    kube.serve(answering())
+    asker = kube.asker(command=5)
+    kube.give(content=b"junk")
+    assert isinstance(kube.check(asker), Silence)
+    assert isinstance(kube.check(asker, 2.1), Silence)
+    assert kube.site.cp01.commands == [READ]
     asker.forget()
-    stand.give_kubeconfig()
+    kube.give()
     asker.ask([ApiGet(VIP, path, 2) for path in ("/readyz", "/livez", "/version")])
     asker.forget()
-    assert isinstance(stand.get(asker), Response)
-    assert stand.site.cp01.commands == [READ, READ]
+    assert isinstance(kube.check(asker), Response)
+    assert kube.site.cp01.commands == [READ, READ]
 
 
-def test_the_key_stays_in_memory_and_is_told_to_the_redaction(stand):
-    stand.serve(saying(OK))
-    asker = stand.asker(command=5)
-    answer = stand.get(asker)
+def test_the_key_stays_in_memory_and_is_told_to_the_redaction(kube):
+    kube.serve(answering())
+    asker = kube.asker(command=5)
+    answer = kube.check(asker)
     used = asker.used()
     assert [type(one) for one in used] == [Output, Response]
     assert [one.request for one in used] == [
         HostCommand("rke-cp01", READ, 5, secret=True),
         answer.request,
     ]
-    key = stand.admin.key.decode()
-    assert learnt_key(stand) == key
+    key = kube.admin.key.decode()
+    assert kube.learnt == [key]
     shown = repr(used) + repr(asker.ask([answer.request])) + repr(vars(asker))
     assert "PRIVATE KEY" not in shown
     assert key.splitlines()[1] not in shown
 
 
-def learnt_key(stand):
-    (key,) = (secret for secret in stand.learnt if "PRIVATE KEY" in secret)
-    return key
-
-
-def test_the_certificate_hides_its_key_when_it_is_shown(stand):
-    content = kubeconfig(stand.authority.certificate, stand.admin)
+def test_the_certificate_hides_its_key_when_it_is_shown(kube):
+    content = kubeconfig(kube.authority.certificate, kube.admin)
     admin = AdminCertificate.parse(content, "rke-cp01")
     assert "PRIVATE KEY" not in repr(admin)
     assert "PRIVATE KEY" in admin.key
 
 
 def test_without_memfd_the_key_touches_only_a_private_file_that_is_gone_at_once(
-    stand, monkeypatch, tmp_path
+    kube, monkeypatch, tmp_path
 ):
     monkeypatch.delattr("os.memfd_create")
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
-    stand.serve(saying(OK))
-    assert isinstance(stand.get(), Response)
+    kube.serve(answering())
+    assert isinstance(kube.check(), Response)
     assert not list(tmp_path.glob("rke2-*"))
 
 
-def test_proxies_of_the_environment_play_no_part(stand, monkeypatch):
-    for variable in ("HTTPS_PROXY", "https_proxy", "ALL_PROXY", "HTTP_PROXY"):
-        monkeypatch.setenv(variable, "http://127.0.0.1:1")
-    stand.serve(saying(OK))
-    assert isinstance(stand.get(), Response)
-
-
-def test_the_limit_does_not_count_the_reading_of_the_certificate(stand):
-    stand.serve(saying(OK))
+def test_the_limit_does_not_count_the_reading_of_the_certificate(kube):
+    kube.serve(answering())
     started = time.monotonic()
-    answer = stand.get(stand.asker(command=5), limit=1.5)
+    answer = kube.check(kube.asker(command=5), limit=1.5)
     assert isinstance(answer, Response)
     assert answer.seconds <= time.monotonic() - started

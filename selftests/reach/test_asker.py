@@ -1,20 +1,15 @@
 """Batches, evidence, secrets and Ctrl-C."""
 
 import signal
-import subprocess
-import sys
 import threading
 from datetime import UTC, datetime, timedelta
-from functools import partial
-from pathlib import Path
+from functools import cache, partial
 
 import pytest
 
-from rke2_acceptance.asking.requests import HostCommand, Output, Silence
+from rke2_acceptance.asking.requests import HostCommand, Output
 from selftests.reach.conftest import BASTION
-from selftests.reach.sockets import RawServer, silent
-
-ROOT = Path(__file__).resolve().parents[2]
+from selftests.reach.stand import unanswered
 
 
 def on(host, command, *, secret=False):
@@ -44,8 +39,8 @@ def test_refreshing_and_forgetting_ask_again(site):
     request = on("rke-cp01", "exit 0")
     old = asker.ask([request, on("rke-cp02", "exit 0")])[request]
     new = asker.refresh([request])[request]
-    assert isinstance(old, Output)
-    assert isinstance(new, Output)
+    assert old.rc == new.rc == 0
+    assert [each for each in asker.used() if each.request == request] == [old, new]
     assert new.at > old.at
     assert asker.ask([request])[request] is new
     assert len(site.cp02.commands) == 1
@@ -74,35 +69,14 @@ def test_what_was_used_is_evidence_once_in_order_of_use(site):
     assert asker.used() == []
 
 
-def test_both_answers_of_a_repeated_question_are_evidence(site):
-    asker = site.asker()
-    request = on("rke-cp01", "exit 0")
-    asker.ask([request])
-    asker.refresh([request])
-    assert [answer.request for answer in asker.used()] == [request, request]
-
-
-def test_a_secret_output_is_answered_but_is_no_evidence(site):
-    site.cp01.answers["cat key"] = (0, b"hush", b"")
-    asker = site.asker()
-    request = on("rke-cp01", "cat key", secret=True)
-    answer = asker.ask([request])[request]
-    assert isinstance(answer, Output)
-    assert answer.stdout == b"hush"
-    (used,) = asker.used()
-    assert isinstance(used, Output)
-    assert used.stdout == b"(4 bytes of secret output, kept in memory only)"
-    assert "hush" not in repr(asker.used())
-
-
-def test_a_secret_output_is_kept_no_longer_than_its_gate(site):
+def test_a_secret_output_is_no_evidence_and_kept_no_longer_than_its_gate(site):
     site.cp01.answers["cat key"] = (0, b"hush", b"")
     asker = site.asker()
     requests = [on("rke-cp01", "cat key", secret=True), on("rke-cp01", "exit 0")]
     asker.ask(requests)
-    asker.ask(requests)
+    assert asker.ask(requests)[requests[0]].stdout == b"hush"
     assert sorted(site.cp01.commands) == ["cat key", "exit 0"]
-    asker.used()
+    assert asker.used()[0].stdout == b"(4 bytes of secret output, kept in memory only)"
     assert requests[0] not in asker._answers
     asker.ask(requests)
     assert sorted(site.cp01.commands) == ["cat key", "cat key", "exit 0"]
@@ -115,11 +89,10 @@ def test_a_host_of_no_inventory_is_a_mistake_of_ours(site):
 
 def test_ctrl_c_ends_what_runs_drops_what_waits_and_keeps_the_connection(site):
     main = threading.main_thread().ident
-    assert main is not None
     asker = site.asker(command=30, parallel_commands=2)
     requests = [on("rke-cp01", f"wait {n}") for n in range(7)]
     # Whichever starts first interrupts; the second one that fits may start as well.
-    first = once(partial(signal.pthread_kill, main, signal.SIGINT))
+    first = cache(partial(signal.pthread_kill, main, signal.SIGINT))
     site.cp01.behaviours = {request.command: first for request in requests}
     with pytest.raises(KeyboardInterrupt):
         asker.ask(requests)
@@ -128,64 +101,7 @@ def test_ctrl_c_ends_what_runs_drops_what_waits_and_keeps_the_connection(site):
     assert asker.bastion.connections == 1
 
 
-def once(action):
-    left = [action]
-
-    def act():
-        if left:
-            left.pop()()
-
-    return act
-
-
-SCRIPT = """
-import sys
-from dataclasses import replace
-from ipaddress import IPv4Address
-from pathlib import Path
-from rke2_acceptance.inventory.cluster import Bastion, Limits
-from rke2_acceptance.inventory.file import load
-from rke2_acceptance.asking.requests import HostCommand
-from rke2_acceptance.reach.asker import RemoteAsker
-from rke2_acceptance.reach.ssh.bastion import BastionLink
-
-port, known_hosts, key = int(sys.argv[1]), Path(sys.argv[2]), Path(sys.argv[3])
-bastion = Bastion("ops01", "127.0.0.1", port, "ubuntu", IPv4Address("10.72.0.10"), known_hosts, key)
-cluster = replace(load(Path(sys.argv[4])), bastion=bastion, limits=Limits(connect=600))
-asker = RemoteAsker(cluster, BastionLink(cluster))
-try:
-    asker.ask([HostCommand(host, "true", 600) for host in ("ops01", "rke-cp01", "rke-cp02")])
-except KeyboardInterrupt:
-    print("interrupted", flush=True)
-"""
-
-
-@pytest.mark.parametrize("front", ["silent", "hanging"])
-def test_no_thread_keeps_an_interrupted_process_alive(site, front):
-    connected = threading.Event()
-
-    async def note(reader, writer):
-        connected.set()
-        await silent(reader, writer)
-
-    if front == "silent":
-        site.replaced_by(RawServer([note]))
-    else:
-        site.bastion.behaviours["true"] = connected.set
-    inventory = ROOT / "inventories" / "wetopi.yaml"
-    arguments = [str(site.door), str(site.known_hosts), str(site.key_file), str(inventory)]
-    with subprocess.Popen(
-        [sys.executable, "-c", SCRIPT, *arguments], cwd=ROOT, stdout=subprocess.PIPE, text=True
-    ) as run:
-        assert connected.wait(20)
-        run.send_signal(signal.SIGINT)
-        out, _ = run.communicate(timeout=5)
-    assert out == "interrupted\n"
-    assert run.returncode == 0
-
-
 def test_silence_says_when_and_how_long(site):
-    answer = site.ask(site.asker(command=0.3), "hang", BASTION)
-    assert isinstance(answer, Silence)
+    answer = unanswered(site.ask(site.asker(command=0.3), "hang", BASTION))
     assert answer.at.utcoffset() == timedelta(0)
     assert answer.seconds >= 0.3

@@ -1,7 +1,5 @@
 """Keys, passphrases and agents; one attempt per host, whatever happens."""
 
-from __future__ import annotations
-
 import logging
 import os
 import socket
@@ -9,14 +7,15 @@ import subprocess
 import sys
 import threading
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import paramiko
 import pytest
 
-from rke2_acceptance.asking.requests import HostCommand, Output, Silence
-from rke2_acceptance.reach.asker import RemoteAsker
+from rke2_acceptance.asking.requests import HostCommand, Output
 from selftests.reach.conftest import BASTION, new_key
 from selftests.reach.sockets import Relay
+from selftests.reach.stand import unanswered
 
 pytestmark = pytest.mark.filterwarnings("ignore:Warning. bcrypt.kdf:UserWarning")
 SECRET = "correct horse"
@@ -29,9 +28,7 @@ def use_key(site, kind):
 
 
 def reason(site, asker, host=BASTION):
-    answer = site.ask(asker, "exit 0", host)
-    assert isinstance(answer, Silence)
-    return answer.reason
+    return unanswered(site.ask(asker, "exit 0", host)).reason
 
 
 @pytest.mark.parametrize(
@@ -50,39 +47,24 @@ def test_the_passphrase_is_asked_once_and_told_to_the_redaction_only(site, form,
     caplog.set_level(logging.DEBUG)
     use_key(site, "ssh-rsa")
     site.write_key(SECRET, form)
-    prompts: list[str] = []
-    learnt: list[str] = []
-
-    def ask(prompt):
-        prompts.append(prompt)
-        return SECRET
-
-    link = site.link(passphrase=ask, learn=learnt.append)
-    asker = RemoteAsker(link.cluster, link, progress=site.said.append)
+    ask, learnt = Mock(return_value=SECRET), []
+    asker = site.asker(passphrase=ask, learn=learnt.append)
     hosts = (BASTION, "rke-cp01", "rke-cp02")
     answers = asker.ask([HostCommand(host, "exit 0", 20) for host in hosts])
     assert {type(answer) for answer in answers.values()} == {Output}
-    assert len(prompts) == 1
-    assert str(site.key_file) in prompts[0]
+    ask.assert_called_once_with(f"Passphrase of {site.key_file}: ")
     assert learnt == [SECRET]
     assert SECRET not in caplog.text + repr(site.said) + repr(answers)
 
 
-def test_a_wrong_passphrase_is_one_sentence_and_nobody_is_contacted(site):
+@pytest.mark.parametrize("typed", ["wrong", ""])
+def test_a_wrong_passphrase_is_one_sentence_and_nobody_is_contacted(site, typed):
     site.write_key(SECRET)
-    asked: list[str] = []
-
-    def ask(prompt):
-        asked.append(prompt)
-        return "wrong"
-
-    link = site.link(passphrase=ask)
-    asker = RemoteAsker(link.cluster, link)
-    assert "is not the right one" in reason(site, asker)
-    asker.forget()
-    assert "is not the right one" in reason(site, asker)
-    assert len(asked) == 1
-    assert site.bastion.offers == []
+    asker = site.asker(passphrase=(ask := Mock(return_value=typed)))
+    for _ in range(2):
+        assert "is wrong" in reason(site, asker)
+        asker.forget()
+    assert (ask.call_count, site.bastion.offers) == (1, [])
 
 
 def test_without_a_terminal_nobody_can_be_asked():
@@ -132,7 +114,7 @@ def test_a_refused_key_is_offered_once_per_run(site, after):
     assert "refuses to log ubuntu in" in text
     assert site.user_key.get_fingerprint() in text
     assert str(site.key_file) in text
-    assert ("(Too many\\x1b[31m failures)" in text) is (after == "disconnect")
+    assert ("it says: Too many\\x1b[31m failures" in text) is (after == "disconnect")
     assert text.isprintable()
     asker.ask([HostCommand(host, "exit 7", 20) for host in (BASTION, "rke-cp01", "rke-cp02")])
     asker.forget()

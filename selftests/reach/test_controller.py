@@ -35,5 +35,5 @@ def test_a_flood_is_cut_and_counted():
 
 
 def test_a_command_that_hangs_is_ended():
-    with pytest.raises(LinkError, match=r"the controller: `sleep 60.*` did not end within 0.2 s"):
+    with pytest.raises(LinkError, match=r"the controller: .* did not end within 0.2 s .`sleep 60"):
         run(command("sleep 60 & wait", limit=0.2), CAP)

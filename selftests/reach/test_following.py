@@ -1,17 +1,16 @@
 """A command that is followed: its lines as they come, and no command left behind."""
 
-from __future__ import annotations
-
 import time
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rke2_acceptance.asking.requests import HostCommand, Output, Silence
+from rke2_acceptance.asking.requests import HostCommand, Output
 from rke2_acceptance.reach.following import Lines
 from selftests.reach.conftest import BASTION
 from selftests.reach.shells import ShellHost
+from selftests.reach.stand import unanswered
 
 SLOW = "for i in 1 2 3; do echo line $i; sleep 0.3; done; printf end; echo bad >&2; exit 3"
 
@@ -39,7 +38,6 @@ def test_lines_come_while_the_command_runs(site, tmp_path):
     assert lines == ["line 1", "line 2", "line 3", "end"]
     assert told[0][0] - began < told[-1][0] - began - 0.5
     assert None in [line for _, line in told]
-    assert isinstance(answer, Output)
     assert (answer.rc, answer.stdout, answer.stderr) == (
         3,
         b"line 1\nline 2\nline 3\nend",
@@ -57,9 +55,8 @@ def test_the_same_is_sent_each_time(site):
 
 def test_what_is_beyond_the_cap_is_told_all_the_same(site, tmp_path):
     shell(site, tmp_path)
-    told: list[str | None] = []
+    told = []
     answer = site.asker(read_cap_bytes=10).follow(command("seq 1 1000"), told.append)
-    assert isinstance(answer, Output)
     assert (answer.stdout, answer.cut) == (b"1\n2\n3\n4\n5\n", 3883)
     assert [line for line in told if line is not None] == [str(n) for n in range(1, 1001)]
 
@@ -92,12 +89,11 @@ def test_an_interruption_before_it_is_sent_keeps_it_from_being_sent(site):
 
 
 def test_silence_has_a_reason(site):
-    answer = site.asker().follow(command("hang", limit=0.5), lambda _line: None)
-    assert isinstance(answer, Silence)
-    assert "did not end within 0.5 s (4 bytes of output so far)" in answer.reason
-    answer = site.asker().follow(command("cut"), lambda _line: None)
-    assert isinstance(answer, Silence)
-    assert "the connection was lost" in answer.reason
+    unanswered(
+        site.asker().follow(command("hang", limit=0.5), lambda _line: None),
+        "did not end within 0.5 s (`hang`; 4 bytes of output so far)",
+    )
+    unanswered(site.asker().follow(command("cut"), lambda _line: None), "the connection was lost")
 
 
 @given(st.lists(st.binary(max_size=30)))

@@ -4,6 +4,7 @@ import pytest
 
 from rke2_acceptance.asking.requests import Output, Silence
 from selftests.reach.conftest import BASTION, known_line, new_key
+from selftests.reach.stand import unanswered
 
 
 def of(site, host):
@@ -15,8 +16,7 @@ def refused(site, host):
     asker = site.asker()
     reasons = set()
     for command in ("exit 0", "exit 1"):
-        answer = site.ask(asker, command, host)
-        assert isinstance(answer, Silence)
+        answer = unanswered(site.ask(asker, command, host))
         reasons.add(answer.reason)
     asker.forget()
     assert isinstance(site.ask(asker, "exit 0", host), Silence)
@@ -58,7 +58,8 @@ def test_a_changed_host_key_is_refused_with_both_fingerprints_and_the_line(site,
 def test_a_revoked_host_key_is_refused_even_if_it_is_also_listed(site):
     site.write_known_hosts("@revoked " + known_line("10.72.0.21", site.cp01.host_keys[0]))
     reason = refused(site, "rke-cp01")
-    assert "line 4 marks as revoked" in reason
+    assert "a revoked host key" in reason
+    assert "line 4" in reason
 
 
 def test_a_known_key_of_one_type_is_not_confused_by_a_second_type(site):
@@ -87,9 +88,7 @@ def test_every_type_of_host_key_is_verified(site, kind):
 
 def test_a_missing_known_hosts_file_means_that_nobody_is_contacted(site):
     site.known_hosts.unlink()
-    answer = site.ask(site.asker(), "exit 0", BASTION)
-    assert isinstance(answer, Silence)
-    assert "cannot be read" in answer.reason
+    unanswered(site.ask(site.asker(), "exit 0", BASTION), "cannot be read")
     assert site.bastion.connections == []
 
 

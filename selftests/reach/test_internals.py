@@ -14,33 +14,21 @@ import rke2_acceptance.reach.ssh.connection  # noqa: F401 - silences paramiko
 
 
 @pytest.mark.parametrize(
-    ("owner", "name"),
+    ("owner", "names"),
     [
-        (paramiko.Transport, "_channel_handler_table"),
-        (paramiko.Transport, "_next_channel"),
-        (paramiko.Transport, "_send_user_message"),
-        (paramiko.Transport, "_parse_channel_open_success"),
-        (paramiko.Transport, "_parse_channel_open_failure"),
-        (paramiko.Transport, "_parse_disconnect"),
-        (paramiko.Transport, "_parse_request_success"),
-        (paramiko.Transport, "_parse_request_failure"),
-        (paramiko.Channel, "_set_transport"),
-        (paramiko.Channel, "_set_window"),
-        (paramiko.Channel, "_unlink"),
-        (paramiko.Channel, "_handle_request"),
-        (paramiko.Channel, "_handle_close"),
-        (paramiko.Channel, "_request_failed"),
+        (paramiko.Transport, "_channel_handler_table _next_channel _send_user_message"),
+        (paramiko.Transport, "_parse_channel_open_success _parse_channel_open_failure"),
+        (paramiko.Transport, "_parse_disconnect _parse_request_success _parse_request_failure"),
+        (paramiko.Channel, "_set_transport _set_window _unlink"),
+        (paramiko.Channel, "_handle_request _handle_close _request_failed"),
         (AuthHandler, "_parse_service_accept"),
-        (AgentSSH, "_connect"),
-        (AgentSSH, "_send_message"),
+        (AgentSSH, "_connect _send_message"),
         (BufferedPipe, "set_event"),
-        (Packetizer, "start_handshake"),
-        (Packetizer, "set_keepalive"),
+        (Packetizer, "start_handshake set_keepalive"),
     ],
-    ids=lambda value: value if isinstance(value, str) else value.__name__,
 )
-def test_paramiko_still_has(owner, name):
-    assert hasattr(owner, name)
+def test_paramiko_still_has(owner, names):
+    assert not set(names.split()) - set(dir(owner))
 
 
 def test_paramiko_still_opens_channels_as_this_connection_does():

@@ -42,7 +42,6 @@ def hashed(name):
 )
 def test_which_names_a_line_speaks_of(patterns, name, covered):
     key = parse_line(f"{patterns} {KEY} comment", 1)
-    assert key is not None
     assert key.covers(name) is covered
 
 
@@ -64,18 +63,17 @@ def test_lines_that_name_no_host_key_are_skipped(line):
 def test_revoked_lines_are_told_from_trusted_ones(tmp_path):
     path = tmp_path / "known_hosts"
     path.write_text(f"# ours\n10.72.0.21 {KEY}\n@revoked 10.72.0.22 {KEY}\n")
-    known = KnownHosts.read(path)
+    known = KnownHosts(path)
     assert [key.line for key in known.trusted("10.72.0.21")] == [2]
-    assert known.trusted("10.72.0.22") == ()
+    assert known.trusted("10.72.0.22") == []
     revoked = known.revoked("10.72.0.22", BLOB)
-    assert revoked is not None
     assert revoked.line == 3
     assert known.revoked("10.72.0.21", BLOB) is None
 
 
 def test_an_unreadable_file_is_one_sentence(tmp_path):
     with pytest.raises(RejectedError, match=r"known_hosts file .* cannot be read: No such file"):
-        KnownHosts.read(tmp_path / "missing")
+        KnownHosts(tmp_path / "missing")
 
 
 def test_the_fingerprint_is_openssh_s():
@@ -92,7 +90,6 @@ def test_no_line_breaks_the_reader(line):
 @given(st.from_regex(r"[a-z0-9.*?!\[\]:-]{1,20}", fullmatch=True), st.text(max_size=20))
 def test_no_pattern_breaks_the_matching(pattern, name):
     key = parse_line(f"{pattern} {KEY}", 1)
-    assert key is not None
     assert key.covers(name) in {True, False}
 
 
@@ -101,6 +98,5 @@ def test_a_plain_or_hashed_name_covers_itself_only(name, port):
     bracketed = f"[{name}]:{port}"
     for written in (bracketed, hashed(bracketed)):
         key = parse_line(f"{written} {KEY}", 1)
-        assert key is not None
         assert key.covers(bracketed)
         assert not key.covers(name)

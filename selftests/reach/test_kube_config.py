@@ -1,20 +1,20 @@
 """The kubeconfig on the bastion: what is asked with it, what is not, and where its key is."""
 
 import pytest
+import yaml
 
 from rke2_acceptance.asking.requests import HostCommand, KubeGet, Output, Response, Silence
 from rke2_acceptance.reach.kube import config
 from rke2_acceptance.reach.kube.config import Kubeconfig
-from selftests.reach.kube_stand import answering
 from selftests.reach.pki import DAY, Authority, kubeconfig
+from selftests.reach.stand import answering, unanswered
 
 
 def refused(kube):
     """Why nothing was asked of the API."""
     api = kube.serve(answering())
-    answer = kube.get()
-    assert isinstance(answer, Silence)
-    assert api.connections == 0
+    answer = unanswered(kube.get())
+    assert api.accepted == 0
     return answer.reason
 
 
@@ -49,7 +49,7 @@ def test_an_outdated_certificate_is_said_with_its_dates(kube, start, end, word):
     kube.admin = kube.authority.issue("system:admin", start=start, end=end)
     kube.give()
     reason = refused(kube)
-    assert f"~/secrets/rke2-admin-kubeconfig {word}: valid from 20" in reason
+    assert f"~/secrets/rke2-admin-kubeconfig {word} (valid from 20" in reason
     assert "bring it over from cp01 again" in reason
 
 
@@ -59,7 +59,7 @@ def test_an_outdated_certificate_is_said_with_its_dates(kube, start, end, word):
         ({"rc": 1, "head": b"", "content": b"", "stderr": b"cat: No such file"}, "cannot be read"),
         ({"content": b""}, "is not the kubeconfig that RKE2 writes"),
         ({"content": b"hush: ["}, "is not the kubeconfig that RKE2 writes"),
-        ({"head": b"hush\n"}, "did not say of what mode"),
+        ({"head": b"hush\n"}, "the mode of"),
         ({"head": b"600 ubuntu directory\n"}, "is not a file but a directory"),
         ({"head": b"600 ubuntu symbolic link\n"}, "is not a file but a symbolic link"),
     ],
@@ -73,30 +73,17 @@ def test_what_is_no_kubeconfig_is_said_without_its_content(kube, given, word):
     assert kube.learnt == []
 
 
-def test_an_inventory_that_names_none(kube):
-    kube.site.base.operations.pop(config.NAME)
-    try:
-        assert "the inventory does not say where" in refused(kube)
-    finally:
-        kube.site.base.operations[config.NAME] = "~/secrets/rke2-admin-kubeconfig"
+def test_an_inventory_that_names_none(kube, monkeypatch):
+    monkeypatch.delitem(kube.site.base.operations, config.NAME)
+    assert "the inventory does not say where" in refused(kube)
 
 
 def test_the_current_context_counts(kube):
     other = kubeconfig(Authority().certificate, kube.admin, "https://10.72.9.9:6443").decode()
     mine = kubeconfig(kube.authority.certificate, kube.admin, "https://10.72.0.20:6443").decode()
-    text = ""
-    for part in ("clusters", "contexts", "users"):
-        entries = [each.split(f"{part}:\n", 1)[1].split("\n") for each in (other, mine)]
-        bodies = []
-        for lines in entries:
-            body = []
-            for line in lines:
-                if line[:1] not in (" ", "-"):
-                    break
-                body.append(line)
-            bodies.append("\n".join(body))
-        text += f"{part}:\n{bodies[0].replace('default', 'other')}\n{bodies[1]}\n"
-    kube.give(content=(text + "current-context: default\n").encode())
+    other, mine = yaml.safe_load(other.replace("default", "other")), yaml.safe_load(mine)
+    both = {part: other[part] + mine[part] for part in ("clusters", "contexts", "users")}
+    kube.give(content=yaml.safe_dump(mine | both).encode())
     kube.serve(answering())
     assert isinstance(kube.get(), Response)
 
@@ -109,7 +96,6 @@ def test_it_is_read_once_and_again_only_when_it_failed_or_is_asked_for(kube):
         asker.forget()
     assert kube.readings == 1
     reading = config.reading(asker.cluster)
-    assert reading is not None
     assert isinstance(asker.ask([reading])[reading], Output)
     assert kube.readings == 1
     kube.give(head=b"644 ubuntu regular file\n")
@@ -127,7 +113,6 @@ def test_who_asks_for_the_file_sees_it_all_and_evidence_does_not(kube):
     kube.give(head=b"640 ubuntu regular file\n", server="https://127.0.0.1:6443")
     asker = kube.asker()
     reading = config.reading(asker.cluster)
-    assert reading is not None
     output = asker.ask([reading])[reading]
     assert isinstance(output, Output)
     found = Kubeconfig.parse(output)

@@ -1,4 +1,4 @@
-"""A process that is interrupted or killed while it asks the Kubernetes API."""
+"""A process that is interrupted or killed while it asks."""
 
 import asyncio
 import os
@@ -13,7 +13,8 @@ from pathlib import Path
 import pytest
 
 from rke2_acceptance.asking.requests import KubeGet, Response
-from selftests.reach.kube_stand import files_of, silent
+from selftests.reach import sockets
+from selftests.reach.stand import silent
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -24,13 +25,13 @@ from ipaddress import IPv4Address
 from pathlib import Path
 from rke2_acceptance.inventory.cluster import Bastion, Limits
 from rke2_acceptance.inventory.file import load
-from rke2_acceptance.asking.requests import KubeExec, KubeGet
+from rke2_acceptance.asking.requests import HostCommand, KubeExec, KubeGet
 from rke2_acceptance.reach.asker import RemoteAsker
 from rke2_acceptance.reach.ssh.bastion import BastionLink
 
 port, known_hosts, key = int(sys.argv[1]), Path(sys.argv[2]), Path(sys.argv[3])
 bastion = Bastion("ops01", "127.0.0.1", port, "ubuntu", IPv4Address("10.72.0.10"), known_hosts, key)
-cluster = replace(load(Path(sys.argv[4])), bastion=bastion, limits=Limits())
+cluster = replace(load(Path(sys.argv[4])), bastion=bastion, limits=Limits(connect=600))
 asker = RemoteAsker(cluster, BastionLink(cluster))
 asker.ask([REQUEST])
 """
@@ -38,7 +39,6 @@ asker.ask([REQUEST])
 
 def test_ctrl_c_ends_it_and_the_bastion_stays_connected(kube):
     main = threading.main_thread().ident
-    assert main is not None
     ended = threading.Event()
 
     async def handler(asked):
@@ -70,7 +70,6 @@ def test_ctrl_c_ends_it_and_the_bastion_stays_connected(kube):
 
 def test_ctrl_c_drops_what_waits_for_its_turn(kube):
     main = threading.main_thread().ident
-    assert main is not None
     interrupt = partial(signal.pthread_kill, main, signal.SIGINT)
 
     async def handler(asked):
@@ -103,11 +102,21 @@ def started(kube, request, **environment):
     )
 
 
-def test_an_interrupted_process_ends_at_once(kube):
-    api = kube.serve(silent)
-    request = 'KubeExec("kube-system", "etcd-rke-cp01", "etcd", ("sleep",), 600)'
+@pytest.mark.parametrize("waiting_for", ["the door", "a command", "a program"])
+def test_an_interrupted_process_ends_at_once(kube, waiting_for):
+    async def note(reader, writer):
+        met.set()
+        await sockets.silent(reader, writer)
+
+    met = kube.serve(silent).met
+    kube.site.bastion.behaviours["true"] = met.set
+    request = '*(HostCommand(host, "true", 600) for host in ("ops01", "rke-cp01", "rke-cp02"))'
+    if waiting_for == "the door":
+        kube.site.replaced_by(sockets.RawServer([note]))
+    elif waiting_for == "a program":
+        request = 'KubeExec("kube-system", "etcd-rke-cp01", "etcd", ("sleep",), 600)'
     with started(kube, request) as run:
-        assert api.met.wait(20)
+        assert met.wait(20)
         run.send_signal(signal.SIGINT)
         _, stderr = run.communicate(timeout=5)
     assert "KeyboardInterrupt" in stderr
@@ -122,7 +131,7 @@ def test_nothing_of_the_key_is_on_a_disk_after_sigkill(kube, tmp_path):
     with started(kube, request, TMPDIR=str(scratch), HOME=str(scratch)) as run:
         assert api.met.wait(20)
         run.send_signal(signal.SIGKILL)
-    written = files_of(tmp_path)
+    written = b"".join(path.read_bytes() for path in tmp_path.rglob("*") if path.is_file())
     for line in kube.admin.key.splitlines()[1:-1]:
         assert line not in written
     assert b"client-key-data" not in written

@@ -12,14 +12,7 @@ from hypothesis import strategies as st
 from rke2_acceptance.asking.requests import Executed, KubeExec, KubeGet, Refusal, Response, Silence
 from rke2_acceptance.reach.errors import LinkError
 from rke2_acceptance.reach.kube.program import Execution
-from selftests.reach.kube_stand import (
-    ETCD,
-    SUCCESS,
-    answering,
-    exit_code,
-    saying,
-    silent,
-)
+from selftests.reach.stand import ETCD, SUCCESS, answering, exit_code, saying, silent, unanswered
 
 
 def running(*frames, status=SUCCESS, protocol="v5.channel.k8s.io"):
@@ -29,8 +22,7 @@ def running(*frames, status=SUCCESS, protocol="v5.channel.k8s.io"):
         await asked.upgrade(protocol)
         for frame in frames:
             await asked.frame(frame)
-        if status is not None:
-            await asked.status(status)
+        await asked.status(status)
         await asked.goodbye()
         asked.writer.close()
 
@@ -40,7 +32,6 @@ def running(*frames, status=SUCCESS, protocol="v5.channel.k8s.io"):
 def test_a_program_and_how_it_was_asked_for(kube):
     api = kube.serve(running(b"\x01out", b"\x02err", b"\x01\xff\xfe", b"\xff\x01", b"\x00", b""))
     answer = kube.execute("sh", "-c", "echo 'a b' & 100%")
-    assert isinstance(answer, Executed)
     assert (answer.rc, answer.stdout, answer.stderr, answer.cut) == (0, b"out\xff\xfe", b"err", 0)
     (asked,) = api.asked
     url = urlsplit(asked.line.removeprefix("GET "))
@@ -61,21 +52,18 @@ def test_a_program_and_how_it_was_asked_for(kube):
 def test_an_exit_code_is_an_answer(kube, code):
     kube.serve(running(b"\x02no", status=exit_code(str(code)), protocol="v4.channel.k8s.io"))
     answer = kube.execute()
-    assert isinstance(answer, Executed)
     assert (answer.rc, answer.stderr) == (code, b"no")
 
 
 def test_four_megabytes_of_stderr_beside_an_answer(kube):
     kube.serve(running(*[b"\x02" + b"e" * 65536] * 64, b"\x01fine"))
     answer = kube.execute(limit=20)
-    assert isinstance(answer, Executed)
     assert (answer.stdout, len(answer.stderr)) == (b"fine", 64 * 65536)
 
 
 def test_what_is_beyond_the_cap_is_counted(kube):
     kube.serve(running(*[b"\x01" + b"o" * 1000] * 20, b"\x02" + b"e" * 1000))
     answer = kube.execute(asker=kube.asker(read_cap_bytes=5500))
-    assert isinstance(answer, Executed)
     assert (len(answer.stdout), answer.stderr, answer.cut) == (5500, b"", 15500)
 
 
@@ -89,54 +77,33 @@ def test_what_is_beyond_the_cap_is_counted(kube):
 def test_a_program_that_did_not_start_is_the_apis_refusal(kube, status):
     kube.serve(running(status=status))
     answer = kube.execute()
-    assert isinstance(answer, Response)
     assert answer.status == 500
     assert json.loads(answer.body) == status
 
 
-@pytest.mark.parametrize(
-    ("answered", "seen"),
-    [(302, 302), (307, 307), (400, 400), (401, 401), (403, 403), (404, 404), (500, 500)],
-)
-def test_a_refusal_before_it_begins_is_an_answer(kube, answered, seen):
+@pytest.mark.parametrize("answered", [302, 307, 400, 401, 403, 404, 500])
+def test_a_refusal_before_it_begins_is_an_answer(kube, answered):
     extra = "Location: https://10.72.0.20:6443/elsewhere\r\n"
     api = kube.serve(answering(b'{"message": "no"}', answered, extra))
     answer = kube.execute()
-    assert isinstance(answer, Response)
-    assert answer.status == seen
+    assert answer.status == answered
     assert answer.body in (b"", b'{"message": "no"}')
     assert len(api.asked) == 1
 
 
-async def _vanishing(asked):
-    await asked.upgrade()
-    await asked.frame(b"\x01half")
-    asked.writer.close()
-
-
-async def _half_a_frame(asked):
-    await asked.upgrade()
-    await asked.say(b"\x82\x7e\xff\xff\x01half")
-    asked.writer.close()
-
-
-async def _garbage(asked):
-    await asked.upgrade()
-    await asked.say(b"\xff" * 100)
-    asked.writer.close()
-
-
 @pytest.mark.parametrize(
-    "handler",
-    [running(b"\x01all", status=None), _vanishing, _half_a_frame, _garbage],
+    "said",
+    [b"\x82\x04\x01all\x88\x02\x03\xe8", b"\x82\x02\x01a", b"\x82\x7e\xff\xff\x01a", b"\xff" * 100],
     ids=["closed", "vanished", "cut", "garbage"],
 )
-def test_a_lost_status_is_no_exit_code(kube, handler):
+def test_a_lost_status_is_no_exit_code(kube, said):
+    async def handler(asked):
+        await asked.upgrade()
+        await saying(said)(asked)
+
     api = kube.serve(handler)
-    answer = kube.execute()
-    assert isinstance(answer, Silence)
-    assert "how the program ended was not reported" in answer.reason
-    assert "exec kube-system/etcd-rke-cp01 -c etcd -- etcdctl, 10.72.0.20:6443" in answer.reason
+    what = "exec kube-system/etcd-rke-cp01 -c etcd -- etcdctl"
+    unanswered(kube.execute(), "how the program ended was not reported", what)
     assert len(api.asked) == 1
 
 
@@ -152,15 +119,8 @@ def test_a_lost_status_is_no_exit_code(kube, handler):
     ],
 )
 def test_a_status_in_other_words_is_no_exit_code(kube, status):
-    async def handler(asked):
-        await asked.upgrade()
-        await asked.status(status)
-        await asked.goodbye()
-
-    kube.serve(handler)
-    answer = kube.execute()
-    assert isinstance(answer, Silence)
-    assert "reported in words that are not known" in answer.reason
+    kube.serve(running(status=status))
+    unanswered(kube.execute(), "exit status makes no sense")
 
 
 @given(st.binary(max_size=200))
@@ -237,15 +197,13 @@ def test_silence_and_floods_end_within_the_limit(kube):
     asker = kube.asker(read_cap_bytes=200_000)
     for limit, handler, word in (
         (0.3, silent, "within 0.3 s"),
-        (0.31, hang, "did not end within 0.31 s (4 bytes on stdout, 0 on stderr so far)"),
+        (0.31, hang, "did not end within 0.31 s (4 bytes on stdout, 0 on stderr so far"),
         (0.32, flood, "did not end within 0.32 s (200000 bytes on stdout"),
-        (5, endless_frame, "longer than what is kept of one"),
+        (5, endless_frame, "longer than the read cap"),
     ):
         kube.serve(handler)
         started = time.monotonic()
-        answer = kube.execute(limit=limit, asker=asker)
-        assert isinstance(answer, Silence)
-        assert word in answer.reason
+        unanswered(kube.execute(limit=limit, asker=asker), word)
         assert time.monotonic() - started < 2
 
 
@@ -258,7 +216,7 @@ def test_it_takes_over_a_kept_connection(kube):
     for number in range(3):
         assert isinstance(kube.get(f"/api/v1/nodes/{number}", asker=asker), Response)
         assert isinstance(kube.execute(str(number), asker=asker), Executed)
-    assert api.connections == 3
+    assert api.accepted == 3
 
 
 def test_programs_and_objects_share_the_places(kube):

@@ -1,18 +1,15 @@
 """Long lists come page by page and are one list."""
 
-from __future__ import annotations
-
 import json
-from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rke2_acceptance.asking.requests import Response, Silence
 from rke2_acceptance.reach.errors import LinkError
 from rke2_acceptance.reach.kube.pages import whole
+from selftests.reach.stand import unanswered
 
 CAP = 1_000_000
 
@@ -22,9 +19,9 @@ class Pages:
 
     def __init__(self, *sizes):
         self.sizes = sizes
-        self.paths: list[str] = []
-        self.replaced: dict[int, tuple[int, bytes]] = {}
-        self.changes: dict[str, Any] = {}
+        self.paths = []
+        self.replaced = {}
+        self.changes = {}
 
     def ask(self, path, room):
         """One page."""
@@ -141,9 +138,8 @@ def test_pages_share_one_limit_and_one_connection(kube):
 
     api = kube.serve(page)
     answer = kube.get("/api/v1/pods")
-    assert isinstance(answer, Response)
     assert json.loads(answer.body)["items"] == [0, 1, 2, 3]
-    assert (len(api.asked), api.connections) == (4, 1)
+    assert (len(api.asked), api.accepted) == (4, 1)
 
 
 def test_pages_that_never_end_are_silence_within_the_limit(kube):
@@ -156,8 +152,7 @@ def test_pages_that_never_end_are_silence_within_the_limit(kube):
         await asked.answer({"metadata": metadata, "items": []})
 
     kube.serve(page)
-    answer = kube.get("/api/v1/pods", limit=0.4)
-    assert isinstance(answer, Silence)
+    answer = unanswered(kube.get("/api/v1/pods", limit=0.4))
     assert 0.4 <= answer.seconds < 1.5
 
 

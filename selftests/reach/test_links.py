@@ -1,24 +1,15 @@
 """Connecting, losing and renewing: never a storm, never an exit code, always within the limit."""
 
-from __future__ import annotations
-
 import time
 from itertools import pairwise
 
-import asyncssh
 import pytest
 
 from rke2_acceptance.asking.requests import HostCommand, Output, Silence
 from selftests.reach.conftest import BASTION
-from selftests.reach.sockets import (
-    Behaviour,
-    RawServer,
-    Relay,
-    hanging_up_after,
-    reset,
-    saying,
-    silent,
-)
+from selftests.reach.hosts import FORBIDDEN, refusing
+from selftests.reach.sockets import RawServer, Relay, hanging_up_after, reset, saying, silent
+from selftests.reach.stand import unanswered
 
 ALL = (BASTION, "rke-cp01", "rke-cp02")
 AT_THE_DOOR = {
@@ -40,8 +31,7 @@ def connect(asker, host):
 
 @pytest.fixture(params=AT_THE_DOOR.values(), ids=AT_THE_DOOR.keys())
 def rude(request):
-    behaviour: Behaviour = request.param
-    return behaviour
+    return request.param
 
 
 def test_one_rebuff_at_the_bastion_s_door_is_answered_by_waiting_and_one_more_try(site, rude):
@@ -51,9 +41,7 @@ def test_one_rebuff_at_the_bastion_s_door_is_answered_by_waiting_and_one_more_tr
     answers = asker.ask([HostCommand(host, "exit 0", 30) for host in ALL])
     assert {type(answer) for answer in answers.values()} == {Output}
     assert relay.accepted == 2
-    assert any(
-        "waiting 0.1 s before connecting to wetopi-ops01 again" in text for text in site.said
-    )
+    assert any("waiting 0.1 s to connect to wetopi-ops01 again" in text for text in site.said)
 
 
 def test_two_rebuffs_are_silence_for_the_rest_of_the_batch(site, rude):
@@ -69,7 +57,7 @@ def test_two_rebuffs_are_silence_for_the_rest_of_the_batch(site, rude):
 
 
 def test_the_next_batch_may_try_again_but_not_sooner_than_the_back_off(site):
-    times: list[float] = []
+    times = []
 
     async def note(reader, writer):
         times.append(time.monotonic())
@@ -87,17 +75,13 @@ def test_the_next_batch_may_try_again_but_not_sooner_than_the_back_off(site):
 
 def test_a_port_that_nobody_listens_on_is_one_sentence(site):
     site.bastion.stop()
-    answer = site.ask(site.asker(), "exit 0")
-    assert isinstance(answer, Silence)
-    assert ", Connection refused)" in answer.reason
+    unanswered(site.ask(site.asker(), "exit 0"), ", Connection refused)")
 
 
 @pytest.mark.parametrize("greeting", [silent, saying(b"SSH-2.0-OpenSSH_9.2\r\n")])
 def test_a_silent_bastion_is_silence_within_the_command_s_limit(site, greeting):
     site.replaced_by(RawServer([greeting]))
-    answer = site.ask(site.asker(connect=30, command=0.4), "exit 0")
-    assert isinstance(answer, Silence)
-    assert "waited 0.4 s" in answer.reason
+    answer = unanswered(site.ask(site.asker(connect=30, command=0.4), "exit 0"), "waited 0.4 s")
     assert answer.seconds < 5
 
 
@@ -105,11 +89,11 @@ def test_a_silent_bastion_is_silence_within_the_command_s_limit(site, greeting):
     ("forward", "word"),
     [
         (
-            asyncssh.ChannelOpenError(asyncssh.OPEN_CONNECT_FAILED, "No route to host"),
+            refusing("No route to host"),
             "No route to host",
         ),
         (
-            asyncssh.ChannelOpenError(asyncssh.OPEN_ADMINISTRATIVELY_PROHIBITED, "open failed"),
+            FORBIDDEN,
             "refuses the connection to 10.72.0.21 port 22 (open failed)",
         ),
         (None, "rke-cp01 does not answer on SSH (10.72.0.21, waited 1.5 s)"),
@@ -120,9 +104,7 @@ def test_a_node_that_cannot_be_reached_is_silence_and_the_others_answer(site, fo
     asker = site.asker(connect=1.5, command=20)
     answers = asker.ask([HostCommand(host, "exit 0", 20) for host in ALL])
     assert [type(answer) for answer in answers.values()] == [Output, Silence, Output]
-    silence = answers[HostCommand("rke-cp01", "exit 0", 20)]
-    assert isinstance(silence, Silence)
-    assert word in silence.reason
+    unanswered(answers[HostCommand("rke-cp01", "exit 0", 20)], word)
     assert asker.bastion.connections == 1
 
 
@@ -145,10 +127,9 @@ def test_a_bastion_that_freezes_when_a_session_is_opened(site):
     asker = site.asker(connect=5, command=0.4)
     connect(asker, "rke-cp01")
     relay.freeze()
-    answer = site.ask(asker, "exit 1", BASTION)
-    assert isinstance(answer, Silence)
-    assert f"{BASTION} " in answer.reason
-    assert "did not open a session within 0.4 s" in answer.reason
+    unanswered(
+        site.ask(asker, "exit 1", BASTION), f"{BASTION} ", "did not open a session within 0.4 s"
+    )
 
 
 def test_a_bastion_that_freezes_in_mid_command(site):
@@ -157,9 +138,7 @@ def test_a_bastion_that_freezes_in_mid_command(site):
     connect(asker, BASTION)
     request = HostCommand(BASTION, "freeze", 0.4)
     site.bastion.behaviours["freeze"] = relay.frozen.set
-    answer = asker.ask([request])[request]
-    assert isinstance(answer, Silence)
-    assert "`freeze` did not end within 0.4 s" in answer.reason
+    unanswered(asker.ask([request])[request], "did not end within 0.4 s (`freeze`")
 
 
 def test_a_peer_that_dies_while_nothing_is_asked_is_noticed(site):
@@ -167,7 +146,6 @@ def test_a_peer_that_dies_while_nothing_is_asked_is_noticed(site):
     asker = site.asker(connect=1.5)
     site.ask(asker, "exit 0", BASTION)
     connection = asker.bastion.host(BASTION).link.live
-    assert connection is not None
     relay.freeze()
     connection.join(10)
     assert not connection.is_active()
@@ -189,10 +167,7 @@ def test_a_lost_bastion_is_silence_for_what_ran_and_is_renewed_for_what_comes(si
     asker = site.asker(command=5)
     site.ask(asker, "exit 0")
     site.cp01.behaviours["break"] = relay.cut_soon
-    answer = site.ask(asker, "break")
-    assert isinstance(answer, Silence)
-    assert "the connection was lost after" in answer.reason
-    assert "not sent again" in answer.reason
+    unanswered(site.ask(asker, "break"), "the connection was lost after", "not sent again")
     assert isinstance(site.ask(asker, "exit 1"), Output)
     assert site.cp01.commands == ["exit 0", "break", "exit 1"]
     assert asker.bastion.connections == 2
@@ -204,8 +179,7 @@ def test_a_connection_that_is_lost_again_and_again_is_renewed_once_per_batch(sit
     reasons = []
     for n in range(5):
         site.bastion.behaviours[f"break {n}"] = relay.cut_soon
-        answer = site.ask(asker, f"break {n}", BASTION)
-        assert isinstance(answer, Silence)
+        answer = unanswered(site.ask(asker, f"break {n}", BASTION))
         reasons.append(answer.reason)
     assert asker.bastion.connections == 2
     assert all("it was already renewed once" in reason for reason in reasons[2:])
@@ -226,6 +200,4 @@ def test_closing_ends_everything_and_says_so(site):
     asker = site.asker()
     site.ask(asker, "exit 0")
     asker.close()
-    answer = site.ask(asker, "exit 1")
-    assert isinstance(answer, Silence)
-    assert "closed by this run" in answer.reason
+    unanswered(site.ask(asker, "exit 1"), "closed by this run")

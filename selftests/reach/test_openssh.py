@@ -15,6 +15,7 @@ from rke2_acceptance.reach.asker import RemoteAsker
 from rke2_acceptance.reach.errors import ChannelRefusedError
 from rke2_acceptance.reach.ssh.bastion import BastionLink
 from selftests.reach.conftest import BASTION, known_line, new_key
+from selftests.reach.stand import unanswered
 
 pytestmark = pytest.mark.external
 
@@ -91,19 +92,16 @@ def ask(asker, command, limit=10):
 
 
 @pytest.mark.parametrize(
-    ("command", "rc"),
-    [("true", 0), ("exit 255", 255), ("kill -9 $$", 137), ("cat", 0)],
+    ("command", "rc"), [("true", 0), ("exit 255", 255), ("kill -9 $$", 137), ("cat", 0)]
 )
 def test_exit_codes(sshd, command, rc):
     answer = ask(sshd.asker(), command)
-    assert isinstance(answer, Output)
     assert answer.rc == rc
 
 
 def test_big_streams_and_many_commands_over_one_connection(sshd):
     asker = sshd.asker()
     big = ask(asker, f"head -c {4 * MIB} /dev/zero >&2; head -c {20 * MIB} /dev/zero", 30)
-    assert isinstance(big, Output)
     assert len(big.stdout) + len(big.stderr) + big.cut == 24 * MIB
     requests = [HostCommand(BASTION, f"echo {n}", 20) for n in range(60)]
     answers = asker.ask(requests)
@@ -115,9 +113,7 @@ def test_big_streams_and_many_commands_over_one_connection(sshd):
 
 def test_a_process_that_never_ends(sshd):
     asker = sshd.asker()
-    silence = ask(asker, "sleep 3600", 0.5)
-    assert isinstance(silence, Silence)
-    assert "did not end within 0.5 s" in silence.reason
+    unanswered(ask(asker, "sleep 3600", 0.5), "did not end within 0.5 s")
     assert isinstance(ask(asker, "true"), Output)
     assert asker.bastion.connections == 1
 
@@ -127,9 +123,7 @@ def test_a_wrong_key_is_one_failed_attempt_in_the_server_s_log(sshd, site):
     site.write_key()
     asker = sshd.asker()
     for command in ("true", "false"):
-        silence = ask(asker, command)
-        assert isinstance(silence, Silence)
-        assert "refuses to log" in silence.reason
+        unanswered(ask(asker, command), "refuses to log")
     asker.forget()
     ask(asker, "true")
     assert asker.bastion.connections == 1

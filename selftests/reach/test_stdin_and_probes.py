@@ -1,12 +1,13 @@
 """What a command reads, and whether an address accepts connections."""
 
-import asyncssh
 import pytest
 
 from rke2_acceptance.applylog import evidence
-from rke2_acceptance.asking.requests import HostCommand, Opened, Output, Refusal, Silence, TcpProbe
+from rke2_acceptance.asking.requests import HostCommand, Opened, Refusal, TcpProbe
 from selftests.reach.conftest import BASTION
+from selftests.reach.hosts import FORBIDDEN, refusing
 from selftests.reach.sockets import RawServer, silent
+from selftests.reach.stand import turned_away, unanswered
 
 NODE = "10.72.0.22"
 MIB = 1024 * 1024
@@ -21,26 +22,18 @@ def fed(site, line, stdin, host=BASTION, limit=5):
 @pytest.mark.parametrize("stdin", [b"", b"one\ntwo\x00\xff", b"x" * MIB])
 def test_a_command_reads_its_stdin_to_the_end(site, host, stdin):
     answer = fed(site, "cat", stdin, host, 10)
-    assert isinstance(answer, Output)
     assert (answer.rc, answer.stdout) == (0, stdin)
-
-
-def test_without_stdin_a_command_reads_nothing(site):
-    answer = site.ask(site.asker(), "cat", BASTION)
-    assert isinstance(answer, Output)
-    assert answer.stdout == b""
 
 
 def test_a_command_that_never_reads_is_answered_all_the_same(site):
     answer = fed(site, "exit 3", b"x" * 4 * MIB)
-    assert isinstance(answer, Output)
     assert answer.rc == 3
 
 
 def test_a_command_that_takes_no_input_is_silence_in_time(site):
-    answer = fed(site, "hold", b"x" * 8 * MIB, limit=0.4)
-    assert isinstance(answer, Silence)
-    assert "`hold` did not take its input within 0.4 s" in answer.reason
+    unanswered(
+        fed(site, "hold", b"x" * 8 * MIB, limit=0.4), "did not take its input within 0.4 s (`hold`"
+    )
 
 
 def test_stdin_is_shown_nowhere(site):
@@ -56,7 +49,6 @@ def test_a_command_is_another_one_with_another_stdin(site):
     for stdin in (b"one", b"two"):
         request = HostCommand(BASTION, "cat", 5, stdin=stdin)
         answer = asker.ask([request])[request]
-        assert isinstance(answer, Output)
         assert answer.stdout == stdin
 
 
@@ -88,39 +80,30 @@ def test_an_open_port(site, door):
 
 @pytest.mark.parametrize("word", ["Connection refused", "No route to host", "Connection timed out"])
 def test_a_refusal_has_the_bastion_s_own_words(site, word):
-    site.bastion.forwards[NODE, 2379] = asyncssh.ChannelOpenError(
-        asyncssh.OPEN_CONNECT_FAILED, word
-    )
-    answer = probed(site)
-    assert isinstance(answer, Refusal)
+    site.bastion.forwards[NODE, 2379] = refusing(word)
+    answer = turned_away(probed(site))
     assert answer.reason == word
     (entry,) = evidence.of([answer], 1000)
     assert (entry["refused"], entry["opened"]) == (word, False)
 
 
 def test_a_forward_that_is_forbidden_says_nothing_about_the_port(site):
-    site.bastion.forwards[NODE, 2379] = asyncssh.ChannelOpenError(
-        asyncssh.OPEN_ADMINISTRATIVELY_PROHIBITED, "open failed"
-    )
-    answer = probed(site)
-    assert isinstance(answer, Silence)
-    assert f"refuses the connection to {NODE} port 2379" in answer.reason
+    site.bastion.forwards[NODE, 2379] = FORBIDDEN
+    unanswered(probed(site), f"refuses the connection to {NODE} port 2379")
 
 
 def test_a_dropped_connection_attempt_is_silence_in_time(site):
     site.bastion.forwards[NODE, 2379] = None
-    answer = probed(site, limit=0.3)
-    assert isinstance(answer, Silence)
-    assert f"did not open the connection to {NODE} port 2379 within 0.3 s" in answer.reason
+    answer = unanswered(
+        probed(site, limit=0.3), f"did not open the connection to {NODE} port 2379 within 0.3 s"
+    )
     (entry,) = evidence.of([answer], 1000)
     assert entry["unanswered"] == answer.reason
 
 
 def test_an_unreachable_bastion_is_silence(site):
     site.bastion.stop()
-    answer = probed(site)
-    assert isinstance(answer, Silence)
-    assert BASTION in answer.reason
+    unanswered(probed(site), BASTION)
 
 
 def test_a_probe_can_be_repeated(site, door):

@@ -1,9 +1,6 @@
 """A file goes through this process, whole, private, and on from where a cut left it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -14,9 +11,6 @@ from rke2_acceptance.reach.stream import Streamer
 from selftests.reach.conftest import BASTION
 from selftests.reach.copies import NAME, SIZE, Sites
 from selftests.reach.sockets import Relay
-
-if TYPE_CHECKING:
-    from rke2_acceptance.asking.requests import HostCommand
 
 
 @pytest.fixture
@@ -57,7 +51,7 @@ def test_a_cut_connection_is_resumed_once(sites, which):
 def test_a_link_to_the_bastion_that_is_cut(sites, cuts):
     """Once is resumed; twice is an error, and the next run goes on where it ended."""
     relay = sites.site.behind_relay(Relay(sites.bastion.port))
-    cut: list[HostCommand] = []
+    cut = []
 
     def before(request):
         if "dd of" in request.command and len(cut) < cuts:
@@ -80,13 +74,13 @@ def test_a_copy_that_somebody_else_writes_to_gets_no_name(sites):
         if request == sites.copy.writing():
             sites.put(sites.part, b"x")
 
-    with pytest.raises(Undecided, match=r"has 3,145,761 bytes .* had 3,145,760: either somebody"):
+    with pytest.raises(Undecided, match=r"has 3,145,761 bytes, must be 3,145,760 .* who else"):
         Streamer(sites.site.link(), before=before).copy(sites.copy)
     assert not (sites.folder / NAME).exists()
 
 
 def test_an_original_that_cannot_be_read(sites):
-    with pytest.raises(Undecided, match=r"rke-cp01: .* ended with rc 1: dd: failed to open"):
+    with pytest.raises(Undecided, match=r"rke-cp01: .* ended with rc 1 .* dd: failed to open"):
         sites.run(replace(sites.copy, path="/nowhere/x"))
     assert not (sites.folder / NAME).exists()
 
@@ -116,7 +110,7 @@ def test_a_folder_that_cannot_be_made(sites):
 
 def test_the_limit_is_for_everything(sites):
     sites.replace(sites.cp01, "dd", "echo half; exec sleep 30")
-    with pytest.raises(LinkError, match="was not copied within 1 s; what arrived stays in"):
+    with pytest.raises(LinkError, match="takes over 1 s \\(what arrived stays in"):
         sites.run(replace(sites.copy, limit=1.0))
     assert sites.part.read_bytes() == b"half\n"
 

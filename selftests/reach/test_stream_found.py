@@ -95,7 +95,7 @@ def test_a_cut_while_the_copy_gets_its_name(sites, older, *, renamed):
 def test_what_cannot_be_compared_is_left_as_it_is(sites, host, tool, script, there):
     sites.put(sites.folder / there, sites.original.read_bytes())
     sites.replace(sites.bastion if host == BASTION else sites.cp01, tool, script)
-    with pytest.raises(Undecided, match=rf"{host}: .*{tool}.* is not known\); next: repair that"):
+    with pytest.raises(Undecided, match=rf"{host}: .* no SHA-256.*{tool}.*; next: repair that"):
         sites.run()
     assert [path.name for path in sites.folder.iterdir()] == [there]
     assert sites.copy.removing() not in sites.sent
@@ -114,6 +114,6 @@ def test_a_remark_of_sudo_is_no_trouble(sites):
 def test_what_is_no_file_is_left_alone(sites, where):
     sites.folder.mkdir(mode=0o700)
     (sites.folder / where).symlink_to("elsewhere")
-    with pytest.raises(Undecided, match=r"symbolic link .*; next: on .*: stat "):
+    with pytest.raises(Undecided, match=r"no regular file .`stat .*symbolic link "):
         sites.run()
     assert (sites.folder / where).is_symlink()

@@ -20,7 +20,6 @@ def test_a_round_trip_leaves_no_trace(site):
     for _ in range(3):
         link.round_trip(10)
     assert link.connections == 1
-    assert link.commands == 0
     assert site.bastion.commands == []
 
 
@@ -33,7 +32,6 @@ def test_many_round_trips_at_once_all_come_back(site):
     for thread in threads:
         thread.join(10)
     connection = link.host(BASTION).link.live
-    assert connection is not None
     assert not connection._signs
 
 
@@ -47,7 +45,6 @@ def test_a_short_silence_is_told_and_ends_nothing(site):
     with pytest.raises(SilentError, match=r"did not open the connection .* within 0\.2 s"):
         link.channel(*VIP, 0.2)
     connection = link.host(BASTION).link.live
-    assert connection is not None
     assert connection.is_active()
     assert link.connections == 1
 
@@ -57,7 +54,6 @@ def test_a_long_silence_ends_the_connection(site):
     link = site.link(connect=2)
     link.round_trip(10)
     connection = link.host(BASTION).link.live
-    assert connection is not None
     relay.freeze()
     with pytest.raises(LinkError):
         link.round_trip(5)

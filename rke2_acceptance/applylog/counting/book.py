@@ -1,102 +1,53 @@
 """What the log says today: the record of each gate that still counts.
 
-Identity of a cluster: a SHA-256 over the server CA and the UID of namespace kube-system. A gate's
-line carries the one it was decided for, null when there was no cluster yet or none could be read.
-An `identity` line says that one was seen.
+A cluster's identity is a SHA-256 over the server CA and the UID of namespace kube-system. A gate's
+line carries the one it was decided for: null if there was no cluster yet, or none could be read.
+The first `identity` line binds the log, and the records with null before it, to that cluster.
 
-- The first identity line binds: records with null before it become records of that cluster.
-- An identity line with another SHA-256 is a change: everything recorded before it is void for
-  good, also if the old identity comes back (a machine that was rolled back is not the machine that
-  was judged). Only a line that names the restore drill (`drill: F6-3`) binds anew without voiding.
-- Once bound, a record with null was made while the cluster could not be identified. It can only
-  make things worse: its FAIL and UNKNOWN supersede, its PASS does not count, for nobody knows of
-  which cluster it speaks. A record with another identity than the bound one speaks of none.
-- A statement that a drill was done before the log existed never supersedes one that was measured.
-- The reset of a restore (its `step` line has `stales`) voids what was recorded before it: the
-  cluster that answers afterwards was put together anew.
-- A `latch` line with `voids` was written because of what its gate has just seen, before the gate's
-  own line, which a killed run never wrote: what the gate said earlier is void.
-- While the cluster cannot be identified, or has another identity than the bound one, nothing
-  recorded earlier counts. Once the bound one is read again, it counts again.
-- What is not about the cluster (`Gate.about_cluster`: the controller's files, the inventory, what
-  people state) needs no identity: its record counts with null, through a restore, and while the
-  cluster cannot be identified, so that phase B can be asked what is wrong with it. Another cluster
-  voids it like all else, unless it was recorded since the old one was last seen: then it was
-  looked at for the new one.
-- A restore made by hand keeps the identity. It shows in the `identity` lines: every etcd member has
-  another name, or every revision is lower. It voids what was measured; once workers have joined,
-  not what can never be done again.
+What is not `Gate.about_cluster` needs no identity: it counts with null, through a restore, and
+while the cluster cannot be identified, so that phase B can be asked what is wrong with it.
 """
 
-from __future__ import annotations
-
 import re
-from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Mapping
 
 from rke2_acceptance import gates
-from rke2_acceptance.applylog.record import GateRecord, Kind, Line
-from rke2_acceptance.applylog.visible import one_line
+from rke2_acceptance.applylog.canonical import JSON
+from rke2_acceptance.applylog.record import GateRecord, Kind, Line, names_in, table_in
 from rke2_acceptance.inventory.verdicts import Verdict
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from rke2_acceptance.applylog.canonical import JSON
-
-RESTORE: Final = "F6-3"
-PLAN: Final = "F0.plan"
-APPLY: Final = "F0.apply"
-_RECALLABLE: Final = frozenset(gate.id for gate in gates.GATES if gate.recallable)
-_ADOPTABLE: Final = frozenset(gate.id for gate in gates.GATES if gate.adoptable)
-_PAST: Final = frozenset(
-    gate.id
-    for gate in gates.GATES
-    if gate.recallable or gate.id == "E.1" or (gate.phase is gates.Phase.F6 and not gate.bars)
-)
+RESTORE = "F6-3"
+PLAN = "F0.plan"
+APPLY = "F0.apply"
+_RECALLABLE = frozenset(gate.id for gate in gates.GATES if gate.recallable)
+_ADOPTABLE = frozenset(gate.id for gate in gates.GATES if gate.adoptable)
+_PAST = _RECALLABLE | {"E.1"} | {e.id for e in gates.of_phase(gates.Phase.F6) if not e.bars}
 
 
-@dataclass(slots=True)
 class Book:
-    """The log as read: the bound identity, and what counts for it.
+    """The bound identity, and what counts for it; `across` restores, what was shown on a day."""
 
-    Attributes:
-        across: a restore voids nothing: for what was shown on a day, not for what may be built on.
-        bound: the identity that the log is bound to; None before any was seen.
-        records: by key, what counts.
-        void: by key, what counted until another cluster stood in its place, or a restore was made,
-            and was not decided since.
-        applied: every control plane that a record of this cluster found applied.
-        seen: number of the last line that speaks of the bound identity.
-        restored: the line with which the last restore's reset began.
-        lost: the identity line that says that the bound cluster could not be identified, if it is
-            the last one.
-        joined: by node, the first line in which a gate of its own held.
-        running: workers were registered when the cluster was last seen.
-        by_hand: the identity line that showed the last restore made by hand.
-        plans: the SHA-256 of the plan that F0.plan judged last, and of the one F0.apply is about.
-    """
+    def __init__(self, *, across: bool = False) -> None:
+        self.across = across
+        self.bound: str | None = None
+        self.records: dict[str, GateRecord] = {}  # by key, what counts
+        self.void: dict[str, GateRecord] = {}  # what counted once, and was not decided since
+        self.seen = 0  # the last line that speaks of the bound identity
+        self.lost: Line | None = None  # the last identity line, if it could name none
+        self.plans: dict[str, str] = {}  # by gate, the SHA-256 of the plan that it is about
+        self._new_cluster()
 
-    across: bool = False
-    bound: str | None = None
-    records: dict[str, GateRecord] = field(default_factory=dict)
-    void: dict[str, GateRecord] = field(default_factory=dict)
-    applied: set[str] = field(default_factory=set)
-    seen: int = 0
-    restored: Line | None = None
-    lost: Line | None = None
-    joined: dict[str, int] = field(default_factory=dict)
-    running: bool = False
-    by_hand: Line | None = None
-    plans: dict[str, str] = field(default_factory=dict)
-    _members: Mapping[str, JSON] = field(default_factory=dict)
-    _revisions: Mapping[str, JSON] = field(default_factory=dict)
+    def _new_cluster(self) -> None:
+        self.applied: set[str] = set()  # every control plane that a record found applied
+        self.joined: dict[str, int] = {}  # by node, the first line in which a gate of its own held
+        self.running = False  # workers were registered when it was last seen
+        self.restored: Line | None = None  # the reset of the last restore
+        self.by_hand: Line | None = None  # the line that showed the last restore made by hand
+        self._members: Mapping[str, JSON] = {}
+        self._revisions: Mapping[str, JSON] = {}
 
     def latest(self, identity: str | None) -> dict[str, GateRecord]:
-        """By key, the records of the cluster that has this identity now; None if it has none.
-
-        UNAUTHORIZED and BLOCKED say nothing and are never among them.
-        """
+        """By key, the records of the cluster that has this identity now; None if it has none."""
         if self.bound in {None, identity}:
             return self.records
         if identity:
@@ -108,11 +59,15 @@ class Book:
         if line.kind is Kind.IDENTITY:
             self._identified(line)
         elif line.kind is Kind.STEP and line.fields.get("stales") is True:
+            # A restore's reset: the cluster that answers afterwards was put together anew.
             self.restored, self._members, self._revisions = line, {}, {}
             if not self.across:
                 self._forget(_not_of_the_cluster)
         elif line.kind is Kind.LATCH and line.fields.get("voids") is True:
-            self._latched(line)
+            # Its gate has just seen something; a killed run never writes the gate's own line.
+            gate, of = line.fields.get("gate"), line.fields.get("identity")
+            if isinstance(gate, str) and gate in self.records and of in (None, self.bound):
+                self.void[gate] = self.records.pop(gate)
         elif record:
             self._record(record)
         if self.bound and line.fields.get("identity") == self.bound:
@@ -124,17 +79,20 @@ class Book:
         if not found:
             return
         if self.bound not in {None, found} and line.fields.get("drill") != RESTORE:
-            self._forget(self._since_seen)
-            self.applied.clear()
-            self.joined.clear()
-            self.restored = self.by_hand = None
-            self.running, self._members, self._revisions = False, {}, {}
+            # Void for good: a machine that was rolled back is not the machine that was judged.
+            # What was looked at since the old cluster was last seen was meant for the new one.
+            self._forget(lambda each: _not_of_the_cluster(each) and (each.seq or 0) > self.seen)
+            self._new_cluster()
         self.bound = found
         self.running = bool(line.fields.get("workers", self.running))
         self._compare(line)
 
     def _compare(self, line: Line) -> None:
-        members, revisions = (_table(line.fields.get(key)) for key in ("members", "revisions"))
+        """A restore by hand keeps the identity, but renames every member or lowers every revision.
+
+        It voids what was measured; once workers have joined, not what can never be done again.
+        """
+        members, revisions = (table_in(line.fields.get(key)) for key in ("members", "revisions"))
         renamed = [members.get(node, name) != name for node, name in self._members.items()]
         lower = [_lower(revisions.get(node), was) for node, was in self._revisions.items()]
         if (renamed and all(renamed)) or (lower and all(lower)):
@@ -146,14 +104,6 @@ class Book:
         self._members = {**members, **self._members}
         self._revisions = revisions or self._revisions
 
-    def _latched(self, line: Line) -> None:
-        gate, of = line.fields.get("gate"), line.fields.get("identity")
-        if isinstance(gate, str) and gate in self.records and of in {None, self.bound}:
-            self.void[gate] = self.records.pop(gate)
-
-    def _since_seen(self, record: GateRecord) -> bool:
-        return _not_of_the_cluster(record) and (record.seq or 0) > self.seen
-
     def _forget(self, keeps: Callable[[GateRecord], bool]) -> None:
         kept = {key: record for key, record in self.records.items() if keeps(record)}
         self.void |= {key: each for key, each in self.records.items() if key not in kept}
@@ -162,6 +112,7 @@ class Book:
     def _record(self, record: GateRecord) -> None:
         if not record.verdict.supersedes or record.identity not in {None, self.bound}:
             return
+        # Nobody knows of which cluster it speaks: it can only make things worse.
         unidentified = record.identity is None and self.bound and not _not_of_the_cluster(record)
         if unidentified and record.verdict.satisfies:
             return
@@ -191,29 +142,15 @@ def _not_of_the_cluster(record: GateRecord) -> bool:
 
 def _recalled(record: GateRecord) -> bool:
     """A statement that something was done before the log existed."""
-    stated = record.verdict is Verdict.ATTESTED
-    return (stated and record.gate in _RECALLABLE) or (
-        bool(record.adopted) and record.gate in _ADOPTABLE
-    )
+    stated = record.verdict is Verdict.ATTESTED and record.gate in _RECALLABLE
+    return stated or (bool(record.adopted) and record.gate in _ADOPTABLE)
 
 
 def measured(record: GateRecord | None) -> bool:
     """Whether the gate was really tried; release 0.1 logged some that were not as UNKNOWN."""
-    if record is None or record.summary.startswith(
-        ("skipped without", "the log knows of no restore")
-    ):
+    if record is None or record.verdict not in {Verdict.PASS, Verdict.FAIL, Verdict.UNKNOWN}:
         return False
-    return record.verdict in {Verdict.PASS, Verdict.FAIL, Verdict.UNKNOWN}
-
-
-def names_in(value: object) -> set[str]:
-    """The names in a field that should be a list of them."""
-    named = value if isinstance(value, list) else ()
-    return {one_line(name) for name in named if isinstance(name, str)}
-
-
-def _table(value: JSON) -> Mapping[str, JSON]:
-    return value if isinstance(value, dict) else {}
+    return not record.summary.startswith(("skipped without", "the log knows of no restore"))
 
 
 def _lower(now: JSON, before: JSON) -> bool:

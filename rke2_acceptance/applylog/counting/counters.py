@@ -1,24 +1,18 @@
 """What has counted since some start, and how much of it falls into the last 24 hours."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from math import ceil
-from typing import TYPE_CHECKING, Final
+from typing import NamedTuple
 
-if TYPE_CHECKING:
-    from rke2_acceptance.applylog.record import GateRecord
+from rke2_acceptance.applylog.record import GateRecord, list_in
 
-DAY: Final = timedelta(hours=24)
-_BY_DRILLS: Final = frozenset({"H9", "H17"})
-"""Each drill may cause one election, and start each container once more."""
-_EVERY_OTHER: Final = "*"
-"""A counter of this name stands for all that are left out, because they are zero."""
+DAY = timedelta(hours=24)
+_BY_DRILLS = {"H9", "H17"}  # each drill may cause one election, and one restart of each container
+_EVERY_OTHER = "*"  # stands for all counters that are left out, because they are zero
 
 
-@dataclass(frozen=True, slots=True)
-class _Reading:
+class _Reading(NamedTuple):
     value: int
     at: datetime
     drills: int
@@ -34,9 +28,8 @@ class Counters:
 
     def read(self, check: GateRecord) -> None:
         """Take a check's readings in."""
-        pairs, now = check.facts.get("counters"), {}
-        key = check.identity, check.gate
-        for pair in pairs if isinstance(pairs, list) else ():
+        key, now = (check.identity, check.gate), {}
+        for pair in list_in(check.facts.get("counters")):
             match pair:
                 case [str(name), int(value)]:
                     now[name] = self._next(key, name, value, check.started)
@@ -54,7 +47,5 @@ class Counters:
         rise = value - last.value if value >= last.value else value
         rise -= self.drills - last.drills if key[1] in _BY_DRILLS else 0
         rise = ceil(rise * (DAY / max(DAY, at - last.at)))
-        rises = tuple(
-            each for each in (*last.rises, (at, rise)) if each[1] > 0 and at - each[0] < DAY
-        )
-        return _Reading(value, at, self.drills, rises)
+        rises = (each for each in (*last.rises, (at, rise)) if each[1] > 0 and at - each[0] < DAY)
+        return _Reading(value, at, self.drills, tuple(rises))

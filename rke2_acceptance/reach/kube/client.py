@@ -19,7 +19,7 @@ from rke2_acceptance.reach.errors import (
     LinkError,
     RefusedError,
     TooMuchError,
-    reworded,
+    detailed,
 )
 from rke2_acceptance.reach.kube.wire import Wire
 from rke2_acceptance.reach.text import printable
@@ -65,10 +65,8 @@ class Client:
         self, bastion: Forwarder, address: str, port: int, context: ssl.SSLContext, keep: int = 0
     ) -> None:
         self.connections = 0
-        self._bastion = bastion
-        self._address, self._port = address, port
-        self._context = context
-        self._keep = keep
+        self._bastion, self._address, self._port = bastion, address, port
+        self._context, self._keep = context, keep
         self._lock = threading.Lock()
         self._idle: list[Wire] = []
         self._busy: set[Wire] = set()
@@ -104,8 +102,8 @@ class Client:
             try:
                 return _exchange(wire, head + body, cap + _HEADERS, method)
             except (RefusedError, LinkError) as error:
-                doubt = "; it may have been carried out, so it is not sent again by itself"
-                raise LinkError(reworded(error, after=doubt)) from None
+                doubt = "it may have been carried out, so it is not sent again"
+                raise LinkError(detailed(error, doubt)) from None
 
     @contextmanager
     def wire(self, deadline: Deadline, allowance: int | None = None) -> Iterator[Wire]:

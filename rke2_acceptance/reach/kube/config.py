@@ -6,7 +6,6 @@ import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.asking.findings import Finding
 from rke2_acceptance.asking.requests import HostCommand
 from rke2_acceptance.reach.errors import LinkError
 from rke2_acceptance.reach.kube.kubeconfig import AdminCertificate
@@ -21,19 +20,12 @@ NAME: Final = "kubeconfig"
 
 _MODE: Final = "600"
 _HEAD = re.compile(rb"(?P<mode>[0-7]{1,4}) (?P<owner>\S+) (?P<kind>[a-z ]+)\n")
-_NEXT: Final = "bring it over from cp01 again, as the runbook's 0 item 9 says"
+_NEXT: Final = "the kubeconfig: bring it over from cp01 again (runbook 0 item 9)"
 
 
 @dataclass(frozen=True, slots=True)
 class Kubeconfig:
-    """What lies there.
-
-    Attributes:
-        where: `host:path`.
-        mode: permissions in octal digits as `stat` prints them, `600`.
-        owner: login name.
-        admin: its current context; the key is in it and nowhere else.
-    """
+    """What lies at `where` (`host:path`); its mode as `stat` prints it, its current context."""
 
     where: str
     mode: str
@@ -42,26 +34,18 @@ class Kubeconfig:
 
     @classmethod
     def parse(cls, output: Output) -> Kubeconfig:
-        """Read the answer to `reading`.
-
-        Raises:
-            LinkError: it could not be read, or is no kubeconfig. Nothing of its content is in the
-                text.
-        """
+        """Read the answer to `reading`; a `LinkError` tells nothing of its content."""
         host, path = output.request.host, output.request.command.rpartition(" ")[2]
         where = f"{host}:{path}"
         if output.rc != 0:
             said = f"rc {output.rc}: {printable(output.complaint)}"
-            raise LinkError(Finding(f"{where} cannot be read", look=_NEXT, rows=[said]))
+            raise LinkError(f"{where} cannot be read", said, look=_NEXT)
         head = _HEAD.match(output.stdout)
         if head is None or output.cut:
-            raise LinkError(f"{where}: {host} did not say of what mode it is; look at it by hand")
+            raise LinkError(f"the mode of {where} is unknown", look=f"on {host}: stat -L {path}")
         if head["kind"] not in (b"regular file", b"regular empty file"):
-            raise LinkError(
-                Finding(f"{where} is not a file but a {printable(head['kind'])}", look=_NEXT)
-            )
-        renewal = f"On the bastion it is renewed by hand: {_NEXT}"
-        admin = AdminCertificate.read(output.stdout[head.end() :], where, renewal)
+            raise LinkError(f"{where} is not a file but a {printable(head['kind'])}", look=_NEXT)
+        admin = AdminCertificate.read(output.stdout[head.end() :], where, _NEXT)
         return cls(where, head["mode"].decode(), head["owner"].decode(errors="replace"), admin)
 
     def require_usable(self, server: str) -> None:
@@ -71,11 +55,11 @@ class Kubeconfig:
             seen = f"{self.where} has mode {self.mode}"
             look = f"on {host}: chmod {_MODE} {path}"
             risk = "if others could read it for long, replace the credentials"
-            raise LinkError(Finding(seen, right=f"it must be {_MODE}", look=look, rows=[risk]))
+            raise LinkError(seen, risk, right=f"it must be {_MODE}", look=look)
         if self.admin.server != server:
             seen = f"{self.where} leads to {printable(self.admin.server)}"
             look = "repair `server:` in it (runbook 0 item 9)"
-            raise LinkError(Finding(seen, right=f"it must lead to the VIP, {server}", look=look))
+            raise LinkError(seen, right=f"it must lead to the VIP, {server}", look=look)
         self.admin.require_current()
 
 
@@ -91,11 +75,3 @@ def reading(cluster: Cluster) -> HostCommand | None:
         return None
     command = f"stat -L -c '%a %U %F' {path} && cat {path}"
     return HostCommand(cluster.bastion.name, command, cluster.limits.command, secret=True)
-
-
-def secrets(output: Output) -> list[str]:
-    """What must never be shown, of an answer to `reading`; nothing if it is no kubeconfig."""
-    try:
-        return [Kubeconfig.parse(output).admin.key]
-    except LinkError:
-        return []

@@ -46,21 +46,13 @@ class AdminCertificate:
 
     @classmethod
     def parse(cls, content: bytes, host: str) -> AdminCertificate:
-        """Read the rke2.yaml of `host`.
-
-        Raises:
-            LinkError: it is not such a file. Nothing of its content is in the text.
-        """
+        """Read the rke2.yaml of `host`."""
         renewal = f"RKE2 renews an expired certificate when rke2-server starts on {host}"
         return cls.read(content, f"{host}:{PATH}", renewal)
 
     @classmethod
     def read(cls, content: bytes, where: str, renewal: str) -> AdminCertificate:
-        """Read the kubeconfig that lies at `where`, its current context.
-
-        Raises:
-            LinkError: it is not such a file. Nothing of its content is in the text.
-        """
+        """Read a kubeconfig's current context; a `LinkError` tells nothing of its content."""
         try:
             config: Any = yaml.safe_load(content)
             context = _named(config, "contexts", config["current-context"])["context"]
@@ -78,36 +70,21 @@ class AdminCertificate:
             parsed = x509.load_pem_x509_certificate(certificate.encode())
             x509.load_pem_x509_certificate(authority.encode())
         except (yaml.YAMLError, LookupError, TypeError, ValueError, StopIteration):
-            raise LinkError(
-                f"{where} is not the kubeconfig that RKE2 writes (a cluster with its CA and a user "
-                "with certificate and key, all embedded)"
-            ) from None
-        return cls(
-            where,
-            renewal,
-            server,
-            authority,
-            certificate,
-            key,
-            parsed.not_valid_before_utc,
-            parsed.not_valid_after_utc,
-        )
+            needs = "CA, client certificate and key must be embedded in it"
+            raise LinkError(f"{where} is not the kubeconfig that RKE2 writes", needs) from None
+        valid = parsed.not_valid_before_utc, parsed.not_valid_after_utc
+        return cls(where, renewal, server, authority, certificate, key, *valid)
 
     def require_current(self) -> None:
-        """Refuse to ask with a certificate that no server accepts.
-
-        Raises:
-            LinkError: expired or not yet valid by this machine's clock.
-        """
+        """`LinkError` if, by this machine's clock, no server would accept it."""
         now = datetime.now(UTC)
-        if self.not_before <= now <= self.not_after:
-            return
-        state = "expired" if now > self.not_after else "is not valid yet"
-        raise LinkError(
-            f"the admin certificate in {self.where} {state}: valid from "
-            f"{self.not_before:%Y-%m-%d %H:%M} to {self.not_after:%Y-%m-%d %H:%M} UTC, now it is "
-            f"{now:%Y-%m-%d %H:%M} UTC. {self.renewal}; check this machine's clock too"
-        )
+        if not self.not_before <= now <= self.not_after:
+            state = "expired" if now > self.not_after else "is not valid yet"
+            raise LinkError(
+                f"the certificate in {self.where} {state}",
+                f"valid from {self.not_before:%F %R}Z to {self.not_after:%F %R}Z",
+                look=f"is it {now:%F %R}Z, as this machine says?\n{self.renewal}",
+            )
 
     @property
     def authority_digest(self) -> str:
@@ -120,11 +97,7 @@ class AdminCertificate:
         return _digest(self.certificate)
 
     def context(self) -> ssl.SSLContext:
-        """A TLS client context that trusts this cluster's CA alone and shows the certificate.
-
-        Raises:
-            LinkError: certificate, key and CA do not fit together.
-        """
+        """A TLS client context that trusts this cluster's CA alone and shows the certificate."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         try:
@@ -132,9 +105,7 @@ class AdminCertificate:
             with _readable(self.certificate + "\n" + self.key) as path:
                 context.load_cert_chain(path)
         except (ssl.SSLError, ValueError):
-            raise LinkError(
-                f"the certificates and the key in {self.where} do not fit together"
-            ) from None
+            raise LinkError(f"certificates and key in {self.where} do not fit together") from None
         return context
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 import time
+from contextlib import suppress
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
@@ -18,6 +19,7 @@ from rke2_acceptance.asking.requests import (
     Silence,
     line_of,
 )
+from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.reach.deadline import Deadline, Stopwatch
 from rke2_acceptance.reach.errors import (
     LinkError,
@@ -26,7 +28,7 @@ from rke2_acceptance.reach.errors import (
     TooMuchError,
     UntrustedError,
     completed,
-    reworded,
+    detailed,
 )
 from rke2_acceptance.reach.kube import config, kubeconfig, pages
 from rke2_acceptance.reach.kube.client import Client
@@ -41,9 +43,9 @@ if TYPE_CHECKING:
     from rke2_acceptance.reach.kube.kubeconfig import AdminCertificate
     from rke2_acceptance.reach.ssh.bastion import BastionLink
 
-_CHECK: Final = "check the VIP and the API behind it: pytest --gate=C.2,C.3"
-_RAISE: Final = "raise that limit in the inventory"
-_WHOSE: Final = "is that of another cluster, or of before the restore (E.0)? Else C.2, C.3"
+_CHECK: Final = f"check the VIP and the API: {COMMAND.gates} --gate=C.2,C.3"
+_RAISE: Final = "raise `limits: read_cap_bytes` in the inventory"
+_WHOSE: Final = "is that file of another cluster, or older than the restore? See E.0, C.2, C.3"
 
 
 class Credential:
@@ -118,7 +120,7 @@ class KubeLink:
     """
 
     def __init__(
-        self, cluster: Cluster, bastion: BastionLink, learn: Callable[[str], None]
+        self, cluster: Cluster, bastion: BastionLink, learn: Callable[[str], object]
     ) -> None:
         self.reading = config.reading(cluster)
         self.rke2_yaml = Credential(bastion, self._ask_rke2_yaml, self._parse_rke2_yaml)
@@ -173,12 +175,10 @@ class KubeLink:
         watch = Stopwatch()
         try:
             return self._send(client, request, watch)
-        except RefusedError as error:
+        except (RefusedError, LinkError) as error:
             client.drop()
-            return Refusal(request, self._why(request, error), *watch.read())
-        except LinkError as error:
-            client.drop()
-            return Silence(request, self._why(request, error), *watch.read())
+            kind = Refusal if isinstance(error, RefusedError) else Silence
+            return kind(request, self._why(request, error), *watch.read())
 
     def _send(self, client: Client, request: ApiGet | KubeRequest, watch: Stopwatch) -> Answer:
         deadline, cap = Deadline(request.limit), self._cluster.limits.read_cap_bytes
@@ -205,16 +205,14 @@ class KubeLink:
 
     def _why(self, request: ApiGet | KubeRequest, error: Exception) -> Finding:
         address = request.address if isinstance(request, ApiGet) else self._vip
-        place = f"{address}:{self._port}, asked from {self._cluster.bastion.name}: "
-        if isinstance(request, ApiGet):
-            asked = f"GET {request.path}: " if isinstance(error, LinkError) else ""
-            why = reworded(error, place + asked)
-        else:
-            why = reworded(error, f"{printable(line_of(request))}, {place}")
+        line = f"GET {request.path}" if isinstance(request, ApiGet) else printable(line_of(request))
+        asked = f"{line}, asked from {self._cluster.bastion.name}"
+        why = detailed(error, asked, before=f"{address}:{self._port}: ")
+        if not (why.look or isinstance(request, ApiGet)):
+            why = Finding(why, look=_RAISE if isinstance(error, TooMuchError) else _CHECK)
             if isinstance(error, UntrustedError):
-                why = Finding(f"{why}; asked with the CA in {self.kubeconfig.where}", look=_WHOSE)
-            elif not why.look:
-                why = Finding(why, look=_RAISE if isinstance(error, TooMuchError) else _CHECK)
+                trusted = f"trusted is the CA in {self.kubeconfig.where}"
+                why = Finding(why, rows=[asked, trusted], look=_WHOSE)
         # A program that takes its time says nothing of the API.
         silent = isinstance(error, SilentError) and not isinstance(request, KubeExec)
         return completed(why, address, f"the API at {address} does not answer" if silent else "")
@@ -226,16 +224,12 @@ class KubeLink:
     def _parse_rke2_yaml(self, output: Output) -> AdminCertificate:
         host, user = output.request.host, self._cluster.bastion.user
         if output.rc != 0:
-            seen, look = (
-                f"{kubeconfig.PATH} cannot be read",
-                f"on {host}: sudo -n ls -l {kubeconfig.PATH}",
-            )
+            seen = f"{kubeconfig.PATH} cannot be read"
+            look = f"on {host}: sudo -n ls -l {kubeconfig.PATH}"
             if "a password is required" in output.complaint:
                 seen, look = "sudo wants a password", f"give {user} its NOPASSWD rule back"
             said = f"`{kubeconfig.READ}` ended with {output.rc}: {printable(output.complaint)}"
-            raise LinkError(
-                Finding(seen, where=host, look=look, cause=f"{host}: {seen}", rows=[said])
-            )
+            raise LinkError(seen, said, where=host, look=look, cause=f"{host}: {seen}")
         admin = kubeconfig.AdminCertificate.parse(output.stdout, host)
         self._learn(admin.key)
         return admin
@@ -243,13 +237,11 @@ class KubeLink:
     def _ask_kubeconfig(self) -> Output:
         host = self._cluster.bastion.name
         if self.reading is None:
-            seen = f"the inventory does not say where the administrator's kubeconfig lies on {host}"
-            raise LinkError(
-                Finding(seen, where=host, look=f"`operations: {config.NAME}` in it", cause=seen)
-            )
+            seen = f"the inventory does not say where the kubeconfig lies on {host}"
+            raise LinkError(seen, where=host, look=f"set `operations: {config.NAME}`", cause=seen)
         output = self._bastion.host(host).run(self.reading)
-        for secret in config.secrets(output):
-            self._learn(secret)
+        with suppress(LinkError):
+            self._learn(config.Kubeconfig.parse(output).admin.key)
         return output
 
     def _parse_kubeconfig(self, output: Output) -> AdminCertificate:

@@ -30,15 +30,8 @@ def whole(
 ) -> tuple[int, bytes]:
     """Status and body of the answer to `path`; a list is complete, whatever its length.
 
-    Args:
-        ask: asks for a path with at most so many bytes of answer.
-        path: as the request names it.
-        cap: bytes that all pages together may have.
-        slim: drop what no gate judges.
-
-    Raises:
-        LinkError: it changed while it was read, it is too long, or `ask` says so.
-        RefusedError: as `ask` does.
+    All pages together may have `cap` bytes, and `ask` is told what is left. A `slim` list loses
+    what no gate judges. One that changes meanwhile, or is too long, is a `LinkError`.
     """
     if not _LIST.fullmatch(path) or re.search(r"[?&](?:limit|watch)=", path):
         return ask(path, cap)
@@ -62,7 +55,7 @@ def whole(
         page = _list_of(body, slim=slim)
         if page is None:
             raise LinkError("a page of the list cannot be read")
-        if _version(page) != _version(first):
+        if page["metadata"].get("resourceVersion") != first["metadata"].get("resourceVersion"):
             raise LinkError(_CHANGED)
         items += page["items"]
         token = _token(page)
@@ -87,18 +80,11 @@ def _slim(item: dict[str, Any]) -> dict[str, Any]:
     for key in ("managedFields", "projected", "kubectl.kubernetes.io/last-applied-configuration"):
         item.pop(key, None)
     if "image" in item and "name" in item:
-        return {
-            key: item[key]
-            for key in ("name", "image", "ready", "state", "restartCount")
-            if key in item
-        }
+        kept = ("name", "image", "ready", "state", "restartCount")
+        return {key: item[key] for key in kept if key in item}
     return item
 
 
 def _token(page: dict[str, Any]) -> str:
     token = page["metadata"].get("continue")
     return token if isinstance(token, str) else ""
-
-
-def _version(page: dict[str, Any]) -> object:
-    return page["metadata"].get("resourceVersion")

@@ -26,14 +26,11 @@ if TYPE_CHECKING:
     from rke2_acceptance.reach.kube.wire import Wire
 
 PROTOCOLS: Final = ("v5.channel.k8s.io", "v4.channel.k8s.io")
-_STDOUT, _STDERR, _STATUS = 1, 2, 3
+_STDOUT, _STDERR, _STATUS = b"\1", b"\2", b"\3"
 _FAREWELL: Final = 2.0
 """Seconds in which the server may still close after it has reported the program's end."""
 
-_LOST: Final = (
-    "how the program ended was not reported (the connection ended without its status); it may have "
-    "run, so it is not started again by itself"
-)
+_LOST: Final = "how the program ended was not reported", "it may have run: it is not started again"
 
 # What it logs is remote text as it came; what an operator needs is in the sentences of errors.
 logging.getLogger("websocket").setLevel(logging.CRITICAL + 1)
@@ -57,41 +54,31 @@ class Execution:
     def take(self, message: bytes) -> None:
         """One message of the server; those of other channels say nothing."""
         channel, data = message[:1], message[1:]
-        if channel == bytes([_STATUS]):
+        if channel == _STATUS:
             self.status = (self.status or bytearray()) + data[: self.cap]
-        elif channel in (bytes([_STDOUT]), bytes([_STDERR])):
+        elif channel in (_STDOUT, _STDERR):
             room = max(self.cap - len(self.stdout) - len(self.stderr), 0)
-            stream = self.stdout if channel == bytes([_STDOUT]) else self.stderr
+            stream = self.stdout if channel == _STDOUT else self.stderr
             stream += data[:room]
             self.dropped += max(len(data) - room, 0)
 
     def answer(self, request: KubeExec, watch: Stopwatch) -> Executed | Response:
         """How it ended, or the API's word on why it was not started."""
         if (rc := self.rc) is None:
-            return Response(request, self.code, bytes(self.status or b""), *watch.read())
+            said = bytes(self.status or b"")
+            code = json.loads(said).get("code")
+            return Response(request, code if isinstance(code, int) else 500, said, *watch.read())
         stdout, stderr = bytes(self.stdout), bytes(self.stderr)
         return Executed(request, rc, stdout, stderr, *watch.read(), self.dropped)
 
     @property
-    def code(self) -> int:
-        """The HTTP status that the API's last word carries: 500 unless it says another."""
-        code = json.loads(self.status or b"{}").get("code", 500)
-        return code if isinstance(code, int) else 500
-
-    @property
     def rc(self) -> int | None:
-        """The exit code that the status states; None if the program was not started.
-
-        Raises:
-            LinkError: the status is no such thing.
-        """
+        """The exit code that the status states, or `LinkError`; None if it was not started."""
         try:
             return _exit_code(json.loads(self.status or b""))
         except (ValueError, LookupError, TypeError, AttributeError, StopIteration, RecursionError):
             seen = printable(bytes(self.status or b""))
-            raise LinkError(
-                f"how the program ended was reported in words that are not known: {seen}"
-            ) from None
+            raise LinkError("the program's exit status makes no sense", seen) from None
 
 
 def _exit_code(status: Any) -> int | None:
@@ -115,12 +102,7 @@ def path_of(request: KubeExec) -> str:
 
 
 def run(wire: Wire, server: str, request: KubeExec, cap: int) -> Execution | tuple[int, bytes]:
-    """Run it to its end; status and body if the API does not even begin.
-
-    Raises:
-        LinkError: it did not end in time, or how it ended is not known.
-        RefusedError: what answers is no API.
-    """
+    """Run it to its end; status and body if the API does not even begin."""
     deadline = wire.deadline
     socket = WebSocket(skip_utf8_validation=True)
     try:
@@ -144,14 +126,13 @@ def run(wire: Wire, server: str, request: KubeExec, cap: int) -> Execution | tup
             pass
     except (Closed, SilentError):
         if found.status is None and deadline.expired:
-            raise SilentError(
-                f"the program did not end within {deadline.limit:g} s ({len(found.stdout)} bytes "
-                f"on stdout, {len(found.stderr)} on stderr so far)"
-            ) from None
+            seen = f"the program did not end within {deadline.limit:g} s"
+            so_far = f"{len(found.stdout)} bytes on stdout, {len(found.stderr)} on stderr so far"
+            raise SilentError(seen, so_far) from None
     except (WebSocketException, OSError, ValueError) as error:
-        raise LinkError(f"{_LOST} ({printable(str(error), 80)})") from None
+        raise LinkError(*_LOST, printable(str(error), 80)) from None
     if found.status is None:
-        raise LinkError(_LOST)
+        raise LinkError(*_LOST)
     return found
 
 

@@ -8,7 +8,6 @@ import threading
 import time
 from typing import TYPE_CHECKING, TypeVar
 
-from rke2_acceptance.asking.findings import Finding
 from rke2_acceptance.reach.deadline import Deadline
 from rke2_acceptance.reach.errors import (
     ChannelRefusedError,
@@ -17,12 +16,13 @@ from rke2_acceptance.reach.errors import (
     NotConnectedError,
     SilentError,
 )
-from rke2_acceptance.reach.ssh import execution
 from rke2_acceptance.reach.ssh.credentials import Credentials
+from rke2_acceptance.reach.ssh.execution import Execution
 from rke2_acceptance.reach.ssh.handshake import establish
 from rke2_acceptance.reach.ssh.known_hosts import KnownHosts
 from rke2_acceptance.reach.ssh.link import Link
 from rke2_acceptance.reach.ssh.peer import Peer
+from rke2_acceptance.reach.text import ignore
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -34,7 +34,6 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-_SSH = 22
 # sshd's MaxSessions is 10 per connection.
 _MOST_SESSIONS = 8
 
@@ -50,7 +49,6 @@ class BastionLink:
 
     Attributes:
         connections: TCP connections made to the bastion so far.
-        commands: commands sent so far.
         interruptions: how often the commands at work were ended by `interrupt`.
         say: told what is being waited for; replace it to show it.
     """
@@ -60,43 +58,26 @@ class BastionLink:
         cluster: Cluster,
         *,
         passphrase: Callable[[str], str] | None = None,
-        learn: Callable[[str], None] | None = None,
+        learn: Callable[[str], object] = ignore,
     ) -> None:
+        bastion, limits = cluster.bastion, cluster.limits
         self.cluster = cluster
-        self.connections = 0
-        self.commands = 0
-        self.interruptions = 0
-        self.say: Callable[[str], None] = lambda _text: None
-        self._limits = cluster.limits
-        self._credentials = Credentials(
-            cluster.bastion.key,
-            passphrase=passphrase,
-            learn=learn,
-            limit=cluster.limits.connect,
-        )
+        self.connections = self.interruptions = 0
+        self.say: Callable[[str], object] = ignore
+        self._credentials = Credentials(bastion.key, passphrase, learn, limits.connect)
         self._known: KnownHosts | None = None
-        self._slots = threading.Semaphore(cluster.limits.parallel_commands)
+        self._slots = threading.Semaphore(limits.parallel_commands)
         self._lock = threading.Lock()
-        bastion = cluster.bastion
-        self._bastion = Link(
-            Peer(bastion.name, bastion.address, bastion.port, bastion.user),
-            self._dial_bastion,
-            backoff=cluster.limits.reconnect_backoff,
-            insist=True,
-            say=self._tell,
-        )
+        door = Peer(bastion.name, bastion.address, bastion.port, bastion.user)
+        self._bastion = Link(door, self._dial, self._tell, limits.reconnect_backoff)
         self._hosts = {bastion.name: HostLink(self, self._bastion)}
-        for host in (*cluster.nodes, *((cluster.gateway,) if cluster.gateway else ())):
-            peer = Peer(host.name, str(host.address), _SSH, bastion.user)
-            self._hosts[host.name] = HostLink(self, self._node_link(peer), via=self._bastion)
-        for node in cluster.proxmox:
-            peer = Peer(node.name, node.address, node.port, node.user)
-            self._hosts[node.name] = HostLink(self, self._node_link(peer), via=self._bastion)
-
-    @property
-    def names(self) -> list[str]:
-        """The hosts that can be asked."""
-        return list(self._hosts)
+        peers = [Peer(each.name, str(each.address), 22, bastion.user) for each in cluster.nodes]
+        if gateway := cluster.gateway:
+            peers.append(Peer(gateway.name, str(gateway.address), 22, bastion.user))
+        peers += [Peer(each.name, each.address, each.port, each.user) for each in cluster.proxmox]
+        for peer in peers:
+            self._hosts[peer.name] = HostLink(self, Link(peer, self._dial, ignore), self._bastion)
+        self.names = list(self._hosts)
 
     def host(self, name: str) -> HostLink:
         """The host of that inventory name; `KeyError` for any other."""
@@ -112,20 +93,11 @@ class BastionLink:
             self._credentials.identities()
 
     def channel(self, address: str, port: int, limit: float) -> Channel:
-        """A TCP stream from the bastion to `address`.
-
-        Raises:
-            ChannelRefusedError: the bastion cannot connect there (refused, no route, timed out).
-            LinkError: the bastion cannot be asked, or forbids it.
-        """
+        """A TCP stream from the bastion; `ChannelRefusedError` if it cannot connect there."""
         return self._stream(address, port, Deadline(limit))
 
     def round_trip(self, limit: float) -> None:
-        """Have the bastion answer something that costs it nothing and leaves no trace there.
-
-        Raises:
-            SilentError: nothing came back in time. LinkError: there is no connection.
-        """
+        """Have the bastion answer something that costs it nothing and leaves no trace there."""
         deadline = Deadline(limit)
         self._asked(deadline, lambda connection: connection.round_trip(deadline))
 
@@ -139,7 +111,8 @@ class BastionLink:
         """End the commands that run and drop those that wait; keep the connections."""
         self.interruptions += 1
         for host in self._hosts.values():
-            host.end_commands()
+            if connection := host.link.live:
+                connection.close_sessions()
 
     def close(self) -> None:
         """End every connection."""
@@ -150,34 +123,19 @@ class BastionLink:
     def turn(
         self, sessions: threading.Semaphore, deadline: Deadline, interruptions: int
     ) -> Iterator[None]:
-        """Hold one of the places for commands on the wire; waiting for it costs no budget.
-
-        Raises:
-            LinkError: the run was interrupted since `interruptions` was counted.
-        """
+        """Hold one of the places for commands on the wire; waiting for it costs no budget."""
         queued = time.monotonic()
         with sessions, self._slots:
             if self.interruptions != interruptions:
                 raise LinkError("not asked: the run was interrupted")
             deadline.postpone(time.monotonic() - queued)
-            with self._lock:
-                self.commands += 1
             yield
-
-    def known_hosts(self) -> KnownHosts:
-        """The inventory's known_hosts, read once; `RejectedError` if it cannot be."""
-        with self._lock:
-            if self._known is None:
-                self._known = KnownHosts.read(self.cluster.bastion.known_hosts)
-            return self._known
 
     def _tell(self, text: str) -> None:
         self.say(text)
 
     def _stream(self, address: str, port: int, deadline: Deadline) -> Channel:
-        return self._asked(
-            deadline, lambda connection: connection.open_stream(address, port, deadline)
-        )
+        return self._asked(deadline, lambda way: way.open_stream(address, port, deadline))
 
     def _asked(self, deadline: Deadline, ask: Callable[[Connection], T]) -> T:
         """What the bastion's connection gives; of a new one, if it turns out to be lost."""
@@ -186,14 +144,20 @@ class BastionLink:
             return ask(connection)
         return ask(self._bastion.connection(deadline))
 
-    def _dial_bastion(self) -> Connection:
-        deadline = Deadline(self._limits.connect)
-        known, identities = self.known_hosts(), self._credentials.identities()
-        peer = self._bastion.peer
+    def _dial(self, peer: Peer) -> Connection:
+        deadline = Deadline(self.cluster.limits.connect)
+        with self._lock:
+            known = self._known = self._known or KnownHosts(self.cluster.bastion.known_hosts)
+        identities = self._credentials.identities()
+        stream = (self._socket if peer is self._bastion.peer else self._tunnel)(peer, deadline)
+        return establish(stream, peer, known=known, identities=identities, deadline=deadline)
+
+    def _socket(self, peer: Peer, deadline: Deadline) -> socket.socket:
         try:
             stream = socket.create_connection((peer.address, peer.port), deadline.limit)
         except socket.gaierror as error:
-            raise LinkError(f"the name of {peer} does not resolve ({error.strerror})") from None
+            seen = f"the name {peer.address} does not resolve ({error.strerror})"
+            raise LinkError(seen, look="check bastion.address in the inventory") from None
         except TimeoutError:
             raise NotConnectedError(peer.unreachable(f"waited {deadline.limit:g} s")) from None
         except OSError as error:
@@ -201,50 +165,39 @@ class BastionLink:
         finally:
             self.connections += 1
         stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        return establish(stream, peer, known=known, identities=identities, deadline=deadline)
+        return stream
 
-    def _node_link(self, peer: Peer) -> Link:
-        def dial() -> Connection:
-            deadline = Deadline(self._limits.connect)
-            known, identities = self.known_hosts(), self._credentials.identities()
-            try:
-                stream = self._stream(peer.address, peer.port, deadline)
-            except ChannelRefusedError as refusal:
-                raise NotConnectedError(peer.unreachable(str(refusal))) from None
-            except SilentError as error:
-                if Finding(str(error)).cause:
-                    raise
-                raise SilentError(peer.unreachable(f"waited {deadline.limit:g} s")) from None
-            return establish(stream, peer, known=known, identities=identities, deadline=deadline)
-
-        return Link(peer, dial, backoff=0.0, insist=False, say=self._tell)
+    def _tunnel(self, peer: Peer, deadline: Deadline) -> Channel:
+        try:
+            return self._stream(peer.address, peer.port, deadline)
+        except ChannelRefusedError as refusal:
+            raise NotConnectedError(peer.unreachable(str(refusal))) from None
+        except SilentError as error:
+            if error.finding.cause:
+                raise
+            raise SilentError(peer.unreachable(f"waited {deadline.limit:g} s")) from None
 
 
 class HostLink:
     """One host: runs commands on its connection."""
 
     def __init__(self, bastion: BastionLink, link: Link, via: Link | None = None) -> None:
-        self.link = link
-        self._via = via
-        self._bastion = bastion
+        self.link, self._via, self._bastion = link, via, bastion
         self._sessions = threading.Semaphore(_MOST_SESSIONS)
 
     def run(
         self,
         request: HostCommand,
         interruptions: int | None = None,
-        watch: Callable[[bytes], None] = execution.unwatched,
+        watch: Callable[[bytes], None] = ignore,
     ) -> Output:
-        """Send the command and collect its answer, both streams, within its limit.
+        """Send the command and collect its answer within its limit; else `LinkError`.
 
         `interruptions` is the bastion's count when the command was thought of: if it was
         interrupted since, nothing is sent. `watch` is told its stdout as it comes.
 
         A command that may have started is never sent again; one that certainly was not, because
         the connection turned out to be dead when its session was opened, is sent on a new one.
-
-        Raises:
-            LinkError: no answer that can be judged.
         """
         deadline = Deadline(request.limit)
         if interruptions is None:
@@ -259,17 +212,11 @@ class HostLink:
                         raise
                     continue
                 cap = self._bastion.cluster.limits.read_cap_bytes
-                return execution.run(session, request, deadline, cap, watch=watch)
+                return Execution(session, request, deadline, cap, watch).run()
         raise AssertionError
 
     def beside(self, deadline: Deadline) -> Channel:
-        """A session that takes none of the places for commands: for one long transfer.
-
-        sshd's own limit leaves room for it.
-
-        Raises:
-            LinkError: none could be opened.
-        """
+        """A session for one long transfer, beside the commands': sshd's limit leaves room."""
         with contextlib.suppress(LinkLostError):
             return self._connection(deadline).open_session(deadline)
         return self._connection(deadline).open_session(deadline)
@@ -279,9 +226,3 @@ class HostLink:
             # Asked first, so that its back-off is not taken for the node's silence.
             self._via.connection(deadline)
         return self.link.connection(deadline)
-
-    def end_commands(self) -> None:
-        """Close the sessions that run commands."""
-        connection = self.link.live
-        if connection is not None:
-            connection.close_sessions()

@@ -8,59 +8,37 @@ from __future__ import annotations
 
 import contextlib
 import threading
-from typing import TYPE_CHECKING, Any, Protocol, cast
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Final
 
 import paramiko
 from paramiko.common import cMSG_CHANNEL_CLOSE, cMSG_CHANNEL_REQUEST
 from paramiko.message import Message
 
-from rke2_acceptance.inventory.preamble import PREAMBLE
+from rke2_acceptance.inventory.preamble import MARKER, PREAMBLE
 from rke2_acceptance.reach.errors import LinkError
-from rke2_acceptance.reach.ssh.login_noise import LoginNoise
 
 if TYPE_CHECKING:
-    from rke2_acceptance.asking.findings import Finding
     from rke2_acceptance.reach.deadline import Deadline
-    from rke2_acceptance.reach.errors import LinkLostError
-    from rke2_acceptance.reach.ssh.peer import Peer
+    from rke2_acceptance.reach.ssh.connection import Connection
 
+WINDOW = (2 * 1024 * 1024, 32 * 1024)
+"""Bytes that the peer may send ahead, and in one packet."""
 _READ = 64 * 1024
+NOISY: Final = "the login shell prints text before each answer (see ~/.bashrc); it is left out"
+_KEPT: Final = 64 * 1024
 
 
-class Carrier(Protocol):
-    """What a channel knows of the connection that carries it; `connection.Connection` is one."""
-
-    @property
-    def peer(self) -> Peer:
-        """The other end."""
-
-    @property
-    def obituary(self) -> str:
-        """Why the connection ended."""
-
-    def send(self, message: Message) -> None:
-        """Send one message.
-
-        Raises:
-            LinkLostError: the connection is gone.
-        """
-
-    def answers(self) -> bool:
-        """Whether its peer is there."""
-        ...
-
-    @property
-    def mute(self) -> bool:
-        """Whether the other end is gone, or owes a sign of life for long."""
-
-    def blame(self, seen: str) -> Finding:
-        """The finding of an answer that did not come."""
-
-    def lost(self) -> LinkLostError:
-        """The error that says how the connection ended."""
-
-    def abandon_if_silent(self, since: float) -> None:
-        """End the connection if nothing at all was heard on it since then."""
+def packet(kind: bytes, *fields: str | int) -> Message:
+    """An SSH message of strings, booleans and 32-bit numbers."""
+    message = Message().add_byte(kind)
+    for each in fields:
+        # paramiko's `add` has an encoding of its own for large numbers.
+        if type(each) is int:
+            message.add_int(each)
+        else:
+            message.add(each)
+    return message
 
 
 class _Gate:
@@ -71,7 +49,7 @@ class _Gate:
     over that.
     """
 
-    def __init__(self, connection: Carrier) -> None:
+    def __init__(self, connection: Connection) -> None:
         self._connection = connection
         self._turn = threading.RLock()
         self._closed = False
@@ -122,27 +100,17 @@ class Channel(paramiko.Channel):
         def _handle_close(self, message: Message) -> None: ...
         def _request_failed(self, message: Message) -> None: ...
 
-    def __init__(self, number: int, kind: str) -> None:
+    def __init__(self, connection: Connection, number: int, kind: str) -> None:
         super().__init__(number)
-        self.kind = kind
+        self.connection, self.kind, self._gate = connection, kind, _Gate(connection)
+        self._set_transport(self._gate)
+        self._set_window(*WINDOW)
         self.bell = _Bell()
         self.in_buffer.set_event(self.bell)
         self.in_stderr_buffer.set_event(self.bell)
         self.noise, self.error_noise = LoginNoise(), LoginNoise()
-        self.denied = False
-        self.orphaned = False
-        self.closed_by_peer = False
+        self.denied = self.orphaned = self.closed_by_peer = False
         self.exit_signal: str | None = None
-
-    @property
-    def connection(self) -> Carrier:
-        """The connection that carries the channel."""
-        return cast("Carrier", self.transport)
-
-    def adopt(self, connection: Carrier, window: int, packet: int) -> None:
-        """Belong to `connection`, with the window that the open request offers."""
-        self._set_transport(_Gate(connection))
-        self._set_window(window, packet)
 
     def request(self, message: Message) -> None:
         """Note an exit signal, and wake the reader: an exit status may be the last news."""
@@ -174,25 +142,13 @@ class Channel(paramiko.Channel):
         return self.closed_by_peer or bool(self.eof_received and self.status_event.is_set())
 
     def start(self, command: str, *, fed: bool = False) -> None:
-        """Ask for `command`; the acknowledgement is not waited for.
-
-        Unless it is `fed`, there is nothing on its stdin.
-
-        Raises:
-            LinkLostError: the connection is gone.
-        """
-        message = self._message("exec", reply=True)
-        message.add_string(PREAMBLE + command)
-        self._tell(message)
+        """Ask for `command`, without waiting; unless it is `fed`, its stdin is empty."""
+        self._ask("exec", PREAMBLE + command, reply=True)
         if not fed:
             self.shutdown_write()
 
     def feed(self, data: bytes, deadline: Deadline) -> bool:
-        """Give a command its input; False when it takes no more, because it ended or was lost.
-
-        Raises:
-            TimeoutError: it did not take all of it in time.
-        """
+        """Give it input; False if it ended or was lost meanwhile, `TimeoutError` if it is slow."""
         given = 0
         while given < len(data):
             self.settimeout(max(deadline.remaining, 0.001))
@@ -209,11 +165,13 @@ class Channel(paramiko.Channel):
 
     def stop(self) -> None:
         """Ask the server to end the command, and close: all that SSH can do for a runaway."""
-        message = self._message("signal", reply=False)
-        message.add_string("TERM")
         with contextlib.suppress(LinkError):
-            self._tell(message)
+            self._ask("signal", "TERM", reply=False)
         self.close()
+
+    def _ask(self, kind: str, what: str, *, reply: bool) -> None:
+        message = packet(cMSG_CHANNEL_REQUEST, self.remote_chanid, kind, reply, what)
+        self._gate._send_user_message(message)
 
     def close(self) -> None:
         """Close. A connection that is already gone needs no farewell.
@@ -225,11 +183,7 @@ class Channel(paramiko.Channel):
             super().close()
 
     def receive(self, deadline: Deadline) -> bytes:
-        """The next bytes of a forwarded stream, `b""` at its end.
-
-        Raises:
-            TimeoutError: nothing came in time.
-        """
+        """The next bytes of a forwarded stream, `b""` at its end; else `TimeoutError`."""
         self.settimeout(max(deadline.remaining, 0.001))
         return self.recv(_READ)
 
@@ -242,13 +196,18 @@ class Channel(paramiko.Channel):
         self.orphaned = True
         super()._unlink()  # type: ignore[misc]
 
-    def _tell(self, message: Message) -> None:
-        self.transport._send_user_message(message)  # type: ignore[union-attr]
 
-    def _message(self, kind: str, *, reply: bool) -> Message:
-        message = Message()
-        message.add_byte(cMSG_CHANNEL_REQUEST)
-        message.add_int(self.remote_chanid)
-        message.add_string(kind)
-        message.add_boolean(reply)
-        return message
+@dataclass(slots=True)
+class LoginNoise:
+    """Of one stream. If it is never `over`, the command was not begun, and `text` says why."""
+
+    text: bytes = b""
+    over: bool = False
+
+    def without(self, data: bytes) -> bytes:
+        """What of the stream's next bytes is the answer."""
+        if self.over:
+            return data
+        noise, marker, answer = (self.text + data).partition(MARKER)
+        self.text, self.over = noise[-_KEPT:], bool(marker)
+        return answer

@@ -10,8 +10,7 @@ from __future__ import annotations
 import logging
 import threading
 import time
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, ClassVar
+from typing import TYPE_CHECKING, Any, ClassVar
 
 import paramiko
 from paramiko.common import (
@@ -24,26 +23,19 @@ from paramiko.message import Message
 
 from rke2_acceptance.reach.deadline import Deadline
 from rke2_acceptance.reach.errors import ChannelRefusedError, LinkError, LinkLostError, SilentError
-from rke2_acceptance.reach.ssh.channel import Channel
-from rke2_acceptance.reach.ssh.heartbeat import Heartbeat
+from rke2_acceptance.reach.ssh.channel import WINDOW, Channel, packet
+from rke2_acceptance.reach.ssh.heartbeat import BROKEN, Heartbeat
 from rke2_acceptance.reach.text import printable
 
 if TYPE_CHECKING:
     import socket
     from collections.abc import Callable, Sequence
-    from typing import Protocol
 
     from rke2_acceptance.asking.findings import Finding
     from rke2_acceptance.reach.ssh.peer import Peer
 
-    class _ChannelMap(Protocol):
-        def put(self, number: int, channel: Channel) -> None: ...
-        def values(self) -> list[Channel]: ...
-
 
 _CONNECT_FAILED = 2
-_WINDOW = 2 * 1024 * 1024
-_PACKET = 32 * 1024
 _GLANCE = 0.1
 _CROWDED = 1.0
 _PAUSE = 0.02
@@ -53,23 +45,15 @@ _PAUSE = 0.02
 logging.getLogger("paramiko").setLevel(logging.CRITICAL + 1)
 
 
-@dataclass(frozen=True, slots=True)
-class _OpenFailure:
-    code: int
-    reason: str
-
-
 class Connection(Heartbeat):
     """An SSH connection to `peer` over a socket or over a channel of another connection."""
 
     if TYPE_CHECKING:
-        _channels: _ChannelMap
+        _channels: Any
 
         def _next_channel(self) -> int: ...
-        def _parse_channel_open_success(self, message: Message) -> None: ...
-        def _parse_channel_open_failure(self, message: Message) -> None: ...
-        def _parse_disconnect(self, message: Message) -> None: ...
 
+    certificates_first = False
     _channel_handler_table: ClassVar[dict[int, Callable[[Channel, Message], None]]] = {
         **paramiko.Transport._channel_handler_table,  # type: ignore[attr-defined]
         MSG_CHANNEL_REQUEST: Channel.request,
@@ -82,7 +66,7 @@ class Connection(Heartbeat):
         super().__init__(stream, patience)
         self.peer = peer
         self.farewell = ""
-        self._open_failures: dict[int, _OpenFailure] = {}
+        self._open_failures: dict[int, tuple[int, str]] = {}
         self._unwanted: dict[int, Channel] = {}
 
     @property
@@ -97,14 +81,10 @@ class Connection(Heartbeat):
         return printable(cause) or "the other end closed it"
 
     def send(self, message: Message) -> None:
-        """Send one message.
-
-        Raises:
-            LinkLostError: the connection is gone.
-        """
+        """Send one message; `LinkLostError` if the connection is gone."""
         try:
             self._send_user_message(message)
-        except (EOFError, OSError, paramiko.SSHException):
+        except BROKEN:
             raise self.lost() from None
         # paramiko drops messages to a dead peer without a word; whoever is alive here is woken
         # if the connection dies later.
@@ -113,7 +93,8 @@ class Connection(Heartbeat):
 
     def lost(self) -> LinkLostError:
         """The error that says how the connection ended."""
-        return LinkLostError(self.blame(f"{self.peer}: the connection was lost ({self.obituary})"))
+        seen = f"{self.peer.name}: the connection was lost ({self.obituary})"
+        return LinkLostError(self.blame(seen))
 
     def blame(self, seen: str) -> Finding:
         """The finding of an answer that did not come: the bastion's, if that is what failed."""
@@ -121,8 +102,6 @@ class Connection(Heartbeat):
         if isinstance(way, Channel) and (way.orphaned or not way.connection.answers()):
             return way.connection.peer.gone(seen)
         return self.peer.gone(seen)
-
-    certificates_first = False
 
     @property
     def preferred_keys(self) -> Sequence[str]:
@@ -135,9 +114,6 @@ class Connection(Heartbeat):
 
         paramiko asks for the authentication service again with each key; servers may hang up on
         that, and it costs a round trip.
-
-        Raises:
-            EOFError, OSError, paramiko.SSHException: the connection or the agent is gone.
         """
         handler = self.auth_handler
         if handler is None:
@@ -146,9 +122,7 @@ class Connection(Heartbeat):
         handler.auth_event = answered
         handler.username = self.peer.user
         handler.private_key = key
-        accepted = Message()
-        accepted.add_string("ssh-userauth")
-        accepted.rewind()
+        accepted = Message(packet(b"", "ssh-userauth").asbytes())
         handler._parse_service_accept(accepted)  # type: ignore[attr-defined]
 
     def open_session(self, deadline: Deadline) -> Channel:  # type: ignore[override]
@@ -156,9 +130,6 @@ class Connection(Heartbeat):
 
         sshd counts a session until it has cleared it away, which may be after the next one is
         asked for: a refusal is not taken at its word at once.
-
-        Raises:
-            LinkError: refused or unanswered in time. LinkLostError: the connection ended.
         """
         crowded = Deadline(min(_CROWDED, deadline.remaining))
         while True:
@@ -166,39 +137,27 @@ class Connection(Heartbeat):
                 return self._open("session", deadline)
             except ChannelRefusedError as refusal:
                 if crowded.expired:
-                    raise LinkError(
-                        f"{self.peer} opens no session ({refusal}): see its sshd log and "
-                        "MaxSessions"
-                    ) from None
+                    seen = f"{self.peer.name} opens no session ({refusal})"
+                    raise LinkError(seen, look="see its sshd log and MaxSessions") from None
             time.sleep(_PAUSE)
 
     def open_stream(self, address: str, port: int, deadline: Deadline) -> Channel:
-        """A TCP stream that the peer opens to `address`, seen from where it is.
-
-        Raises:
-            ChannelRefusedError: the peer cannot connect there, with its reason.
-            SilentError: unanswered in time. LinkError: not permitted. LinkLostError: the
-                connection ended.
-        """
+        """A TCP stream that the peer opens to `address`; `ChannelRefusedError` if it cannot."""
         return self._open("direct-tcpip", deadline, (address, port))
 
     def round_trip(self, deadline: Deadline) -> None:
-        """Wait for a sign of life that is asked for now.
-
-        Raises:
-            SilentError: none in time. LinkLostError: the connection ended.
-        """
+        """Wait for a sign of life that is asked for now; else `SilentError` or `LinkLostError`."""
         asked = time.monotonic()
         try:
             sign = self.ask()
-        except (EOFError, OSError, paramiko.SSHException):
+        except BROKEN:
             raise self.lost() from None
         while not sign.wait(min(_GLANCE, deadline.remaining)):
             if not self.is_active():
                 raise self.lost()
             if deadline.expired:
                 self.abandon_if_silent(asked)
-                raise SilentError(f"{self.peer}: no sign of life within {deadline.limit:g} s")
+                raise SilentError(f"{self.peer.name}: no sign of life within {deadline.limit:g} s")
 
     def _open(
         self, kind: str, deadline: Deadline, target: tuple[str, int] | None = None
@@ -207,36 +166,28 @@ class Connection(Heartbeat):
         opened = threading.Event()
         with self.lock:
             number = self._next_channel()
-            channel = Channel(number, kind)
+            channel = Channel(self, number, kind)
             self._channels.put(number, channel)
             self.channel_events[number] = opened
             self.channels_seen[number] = True
-            channel.adopt(self, _WINDOW, _PACKET)
-        message = Message()
-        message.add_byte(cMSG_CHANNEL_OPEN)
-        message.add_string(kind)
-        for value in (number, _WINDOW, _PACKET):
-            message.add_int(value)
-        for address, port in (target, ("127.0.0.1", 0)) if target else ():
-            message.add_string(address)
-            message.add_int(port)
-        self.send(message)
+        ends = (*target, "127.0.0.1", 0) if target else ()
+        self.send(packet(cMSG_CHANNEL_OPEN, kind, number, *WINDOW, *ends))
         opened.wait(deadline.remaining)
         with self.lock:
             answered = opened.is_set()
             if not answered:
                 self._unwanted[number] = channel
-        failure = self._open_failures.pop(number, None)
+        code, reason = self._open_failures.pop(number, (0, ""))
         what = f"the connection to {target[0]} port {target[1]}" if target else "a session"
-        if failure is not None:
-            if failure.code == _CONNECT_FAILED:
-                raise ChannelRefusedError(failure.reason)
-            raise LinkError(f"{self.peer} refuses {what} ({failure.reason})")
+        if code == _CONNECT_FAILED:
+            raise ChannelRefusedError(reason)
+        if reason:
+            raise LinkError(f"{self.peer.name} refuses {what} ({reason})")
         if not self.is_active():
             raise self.lost()
         if not answered:
             self.abandon_if_silent(asked)
-            seen = f"{self.peer} did not open {what} within {round(deadline.limit, 2):g} s"
+            seen = f"{self.peer.name} did not open {what} within {round(deadline.limit, 2):g} s"
             # A stream also waits for its far end, which the caller knows by name.
             raise SilentError(seen if target and not self.mute else self.blame(seen))
         return channel
@@ -248,7 +199,7 @@ class Connection(Heartbeat):
         """
         now = time.monotonic()
         if self.heard < min(since, now - self.patience) and self.is_active():
-            self.saved_exception = TimeoutError("nothing at all was heard from it any more")
+            self.saved_exception = TimeoutError("it fell silent")
             self.close()
 
     def close_sessions(self) -> None:
@@ -257,21 +208,21 @@ class Connection(Heartbeat):
             if channel.kind == "session":
                 channel.close()
 
-    def _parse_channel_open_success(self, message: Message) -> None:  # type: ignore[no-redef]
+    def _parse_channel_open_success(self, message: Message) -> None:
         super()._parse_channel_open_success(message)  # type: ignore[misc]
         message.rewind()
         late = self._unwanted.pop(message.get_int(), None)
         if late is not None:
             late.close()
 
-    def _parse_channel_open_failure(self, message: Message) -> None:  # type: ignore[no-redef]
+    def _parse_channel_open_failure(self, message: Message) -> None:
         number, code, reason = message.get_int(), message.get_int(), message.get_text()
-        self._open_failures[number] = _OpenFailure(code, printable(reason) or f"code {code}")
+        self._open_failures[number] = code, printable(reason) or f"code {code}"
         message.rewind()
         super()._parse_channel_open_failure(message)  # type: ignore[misc]
         if self._unwanted.pop(number, None) is not None:
             self._open_failures.pop(number, None)
 
-    def _parse_disconnect(self, message: Message) -> None:  # type: ignore[no-redef]
+    def _parse_disconnect(self, message: Message) -> None:
         message.get_int()
         self.farewell = printable(message.get_text())

@@ -3,23 +3,31 @@
 from __future__ import annotations
 
 import getpass
+import os
+import socket
 import threading
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from pathlib import Path
 from typing import TYPE_CHECKING
 
+import paramiko
+from paramiko.agent import AgentSSH
 from paramiko.pkey import PublicBlob
 
 from rke2_acceptance.inventory import small_file
 from rke2_acceptance.reach.errors import LinkError, RejectedError
 from rke2_acceptance.reach.ssh import keyfile
-from rke2_acceptance.reach.ssh.agent import agent_keys
 from rke2_acceptance.reach.ssh.known_hosts import fingerprint
 
 if TYPE_CHECKING:
     from collections.abc import Callable
-    from pathlib import Path
 
-    import paramiko
+    from paramiko.agent import AgentKey
+    from paramiko.message import Message
+
+
+# Adding a key with `ssh-add -c` makes the agent wait for a human.
+_PATIENCE = 60.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +41,7 @@ class Identity:
         return f"{fingerprint(self.key.asbytes())} ({self.source})"
 
 
+@dataclass
 class Credentials:
     """The keys to offer, found once per run.
 
@@ -44,27 +53,15 @@ class Credentials:
     seconds to list its keys.
     """
 
-    def __init__(
-        self,
-        key: Path | None,
-        *,
-        passphrase: Callable[[str], str] | None,
-        learn: Callable[[str], None] | None = None,
-        limit: float,
-    ) -> None:
-        self._path = key
-        self._ask = passphrase
-        self._learn = learn
-        self._limit = limit
-        self._turn = threading.Lock()
-        self._found: tuple[Identity, ...] | LinkError | None = None
+    path: Path | None
+    passphrase: Callable[[str], str] | None
+    learn: Callable[[str], object]
+    limit: float
+    _turn: threading.Lock = field(default_factory=threading.Lock)
+    _found: tuple[Identity, ...] | LinkError | None = None
 
     def identities(self) -> tuple[Identity, ...]:
-        """The keys in the order in which they are offered, at least one.
-
-        Raises:
-            LinkError: none can be used; the same for the rest of the run, nobody is asked twice.
-        """
+        """The keys in the order of offering; a `LinkError` stays, so nobody is asked twice."""
         with self._turn:
             if self._found is None:
                 try:
@@ -72,58 +69,36 @@ class Credentials:
                 except LinkError as error:
                     self._found = error
             if isinstance(self._found, LinkError):
-                raise type(self._found)(str(self._found))
+                raise self._found.again()
             return self._found
 
     def _find(self) -> tuple[Identity, ...]:
-        if self._path is not None:
-            plain = self._named(self._path)
-            return (*_certified(plain, self._path), plain)
-        held = agent_keys(self._limit)
-        if not held:
-            raise RejectedError(
-                "no key to log in with: the inventory names none (bastion.key) and no SSH agent "
-                "holds one; run `ssh-add`, or name the key in the inventory"
-            )
-        return tuple(Identity(key, "SSH agent") for key in held)
+        if self.path is not None:
+            plain = self._named(self.path)
+            return (*_certified(plain, self.path), plain)
+        if held := agent_keys(self.limit):
+            return tuple(Identity(key, "SSH agent") for key in held)
+        look = "run `ssh-add`, or name a key as bastion.key in the inventory"
+        raise RejectedError("there is no SSH key to log in with", look=look)
 
     def _named(self, path: Path) -> Identity:
-        if path.suffix == ".pub":
-            wanted = keyfile.public_part(path.with_suffix(""), b"")
-            for key in agent_keys(self._limit):
-                if wanted in {key.asbytes(), key.blob}:
-                    return Identity(key, f"{path}, held by the SSH agent")
-            raise RejectedError(
-                f"{path} is not a private key, and no SSH agent holds the one that belongs to it: "
-                "`ssh-add` it, or name it as bastion.key"
-            )
-        data = keyfile.read(path)
-        public = keyfile.public_part(path, data)
-        try:
-            return Identity(keyfile.parse(data, None), str(path))
-        except ValueError as error:
-            raise RejectedError(f"the private key {path} cannot be used: {error}") from None
-        except keyfile.EncryptedKeyError:
-            pass
-        for key in agent_keys(self._limit):
-            if key.asbytes() == public:
-                return Identity(key, f"{path}, held by the SSH agent")
-        if self._ask is None:
-            raise RejectedError(
-                f"the private key {path} is encrypted, no SSH agent holds it and there is no "
-                f"terminal to ask for its passphrase: run `ssh-add {path}` first"
-            )
-        secret = self._ask(f"Passphrase of {path}: ")
-        if self._learn is not None and secret:
-            self._learn(secret)
-        try:
-            return Identity(keyfile.parse(data, secret), str(path))
-        except keyfile.EncryptedKeyError:
-            raise RejectedError(
-                f"the passphrase given for {path} is not the right one; it is asked once per run"
-            ) from None
-        except ValueError as error:
-            raise RejectedError(f"the private key {path} cannot be used: {error}") from None
+        private = path.with_suffix("") if path.suffix == ".pub" else path
+        data = keyfile.read(path) if path == private else b""
+        if path == private and (key := keyfile.parse(path, data)):
+            return Identity(key, str(path))
+        public, look = keyfile.public_part(private, data), f"ssh-add {private}"
+        for held in agent_keys(self.limit):
+            if public in {held.asbytes(), held.blob}:
+                return Identity(held, f"{path}, held by the SSH agent")
+        if path != private:
+            raise RejectedError(f"no SSH agent holds the private key of {path}", look=look)
+        if self.passphrase is None:
+            raise RejectedError(f"{path} needs a passphrase, and there is no terminal", look=look)
+        if secret := self.passphrase(f"Passphrase of {path}: "):
+            self.learn(secret)
+        if key := keyfile.parse(path, data, secret.encode()):
+            return Identity(key, str(path))
+        raise RejectedError(f"the passphrase of {path} is wrong", look=look)
 
 
 def _certified(plain: Identity, path: Path) -> list[Identity]:
@@ -142,7 +117,52 @@ def _certified(plain: Identity, path: Path) -> list[Identity]:
 def terminal_passphrase() -> Callable[[str], str] | None:
     """A way to ask on the controlling terminal without echo, or None without a terminal."""
     try:
-        with open("/dev/tty", "rb"):  # noqa: PTH123 - opening a Path says nothing more
+        with Path("/dev/tty").open("rb"):
             return getpass.getpass
     except OSError:
         return None
+
+
+class Agent(AgentSSH):
+    """The agent behind `SSH_AUTH_SOCK`.
+
+    Connections to several nodes sign at the same time and the agent's protocol has no request
+    ids, so a lock keeps each question with its answer.
+    """
+
+    if TYPE_CHECKING:
+
+        def _connect(self, conn: socket.socket) -> None: ...
+
+    def __init__(self, path: str, limit: float) -> None:
+        super().__init__()
+        self._turn = threading.Lock()
+        stream = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+        stream.settimeout(limit)
+        try:
+            stream.connect(path)
+            self._connect(stream)
+        except BaseException:
+            stream.close()
+            raise
+        stream.settimeout(_PATIENCE)
+
+    def _send_message(self, message: Message | bytes) -> tuple[int, Message]:
+        with self._turn:
+            return super()._send_message(message)  # type: ignore[misc,no-any-return]
+
+
+def agent_keys(limit: float) -> tuple[AgentKey, ...]:
+    """The keys the operator's agent holds, in its order; none without an agent."""
+    path = os.environ.get("SSH_AUTH_SOCK")
+    if not path:
+        return ()
+    try:
+        keys = Agent(path, limit).get_keys()
+    except (OSError, paramiko.SSHException) as error:
+        said = f"SSH_AUTH_SOCK={path}: {error}"
+        raise LinkError("the SSH agent does not answer", said, look="ssh-add -l") from None
+    for key in keys:
+        # Else paramiko offers a certificate's bare key.
+        key.public_blob = getattr(vars(key).get("inner_key"), "public_blob", None)
+    return keys

@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING
 import paramiko
 
 from rke2_acceptance.reach.errors import LinkError, NotConnectedError, RejectedError
-from rke2_acceptance.reach.ssh import hostkeys
 from rke2_acceptance.reach.ssh.connection import Connection
+from rke2_acceptance.reach.ssh.heartbeat import BROKEN
+from rke2_acceptance.reach.ssh.known_hosts import verify
 from rke2_acceptance.reach.text import printable
 
 if TYPE_CHECKING:
@@ -21,6 +22,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.reach.ssh.credentials import Identity
     from rke2_acceptance.reach.ssh.known_hosts import KnownHosts
     from rke2_acceptance.reach.ssh.peer import Peer
+
+_ONCE = "not tried again: that could lock the account"
 
 
 def establish(
@@ -41,7 +44,7 @@ def establish(
     connection = Connection(stream, peer, patience=deadline.limit)
     try:
         _exchange_keys(connection, known, deadline)
-        hostkeys.verify(known, peer, connection.get_remote_server_key())
+        verify(known, peer, connection.get_remote_server_key())
         _log_in(connection, identities, deadline)
     except BaseException:
         connection.close()
@@ -54,7 +57,10 @@ def establish(
 def _exchange_keys(connection: Connection, known: KnownHosts, deadline: Deadline) -> None:
     peer = connection.peer
     options = connection.get_security_options()
-    options.key_types = hostkeys.preferred_algorithms(known, peer, tuple(options.key_types))
+    # Known types first: else a host's second key would look like a changed one.
+    types = {key.key_type for key in known.trusted(peer.known_as)}
+    types |= {"rsa-sha2-512", "rsa-sha2-256"} if "ssh-rsa" in types else set()
+    options.key_types = sorted(options.key_types, key=lambda each: each not in types)
     # With any other cipher paramiko compares each packet's MAC byte by byte, in Python.
     options.ciphers = sorted(options.ciphers, key=lambda cipher: "-gcm@" not in cipher)
     connection.certificates_first = bool(known.authorities(peer.known_as))
@@ -67,7 +73,7 @@ def _exchange_keys(connection: Connection, known: KnownHosts, deadline: Deadline
         return
     error = connection.saved_exception
     if isinstance(error, paramiko.ssh_exception.IncompatiblePeer):
-        raise LinkError(f"{peer} and this client have no algorithm in common: {error}")
+        raise LinkError(f"{peer.name} shares no SSH algorithm with us", printable(str(error)))
     stage = "its SSH banner" if not connection.remote_version else "the SSH key exchange"
     if finished:
         how, why = "hung up", f"before {stage} was complete: {connection.obituary}"
@@ -78,51 +84,37 @@ def _exchange_keys(connection: Connection, known: KnownHosts, deadline: Deadline
 
 
 def _log_in(connection: Connection, identities: Sequence[Identity], deadline: Deadline) -> None:
-    peer = connection.peer
-    untried = list(identities)
-    while untried:
-        identity = untried.pop(0)
+    peer, rows = connection.peer, []
+    for identity in identities:
+        rows.append(f"offered {identity}")
         answered = threading.Event()
         try:
             connection.offer(identity.key, answered)
-        except (EOFError, OSError, paramiko.SSHException):
-            raise LinkError(_hung_up(connection)) from None
+        except BROKEN:
+            raise _hung_up(connection) from None
         if not answered.wait(deadline.remaining):
-            raise LinkError(
-                f"{peer} did not answer the authentication within {deadline.limit:g} s; it is not "
-                "tried again so as not to be locked out"
-            )
+            seen = f"{peer.name} did not answer the authentication within {deadline.limit:g} s"
+            raise LinkError(seen, _ONCE)
         if connection.is_authenticated():
             return
         refusal = connection.saved_exception
+        ways = printable(", ".join(getattr(refusal, "allowed_types", ())))
         if isinstance(refusal, paramiko.ssh_exception.PartialAuthentication):
-            raise RejectedError(
-                f"{peer} accepts the key {identity} but also demands "
-                f"{printable(', '.join(refusal.allowed_types))}: a second factor is not supported"
-            )
+            seen = f"{peer.name} also demands {ways}: a second factor is not supported"
+            raise RejectedError(seen, *rows)
         if isinstance(refusal, paramiko.BadAuthenticationType):
-            raise RejectedError(
-                f"{peer} does not allow keys for {peer.user}, only "
-                f"{printable(', '.join(refusal.allowed_types))}"
-            )
+            raise RejectedError(f"{peer.name} does not allow keys for {peer.user}, only {ways}")
         if not connection.is_active():
             break
     if not connection.is_active() and not connection.farewell:
-        raise LinkError(_hung_up(connection))
-    offered = ", ".join(str(identity) for identity in identities[: -len(untried) or None])
-    if untried:
-        offered += (
-            f"; it hung up before {len(untried)} more: name the right one's .pub as bastion.key"
-        )
-    said = f" ({connection.farewell})" if connection.farewell else ""
-    raise RejectedError(
-        f"{peer} refuses to log {peer.user} in with {offered}{said}. It is not tried again in this "
-        "run; check the user and key in the inventory and the host's authorized_keys"
-    )
+        raise _hung_up(connection)
+    look = f"compare user and key in the inventory with authorized_keys on {peer.name}"
+    if untried := len(identities) - len(rows):
+        look = f"it hung up before {untried} more keys: name the right one's .pub as bastion.key"
+    said = connection.farewell and f"it says: {connection.farewell}"
+    raise RejectedError(f"{peer} refuses to log {peer.user} in", *rows, said, _ONCE, look=look)
 
 
-def _hung_up(connection: Connection) -> str:
-    return connection.blame(
-        f"{connection.peer} hung up during the authentication ({connection.obituary}); it is not "
-        "tried again so as not to be locked out"
-    )
+def _hung_up(connection: Connection) -> LinkError:
+    seen = f"{connection.peer.name} hung up during the authentication"
+    return LinkError(connection.blame(seen), connection.obituary, _ONCE)

@@ -9,13 +9,19 @@ from typing import TYPE_CHECKING
 
 import paramiko
 from paramiko.common import cMSG_GLOBAL_REQUEST
-from paramiko.message import Message
 from paramiko.packet import Packetizer
+
+from rke2_acceptance.reach.ssh.channel import packet
 
 if TYPE_CHECKING:
     import socket
 
+    from paramiko.message import Message
+
     from rke2_acceptance.reach.ssh.channel import Channel
+
+BROKEN = (EOFError, OSError, paramiko.SSHException)
+"""What paramiko raises when it cannot send."""
 
 
 class _Packetizer(Packetizer):
@@ -42,8 +48,6 @@ class Heartbeat(paramiko.Transport):
         packetizer: _Packetizer
 
         def _send_user_message(self, message: Message) -> None: ...
-        def _parse_request_success(self, message: Message) -> None: ...
-        def _parse_request_failure(self, message: Message) -> None: ...
 
     def __init__(self, stream: socket.socket | Channel, patience: float) -> None:
         super().__init__(stream, packetizer_class=_Packetizer)
@@ -70,7 +74,7 @@ class Heartbeat(paramiko.Transport):
         lately = time.monotonic() - self.heard <= self.patience / 2
         try:
             return not self.mute and (lately or self.ask().wait(min(1.0, self.patience / 2)))
-        except (EOFError, OSError, paramiko.SSHException):
+        except BROKEN:
             return False
 
     def watch(self) -> None:
@@ -85,17 +89,10 @@ class Heartbeat(paramiko.Transport):
 
         Answers come in the order of the questions. Two questions at the same instant may get each
         other's: either proves the same.
-
-        Raises:
-            EOFError, OSError, paramiko.SSHException: the connection cannot send.
         """
         sign = threading.Event()
         self._signs.append(sign)
-        message = Message()
-        message.add_byte(cMSG_GLOBAL_REQUEST)
-        message.add_string("keepalive@openssh.com")
-        message.add_boolean(True)
-        self._send_user_message(message)
+        self._send_user_message(packet(cMSG_GLOBAL_REQUEST, "keepalive@openssh.com", True))
         return sign
 
     def _insist(self) -> None:
@@ -103,11 +100,11 @@ class Heartbeat(paramiko.Transport):
             raise paramiko.SSHException(f"no sign of life for {self.patience:g} s")
         self.ask()
 
-    def _parse_request_success(self, message: Message) -> None:  # type: ignore[no-redef]
+    def _parse_request_success(self, message: Message) -> None:
         super()._parse_request_success(message)  # type: ignore[misc]
         self._answered()
 
-    def _parse_request_failure(self, message: Message) -> None:  # type: ignore[no-redef]
+    def _parse_request_failure(self, message: Message) -> None:
         super()._parse_request_failure(message)  # type: ignore[misc]
         self._answered()
 

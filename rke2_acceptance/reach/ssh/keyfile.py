@@ -3,16 +3,22 @@
 from __future__ import annotations
 
 import base64
-import binascii
 import io
 import os
 import re
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 import paramiko
 from cryptography.exceptions import UnsupportedAlgorithm
-from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
+from cryptography.hazmat.primitives.serialization import (
+    Encoding,
+    NoEncryption,
+    PrivateFormat,
+    load_pem_private_key,
+    load_ssh_private_key,
+)
 from paramiko.message import Message
 from paramiko.pkey import OPENSSH_AUTH_MAGIC
 
@@ -30,66 +36,40 @@ _TYPES: tuple[tuple[type, type[paramiko.PKey]], ...] = (
 _ARMOUR = re.compile(rb"-----BEGIN OPENSSH PRIVATE KEY-----(.*?)-----END", re.DOTALL)
 
 
-class EncryptedKeyError(Exception):
-    """The file needs a passphrase, or another one than was given."""
-
-
 def read(path: Path) -> bytes:
-    """The bytes of a private key file that only its owner can read.
-
-    Raises:
-        RejectedError: missing, unreadable, or readable by others.
-    """
+    """The bytes of a private key file that only its owner can read; else `RejectedError`."""
     try:
         found = small_file.read(path)
     except small_file.UnreadableError as error:
-        raise RejectedError(
-            f"the private key {path} {error}: correct bastion.key in the inventory, or leave it "
-            "out to use the keys of your SSH agent"
-        ) from None
+        look = "correct bastion.key in the inventory, or leave it out to use your SSH agent"
+        raise RejectedError(f"the private key {path} {error}", look=look) from None
     if found.owner == os.getuid() and found.mode & 0o077:
-        raise RejectedError(
-            f"the private key {path} has mode {found.mode:04o}, others can read it, so it is not "
-            f"used: run `chmod 600 {path}` (and replace the key if others had access)"
-        )
+        seen, risk = f"{path} has mode {found.mode:04o}", "replace the key if others had access"
+        raise RejectedError(seen, risk, right="must be 0600", look=f"chmod 600 {path}")
     return found.data
 
 
-def parse(data: bytes, passphrase: str | None) -> paramiko.PKey:
-    """The key in `data`, decrypted in memory.
-
-    Raises:
-        EncryptedKeyError: a passphrase is needed, or this one is wrong.
-        ValueError: not a private key of a known type.
-    """
-    secret = None if passphrase is None else passphrase.encode()
-    load = (
-        serialization.load_ssh_private_key
-        if b"BEGIN OPENSSH" in data
-        else serialization.load_pem_private_key
-    )
+def parse(path: Path, data: bytes, secret: bytes | None = None) -> paramiko.PKey | None:
+    """The key, decrypted in memory; None if it needs a passphrase, or another one."""
+    load = load_ssh_private_key if b"BEGIN OPENSSH" in data else load_pem_private_key
+    why = "its type is not supported"
     try:
         loaded = load(data, secret)
-    except TypeError:
-        # cryptography: "encrypted and no password", and also "password but not encrypted".
-        if secret is None:
-            raise EncryptedKeyError from None
-        return parse(data, None)
+    except (TypeError, ValueError) as error:
+        # cryptography says "encrypted, and no password" with a TypeError.
+        if secret is not None or isinstance(error, TypeError):
+            return None
+        why = "it is not a private key"
     except UnsupportedAlgorithm:
-        raise ValueError("its type is not supported") from None
-    except ValueError:
-        if secret is None:
-            raise ValueError("it is not a private key") from None
-        raise EncryptedKeyError from None
-    for kind, key_class in _TYPES:
-        if isinstance(loaded, kind):
-            plain = loaded.private_bytes(
-                serialization.Encoding.PEM,
-                serialization.PrivateFormat.OpenSSH,
-                serialization.NoEncryption(),
-            )
-            return key_class.from_private_key(io.StringIO(plain.decode("ascii")))
-    raise ValueError("its type is not supported")
+        pass
+    else:
+        for key_class in (each for kind, each in _TYPES if isinstance(loaded, kind)):
+            # OpenSSH has no form for every curve.
+            with suppress(ValueError):
+                plain = loaded.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption())
+                return key_class.from_private_key(io.StringIO(plain.decode("ascii")))
+    look = "correct bastion.key in the inventory"
+    raise RejectedError(f"the private key {path} cannot be used", why, look=look)
 
 
 def public_part(path: Path, data: bytes) -> bytes | None:
@@ -108,5 +88,5 @@ def public_part(path: Path, data: bytes) -> bytes | None:
                 message.get_int()
                 return message.get_binary() or None
         return base64.b64decode(small_file.read(path.with_name(f"{path.name}.pub")).data.split()[1])
-    except (small_file.UnreadableError, binascii.Error, IndexError, ValueError):
+    except (small_file.UnreadableError, IndexError, ValueError):
         return None

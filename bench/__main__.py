@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import shutil
+import signal
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -28,6 +29,9 @@ def main() -> int:
     parser.add_argument("--pages", action="store_true", help="only the apply log's page")
     parser.add_argument("--nodes", type=int, nargs="+", default=_SIZES, help="cluster sizes")
     options = parser.parse_args()
+    # `ssh` ends its jump by SIGHUP: ignored, as under nohup, the jump would stay for ever.
+    if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
+        signal.signal(signal.SIGHUP, lambda *_: None)
     if options.pages:
         return _ended(_pages())
     sizes: dict[int, list[Figures]] = {}

@@ -18,7 +18,7 @@ from rke2_acceptance.asking.commands import KUBECTL
 from rke2_acceptance.gates import Phase, of_phase, phase_d2
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.session.batch import requests_of
-from rke2_acceptance.session.order.selection import nodes_of
+from rke2_acceptance.session.order.prerequisites import nodes_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator

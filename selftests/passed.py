@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import hashlib
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from rke2_acceptance.applylog.counting import history
 from rke2_acceptance.applylog.ledger import Ledger
@@ -18,12 +18,6 @@ from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.lab.model.pki import Pki
 from rke2_acceptance.lab.model.seed import Seed
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
-    from pathlib import Path
-
-    from rke2_acceptance.gates import Gate
-
 RUN: Final = "earlier"
 """The run that the records are of."""
 CONTROL_PLANES: Final = ("rke-cp01", "rke-cp02", "rke-cp03")
@@ -31,7 +25,7 @@ WORKERS: Final = ("rke-platform01", "rke-platform02", "rke-platform03")
 NODES: Final = {Each.CONTROL_PLANE.value: CONTROL_PLANES, Each.WORKER.value: WORKERS}
 
 
-def pass_all_before(reports: Path, phase: Phase) -> Path:
+def pass_all_before(reports, phase):
     """Record a PASS of each gate of each earlier phase, for the cluster that these reports get.
 
     Before phase B there is no cluster: what is recorded then is of whichever comes.
@@ -43,17 +37,12 @@ def pass_all_before(reports: Path, phase: Phase) -> Path:
     return reports
 
 
-def pass_also(reports: Path, *gates: str) -> None:
+def pass_also(reports, *gates):
     """Record a PASS of these gates, for the cluster that the log knows."""
     write(Ledger.open(reports, "lab", run=RUN), map(lookup, gates))
 
 
-def write(
-    ledger: Ledger,
-    gates: Iterable[Gate],
-    nodes: Mapping[str, Sequence[str]] = NODES,
-    verdict: Verdict = Verdict.PASS,
-) -> None:
+def write(ledger, gates, nodes=NODES, verdict=Verdict.PASS):
     """Write that verdict on these gates, for the cluster that the log knows, if it knows one."""
     known = ledger.read().now.bound
     for gate in gates:
@@ -62,7 +51,7 @@ def write(
             ledger.append(Kind.GATE, identity=known, **_record(gate, node, verdict).fields())
 
 
-def identity(reports: Path) -> str:
+def identity(reports):
     """The identity of the lab's cluster of these reports, as a run reads it."""
     home = reports / ".lab"
     home.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -71,7 +60,7 @@ def identity(reports: Path) -> str:
     return f"{authority}:{seed.uuid('namespace', 'kube-system')}"
 
 
-def _record(gate: Gate, node: str | None, verdict: Verdict) -> GateRecord:
+def _record(gate, node, verdict):
     return GateRecord(
         gate=gate.id,
         node=node,

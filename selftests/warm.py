@@ -7,8 +7,6 @@ starts use a fresh one (`suite(fresh=True)`).
 Orders come on stdin, one JSON object a line; each is answered with exit status and output.
 """
 
-from __future__ import annotations
-
 import gc
 import json
 import os

@@ -12,7 +12,8 @@ from rke2_acceptance.applylog.visible import one_line
 from rke2_acceptance.gates.done import Kind
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report import advice
-from rke2_acceptance.report.cards import RED, Card, cards, listed, named
+from rke2_acceptance.report.cards import RED, Card, cards, named
+from rke2_acceptance.report.findings import listed
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -25,6 +26,8 @@ if TYPE_CHECKING:
 ORDER: Final = tuple(
     map(Verdict, ("FAIL", "UNKNOWN", "BLOCKED", "UNAUTHORIZED", "PASS", "ATTESTED", "DEFERRED"))
 )
+HEALTH_CHECKS: Final = 27
+"""With fewer than all of them, health is not called green."""
 
 
 def counts(verdicts: Iterable[Verdict]) -> str:
@@ -84,7 +87,8 @@ def _green(records: Sequence[GateRecord], log: Log) -> Card:
         "",
         f"{said}, {others}." if others else f"{said}.",
     )
-    if held and not adopted and not _whole({each.key for each in records}, found):
+    whole = _whole({each.key for each in records}, found)
+    if held and not adopted and not (len(held) >= HEALTH_CHECKS if what == "health" else whole):
         card.word, card.about = "GREEN", named(each for each in records if each.key in held)
     if remarks := sum(len(listed(each.facts.get("remarks"))) for each in records):
         card.headline += f" {several(remarks, 'remark')}."

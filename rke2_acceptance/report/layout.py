@@ -7,6 +7,7 @@ import shutil
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.report.cards import is_command
+from rke2_acceptance.report.findings import findings_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -14,7 +15,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.report.cards import Card
 
 HANGING: Final = " " * 12
-_ROWS: Final = {"seen": 6, "look": 3}
+_ROWS: Final = 8
 _CARDS: Final = 4
 _HEADLINES: Final = 8
 _WORD = re.compile(r"\S*`[^`]{1,200}`\S*|\S+")
@@ -25,14 +26,16 @@ def width() -> int:
     return max(40, min(100, shutil.get_terminal_size((100, 24)).columns))
 
 
-def wrapped(margin: str, text: str, *, typed: bool = False) -> list[str]:
+def wrapped(margin: str, text: str, *, typed: bool = False, room: int = 100) -> list[str]:
     """The text behind its margin; of what may be `typed`, commands stay whole."""
-    room = width()
+    room = min(room, width())
     if len(margin + text) <= room or is_command(text):
         return [margin + text]
     words = _WORD.findall(text) if typed else re.split(r" (?! )", text)
     if typed and "`" not in text and re.search(r" --?\w|ctl ", text):
-        words = re.split(r"(?<=;) |(?<=by hand:) ", text)
+        words = re.split(r"(?<=;) |(?<=[:?]) (?=kubectl |sudo |rbd )|(?<=, then) ", text)
+        if on := re.match(r"(on [^:]+:) (.+)", words[0]):
+            words[:1] = on.groups()
     lines = [margin + "".join(words[:1])]
     for word in words[1:]:
         if len(lines[-1]) + 1 + len(word) > room:
@@ -53,28 +56,37 @@ def headline(card: Card) -> list[str]:
     return wrapped(card.word + gap, f"{card.about}  {card.headline}".lstrip())
 
 
-def card_lines(card: Card, *, whole: bool = False) -> Iterator[str]:
-    """Headline and rows; of very many rows the first, unless it is wanted whole."""
+def first(rows: list[str], most: int) -> list[str]:
+    """So many rows, each whole, and how many there are besides."""
+    more = f"and {len(rows) - most} more: see the report"
+    return [*rows[:most], more] if rows[most + 1 :] else rows
+
+
+def card_lines(card: Card, most: int | None = _ROWS) -> Iterator[str]:
+    """Headline and rows; of more than `most` rows under one label, the first."""
     yield from headline(card)
     for label, rows in card.rows.items():
-        most = len(rows) if whole or card.urgent else _ROWS.get(label, len(rows))
-        shown = (
-            [*rows[:most], f"and {len(rows) - most} more: see the report"]
-            if rows[most + 1 :]
-            else rows
-        )
-        for place, row in enumerate(shown):
+        # The steps of the first finding's advice belong together.
+        steps = findings_of(card.records[0])[0].look.count("\n") + 1 if label == "look" else 0
+        kept = rows
+        if most is not None and not card.urgent and rows[most + 1 :]:
+            # Another finding counts for more than the details of one.
+            kept = first([row for row in rows if not row.startswith("- ")], max(most, steps))
+        for place, row in enumerate(kept):
             yield from wrapped(f"  {'' if place else label:<8}", row, typed=label == "look")
 
 
 def answer_lines(
-    cards: Sequence[Card], *, whole: bool = False, most: int = _CARDS
-) -> Iterator[str]:
-    """The worst as cards, the others a line each."""
-    most = len(cards) if whole else 1 if cards and cards[0].word == "FROZEN" else most
-    for card in cards[:most]:
-        yield from card_lines(card, whole=whole)
-    for card in cards[most:][:_HEADLINES]:
-        yield clipped("  ".join(filter(None, (card.word, card.about, card.headline))), width())
-    if more := cards[most + _HEADLINES :]:
-        yield f"  and {len(more)} more: see the report"
+    cards: Sequence[Card], *, room: int, whole: bool = False, most: int = _CARDS
+) -> list[str]:
+    """The worst as cards, with as many rows as there is room for; the others a line each."""
+    if whole:
+        return [line for card in cards for line in card_lines(card, None)]
+    most = 1 if cards and cards[0].word == "FROZEN" else most
+    others = ["  ".join(filter(None, (e.word, e.about, e.headline))) for e in cards[most:]]
+    others = [clipped(each, width()) for each in first(others, _HEADLINES)]
+    for rows in range(_ROWS, 4 if cards[1:] else 1, -1):
+        lines = [line for card in cards[:most] for line in card_lines(card, rows)] + others
+        if len(lines) <= room:
+            break
+    return lines

@@ -16,11 +16,7 @@ if TYPE_CHECKING:
 
 def connect(cluster: Cluster, live: LiveLine) -> RemoteAsker:
     """An asker that connects when it is first asked; what it learns is redacted everywhere."""
-
-    def learn(secret: str) -> None:
-        REDACTOR.learn(secret)
-
-    ask = terminal_passphrase()
+    ask, learn = terminal_passphrase(), REDACTOR.learn
 
     def passphrase(path: str) -> str:
         live.clear()

@@ -64,15 +64,14 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
         raise
     finally:
         run.asker.hushed = False
-        run.current.answers = run.asker.used()
-        if item.get_closest_marker("health_check"):
-            # Day after day, lists of everybody's objects: the findings say what was in them.
-            run.current.answers = [
-                replace(each, body=b"")
-                if isinstance(each, Response) and each.status == 200
-                else each
-                for each in run.current.answers
-            ]
+        # Day after day, lists of everybody's objects: the findings say what was in them.
+        daily = item.get_closest_marker("health_check")
+        run.current.answers = [
+            replace(each, body=b"")
+            if daily and isinstance(each, Response) and each.status == 200
+            else each
+            for each in run.asker.used()
+        ]
         if seen := item.config.stash[INTERRUPTIONS].seen:
             item.session.shouldstop = f"interrupted by {seen}"
     run.current.called = True

@@ -20,21 +20,13 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.run import Run
 
 _BEGUN: Final = pytest.StashKey[bool]()
-_TIMED: Final = (
-    "another plugin's time limit was switched off: it could cut a drill or a line of the log; "
-    "gates have their own limits (`limits:` of the inventory)"
-)
 
 
 def only_once(item: pytest.Item, run: Run) -> None:
-    """Called at each set-up: a second one is refused, and so is a second call of the body.
-
-    Raises:
-        pytest.fail.Exception: it was begun before.
-    """
+    """Called at each set-up: a second one is refused, and so is a second call of the body."""
     refusal = f"another plugin wanted to repeat {key_of(item)}: its first verdict stands"
     if _BEGUN in item.stash:
-        _note(run, refusal)
+        run.note(refusal)
         pytest.fail(refusal, pytrace=False)
     item.stash[_BEGUN] = True
     claim = claim_of(item)
@@ -46,7 +38,7 @@ def only_once(item: pytest.Item, run: Run) -> None:
     @wraps(body)
     def once(*args: Any, **kwargs: Any) -> Any:
         if ended or run.current is None or run.current.not_run:
-            _note(run, refusal)
+            run.note(refusal)
             raise ended[-1] if ended else Undecided(refusal)
         ended.append(Undecided(refusal))
         _disarm(run)
@@ -75,9 +67,4 @@ def _disarm(run: Run) -> None:
         timer.cancel()
     faulthandler.cancel_dump_traceback_later()
     if (timers or any(left)) and not (run.current and run.current.gate.own):
-        _note(run, _TIMED)
-
-
-def _note(run: Run, text: str) -> None:
-    if text not in run.notes:
-        run.notes.append(text)
+        run.note("another plugin's time limit was switched off: gates use the inventory's limits")

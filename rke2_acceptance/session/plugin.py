@@ -7,24 +7,14 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.inventory.cluster import Node
 from rke2_acceptance.session import guard, hooks, other_plugins, target
 from rke2_acceptance.session.arguments import choice
 from rke2_acceptance.session.checks import collection, running
-from rke2_acceptance.session.commands import maintenance, ping
 from rke2_acceptance.session.guard import run_of
 from rke2_acceptance.session.interrupts import Interruptions
 from rke2_acceptance.session.marks import claim_of, gate_of, key_of, node_of
-from rke2_acceptance.session.order import (
-    adopting,
-    attesting,
-    collecting,
-    dependencies,
-    outgrown,
-    recalling,
-    selection,
-    widen,
-)
+from rke2_acceptance.session.order import adopting, attesting, selection
+from rke2_acceptance.session.order.prerequisites import names_needed
 from rke2_acceptance.session.outcomes import Attempt, NotRun, ended_with
 from rke2_acceptance.session.output import html_report, terminal
 from rke2_acceptance.session.state import (
@@ -39,7 +29,6 @@ from rke2_acceptance.session.state import (
 if TYPE_CHECKING:
     from collections.abc import Generator
 
-    from rke2_acceptance.session.run import Run
 
 LOG_BROKEN = 3
 
@@ -47,16 +36,8 @@ LOG_BROKEN = 3
 def pytest_addhooks(pluginmanager: pytest.PytestPluginManager) -> None:
     """Declare the one hook a lab implements, and register the session's other parts."""
     pluginmanager.add_hookspecs(hooks)
-    for part in (
-        guard,
-        other_plugins,
-        collection,
-        running,
-        collecting,
-        recalling,
-        html_report,
-        terminal,
-    ):
+    parts = guard, other_plugins, collection, running, selection, adopting, html_report, terminal
+    for part in parts:
         pluginmanager.register(part)
 
 
@@ -71,49 +52,45 @@ def pytest_configure(config: pytest.Config) -> None:
         return
     target.take(config)
     if config.option.with_prerequisites and CLUSTER in config.stash:
-        widen.widen(config)
+        selection.widen(config)
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection(session: pytest.Session) -> bool | None:
     """`--ping`, `--clear-latch` and `--release-lock` decide no gate: nothing is collected."""
+    if not choice.commands(session.config):
+        return None
+    if CLUSTER not in session.config.stash:
+        raise pytest.UsageError(choice.HOW)
     if session.config.option.ping:
-        return ping.instead(session)
-    return maintenance.instead(session) if maintenance.wanted(session.config) else None
-
-
-@pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Apply `--gate`, before -m, -k and --lf apply theirs."""
-    # A gate of each worker is none where there is no worker.
-    items[:] = [item for item in items if isinstance(node_of(item), Node | None)]
-    for item in filter(gate_of, items):
-        item.extra_keyword_matches.add(key_of(item))
-    widen.remember(config, items)
-    ids = selection.gate_ids(config.getoption("gate"), "--gate")
-    if ids:
-        selection.keep_named(config, items, ids)
+        from rke2_acceptance.session.commands.ping import do
+    else:
+        from rke2_acceptance.session.commands.maintenance import do
+    session.config.stash[COMMAND_FAILED] = not do(session.config)
+    return True
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_finish(session: pytest.Session) -> None:
     """Put the gates into the runbook's order, whatever any other plugin did to them."""
-    widen.add_missing(session)
-    option = session.config.option
-    if option.adopt and CLUSTER in session.config.stash and not (option.plan or option.collectonly):
-        adopting.leave_the_measured(session, target.ledger(session.config).read())
-    session.items[:] = selection.in_order(session.items)
-    gates = [item for item in session.items if gate_of(item)]
-    checks = collection.adopt(session)
-    session.config.stash[SELECTED] = [*gates, *checks]
-    if (gates or checks) and TAKEN not in session.config.stash:
-        target.take(session.config)
+    config, option = session.config, session.config.option
+    if selection.ASKED in config.stash:
+        selection.add_missing(session)
+    if option.adopt and CLUSTER in config.stash and not (option.plan or option.collectonly):
+        adopting.leave_the_measured(session, target.log(config))
+    gates = {item: gate for item in selection.in_order(session.items) if (gate := gate_of(item))}
+    session.items[:] = [*gates, *(item for item in session.items if not gate_of(item))]
+    config.stash[SELECTED] = [*gates, *collection.adopt(session)]
+    if config.stash[SELECTED] and TAKEN not in config.stash:
+        target.take(config)
         html_report.begin_late(session)
-    attesting.refuse_unselected(session.config.option.attest, gates)
-    if (cluster := session.config.stash.get(CLUSTER, None)) is not None:
-        attesting.refuse_measured(session.config.option.attest, cluster)
-    for item in gates:
-        dependencies.mark(item)
+    cluster, ids = config.stash.get(CLUSTER, None), {gate.id for gate in gates.values()}
+    attesting.refuse_unused(attesting.parsed(option.attest), ids, cluster)
+    if cluster:
+        for item, gate in gates.items():
+            needed = names_needed(gate, node_of(item), cluster)
+            mark = pytest.mark.dependency(name=key_of(item), depends=needed, scope="session")
+            item.add_marker(mark)
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -139,7 +116,7 @@ def pytest_runtestloop(session: pytest.Session) -> bool | None:
     interruptions = config.stash[INTERRUPTIONS] = Interruptions(live.tell)
     interruptions.install()
     # From its first line on, a run has an end.
-    with interruptions.held("the run is being opened, stopping after it"):
+    with interruptions.held("opening the log, stopping after it"):
         config.stash[RUN] = run = starting.of_session(config, gates, interruptions)
         run.live = live
         terminal.begin(session, run)
@@ -150,38 +127,17 @@ def pytest_runtestloop(session: pytest.Session) -> bool | None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    """Admit the gate, asking its phase's batch first when it is the phase's first gate."""
-    run = run_of(item)
-    if run is None:
-        return
-    other_plugins.only_once(item, run)
-    try:
-        _admit(item, run)
-    except NotRun as reason:
-        assert run.current is not None
-        run.current.not_run = reason
-        pytest.skip(str(reason))
+    """Admit the gate or check, or skip it with its verdict."""
+    if (run := run_of(item)) and (gate := claim_of(item)):
+        from rke2_acceptance.session.order import admission
 
-
-def _admit(item: pytest.Item, run: Run) -> None:
-    gate, node = claim_of(item), node_of(item)
-    assert gate is not None
-    run.current = Attempt(gate, node, key_of(item), started=datetime.now(UTC))
-    if gate.own:
-        running.admit(item, run)
-        return
-    phase = item.stash.get(outgrown.DURING, gate.phase)
-    if run.phase is not phase:
-        # A cluster that is adopted has all those phases behind it.
-        applied = run.selected[-1][0].phase if item.config.option.adopt else phase
-        item.config.hook.rke2_phase_starting(config=item.config, phase=applied.value.lower())
-        run.begin_phase(phase)
-        item.config.stash[terminal.SCREEN].notes()
-    run.admit(gate, node)
-    if run.recalls(gate):
-        adopting.state(run, gate)
-        recalling.leave_out(item)
-    dependencies.tell(item)
+        other_plugins.only_once(item, run)
+        run.current = attempt = Attempt(gate, node_of(item), key_of(item), datetime.now(UTC))
+        try:
+            (running.admit if gate.own else admission.admit)(item, run, attempt)
+        except NotRun as reason:
+            attempt.not_run = reason
+            pytest.skip(str(reason))
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
@@ -214,7 +170,9 @@ def pytest_runtest_makereport(
 def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, bool | None, bool | None]:
     """Before a drill, ask what has to be asked again; after one whose undo failed, report that."""
     if run := run_of(item):
-        outgrown.ask_again(item, run)
+        from rke2_acceptance.session.order import admission
+
+        admission.ask_again(item, run)
         if item.session.shouldstop:
             raise item.session.Interrupted(item.session.shouldstop)
     done = yield
@@ -251,6 +209,5 @@ def pytest_unconfigure(config: pytest.Config) -> None:
     """Give the signals back and close what is open, also after an internal error."""
     if INTERRUPTIONS in config.stash:
         config.stash[INTERRUPTIONS].restore()
-    run = config.stash.get(RUN, None)
-    if run is not None:
-        run.close()
+    if RUN in config.stash:
+        config.stash[RUN].close()

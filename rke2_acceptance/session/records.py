@@ -29,17 +29,14 @@ _ROWS = 50
 def record_of(attempt: Attempt, cluster: Cluster, identity: str | None, folder: Path) -> GateRecord:
     """Its verdict with the evidence; long streams become files in the log's folder."""
     verdict, summary = decide(attempt)
+    answers = first_and_last(attempt.answers)
     return GateRecord(
         gate=attempt.gate.id,
         node=attempt.node.name if attempt.node else attempt.host,
         verdict=verdict,
         summary=summary,
         identity=identity,
-        evidence=evidence.of(
-            first_and_last(attempt.answers),
-            cluster.limits.evidence_cap_bytes,
-            folder=folder,
-        ),
+        evidence=evidence.of(answers, cluster.limits.evidence_cap_bytes, folder=folder),
         facts=attempt.facts,
         started=attempt.started,
         seconds=round(attempt.seconds, 3),
@@ -68,23 +65,15 @@ def record_of_undo(decided: GateRecord, failed: UndoFailed) -> GateRecord:
 def in_parts(text: str) -> dict[str, Any]:
     """A message as the log keeps it beside the summary, which is cut."""
     whole = cast("Message", message([text]))
-    findings = [
-        {
-            name: part[: _ROWS if name == "rows" else None]
-            for name, part in vars(Finding(each)).items()
-            if part
-        }
-        for each in whole.findings[:_ROWS]
-        if each
-    ]
-    more = max(0, len(whole.findings) - _ROWS)
-    parts = {
-        "findings": findings,
-        "since": whole.since,
-        "consequence": whole.consequence,
-        "more": more,
-    }
-    return REDACTOR.fields({name: part for name, part in parts.items() if part})
+    kept = map(Finding, filter(None, whole.findings[:_ROWS]))
+    findings = [_filled(**vars(each) | {"rows": each.rows[:_ROWS]}) for each in kept]
+    more = len(whole.findings[_ROWS:])
+    parts = _filled(findings=findings, since=whole.since, consequence=whole.consequence, more=more)
+    return REDACTOR.fields(parts)
+
+
+def _filled(**parts: Any) -> dict[str, Any]:
+    return {name: part for name, part in parts.items() if part}
 
 
 def first_and_last(answers: Sequence[Answer]) -> list[Answer]:

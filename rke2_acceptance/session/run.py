@@ -4,31 +4,32 @@ from __future__ import annotations
 
 from collections import Counter
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
+from rke2_acceptance.applylog import anchors
 from rke2_acceptance.applylog.alive import Life
 from rke2_acceptance.applylog.counting import history
 from rke2_acceptance.applylog.counting.standing import Counting
 from rke2_acceptance.applylog.describe import STATEMENT
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.record import GateRecord, Kind
+from rke2_acceptance.asking.requests import HostCommand, Output
 from rke2_acceptance.asking.waits import Patience
 from rke2_acceptance.gates import Phase, carries
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.verdicts import Undecided, Verdict
-from rke2_acceptance.session.anchoring import anchor
 from rke2_acceptance.session.batch import asked_ahead
 from rke2_acceptance.session.leftovers import objects, unfinished_drills
-from rke2_acceptance.session.order import attesting, blocked, deviations
+from rke2_acceptance.session.order import attesting, blocked
 from rke2_acceptance.session.order.prerequisites import by_role
-from rke2_acceptance.session.outcomes import Attempt, NotRun
 from rke2_acceptance.session.output.live import LiveLine
 from rke2_acceptance.session.records import record_of, record_of_undo
 from rke2_acceptance.subjects.nodes.identity import Identity, asked_first
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Mapping
 
     from rke2_acceptance.applylog.ledger import Ledger
     from rke2_acceptance.asking.requests import Request
@@ -39,12 +40,9 @@ if TYPE_CHECKING:
     from rke2_acceptance.reach.asker import RemoteAsker
     from rke2_acceptance.session.arguments.adoption import Adopted
     from rke2_acceptance.session.changes.drills import Drilling
+    from rke2_acceptance.session.outcomes import Attempt
 
-
-_BY_HAND = (
-    "etcd was restored outside this log (new member names, or older revisions): STOP and reassess; "
-    "what was measured before does not count, ask it again from phase B on"
-)
+_BY_HAND = "STOP: etcd was restored outside this log. Find out why, then ask again from phase B."
 
 
 @dataclass
@@ -56,7 +54,6 @@ class Run:
     selected: list[tuple[Gate, Node | None, str]]
     operator: str
     command: str = "pytest"
-    report: str | None = None
     live: LiveLine = field(default_factory=LiveLine)
     patience: Patience = field(default_factory=Patience)
     verdicts: dict[str, Verdict] = field(default_factory=dict)
@@ -77,9 +74,10 @@ class Run:
     no_identity: str | None = None
     _census: dict[str, Any] = field(default_factory=dict)
     _unidentified: dict[str, Verdict] = field(default_factory=dict)
-    _stated_before: dict[str, Statement] = field(default_factory=dict)
+    _earlier: Mapping[str, GateRecord] = field(default_factory=dict)
     _facts: dict[str, Mapping[str, Any]] = field(default_factory=dict)
-    _applied: frozenset[str] = frozenset()
+    applied_before: frozenset[str] = frozenset()
+    """Control planes recorded as applied earlier; all of them once phase C passed."""
     _swept: bool = False
 
     def __post_init__(self) -> None:
@@ -98,14 +96,31 @@ class Run:
         return connect(self.cluster, self.live)
 
     def anchor(self) -> None:
-        """Keep the log's head on the bastion of a real cluster; a failure is told, not judged."""
-        if self.mode == "real" and (trouble := anchor(self.cluster, self.asker, self.ledger)):
-            self.notes.append(trouble)
+        """Keep a real log's head on the bastion, where the log's writer cannot change it."""
+        bastion = self.cluster.bastion.name
+
+        def send(command: str) -> None:
+            request = HostCommand(bastion, command, self.cluster.limits.command)
+            answer = self.asker.refresh([request])[request]
+            if not isinstance(answer, Output):
+                raise Undecided("no answer")
+            if answer.rc != 0:
+                raise Undecided(answer.complaint or f"exit {answer.rc}")
+
+        try:
+            if self.mode == "real":
+                anchors.send(self.ledger, datetime.now(UTC), send)
+        except (Undecided, LedgerError) as error:
+            self.note(f"{bastion} has no copy of the log's last hash: {error}")
+
+    def note(self, text: str | None) -> None:
+        """Tell the operator, once."""
+        if text and text not in self.notes:
+            self.notes.append(text)
 
     def unlock(self) -> None:
         """Release the lock, if this run has it."""
-        if trouble := self.drilling.end():
-            self.notes.append(trouble)
+        self.note(self.drilling.end())
 
     def close(self) -> None:
         """Release the lock and close the bastion connection, if there are any."""
@@ -133,10 +148,10 @@ class Run:
         if first:
             unfinished_drills.tell(self)
             objects.sweep_secrets(self)
-        gates = [(gate, node) for gate, node, _ in self.selected if gate.phase is phase]
         requests: dict[Request, None] = dict.fromkeys(asked_first(self.cluster))
-        for gate, node in gates:
-            requests.update(dict.fromkeys(asked_ahead(gate, node, self.cluster)))
+        for gate, node, _ in self.selected:
+            if gate.phase is phase:
+                requests |= dict.fromkeys(asked_ahead(gate, node, self.cluster))
         sweeps = () if self._swept else objects.namespace_requests(phase, self.cluster)
         self.asker.ask([*requests, *sweeps])
         if sweeps:
@@ -147,7 +162,9 @@ class Run:
         if first:
             self.anchor()
         self.identify()
-        deviations.tell(self, phase)
+        if why := blocked.deviation(self, phase):
+            self.write(Kind.DEVIATION, gate=phase.value, deviation=why)
+            self.note(f"deviation: {why}")
         self.asker.used()
         self.live.clear()
 
@@ -172,24 +189,19 @@ class Run:
             self._unidentified.clear()
             self.write(Kind.IDENTITY, identity=self.identity, reason=self.no_identity, **seen)
         self._census, book = census, self.ledger.read().now
-        if book.by_hand and book.by_hand.run == self.ledger.run and _BY_HAND not in self.notes:
-            self.notes.append(_BY_HAND)
-        records = book.latest(self.identity)
-        self._stated_before = attesting.earlier(records)
+        if book.by_hand and book.by_hand.run == self.ledger.run:
+            self.note(_BY_HAND)
+        self._earlier = records = dict(book.latest(self.identity))
         self._facts = {key: record.facts for key, record in records.items()}
         applied = book.applied if book.bound in {None, self.identity} else ()
         quorum = history.passed(Phase.C, records, self.nodes)
-        self._applied = frozenset(self.nodes[Role.CONTROL_PLANE] if quorum else applied)
+        self.applied_before = frozenset(self.nodes[Role.CONTROL_PLANE] if quorum else applied)
 
     def statement(self) -> Statement:
-        """What a named human states of the running gate, now or in an earlier run.
-
-        Raises:
-            Undecided: nobody has stated it.
-        """
+        """What a named human states of the running gate, now or earlier; else undecided."""
         assert self.current is not None
         gate = self.current.gate
-        found = self.stated.get(gate.id) or self._stated_before.get(gate.id)
+        found = self.stated.get(gate.id) or attesting.earlier(self._earlier.get(gate.id))
         if adopted := self.adoption.get(gate.id):
             found, self.current.facts["adopted"] = adopted.statement, adopted.details
         elif gate.id not in self.stated and (details := self.fact(gate.id, "adopted")):
@@ -206,11 +218,9 @@ class Run:
             return gate.adoptable
         if not gate.recallable or self.drilling.means(gate):
             return False
-        stated = gate.id in self.stated or gate.id in self._stated_before
-        return stated and (gate.drill or self._only_stated(gate.after))
-
-    def _only_stated(self, gates: Iterable[str]) -> bool:
-        return all(self.standing.get(gate) is Verdict.ATTESTED for gate in gates)
+        if not (gate.id in self.stated or attesting.earlier(self._earlier.get(gate.id))):
+            return False
+        return gate.drill or all(self.standing.get(each) is Verdict.ATTESTED for each in gate.after)
 
     def fact(self, key: str, name: str) -> Any:
         """What the last record of that gate, of this cluster, says; None if it says nothing."""
@@ -236,27 +246,6 @@ class Run:
         """Says which of those verdicts no longer count, and why."""
         return Counting(self.ledger.read(), self.nodes)
 
-    @property
-    def applied_before(self) -> frozenset[str]:
-        """Control planes recorded as applied earlier; all of them once phase C passed."""
-        return self._applied
-
-    def admit(self, gate: Gate, node: Node | None) -> None:
-        """Let the gate run, or say which typed reason stands in its way.
-
-        Raises:
-            NotRun: BLOCKED, or UNAUTHORIZED for a drill nobody authorized.
-        """
-        if gate.authorized:
-            self.drilling.forbid_latched()
-        recalled = self.recalls(gate)
-        if why := blocked.why(self, gate, node, recalled=recalled):
-            raise NotRun(Verdict.BLOCKED, why)
-        if gate.authorized and not recalled:
-            self.drilling.admit(gate)
-            assert self.current is not None
-            self.current.admitted = True
-
     def in_drill(self) -> bool:
         """Whether what runs now is a drill, authorized and admitted."""
         return self.current is not None and self.current.admitted
@@ -264,15 +253,13 @@ class Run:
     def finish(self, attempt: Attempt) -> GateRecord:
         """Decide the gate, once, and write its line."""
         record = record_of(attempt, self.cluster, self.identity, self.ledger.folder)
-        verdict = record.verdict
-        self.verdicts[attempt.key] = verdict
+        self.verdicts[attempt.key] = record.verdict
         self.records.append(record)
-        if not attempt.gate.own:
-            if verdict.supersedes and self.identity is None:
+        if record.verdict.supersedes and not attempt.gate.own:
+            self._facts[attempt.key] = record.facts
+            if self.identity is None:
                 # No later run may build on it; the rest of this phase may.
-                self._unidentified[attempt.key] = verdict
-            if verdict.supersedes:
-                self._facts[attempt.key] = record.facts
+                self._unidentified[attempt.key] = record.verdict
         kind = Kind.CHECK if attempt.gate.own else Kind.GATE
         self.write(kind, identity=self.identity, **record.fields())
         self.current = None

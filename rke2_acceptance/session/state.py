@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from rke2_acceptance.asking.findings import Finding
 from rke2_acceptance.inventory.verdicts import Undecided
 
 if TYPE_CHECKING:
@@ -24,11 +25,8 @@ TAKEN: pytest.StashKey[bool] = pytest.StashKey()
 
 
 def current_run(config: pytest.Config) -> Run:
-    """The run that asks the cluster.
-
-    Raises:
-        Undecided: there is none, for no test was seen to need one.
-    """
+    """The run that asks the cluster; there is none if no test was seen to need one."""
     if RUN not in config.stash:
-        raise Undecided("no cluster is being asked: take the fixture as an argument of the test")
+        look = "take the fixture as an argument of the test"
+        raise Undecided(Finding("no cluster is being asked", look=look))
     return config.stash[RUN]

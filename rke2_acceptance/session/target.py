@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import re
+from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -11,13 +13,14 @@ import pytest
 
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.redaction import environment_secrets
-from rke2_acceptance.session.arguments import choice
-from rke2_acceptance.session.arguments.refusals import refuse_senseless, refuse_switches
+from rke2_acceptance.session.arguments import choice, refusals
 from rke2_acceptance.session.order import adopting
-from rke2_acceptance.session.order.selection import selection_name
 from rke2_acceptance.session.state import CLUSTER, SOURCE, TAKEN
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from rke2_acceptance.applylog.counting.log import Log
     from rke2_acceptance.applylog.ledger import Ledger
     from rke2_acceptance.inventory.cluster import Cluster
 
@@ -26,69 +29,62 @@ _LEDGER: pytest.StashKey[Ledger] = pytest.StashKey()
 
 
 def cluster(config: pytest.Config) -> Cluster | None:
-    """The cluster of the chosen inventory, read once; None if there is no target.
-
-    Raises:
-        pytest.UsageError: the file has a mistake; names file, line and key.
-    """
+    """The cluster of the chosen inventory, read once; None if there is no target."""
     if CLUSTER not in config.stash and (chosen := choice.inventory(config)):
         from rke2_acceptance.inventory.file import InventoryError, load
 
         path, source = chosen
-        try:
+        with refusing(InventoryError):
             config.stash[CLUSTER] = load(path)
-        except InventoryError as error:
-            raise pytest.UsageError(str(error)) from None
         config.stash[SOURCE] = f"{path} (from {source})"
     return config.stash.get(CLUSTER, None)
 
 
-def ledger(config: pytest.Config) -> Ledger:
-    """The cluster's apply log, opened and read once.
+@contextmanager
+def refusing(kind: type[Exception]) -> Iterator[None]:
+    """Such an error ends the run with its sentence and exit 4."""
+    try:
+        yield
+    except kind as error:
+        raise pytest.UsageError(str(error)) from None
 
-    Raises:
-        pytest.UsageError: it cannot be written, or its chain does not hold.
-    """
+
+def ledger(config: pytest.Config) -> Ledger:
+    """The cluster's apply log, opened once; refused if it cannot be written or is broken."""
     from rke2_acceptance.applylog.ledger import Ledger
 
     if _LEDGER not in config.stash:
-        try:
-            config.stash[_LEDGER] = Ledger.open(
-                Path(config.option.reports), config.stash[CLUSTER].name
-            )
-        except LedgerError as error:
-            raise pytest.UsageError(str(error)) from None
+        with refusing(LedgerError):
+            reports = Path(config.option.reports)
+            config.stash[_LEDGER] = Ledger.open(reports, config.stash[CLUSTER].name)
     return config.stash[_LEDGER]
 
 
-def take(config: pytest.Config) -> None:
-    """Make the run ours: refuse what would weaken it, read the inventory, place the report.
+def log(config: pytest.Config) -> Log:
+    """What it says; a run that only plans or lists does not open it for writing."""
+    from rke2_acceptance.applylog.counting.log import Reader
 
-    Raises:
-        pytest.UsageError: a switch, the inventory or the reports folder has a mistake.
-    """
+    looks = config.option.plan or config.option.collectonly
+    folder = Path(config.option.reports) / config.stash[CLUSTER].name
+    with refusing(LedgerError):
+        return (Reader(folder, "") if looks else ledger(config)).read()
+
+
+def take(config: pytest.Config) -> None:
+    """Make the run ours: refuse what would weaken it, read the inventory, place the report."""
     config.stash[TAKEN] = True
     environment_secrets.learn(os.environ)
     if config.option.adopt or config.option.adopt_details:
         adopting.select(config)
-    refuse_senseless(config)
-    lists = choice.only_lists(config)
-    if not lists:
-        refuse_switches(config)
-    found, option = cluster(config), config.option
-    if found and not (
-        lists or option.plan or option.ping or option.clear_latch or option.release_lock
-    ):
+    refusals.refuse(config)
+    found = cluster(config)
+    if found and not (choice.only_lists(config) or config.option.plan or choice.commands(config)):
         os.umask(0o077)
-        place_report(config, found.name)
+        _place_report(config, found.name)
 
 
-def place_report(config: pytest.Config, cluster: str) -> None:
-    """Tell pytest-html where this run's report goes, unless the operator named a place.
-
-    Raises:
-        pytest.UsageError: the folder cannot be made, or a named report cannot be written.
-    """
+def _place_report(config: pytest.Config, cluster: str) -> None:
+    """Tell pytest-html where this run's report goes, unless the operator named a place."""
     for name, switch in (("htmlpath", "--html"), ("xmlpath", "--junitxml")):
         if named := getattr(config.option, name, None):
             _try_to_write(switch, named)
@@ -99,19 +95,15 @@ def place_report(config: pytest.Config, cluster: str) -> None:
     try:
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     except OSError as error:
-        raise pytest.UsageError(
-            f"--reports={config.option.reports}: {folder} cannot be made: {error.strerror}"
-        ) from None
-    name = f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{selection_name(config)}.html"
-    config.option.htmlpath = str(folder / name)
+        raise pytest.UsageError(f"--reports: {folder} cannot be made: {error.strerror}") from None
+    option = config.option
+    chosen = "adopt" if option.adopt else ",".join(option.gate) or option.markexpr
+    name = "-".join(re.findall(r"[\w.]+", chosen))[:60] or "all"
+    option.htmlpath = str(folder / f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{name}.html")
 
 
 def _try_to_write(switch: str, named: str) -> None:
-    """Find out before the first gate: one report that fails at the end takes others with it.
-
-    Raises:
-        pytest.UsageError: a regular file cannot be written there.
-    """
+    """Find out before the first gate: one report that fails at the end takes others with it."""
     path = Path(os.path.expandvars(named)).expanduser()
     try:
         if path.exists() and not path.is_file():

@@ -1,25 +1,16 @@
 """Time that a test moves by hand, and a sampler that lives in it."""
 
-from __future__ import annotations
-
 import threading
 import time
-from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.drills.availability.sampler import Pace, Sampler
+from rke2_acceptance.drills.availability.sampler import Sampler
 from rke2_acceptance.drills.availability.samples import Target
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
-
-    from rke2_acceptance.drills.availability.gaps import Availability
-    from rke2_acceptance.drills.availability.probes import Probe
 
 ALL = tuple(Target)
 PATIENCE = 20.0
 
 
-def wait_until(true: Callable[[], bool]) -> None:
+def wait_until(true):
     """For what tells nobody when it happens."""
     end = time.monotonic() + PATIENCE
     while not true():
@@ -30,19 +21,19 @@ def wait_until(true: Callable[[], bool]) -> None:
 class ManualClock:
     """Stands still until it is told."""
 
-    def __init__(self) -> None:
+    def __init__(self):
         self._now = 0.0
         self._moved = threading.Condition()
 
-    def __call__(self) -> float:
+    def __call__(self):
         return self._now
 
-    def go_to(self, seconds: float) -> None:
+    def go_to(self, seconds):
         with self._moved:
             self._now = seconds
             self._moved.notify_all()
 
-    def pause(self, stop: threading.Event, seconds: float) -> None:
+    def pause(self, stop, seconds):
         until = self._now + seconds - 1e-9
         with self._moved:
             while self._now < until and not stop.is_set():
@@ -53,13 +44,13 @@ class ManualClock:
 class PatientClock:
     """Runs only while the sampler waits: however busy the machine is, no start time is missed."""
 
-    def __init__(self) -> None:
+    def __init__(self):
         self._now = 0.0
 
-    def __call__(self) -> float:
+    def __call__(self):
         return self._now
 
-    def pause(self, stop: threading.Event, seconds: float) -> None:
+    def pause(self, stop, seconds):
         stop.wait(seconds)
         self._now += seconds
 
@@ -71,9 +62,9 @@ class Stepped:
         records: what its sink was told. changes: the changes of state.
     """
 
-    def __init__(self, probes: Mapping[Target, Probe], pace: Pace) -> None:
-        self.records: list[dict[str, Any]] = []
-        self.changes: list[dict[str, Any]] = []
+    def __init__(self, probes, pace):
+        self.records = []
+        self.changes = []
         self.clock = ManualClock()
         self.pace = pace
         self.probes = probes
@@ -88,7 +79,7 @@ class Stepped:
             pause=self.clock.pause,
         )
 
-    def step(self, times: int = 1, *, until: Iterable[Target] = ALL) -> None:
+    def step(self, times=1, *, until=ALL):
         """Let so many start times pass, each when the samples of `until` have ended."""
         for _ in range(times):
             self.slot += 1
@@ -97,10 +88,10 @@ class Stepped:
                 self.sampler.start()
             self.wait_for(*((target, self.slot) for target in until))
 
-    def wait_for(self, *wanted: tuple[Target, int]) -> None:
+    def wait_for(self, *wanted):
         """Wait until these samples have ended."""
 
-        def there() -> bool:
+        def there():
             seen = {
                 (each["target"], round(each["t"] / self.pace.interval)) for each in self.records
             }
@@ -109,15 +100,15 @@ class Stepped:
         with self._told:
             assert self._told.wait_for(there, PATIENCE), f"{wanted} did not end"
 
-    def kinds(self, target: Target) -> list[str]:
+    def kinds(self, target):
         """How the target's samples ended, in order of start times."""
         mine = [each for each in self.records if each["target"] == target]
         return [each["kind"] for each in sorted(mine, key=lambda each: each["t"])]
 
-    def stop(self) -> Availability:
+    def stop(self):
         return self.sampler.stop()
 
-    def _record(self, record: dict[str, Any]) -> None:
+    def _record(self, record):
         with self._told:
             self.records.append(record)
             self._told.notify_all()

@@ -1,10 +1,8 @@
 """An API behind a bastion, both on loopback, and a sampler that asks it."""
 
-from __future__ import annotations
-
 import contextlib
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import asyncssh
 import pytest
@@ -14,12 +12,6 @@ from rke2_acceptance.drills.availability.sampler import Pace, Sampler
 from selftests.drills.clock import PatientClock, Stepped
 from selftests.drills.readyz import PORT, VIP, Certificates, ReadyzServer
 from selftests.reach.conftest import Site, site, wetopi
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.drills.availability.probes import Bastion
-    from rke2_acceptance.reach.ssh.bastion import BastionLink
 
 __all__ = ["site", "wetopi"]
 
@@ -40,22 +32,20 @@ class Stage:
     steppers: list[Stepped] = field(default_factory=list)
     records: list[dict[str, Any]] = field(default_factory=list)
 
-    def link(self, **limits: float) -> BastionLink:
+    def link(self, **limits):
         """A connection to the bastion, established."""
         link = self.site.link(connect=10, **limits)
         link.round_trip(10)
         return link
 
-    def stepped(
-        self, bastion: Bastion | None = None, *, interval: float = 0.25, limit: float = 5.0
-    ) -> Stepped:
+    def stepped(self, bastion=None, *, interval=0.25, limit=5.0):
         """A sampler of the API through the bastion."""
         targets = probes(bastion or self.link(), VIP, PORT, self.certificates.client)
         stepper = Stepped(targets, Pace(interval, limit))
         self.steppers.append(stepper)
         return stepper
 
-    def running(self) -> Sampler:
+    def running(self):
         """A sampler that goes on by itself."""
         clock = PatientClock()
         return Sampler(
@@ -67,26 +57,26 @@ class Stage:
             pause=clock.pause,
         )
 
-    def forward(self, target: int | asyncssh.ChannelOpenError | None) -> None:
+    def forward(self, target):
         """Where new connections to the VIP end."""
         self.site.bastion.forwards[(VIP, PORT)] = target
 
-    def down(self, how: asyncssh.ChannelOpenError = REFUSED) -> None:
+    def down(self, how=REFUSED):
         """Nothing serves the VIP any more."""
         self.forward(how)
         self.api.drop()
 
-    def up(self) -> None:
+    def up(self):
         self.forward(self.api.port)
 
 
 @pytest.fixture(scope="session")
-def certificates(tmp_path_factory: pytest.TempPathFactory) -> Certificates:
+def certificates(tmp_path_factory):
     return Certificates.issue(tmp_path_factory.mktemp("pki"))
 
 
 @pytest.fixture
-def stage(site: Site, certificates: Certificates) -> Iterator[Stage]:
+def stage(site, certificates):
     api = ReadyzServer(certificates.server).start()
     stage = Stage(site, api, certificates)
     stage.up()

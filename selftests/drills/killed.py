@@ -38,7 +38,7 @@ def kinds(runners, gate):
     """The kinds of step lines of a healthy run, each with the number of the first of its kind."""
     ended = runners.run(SELECTED[gate], "--authorize=ada")
     assert ended.status == 0, ended.text
-    found: dict[str, int] = {}
+    found = {}
     for number, title in enumerate(runners.titles(gate), start=1):
         found.setdefault(title, number)
     return found

@@ -68,7 +68,7 @@ class Relay:
     open: bool = True
     _streams: set[asyncio.StreamWriter] = field(default_factory=set)
 
-    async def listen(self, target: int) -> None:
+    async def listen(self, target):
         """Carry connections to that port of this machine."""
         self.target = target
         server = await asyncio.start_server(self._carry, "127.0.0.1", 0)
@@ -86,7 +86,7 @@ class Relay:
         """Carry again."""
         self.open = True
 
-    async def _carry(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _carry(self, reader, writer):
         if not self.open:
             writer.transport.abort()
             return
@@ -101,7 +101,7 @@ class Relay:
                 end.transport.abort()
 
 
-async def _pump(source: asyncio.StreamReader, sink: asyncio.StreamWriter) -> None:
+async def _pump(source, sink):
     with suppress(OSError):
         while data := await source.read(1 << 16):
             sink.write(data)
@@ -139,7 +139,7 @@ class Outliving:
         self._loop.call_soon_threadsafe(self._loop.stop)
         self._thread.join(20)
 
-    async def _start(self) -> None:
+    async def _start(self):
         await self.lab.start()
         await self.relay.listen(self.lab.port)
         await asyncio.start_unix_server(self._obey, self.control)
@@ -150,7 +150,7 @@ class Outliving:
             self.world, self._folder, self.relay.port, scenario=False, rtt=0.0
         )
 
-    async def _obey(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _obey(self, reader, writer):
         means, *seconds = (await reader.read()).decode().split()
         if means == "cut":
             self.relay.cut(float((seconds or ["inf"])[0]))
@@ -171,7 +171,7 @@ class Outliving:
     def inside(self, action):
         """Do something between two events of the world."""
 
-        async def act() -> T:
+        async def act():
             return action()
 
         return asyncio.run_coroutine_threadsafe(act(), self._loop).result(20)

@@ -1,21 +1,13 @@
 """An API server that answers `/readyz` over TLS as a test says, and the certificates for it."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.model.pki import Pki
 from rke2_acceptance.lab.model.seed import Seed
 from selftests.reach.loop import BACKGROUND
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from rke2_acceptance.lab.model.pki import Issued
 
 OK = (200, b"ok")
 VIP = "10.72.0.20"
@@ -31,15 +23,15 @@ class Certificates:
     foreign: ssl.SSLContext
 
     @classmethod
-    def issue(cls, folder: Path) -> Certificates:
+    def issue(cls, folder):
         pki = Pki(Seed(b"drills", datetime.now(UTC) - timedelta(hours=1)))
 
-        def held(name: str, issued: Issued) -> Path:
+        def held(name, issued):
             path = folder / name
             path.write_bytes(issued.certificate + issued.key)
             return path
 
-        def serving(name: str, *, foreign: bool = False) -> ssl.SSLContext:
+        def serving(name, *, foreign=False):
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
             context.load_cert_chain(held(name, pki.serving(name, (VIP,), foreign=foreign)))
             context.load_verify_locations(cadata=pki.client_ca.certificate.decode())
@@ -73,51 +65,51 @@ class ReadyzServer:
     _writers: set[asyncio.StreamWriter] = field(default_factory=set)
 
     @property
-    def port(self) -> int:
+    def port(self):
         assert self.server is not None
         return int(self.server.sockets[0].getsockname()[1])
 
-    def start(self) -> ReadyzServer:
+    def start(self):
         self.release()
         self.server = BACKGROUND.run(
             asyncio.start_server(self._serve, "127.0.0.1", 0, ssl=self.context)
         )
         return self
 
-    def stop(self) -> None:
+    def stop(self):
         if self.server is not None:
             BACKGROUND.call(self.server.close)
         self.drop()
         for event in self._forgotten:
             BACKGROUND.call(event.set)
 
-    def hold(self) -> None:
+    def hold(self):
         BACKGROUND.call(self.held.clear)
 
-    def release(self) -> None:
+    def release(self):
         BACKGROUND.call(self.held.set)
 
-    def forget(self) -> None:
+    def forget(self):
         """Answer new requests, and those that wait now only at the end."""
 
-        def replace() -> None:
+        def replace():
             self._forgotten.append(self.held)
             self.held = asyncio.Event()
             self.held.set()
 
         BACKGROUND.call(replace)
 
-    def drop(self) -> None:
+    def drop(self):
         """Reset every connection."""
 
-        def abort() -> None:
+        def abort():
             for writer in self._writers:
                 writer.transport.abort()
             self._writers.clear()
 
         BACKGROUND.call(abort)
 
-    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _serve(self, reader, writer):
         self._writers.add(writer)
         try:
             while await self._exchange(reader, writer):
@@ -128,7 +120,7 @@ class ReadyzServer:
             self._writers.discard(writer)
             writer.close()
 
-    async def _exchange(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> bool:
+    async def _exchange(self, reader, writer):
         request = await reader.readuntil(b"\r\n\r\n")
         assert request.startswith(b"GET /readyz HTTP/1.1\r\nHost: 10.72.0.20:6443\r\n")
         self.requests += 1

@@ -2,7 +2,6 @@
 
 import json
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
 from typing import Any
 
 import pytest
@@ -18,13 +17,11 @@ from rke2_acceptance.asking.requests import (
     Response,
     Silence,
 )
-from rke2_acceptance.drills.authorization import Authorization
-from rke2_acceptance.drills.context import DrillContext
-from rke2_acceptance.drills.locks import Locks
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.argocd.drift_edit import Edit
 from selftests.subjects.argocd.test_drift import config_map
-from selftests.subjects.world import AT, wetopi
+from selftests.subjects.drilling import context_in
+from selftests.subjects.world import AT
 
 ITEM = config_map({"tier": "x", "region": "gra"}, uid="uid-1")
 EDIT = Edit.of(ITEM)
@@ -76,25 +73,7 @@ class Cluster:
 
     @property
     def context(self):
-        given_ = Authorization("Ana", frozenset({"G.9"}), datetime.now(UTC), 60.0, "id", "op")
-
-        def silently(_text):
-            pass
-
-        return DrillContext(
-            cluster=wetopi(),
-            run="me",
-            gate="G.9",
-            asker=self,
-            forget=lambda: None,
-            flags=Locks(wetopi(), self, {}),
-            authorization=given_,
-            log=self.step,
-            pending=lambda: None,
-            say=silently,
-            deviate=silently,
-            note=silently,
-        )
+        return context_in(self, "G.9", self.step)
 
 
 def test_it_is_made_of_exactly_the_state_that_was_seen_and_the_log_has_no_value():

@@ -112,5 +112,5 @@ def test_after_a_long_cut_the_timer_restores_the_node(tmp_path):
             assert runners.run("--gate=B.4").status == 0
             told = runners.told_of(killed)
             assert (told["state"], len(told["now"])) == ("failed", 1), told
-            assert "the lock is held by ada" in told["now"][0]
+            assert "ada holds the lock" in told["now"][0]
             lab.release()

@@ -36,8 +36,7 @@ def manage(lab, *, heals):
 def data(lab):
     item = lab.inside(lambda: lab.world.objects.peek("ConfigMap", gitops.TARGET, "settings"))
     assert item is not None
-    found: dict[str, str] = item["data"]
-    return found
+    return item["data"]
 
 
 def write(lab, value):

@@ -1,7 +1,5 @@
 """F6-3, struck at each step: before its reset all comes back, after it nothing moves."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -24,7 +24,8 @@ def test_the_lock_of_a_dead_run_is_never_taken_silently(tmp_path):
         refused = runners.run(*C5)
         assert refused.status == 1
         assert "BLOCKED  C.5" in refused.text
-        assert f"held by ada (run {dead}, since 20" in refused.text
+        assert "ada holds the lock for drills since " in refused.text
+        assert f"run {dead}" in next(runners.last_lines("gate"))["summary"]
         assert '--release-lock="NAME: reason"' in refused.text
         told = runners.told_of(dead)
         assert told["state"] == "failed"
@@ -84,7 +85,8 @@ def test_of_two_runs_at_once_the_second_is_refused(tmp_path):
         first = runners.end()
         assert second.status == 1
         assert "BLOCKED  C.6" in second.text
-        assert f"held by ada (run {runners.last_run}, since 20" in second.text
+        assert "ada holds the lock for drills since " in second.text
+        assert f"run {runners.last_run}" in next(others.last_lines("gate"))["summary"]
         assert first.status == 0, first.text
         assert not lab.inside(lab.locked)
         assert others.titles("C.6") == ["take the lock: sending"]
@@ -143,7 +145,7 @@ def test_a_failed_undo_is_a_red_row_of_its_own_and_latches(tmp_path):
 
         latched = runners.run(*C5)
         assert "BLOCKED  C.5" in latched.text
-        assert "the latch is set (C.6: the undo failed" in latched.text
+        assert "with the latch (C.6: the undo failed" in latched.text
         cleared = runners.run("--clear-latch=grace: cp02 is back")
         assert (cleared.status, runners.undos) == (1, ["C.6.undo FAIL"])
         assert lab.inside(lab.latched) == (False, False)

@@ -6,12 +6,22 @@ from hypothesis import strategies as st
 
 from rke2_acceptance.asking.host.machine import Machines
 from rke2_acceptance.asking.not_asked import NotAsked
-from rke2_acceptance.asking.requests import ApiGet, HostCommand
+from rke2_acceptance.asking.requests import (
+    ApiGet,
+    Executed,
+    HostCommand,
+    KubeChange,
+    KubeExec,
+    KubeGet,
+    Response,
+    Silence,
+)
 from rke2_acceptance.drills.dry_run import Paper, PaperWatch
 from rke2_acceptance.drills.placeholders import shown, stand_in, word
 from rke2_acceptance.drills.plan import Asked, PaperAsker, Remark
 from rke2_acceptance.drills.run_drill import run_drill
 from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.reach.kube import config
 from rke2_acceptance.session.changes.health import HEALTH
 from rke2_acceptance.subjects.control_plane.outage import ControlPlaneOutage, starting, stopping
 from rke2_acceptance.subjects.nodes.rke2 import Rke2
@@ -24,14 +34,13 @@ CP02 = CLUSTER.node("rke-cp02")
 ONE, TWO = (HostCommand("rke-cp01", name, 1.0) for name in ("one", "two"))
 
 
+def entries(asker):
+    return [entry for entry in asker.taken() if isinstance(entry, Asked)]
+
+
 def sent(asker):
-    return [
-        each.command
-        for entry in asker.taken()
-        if isinstance(entry, Asked)
-        for each in entry.requests
-        if isinstance(each, HostCommand)
-    ]
+    requests = (each for entry in entries(asker) for each in entry.requests)
+    return [each.command for each in requests if isinstance(each, HostCommand)]
 
 
 def paper():
@@ -46,7 +55,7 @@ def changes(drill, gate):
         drill(Paper(CLUSTER, asker, gate, HEALTH), lambda _name, _value: None),
         PaperWatch(CLUSTER, asker),
     )
-    asked = [each for each in asker.taken() if isinstance(each, Asked) and not each.only_if]
+    asked = [each for each in entries(asker) if not each.only_if]
     return [(each.change, each.requests[0].host) for each in asked if each.change]
 
 
@@ -94,7 +103,7 @@ def test_observations_are_blank_and_looks_go_on():
 def test_what_may_be_asked_next_is_conditional():
     _, asker = paper()
     Rke2(CLUSTER, asker).configuration()
-    sure, maybe, _ = (entry for entry in asker.taken() if isinstance(entry, Asked))
+    sure, maybe, _ = entries(asker)
     assert sure.only_if is None
     assert maybe.only_if == "earlier answers call for it"
 
@@ -117,7 +126,7 @@ def test_an_undo_is_planned_beside_what_it_undoes():
     with context.undone_by(undo, "it fails"):
         context.change_all(stopping(CP02, CLUSTER))
     context.change(starting(CP02, CLUSTER))
-    changes = [each for each in asker.taken() if isinstance(each, Asked) and each.change]
+    changes = [each for each in entries(asker) if each.change]
     told = [(each.change, each.only_if) for each in changes]
     assert told == [
         ("stop rke2-server", None),
@@ -138,8 +147,6 @@ def test_a_wait_is_one_look_that_is_repeated():
 
     context.until_clear(look, "it holds", within=10.0)
     (entry,) = asker.taken()
-    assert isinstance(entry, Asked)
-    assert entry.repeat is not None
     assert (entry.repeat.until, entry.repeat.within) == ("it holds", 10.0)
 
 
@@ -170,3 +177,51 @@ def test_what_the_api_may_feel_is_remarked():
     context, asker = paper()
     context.log("begin", state="ready", expected=["one gap"])
     assert asker.taken() == [Remark("one gap", outage=True)]
+
+
+READING = config.reading(CLUSTER)
+NODES = KubeGet("/api/v1/nodes", 5)
+MADE = KubeChange("POST", "/api/v1/namespaces", 5, "{}")
+GONE = KubeChange("DELETE", "/api/v1/namespaces/x", 5)
+RUN = KubeExec("kube-system", "etcd-rke-cp01", "etcd", ("etcdctl",), 5)
+
+
+def test_the_kubeconfig_is_read_once_and_before_what_needs_it():
+    asker = PaperAsker(CLUSTER)
+    asker.ask([HostCommand("rke-cp01", "true", 1)])
+    asker.ask([NODES, RUN])
+    asker.refresh([NODES])
+    asker.ask([ApiGet("10.72.0.20", "/readyz", 1)])
+    first, second, third, fourth = entries(asker)
+    assert READING not in first.requests
+    assert second.requests == (READING, NODES, RUN)
+    assert third.requests == (NODES,)
+    assert READING not in fourth.requests
+
+
+def test_who_asks_for_the_kubeconfig_has_it_for_what_follows():
+    assert READING is not None
+    asker = PaperAsker(CLUSTER)
+    asker.ask([NODES, READING])
+    asker.ask([RUN])
+    first, second = entries(asker)
+    assert set(first.requests) == {NODES, READING}
+    assert len(first.requests) == 2
+    assert second.requests == (RUN,)
+
+
+def test_changes_are_marked_and_answered_as_if_they_had_succeeded():
+    asker = PaperAsker(CLUSTER)
+    answers = asker.ask([NODES, MADE, GONE, RUN])
+    assert isinstance(answers[NODES], Silence)
+    statuses = [answers[each] for each in (MADE, GONE)]
+    assert [each.status for each in statuses if isinstance(each, Response)] == [201, 200]
+    assert isinstance(answers[RUN], Executed)
+    assert entries(asker)[0].change == "change objects of the API"
+
+
+def test_what_was_announced_is_the_changes_title():
+    asker = PaperAsker(CLUSTER)
+    asker.announce("make a namespace", "POST /api/v1/namespaces")
+    asker.ask([MADE])
+    assert entries(asker)[0].change == "make a namespace"

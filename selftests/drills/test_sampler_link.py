@@ -1,11 +1,9 @@
 """Losing our own link is not taken for an outage of the API."""
 
-from __future__ import annotations
-
 import pytest
 
 from rke2_acceptance.drills.availability.samples import State, Target
-from rke2_acceptance.reach.errors import LinkError, SilentError
+from rke2_acceptance.reach.errors import SilentError
 from selftests.drills.conftest import PROHIBITED
 from selftests.reach.sockets import Relay
 
@@ -63,7 +61,7 @@ class _NoControl:
 
     def __init__(self, link):
         self.link = link
-        self.error: LinkError | None = None
+        self.error = None
 
     def channel(self, address, port, limit):
         return self.link.channel(address, port, limit)

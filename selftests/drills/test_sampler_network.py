@@ -1,7 +1,5 @@
 """The sampler against a TLS server behind a bastion: what breaks is measured as it was."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest
@@ -138,7 +136,7 @@ def test_a_steady_api_is_a_baseline(stage):
 
 def test_the_cluster_s_own_sampler_runs_in_real_time(stage):
     link = stage.link(sampler_interval=0.02, sampler_request=5)
-    records: list[dict[str, object]] = []
+    records = []
     sampler = Sampler.of(
         link.cluster,
         link,

@@ -4,6 +4,8 @@ import re
 
 from rke2_acceptance.asking.findings import Finding, message
 from rke2_acceptance.drills.dry_run import Paper, PaperWatch
+from rke2_acceptance.drills.locks import held_by
+from rke2_acceptance.drills.notes import noted
 from rke2_acceptance.drills.placeholders import shown
 from rke2_acceptance.drills.plan import PaperAsker
 from rke2_acceptance.drills.recovery import UndoFailed, plain
@@ -26,7 +28,7 @@ def timeline(drill, *more):
             lines[re.sub(r"[\d:]{8}Z", "TIME", shown(f"{mark} {said}"))] = context.on_interrupt
         return True
 
-    context.log = log
+    context.log, context.show = log, lambda said: log("", "ok", said)
     run_drill(drill(context, *more), PaperWatch(wetopi(), asker))
     return lines
 
@@ -53,3 +55,21 @@ def test_a_failed_undo_keeps_its_parts_and_tells_each_once():
     before = DoesNotHold(message([owed, earlier]))
     first, second = plain(UndoFailed(message([owed]), known=True, before=before)).findings
     assert (first.look, second.seen, second.where) == ("start it", "before that: late", "b")
+
+
+def test_what_was_waited_for_stays_on_the_screen():
+    assert "ok every evicted pod is gone from rke-platform01" in timeline(WorkerDrain, print)
+    assert "ok rke-platform02 is Ready again and stays so" in timeline(WorkerReboot, print)
+
+
+def test_a_note_has_a_line_for_each_thing_and_each_advice_once():
+    found = message([Finding("down", where="a", rows=["why"], look="one\ntwo"), "late"])
+    told = noted("head", DoesNotHold(found), look="two")
+    assert told == ["head", "seen: a: down", "seen: why", "seen: late", "look: one", "look: two"]
+
+
+def test_a_lock_tells_what_is_known_of_its_owner_and_no_more():
+    assert (held_by({}).seen, held_by({}).rows) == ("somebody holds the lock for drills", ())
+    held = held_by({"name": "a\x1b", "at": "2020-01-02T03:04:05Z", "gates": ["C.5", 6]})
+    assert held.seen == "a\\x1b holds the lock for drills since 2020-01-02T03:04:05Z"
+    assert held.rows == ("gates C.5, 6",)

@@ -1,9 +1,10 @@
 """What was right once, kept as text: a change of it is seen in a diff, and is a decision."""
 
-from __future__ import annotations
-
+import fcntl
 import os
 from pathlib import Path
+
+from rke2_acceptance.inventory.verdicts import Verdict
 
 FOLDER = Path(__file__).parent
 
@@ -18,16 +19,35 @@ def hold(name, lines):
 def hold_scenario(name, verdicts, console):
     """These verdicts are what that scenario came to, with one of the selections that replay it."""
     line = scenario_line(name, verdicts)
+    if os.environ.get("GOLDEN") == "write":
+        _rewrite(line)
+        return
     known = [each for each in lines_of("scenarios.txt") if each.startswith(f"{name} | ")]
     assert line in known, "\n".join(
         [
             "selftests/golden/scenarios.txt has",
             *known,
-            "and, if this is meant, is to have",
+            "and, if this is meant, GOLDEN=write makes it",
             line,
             console,
         ]
     )
+
+
+def _rewrite(line):
+    """It takes the place of that scenario's lines about any of the same gates."""
+    name, *words = line.split()
+    gates = set(words) - {"|", *Verdict}
+    with (FOLDER / "scenarios.txt").open("r+", encoding="utf-8") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        lines = file.read().splitlines()
+        if line not in lines:
+            kept = [
+                e for e in lines if not e.startswith(f"{name} |") or gates.isdisjoint(e.split())
+            ]
+            file.seek(0)
+            file.write("".join(f"{each}\n" for each in sorted([*kept, line])))
+            file.truncate()
 
 
 def scenario_line(name, verdicts):

@@ -1,7 +1,5 @@
 """The whole runbook comes to the verdicts, and plans the commands, that are written down here."""
 
-from __future__ import annotations
-
 import re
 
 import pytest
@@ -38,7 +36,7 @@ def test_the_rehearsal_gives_its_verdicts_and_tells_no_planted_secret(tmp_path):
     scenario = planted.scenario("  - login-prints\n  - speaks-spanish")
     ended = []
 
-    def rehearse(*selection: str, **stated: str) -> None:
+    def rehearse(*selection, **stated):
         said = [f"--attest={gate}={text}" for gate, text in stated.items()]
         by = ["--authorize=Ada Lovelace", "--operator=Ada Lovelace"]
         ended.append(planted.run(f"--scenario={scenario}", *by, *selection, *said))

@@ -3,8 +3,6 @@
 It holds six runs on the embedded lab: the whole runbook, an interrupted run and a killed drill.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

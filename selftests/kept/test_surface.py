@@ -1,7 +1,5 @@
 """All that a release has offered (`surface.txt`) is still there, asked as its users would ask."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -3,24 +3,15 @@
 A lab that runs here is found by its control group alone: no test may see it, or end it.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 
 from machines import cgroups, controller, plan
 from machines import inventory as lab_inventory
 from rke2_acceptance.inventory import file as inventory_file
 
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from rke2_acceptance.inventory.cluster import Cluster
-
 
 @pytest.fixture(autouse=True)
-def state(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def state(tmp_path, monkeypatch):
     """The folder that stands for the lab's state."""
     folder = tmp_path / "state"
     monkeypatch.setenv("RKE2_LAB_STATE", str(folder))
@@ -33,7 +24,7 @@ def state(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 @pytest.fixture
-def inventory_text() -> str:
+def inventory_text():
     """The lab's inventory, as it is written."""
     return lab_inventory.text(
         key="keys/id_ed25519",
@@ -46,7 +37,7 @@ def inventory_text() -> str:
 
 
 @pytest.fixture
-def inventory(tmp_path: Path, inventory_text: str) -> Cluster:
+def inventory(tmp_path, inventory_text):
     """The lab's inventory, as the suite itself reads it."""
     path = tmp_path / "inventory.yaml"
     path.write_text(inventory_text)

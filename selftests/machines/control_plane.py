@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from machines import plan, render
 from machines.guest import (
@@ -21,11 +21,6 @@ from machines.guest import (
 )
 from machines.pki import ClusterPki
 
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    import pytest
-
 FIRST: Final = plan.CONTROL_PLANES[0]
 CONFIG: Final = config.Config(
     token="right",
@@ -40,7 +35,7 @@ _MODULES: Final = (
 )
 
 
-def furnish(place: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def furnish(place, monkeypatch):
     """Certificates, configuration, token and database below `place`; RKE2's data folder."""
     data = place / "rke2"
     files = ClusterPki().files(FIRST)

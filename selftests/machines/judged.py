@@ -4,33 +4,26 @@
 the verdicts, and with the recordings of the selftests; or writes those.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from machines import tofu
 from machines.tofu_cases import CASES
 from rke2_acceptance.reach import controller
 from selftests.subjects.ceph import real_plans
 
-if TYPE_CHECKING:
-    from machines.tofu_case import Case
-    from rke2_acceptance.asking.requests import HostCommand, Output
-
 _CAP = 1 << 24
 
 
-def judged(case: Case, folder: Path, layer: Path, *, record: bool) -> list[str]:
+def judged(case, folder, layer, *, record):
     """What is wrong with one plan's verdict or recording."""
     workspace = tofu.Workspace.here(folder / case.name, layer)
     about = real_plans.cluster(case, workspace.production, workspace.program)
-    outputs: dict[HostCommand, Output] = {}
+    outputs = {}
 
-    def run(request: HostCommand) -> Output:
+    def run(request):
         outputs[request] = controller.run(request, _CAP)
         return outputs[request]
 
@@ -51,7 +44,7 @@ def judged(case: Case, folder: Path, layer: Path, *, record: bool) -> list[str]:
     return found
 
 
-def main(folder: Path, layer: Path, *, record: bool) -> None:
+def main(folder, layer, *, record):
     """Judge all of them, two at once."""
     if record:
         for path in real_plans.FOLDER.glob("*.json"):

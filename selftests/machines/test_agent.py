@@ -1,11 +1,8 @@
 """The stand-in for `rke2 agent`, and what of a node's pods really runs, without a machine."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import stat
-from typing import TYPE_CHECKING, Any
 
 import pytest
 
@@ -26,10 +23,6 @@ from machines.guest.api import ApiError
 from selftests.machines.control_plane import CONFIG, furnish
 from selftests.machines.fake_api import FakeApi
 
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from pathlib import Path
-
 _PODS = "/api/v1/pods"
 _WORKER = config.Config(
     token="right",
@@ -46,11 +39,11 @@ class EndedError(Exception):
 
 
 @pytest.fixture
-def openssl(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, ...]]:
+def openssl(monkeypatch):
     """Stands for the program: what it was asked for; it prints which command that was."""
-    asked: list[tuple[str, ...]] = []
+    asked = []
 
-    def run(*arguments: str) -> str:
+    def run(*arguments):
         asked.append(arguments)
         return f"{arguments[0]} output"
 
@@ -59,7 +52,7 @@ def openssl(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, ...]]:
 
 
 @pytest.fixture
-def url(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, openssl: list[tuple[str, ...]]) -> str:
+def url(tmp_path, monkeypatch, openssl):
     """A supervisor of a first control plane; the agent's folder is a temporary one."""
     del openssl
     data = furnish(tmp_path, monkeypatch)
@@ -70,9 +63,7 @@ def url(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, openssl: list[tuple[str
     return f"https://127.0.0.1:{started.port}"
 
 
-def test_an_agent_gets_its_certificates_and_the_cluster_s_networks(
-    url: str, tmp_path: Path, openssl: list[tuple[str, ...]]
-) -> None:
+def test_an_agent_gets_its_certificates_and_the_cluster_s_networks(url, tmp_path, openssl):
     known = certificates.fetch(_WORKER, url)
     assert (known.cluster_cidr, known.service_cidr) == ("10.64.0.0/14", "10.68.0.0/16")
     assert (known.api_service, known.cluster_dns) == ("10.68.0.1", "10.68.0.10")
@@ -95,14 +86,8 @@ def test_an_agent_gets_its_certificates_and_the_cluster_s_networks(
     ("token", "reason"),
     [("wrong", "token is not valid: .*HTTP 401"), ("right", "failed to get CA")],
 )
-def test_a_refused_agent_says_why_and_asks_again(
-    token: str,
-    reason: str,
-    url: str,
-    monkeypatch: pytest.MonkeyPatch,
-    capsys: pytest.CaptureFixture[str],
-) -> None:
-    def sleep(_: float) -> None:
+def test_a_refused_agent_says_why_and_asks_again(token, reason, url, monkeypatch, capsys):
+    def sleep(_):
         raise EndedError
 
     monkeypatch.setattr(agent.time, "sleep", sleep)
@@ -115,13 +100,13 @@ def test_a_refused_agent_says_why_and_asks_again(
 
 @pytest.mark.parametrize("node", ["", "rke-cp01/CN=admin", "../x", "UPPER"])
 @pytest.mark.usefixtures("openssl")
-def test_no_certificate_is_issued_for_what_is_no_node(node: str) -> None:
+def test_no_certificate_is_issued_for_what_is_no_node(node):
     body = {"csr": "", "node": node, "address": "10.72.0.41"}
     with pytest.raises(RuntimeError, match="not a node"):
         certificates.issued("client-kubelet", body)
 
 
-def test_the_worker_s_labels_are_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_worker_s_labels_are_read(tmp_path, monkeypatch):
     monkeypatch.setattr(config, "primary_address", lambda _: "10.72.0.41")
     path = tmp_path / "config.yaml"
     path.write_text(render.agent_config("f" * 32))
@@ -131,9 +116,7 @@ def test_the_worker_s_labels_are_read(tmp_path: Path, monkeypatch: pytest.Monkey
         config.load(path)
 
 
-def test_the_kubeconfigs_are_private_and_speak_for_the_node(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_the_kubeconfigs_are_private_and_speak_for_the_node(tmp_path, monkeypatch):
     for name in ("KUBELET_KUBECONFIG", "KUBE_PROXY_KUBECONFIG", "CLUSTER_DNS"):
         monkeypatch.setattr(kubelet, name, tmp_path / name)
     kubelet.configure("10.72.0.20", "10.68.0.10")
@@ -145,9 +128,9 @@ def test_the_kubeconfigs_are_private_and_speak_for_the_node(
     assert (tmp_path / "CLUSTER_DNS").read_text() == "10.68.0.10\n"
 
 
-def test_what_kwok_may_is_granted_once() -> None:
+def test_what_kwok_may_is_granted_once():
     class There(FakeApi):
-        def request(self, method: str, path: str, *_: Any, **__: Any) -> dict[str, Any]:
+        def request(self, method, path, *_, **__):
             self.changes.append((method, path, None))
             raise ApiError(409, "already exists")
 
@@ -159,7 +142,7 @@ def test_what_kwok_may_is_granted_once() -> None:
     ]
 
 
-def _pod(app: str, *, ready: str = "True", uid: str = "u", **metadata: Any) -> dict[str, Any]:
+def _pod(app, *, ready="True", uid="u", **metadata):
     return {
         "metadata": {
             "name": f"{app}-x",
@@ -178,9 +161,9 @@ def _pod(app: str, *, ready: str = "True", uid: str = "u", **metadata: Any) -> d
 
 
 @pytest.fixture
-def units(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[str]:
+def units(tmp_path, monkeypatch):
     """What systemd was told of containers; their folders are temporary ones."""
-    told: list[str] = []
+    told = []
     monkeypatch.setattr(containers, "BOUND", tmp_path / "pods")
     monkeypatch.setattr(bound, "COREDNS", tmp_path / "coredns")
     monkeypatch.setattr(
@@ -192,17 +175,17 @@ def units(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[str]:
 class Tokens(FakeApi):
     """Issues a token for whatever asks for one."""
 
-    def request(self, method: str, path: str, *rest: Any, **more: Any) -> dict[str, Any]:
+    def request(self, method, path, *rest, **more):
         answer = super().request(method, path, *rest, **more)
         return {"status": {"token": "secret"}} if path.endswith("/token") else answer
 
 
-def _bound(api: FakeApi, monkeypatch: pytest.MonkeyPatch, *, answers: bool = True) -> bound.Bound:
+def _bound(api, monkeypatch, *, answers=True):
     monkeypatch.setattr(bound.Bound, "_answers", lambda _: answers)
     return bound.Bound(api, _WORKER)
 
 
-def test_the_first_cilium_agent_brings_the_network(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_first_cilium_agent_brings_the_network(monkeypatch):
     api = FakeApi({_PODS: {"items": [_pod("cilium")]}})
     node = _bound(api, monkeypatch)
     node.keep()
@@ -211,9 +194,7 @@ def test_the_first_cilium_agent_brings_the_network(monkeypatch: pytest.MonkeyPat
     assert api.changes == [("PATCH", "/api/v1/nodes/rke-platform01", annotations)]
 
 
-def test_coredns_runs_while_its_pod_is_here(
-    units: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_coredns_runs_while_its_pod_is_here(units, tmp_path, monkeypatch):
     api = Tokens({_PODS: {"items": [_pod("kube-dns")]}})
     node = _bound(api, monkeypatch)
     node.keep()
@@ -230,9 +211,7 @@ def test_coredns_runs_while_its_pod_is_here(
 
 @pytest.mark.parametrize("answers", [True, False])
 @pytest.mark.usefixtures("units")
-def test_the_pod_of_coredns_is_ready_as_far_as_it_answers(
-    monkeypatch: pytest.MonkeyPatch, *, answers: bool
-) -> None:
+def test_the_pod_of_coredns_is_ready_as_far_as_it_answers(monkeypatch, *, answers):
     api = Tokens({_PODS: {"items": [_pod("kube-dns", ready=str(not answers))]}})
     _bound(api, monkeypatch, answers=answers).keep()
     (_, path, body) = api.changes[-1]
@@ -253,16 +232,10 @@ def test_the_pod_of_coredns_is_ready_as_far_as_it_answers(
         ("nginx:1.27", None),
     ],
 )
-def test_a_program_runs_if_the_image_has_it(
-    image: str,
-    program: Sequence[str] | None,
-    tmp_path: Path,
-    monkeypatch: pytest.MonkeyPatch,
-    capsys: pytest.CaptureFixture[str],
-) -> None:
-    ran: list[list[str]] = []
+def test_a_program_runs_if_the_image_has_it(image, program, tmp_path, monkeypatch, capsys):
+    ran = []
 
-    def become(_: str, argv: list[str]) -> None:
+    def become(_, argv):
         ran.append(argv)
         raise EndedError
 
@@ -284,7 +257,7 @@ def test_a_program_runs_if_the_image_has_it(
     )
 
 
-def test_an_edit_of_a_published_source_is_made_once_or_not_at_all() -> None:
+def test_an_edit_of_a_published_source_is_made_once_or_not_at_all():
     edit = gobuild.Edit("module", "file.go", "old", "new")
     assert edit.made("an old line") == "an new line"
     for text in ("nothing", "old and old"):
@@ -292,7 +265,7 @@ def test_an_edit_of_a_published_source_is_made_once_or_not_at_all() -> None:
             edit.made(text)
 
 
-def test_kwok_runs_every_exec_through_the_layer_s_program() -> None:
+def test_kwok_runs_every_exec_through_the_layer_s_program():
     (kwok,) = [module for module in gobuild.MODULES if module.name == "kwok"]
     assert any(plan.IN_CONTAINER in edit.new for edit in kwok.edits)
     assert kwok.key() != dataclasses.replace(kwok, edits=()).key()

@@ -1,17 +1,10 @@
 """An inventory whose gateway is a resource of OpenTofu's built-in provider."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 
 from machines import tofu, tofu_builtin
 from rke2_acceptance.inventory import file as inventory_file
 from selftests.subjects.ceph.real_plans import FOLDER, decided, replayed
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 
 @pytest.mark.parametrize(
@@ -26,8 +19,8 @@ if TYPE_CHECKING:
     ],
 )
 def test_an_inventory_may_say_that_the_gateway_is_of_the_built_in_provider(
-    tmp_path: Path, inventory_text: str, facts: tuple[str, str], right: tuple[str, str]
-) -> None:
+    tmp_path, inventory_text, facts, right
+):
     resource, nics = facts
     said_of_it = {**tofu.FACTS, "resource": resource, "nics": nics}
     del said_of_it["ip_config"]

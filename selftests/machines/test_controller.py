@@ -1,10 +1,7 @@
 """The controller's side of the lab, judged by the suite's own gates on real commands."""
 
-from __future__ import annotations
-
 import json
 import stat
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -29,25 +26,16 @@ from rke2_acceptance.subjects.preconditions.group_variables import (
 from rke2_acceptance.subjects.preconditions.token_file import TokenFiles, token_private
 from selftests.subjects.ceph.real_plans import Commands
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
-
-    from machines.fault import Fault
-    from rke2_acceptance.asking.findings import Findings
-    from rke2_acceptance.asking.requests import Output
-    from rke2_acceptance.inventory.cluster import Cluster
-
 TOKEN = "5ea1" * 8
 ON_CONTROLLER = [fault for fault in precondition_faults.FAULTS if fault.phase is plan.Phase.ZERO]
 
 
-def _run(request: HostCommand) -> Output:
+def _run(request):
     return commands.run(request, 1 << 20)
 
 
 @pytest.fixture
-def cluster(state: Path) -> Cluster:
+def cluster(state):
     """The laid-out controller of a lab without RKE2, as its inventory tells of it."""
     dirs.make_private(state)
     commits = controller.lay_out(TOKEN)
@@ -65,7 +53,7 @@ def cluster(state: Path) -> Cluster:
 
 
 @pytest.fixture
-def gates(cluster: Cluster) -> dict[str, Callable[[], Findings]]:
+def gates(cluster):
     """What speaks against each gate of phase 0 that is asked of the controller alone."""
     asker = Commands(_run)
     checkouts = Checkouts(cluster, asker)
@@ -81,14 +69,12 @@ def gates(cluster: Cluster) -> dict[str, Callable[[], Findings]]:
     }
 
 
-def test_nothing_speaks_against_it(gates: dict[str, Callable[[], Findings]]) -> None:
+def test_nothing_speaks_against_it(gates):
     assert {gate: ask() for gate, ask in gates.items()} == dict.fromkeys(gates, ())
 
 
 @pytest.mark.parametrize("fault", ON_CONTROLLER, ids=lambda fault: fault.name)
-def test_each_fault_is_found_by_its_gate_alone_and_mended(
-    fault: Fault, gates: dict[str, Callable[[], Findings]]
-) -> None:
+def test_each_fault_is_found_by_its_gate_alone_and_mended(fault, gates):
     fault.break_()
     found = {gate: "; ".join(ask()) for gate, ask in gates.items()}
     ((gate, says),) = [(gate, said) for gate, said in found.items() if said]
@@ -105,12 +91,12 @@ BY_FAULT = {
 }
 
 
-def test_the_faults_named_here_are_all_there_are() -> None:
+def test_the_faults_named_here_are_all_there_are():
     assert [fault.name for fault in ON_CONTROLLER] == list(BY_FAULT)
 
 
 @pytest.mark.usefixtures("cluster")
-def test_what_is_private_is_private_from_the_start(state: Path) -> None:
+def test_what_is_private_is_private_from_the_start(state):
     modes = {
         name: stat.S_IMODE((state / path).stat().st_mode)
         for name, path in {**controller.PATHS, "folder": controller.FOLDER}.items()
@@ -120,7 +106,7 @@ def test_what_is_private_is_private_from_the_start(state: Path) -> None:
     assert TOKEN not in controller.git("log", "--all", "--patch")
 
 
-def test_ansible_tells_the_pinned_version_and_no_more(cluster: Cluster) -> None:
+def test_ansible_tells_the_pinned_version_and_no_more(cluster):
     text = commands.run(_asked(cluster, "--version"), 1 << 20).text
     assert tools.parse_version(text, "ansible-core") == "2.21.3"
     refused = commands.run(_asked(cluster, "site.yml"), 1 << 20)
@@ -128,14 +114,12 @@ def test_ansible_tells_the_pinned_version_and_no_more(cluster: Cluster) -> None:
     assert "only tells its version" in refused.complaint
 
 
-def _asked(cluster: Cluster, argument: str) -> HostCommand:
+def _asked(cluster, argument):
     path = cluster.controller["ansible_playbook"]
     return HostCommand(CONTROLLER, f"{path} {argument}", 5.0)
 
 
-def test_git_heeds_no_setting_of_the_operator(
-    state: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_git_heeds_no_setting_of_the_operator(state, tmp_path, monkeypatch):
     settings = tmp_path / "gitconfig"
     settings.write_text("[commit]\n\tgpgSign = true\n[init]\n\tdefaultBranch = other\n")
     monkeypatch.setenv("GIT_CONFIG_GLOBAL", str(settings))
@@ -145,7 +129,7 @@ def test_git_heeds_no_setting_of_the_operator(
     assert controller.git("rev-parse", "--abbrev-ref", "HEAD") == "main"
 
 
-def test_plaintext_first_still_reads_what_was_encrypted() -> None:
+def test_plaintext_first_still_reads_what_was_encrypted():
     keys = {"aescbc": {"keys": [{"name": "aescbckey", "secret": "x"}]}}
     before = {"resources": [{"resources": ["secrets"], "providers": [keys, {"identity": {}}]}]}
     after = json.loads(encryption_faults.plaintext_first(json.dumps(before)))

@@ -1,9 +1,6 @@
 """Faults and what is expected of the suite under each."""
 
-from __future__ import annotations
-
 import dataclasses
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -16,12 +13,9 @@ from machines.faults import FAULTS
 from machines.pki import Pair
 from rke2_acceptance.gates import Phase, of_phase
 
-if TYPE_CHECKING:
-    from pathlib import Path
 
-
-def _fault(done: list[str], *, fails: bool = False) -> Fault:
-    def inject() -> None:
+def _fault(done, *, fails=False):
+    def inject():
         done.append("broken")
         if fails:
             raise LabError("half way")
@@ -30,19 +24,19 @@ def _fault(done: list[str], *, fails: bool = False) -> Fault:
 
 
 @pytest.fixture
-def up(state: Path) -> None:
+def up(state):
     """A lab that counts as up at phase c."""
     dirs.make_private(state)
     lab.Facts(plan.Phase.C, "layers", Pair("certificate", "key")).save()
 
 
-def test_names_are_unique_and_every_fault_has_an_expectation() -> None:
+def test_names_are_unique_and_every_fault_has_an_expectation():
     names = [fault.name for fault in FAULTS]
     assert len(names) == len(set(names))
     assert set(names) == set(EXPECTATIONS)
 
 
-def test_every_expectation_names_what_is_not_green() -> None:
+def test_every_expectation_names_what_is_not_green():
     for name, expectations in EXPECTATIONS.items():
         for expectation in expectations:
             green = {"PASS", "ATTESTED"}
@@ -53,15 +47,15 @@ def test_every_expectation_names_what_is_not_green() -> None:
             assert all(not green & seen or seen <= green for seen in expectation.gates.values())
 
 
-def test_what_is_stated_is_what_the_runs_state() -> None:
+def test_what_is_stated_is_what_the_runs_state():
     arguments = (*HEALTHY.selection, *ROUTED, *planned("ab" * 32).selection)
     stated = [each.split("=")[1] for each in arguments if each.startswith("--attest=")]
     assert sorted(stated) == sorted(STATED)
 
 
 @pytest.mark.usefixtures("up")
-def test_a_fault_is_in_force_until_mended_with_what_was_remembered() -> None:
-    done: list[str] = []
+def test_a_fault_is_in_force_until_mended_with_what_was_remembered():
+    done = []
     fault = _fault(done)
     assert not fault.active
     fault.break_()
@@ -74,8 +68,8 @@ def test_a_fault_is_in_force_until_mended_with_what_was_remembered() -> None:
 
 
 @pytest.mark.usefixtures("up")
-def test_a_fault_that_broke_half_way_can_be_mended() -> None:
-    done: list[str] = []
+def test_a_fault_that_broke_half_way_can_be_mended():
+    done = []
     fault = _fault(done, fails=True)
     with pytest.raises(LabError, match="half way"):
         fault.break_()
@@ -83,14 +77,14 @@ def test_a_fault_that_broke_half_way_can_be_mended() -> None:
     assert done == ["broken", "before"]
 
 
-def test_nothing_is_broken_without_a_lab() -> None:
-    done: list[str] = []
+def test_nothing_is_broken_without_a_lab():
+    done = []
     with pytest.raises(LabError, match="not up"):
         _fault(done).break_()
     assert done == []
 
 
-def test_nothing_is_broken_before_phase_c(state: Path) -> None:
+def test_nothing_is_broken_before_phase_c(state):
     dirs.make_private(state)
     lab.Facts(plan.Phase.B, "layers", Pair("certificate", "key")).save()
     with pytest.raises(LabError, match="--phase c"):
@@ -98,8 +92,8 @@ def test_nothing_is_broken_before_phase_c(state: Path) -> None:
 
 
 @pytest.mark.usefixtures("up")
-def test_a_fault_of_workers_needs_workers() -> None:
-    done: list[str] = []
+def test_a_fault_of_workers_needs_workers():
+    done = []
     fault = dataclasses.replace(_fault(done), phase=plan.Phase.D)
     with pytest.raises(LabError, match="--phase d"):
         fault.break_()
@@ -108,7 +102,7 @@ def test_a_fault_of_workers_needs_workers() -> None:
     assert done == ["broken"]
 
 
-def test_an_unknown_fault_is_answered_with_the_known_ones() -> None:
+def test_an_unknown_fault_is_answered_with_the_known_ones():
     with pytest.raises(LabError, match="keepalived-killed"):
         faults.find("nonsense")
 
@@ -122,7 +116,7 @@ _SAMPLE = Expectation(
 _GOOD = {"C.1": "UNKNOWN", "C.3[rke-cp01]": "FAIL", "C.3[rke-cp02]": "FAIL", "C.4": "PASS"}
 
 
-def test_an_expectation_met_has_no_complaint() -> None:
+def test_an_expectation_met_has_no_complaint():
     assert _SAMPLE.complaints(1, _GOOD, "key SHA256:abc") == []
 
 
@@ -136,29 +130,27 @@ def test_an_expectation_met_has_no_complaint() -> None:
         (1, _GOOD, "SHA256: Traceback (most recent call last):", "traceback"),
     ],
 )
-def test_whatever_is_not_as_expected_is_said(
-    status: int, verdicts: dict[str, str], output: str, complaint: str
-) -> None:
+def test_whatever_is_not_as_expected_is_said(status, verdicts, output, complaint):
     found = _SAMPLE.complaints(status, verdicts, output)
     assert len(found) == 1
     with pytest.raises(AssertionError, match=complaint):
         raise AssertionError(found[0])
 
 
-def test_a_phase_can_be_meant() -> None:
+def test_a_phase_can_be_meant():
     expectation = Expectation("all", ("-m", "gate_b"), {"B": frozenset({"PASS"})})
     seen = {"B.1": "PASS", "B.2": "FAIL", "C.1": "FAIL"}
     assert expectation.complaints(1, seen, "") == ["B.2 is FAIL, expected PASS"]
 
 
-def test_what_is_healthy_leaves_no_gate_of_phase_0_out() -> None:
+def test_what_is_healthy_leaves_no_gate_of_phase_0_out():
     for expectation in (BEFORE_B, HEALTHY):
         ids = {gate.id for gate in of_phase(Phase.ZERO)}
         assert ids == {gate for gate in expectation.gates if gate.startswith("0.")}
         assert expectation.statuses == {0}
 
 
-def test_every_gate_can_be_meant() -> None:
+def test_every_gate_can_be_meant():
     expectation = Expectation("all", ("-m", "gate_b"), {EVERY: frozenset({"UNKNOWN"})})
     assert expectation.complaints(1, {"B.1": "UNKNOWN", "B.2": "UNKNOWN"}, "") == []
     assert expectation.complaints(1, {"B.1": "UNKNOWN", "B.2": "PASS"}, "") == [

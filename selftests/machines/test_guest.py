@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import socket
-from typing import TYPE_CHECKING, Any
 
 import pytest
 import yaml
@@ -13,10 +12,6 @@ from machines import plan, render
 from machines.guest import components, config, containers, etcd, node, supervisor
 from machines.pki import ClusterPki
 from selftests.machines.fake_api import FakeApi
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from pathlib import Path
 
 _CONFIG = config.Config(
     token="0" * 32,
@@ -29,7 +24,7 @@ _CONFIG = config.Config(
 
 
 @pytest.fixture
-def places(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def places(tmp_path, monkeypatch):
     """The node's folders, in a temporary place."""
     monkeypatch.setattr(etcd, "DATA", tmp_path)
     monkeypatch.setattr(etcd, "ETCD", tmp_path / "server/db/etcd")
@@ -38,9 +33,7 @@ def places(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-def test_the_configuration_that_up_writes_is_understood(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_the_configuration_that_up_writes_is_understood(tmp_path, monkeypatch):
     monkeypatch.setattr(config, "primary_address", lambda _: "10.72.0.22")
     path = tmp_path / "config.yaml"
     path.write_text(render.rke2_config(plan.CONTROL_PLANES[1], "f" * 32))
@@ -54,14 +47,14 @@ def test_the_configuration_that_up_writes_is_understood(
 
 
 @pytest.mark.parametrize("content", ["", "- a", "cni: none"])
-def test_a_configuration_without_token_is_refused(tmp_path: Path, content: str) -> None:
+def test_a_configuration_without_token_is_refused(tmp_path, content):
     path = tmp_path / "config.yaml"
     path.write_text(content)
     with pytest.raises(ValueError, match="token"):
         config.load(path)
 
 
-def test_the_vip_is_never_the_node_s_own_address(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_vip_is_never_the_node_s_own_address(monkeypatch):
     listing = [
         {
             "ifname": "eth0",
@@ -79,7 +72,7 @@ def test_the_vip_is_never_the_node_s_own_address(monkeypatch: pytest.MonkeyPatch
     assert config.primary_address("eth0") == "10.72.0.21"
 
 
-def test_the_first_member_makes_a_cluster_of_one_and_keeps_its_name(places: Path) -> None:
+def test_the_first_member_makes_a_cluster_of_one_and_keeps_its_name(places):
     member = etcd.prepare("rke-cp01", "10.72.0.21", server=None, token="t")
     node_name, _, suffix = member.name.rpartition("-")
     assert node_name == "rke-cp01"
@@ -103,13 +96,11 @@ _FIRST = {
 
 
 @pytest.mark.parametrize("leftover", [True, False])
-def test_a_joining_member_comes_as_a_learner_once(
-    places: Path, monkeypatch: pytest.MonkeyPatch, *, leftover: bool
-) -> None:
-    asked: list[tuple[str, ...]] = []
+def test_a_joining_member_comes_as_a_learner_once(places, monkeypatch, *, leftover):
+    asked = []
     unstarted = [{"ID": 254, "peerURLs": ["https://10.72.0.22:2380"]}] if leftover else []
 
-    def ctl(*arguments: str, endpoints: str) -> dict[str, Any]:
+    def ctl(*arguments, endpoints):
         asked.append((*arguments, endpoints))
         return {}
 
@@ -128,9 +119,7 @@ def test_a_joining_member_comes_as_a_learner_once(
     ]
 
 
-def test_a_node_whose_old_member_is_in_the_cluster_does_not_join(
-    places: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_node_whose_old_member_is_in_the_cluster_does_not_join(places, monkeypatch):
     old = {"ID": 1, "name": "rke-cp02-1", "peerURLs": ["https://10.72.0.22:2380"]}
     monkeypatch.setattr(etcd.supervisor, "members_of", lambda *_: [_FIRST, old])
     with pytest.raises(etcd.DuplicateNameError):
@@ -139,15 +128,13 @@ def test_a_node_whose_old_member_is_in_the_cluster_does_not_join(
 
 
 @pytest.mark.usefixtures("places")
-def test_a_learner_is_promoted_by_the_voters_and_waited_for(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_a_learner_is_promoted_by_the_voters_and_waited_for(monkeypatch):
     member = etcd.Member("rke-cp02-1", "10.72.0.22")
     voter = {"ID": 1, "name": "rke-cp01-0", "clientURLs": ["https://10.72.0.21:2379"]}
     own = {"ID": 16, "name": member.name, "isLearner": True, "clientURLs": ["own"]}
-    asked: list[tuple[tuple[str, ...], str]] = []
+    asked = []
 
-    def ctl(*arguments: str, endpoints: str = "local") -> dict[str, Any]:
+    def ctl(*arguments, endpoints="local"):
         if arguments == ("member", "list"):
             if own.get("isLearner"):
                 raise etcd.EtcdError("rpc not supported for learner")
@@ -162,7 +149,7 @@ def test_a_learner_is_promoted_by_the_voters_and_waited_for(
     assert asked == [(("member", "promote", "10"), "https://10.72.0.21:2379")]
 
 
-def test_the_api_server_is_started_as_rke2_starts_it() -> None:
+def test_the_api_server_is_started_as_rke2_starts_it():
     pods = {pod.component: pod for pod in components.of_server(_CONFIG)}
     assert list(pods) == [
         "etcd",
@@ -177,13 +164,13 @@ def test_the_api_server_is_started_as_rke2_starts_it() -> None:
     assert "--advertise-address=10.72.0.22" in arguments
 
 
-def _mirrored(name: str, uid: str | None = "x") -> dict[str, Any]:
+def _mirrored(name, uid="x"):
     annotations = {} if uid is None else {"kubernetes.io/config.mirror": uid}
     return {"metadata": {"name": name, "annotations": annotations}}
 
 
 @pytest.mark.usefixtures("places")
-def test_mirror_pods_follow_the_manifests_and_nothing_else_is_touched() -> None:
+def test_mirror_pods_follow_the_manifests_and_nothing_else_is_touched():
     for pod in components.of_server(_CONFIG)[:2]:
         containers.write(pod, "rke-cp02")
     api = FakeApi(
@@ -214,7 +201,7 @@ def test_mirror_pods_follow_the_manifests_and_nothing_else_is_touched() -> None:
     ]
 
 
-def test_only_dead_containers_are_started(places: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_only_dead_containers_are_started(places, monkeypatch):
     for pod in components.of_server(_CONFIG)[:3]:
         containers.write(pod, "rke-cp02")
     assert sorted(path.name for path in (places / "pod-manifests").iterdir()) == [
@@ -228,7 +215,7 @@ def test_only_dead_containers_are_started(places: Path, monkeypatch: pytest.Monk
         returncode = 0
         stdout = "active\n\nfailed\n\nactivating\n"
 
-    def systemctl(argv: list[str], **_: object) -> Done:
+    def systemctl(argv, **_):
         if argv[1] == "start":
             started.append(argv[-1])
         return Done()
@@ -239,9 +226,7 @@ def test_only_dead_containers_are_started(places: Path, monkeypatch: pytest.Monk
 
 
 @pytest.fixture
-def listening(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> Iterator[Callable[[Callable[[], list[dict[str, Any]]]], str]]:
+def listening(tmp_path, monkeypatch):
     """Starts a supervisor on a free port of loopback and gives its URL."""
     pki = ClusterPki()
     for path, content in pki.files(plan.CONTROL_PLANES[0]).items():
@@ -249,7 +234,7 @@ def listening(
             (tmp_path / path.removeprefix("server/tls/")).write_text(content)
     monkeypatch.setattr(supervisor, "TLS", tmp_path)
 
-    def start(members: Callable[[], list[dict[str, Any]]]) -> str:
+    def start(members):
         routes = {("GET", supervisor.MEMBERS): lambda _: members()}
         started = supervisor.Supervisor("right", routes, port=0)
         started.start()
@@ -258,28 +243,22 @@ def listening(
     return start
 
 
-def test_the_supervisor_lists_members_to_who_has_the_token(
-    listening: Callable[[Callable[[], list[dict[str, Any]]]], str],
-) -> None:
+def test_the_supervisor_lists_members_to_who_has_the_token(listening):
     url = listening(lambda: [{"name": "rke-cp01-0"}])
     assert supervisor.members_of(url, "right") == [{"name": "rke-cp01-0"}]
     with pytest.raises(RuntimeError, match="401"):
         supervisor.members_of(url, "wrong")
 
 
-def test_the_supervisor_says_that_etcd_cannot_answer(
-    listening: Callable[[Callable[[], list[dict[str, Any]]]], str],
-) -> None:
-    def broken() -> list[dict[str, Any]]:
+def test_the_supervisor_says_that_etcd_cannot_answer(listening):
+    def broken():
         raise etcd.EtcdError("no leader")
 
     with pytest.raises(RuntimeError, match=r"500.*no leader"):
         supervisor.members_of(listening(broken), "right")
 
 
-def test_a_bare_tcp_probe_does_not_keep_others_waiting(
-    listening: Callable[[Callable[[], list[dict[str, Any]]]], str],
-) -> None:
+def test_a_bare_tcp_probe_does_not_keep_others_waiting(listening):
     url = listening(list)
     host, port = url.removeprefix("https://").split(":")
     with socket.create_connection((host, int(port)), timeout=5):

@@ -1,7 +1,5 @@
 """When a control plane of the lab counts as healthy."""
 
-from __future__ import annotations
-
 import json
 from subprocess import CompletedProcess
 
@@ -17,12 +15,10 @@ ANSWERS = {
 
 
 @pytest.mark.parametrize("silent", [None, *ANSWERS])
-def test_its_api_must_read_each_kind_that_gates_read(
-    monkeypatch: pytest.MonkeyPatch, silent: str | None
-) -> None:
+def test_its_api_must_read_each_kind_that_gates_read(monkeypatch, silent):
     """Each kind has a connection to etcd of its own, which comes back when it likes."""
 
-    def ask(_: Container, path: str) -> CompletedProcess[str]:
+    def ask(_, path):
         rc = 28 if path == silent else 0
         return CompletedProcess([], rc, "" if rc else ANSWERS[path], "")
 

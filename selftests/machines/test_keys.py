@@ -1,7 +1,5 @@
 """Certificates and SSH keys verify as their users verify them."""
 
-from __future__ import annotations
-
 import ipaddress
 
 import pytest
@@ -15,34 +13,32 @@ from machines.pki import Authority, ClusterPki, Pair
 
 
 @pytest.fixture(scope="module")
-def pki() -> ClusterPki:
+def pki():
     """One cluster's authorities."""
     return ClusterPki()
 
 
 @pytest.fixture(scope="module")
-def files(pki: ClusterPki) -> dict[str, str]:
+def files(pki):
     """The files of the second control plane."""
     return pki.files(plan.CONTROL_PLANES[1])
 
 
-def _certificate(pem: str) -> x509.Certificate:
+def _certificate(pem):
     return x509.load_pem_x509_certificate(pem.encode())
 
 
-def _addresses(pem: str) -> set[ipaddress.IPv4Address]:
+def _addresses(pem):
     names = _certificate(pem).extensions.get_extension_for_class(x509.SubjectAlternativeName)
-    return set(names.value.get_values_for_type(x509.IPAddress))  # type: ignore[arg-type]
+    return set(names.value.get_values_for_type(x509.IPAddress))
 
 
-def test_the_api_s_certificate_is_for_the_vip_every_control_plane_and_loopback(
-    files: dict[str, str],
-) -> None:
+def test_the_api_s_certificate_is_for_the_vip_every_control_plane_and_loopback(files):
     wanted = {*plan.TLS_SAN, ipaddress.IPv4Address("127.0.0.1")}
     assert wanted <= _addresses(files["server/tls/serving-kube-apiserver.crt"])
 
 
-def test_a_member_s_certificates_are_for_its_own_node_alone(files: dict[str, str]) -> None:
+def test_a_member_s_certificates_are_for_its_own_node_alone(files):
     own = {ipaddress.IPv4Address("10.72.0.22"), ipaddress.IPv4Address("127.0.0.1")}
     assert _addresses(files["server/tls/etcd/server-client.crt"]) == own
     assert _addresses(files["server/tls/etcd/peer-server-client.crt"]) == own
@@ -61,14 +57,12 @@ def test_a_member_s_certificates_are_for_its_own_node_alone(files: dict[str, str
         ("agent/client-kubelet", "server/tls/client-ca"),
     ],
 )
-def test_each_certificate_is_signed_by_its_own_authority(
-    files: dict[str, str], leaf: str, authority: str
-) -> None:
+def test_each_certificate_is_signed_by_its_own_authority(files, leaf, authority):
     signed = _certificate(files[f"{leaf}.crt"])
     signed.verify_directly_issued_by(_certificate(files[f"{authority}.crt"]))
 
 
-def test_every_certificate_has_its_key(files: dict[str, str]) -> None:
+def test_every_certificate_has_its_key(files):
     for path, content in files.items():
         if path.endswith(".crt") and "agent/" not in path:
             authority = Authority.load(Pair(content, files[path.removesuffix("crt") + "key"]))
@@ -77,7 +71,7 @@ def test_every_certificate_has_its_key(files: dict[str, str]) -> None:
             assert own.public_numbers() == authority.key.public_key().public_numbers()
 
 
-def test_the_admin_is_cluster_admin_and_can_be_expired(pki: ClusterPki) -> None:
+def test_the_admin_is_cluster_admin_and_can_be_expired(pki):
     good, expired = (_certificate(pki.admin(expired=late).certificate) for late in (False, True))
     for certificate in (good, expired):
         groups = certificate.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)
@@ -86,13 +80,13 @@ def test_the_admin_is_cluster_admin_and_can_be_expired(pki: ClusterPki) -> None:
     assert expired.not_valid_before_utc < expired.not_valid_after_utc
 
 
-def test_an_authority_read_back_signs_for_the_same_chain(pki: ClusterPki) -> None:
+def test_an_authority_read_back_signs_for_the_same_chain(pki):
     again = Authority.load(pki.client.pair)
     leaf = _certificate(again.issue("someone").certificate)
     leaf.verify_directly_issued_by(pki.client.certificate)
 
 
-def test_ssh_keys_are_openssh_s_and_known_by_every_address() -> None:
+def test_ssh_keys_are_openssh_s_and_known_by_every_address():
     keys = {"one": ssh_keys.generate(), "two": ssh_keys.generate()}
     load_ssh_private_key(keys["one"].private.encode(), password=None)
     lines = ssh_keys.known_hosts(keys, {"one": ["192.0.2.10", "10.72.0.10"], "two": ["10.72.0.21"]})
@@ -103,7 +97,7 @@ def test_ssh_keys_are_openssh_s_and_known_by_every_address() -> None:
     assert keys["one"].public != keys["two"].public
 
 
-def test_the_fingerprint_is_the_one_openssh_prints() -> None:
+def test_the_fingerprint_is_the_one_openssh_prints():
     public = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl"
     known = ssh_keys.SshKey("", public)
     assert known.fingerprint == "SHA256:+DiY3wvvV6TuJJhbpZisF/zLDA0zPMSvHdkr4UvCOqU"

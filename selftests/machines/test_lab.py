@@ -1,12 +1,9 @@
 """Folders, names, control groups and the command line, without starting anything."""
 
-from __future__ import annotations
-
 import errno
 import os
 import stat
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -18,12 +15,12 @@ from machines.errors import LabError
 from machines.pki import Pair
 
 
-def _mode(path: Path) -> int:
+def _mode(path):
     return stat.S_IMODE(path.stat().st_mode)
 
 
 @pytest.fixture
-def hierarchy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def hierarchy(tmp_path, monkeypatch):
     """A hybrid host's control group mount with both trees."""
     mount = tmp_path / "cgroup"
     for name in ("systemd", "unified"):
@@ -33,23 +30,23 @@ def hierarchy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 @pytest.mark.parametrize("name", ["rke-cp01", "cp01", "ops01", "wetopi-ops01", "platform03"])
-def test_a_machine_is_found_by_an_unambiguous_ending(name: str) -> None:
+def test_a_machine_is_found_by_an_unambiguous_ending(name):
     assert plan.find(name).name.endswith(name)
 
 
 @pytest.mark.parametrize("name", ["", "01", "cp04", "rke-cp"])
-def test_another_name_is_answered_with_the_machines(name: str) -> None:
+def test_another_name_is_answered_with_the_machines(name):
     with pytest.raises(LabError, match="rke-platform03"):
         plan.find(name)
 
 
-def test_phase_b_applies_the_first_control_plane_alone() -> None:
+def test_phase_b_applies_the_first_control_plane_alone():
     assert plan.applied(plan.Phase.ZERO) == ()
     assert plan.applied(plan.Phase.B) == plan.CONTROL_PLANES[:1]
     assert plan.applied(plan.Phase.C) == plan.CONTROL_PLANES
 
 
-def test_private_files_are_private_from_the_start(state: Path) -> None:
+def test_private_files_are_private_from_the_start(state):
     folder = dirs.make_private(state)
     path = folder / "secret"
     path.write_text("old")
@@ -58,7 +55,7 @@ def test_private_files_are_private_from_the_start(state: Path) -> None:
     assert (_mode(folder), _mode(path), path.read_text()) == (0o700, 0o600, "new")
 
 
-def test_facts_are_read_back_as_written(state: Path) -> None:
+def test_facts_are_read_back_as_written(state):
     dirs.make_private(state)
     facts = lab.Facts(plan.Phase.C, "upper:lower", Pair("certificate", "key"))
     facts.save()
@@ -66,7 +63,7 @@ def test_facts_are_read_back_as_written(state: Path) -> None:
     assert _mode(state / "lab.json") == 0o600
 
 
-def test_machines_without_rke2_have_no_authority(state: Path) -> None:
+def test_machines_without_rke2_have_no_authority(state):
     dirs.make_private(state)
     lab.Facts(plan.Phase.ZERO, "layers").save()
     assert lab.Facts.load() == lab.Facts(plan.Phase.ZERO, "layers")
@@ -75,14 +72,14 @@ def test_machines_without_rke2_have_no_authority(state: Path) -> None:
 
 
 @pytest.mark.parametrize("content", ["", "{}", "[]", '{"phase": "z"}'])
-def test_damaged_facts_ask_for_down(state: Path, content: str) -> None:
+def test_damaged_facts_ask_for_down(state, content):
     dirs.make_private(state)
     (state / "lab.json").write_text(content)
     with pytest.raises(LabError, match="machines down"):
         lab.Facts.load()
 
 
-def test_a_hybrid_host_has_two_trees_and_an_empty_one_none(hierarchy: Path) -> None:
+def test_a_hybrid_host_has_two_trees_and_an_empty_one_none(hierarchy):
     assert cgroups.hierarchies() == (hierarchy / "systemd", hierarchy / "unified")
     for tree in hierarchy.iterdir():
         tree.rmdir()
@@ -90,19 +87,19 @@ def test_a_hybrid_host_has_two_trees_and_an_empty_one_none(hierarchy: Path) -> N
         cgroups.hierarchies()
 
 
-def test_a_unified_host_has_one_tree(hierarchy: Path) -> None:
+def test_a_unified_host_has_one_tree(hierarchy):
     (hierarchy / "cgroup.controllers").touch()
     assert cgroups.hierarchies() == (hierarchy,)
 
 
-def test_a_lab_that_runs_on_this_host_is_not_seen() -> None:
+def test_a_lab_that_runs_on_this_host_is_not_seen():
     assert not any(tree.is_relative_to("/sys") for tree in cgroups.hierarchies())
     assert cgroups.units() == []
     assert not any(Container(machine).running for machine in plan.MACHINES)
 
 
 @pytest.mark.usefixtures("hierarchy")
-def test_processes_of_a_machine_are_all_below_its_groups() -> None:
+def test_processes_of_a_machine_are_all_below_its_groups():
     first, second = cgroups.create("rke-cp01")
     cgroups.create("rke-cp02")
     payload = first / "payload/init.scope"
@@ -116,15 +113,13 @@ def test_processes_of_a_machine_are_all_below_its_groups() -> None:
     assert cgroups.units() == ["rke-cp01", "rke-cp02"]
 
 
-def test_a_group_that_goes_away_while_we_look_is_passed_over(
-    hierarchy: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_group_that_goes_away_while_we_look_is_passed_over(hierarchy, monkeypatch):
     first, _ = cgroups.create("rke-cp01")
     (first / "cgroup.procs").write_text("11\n")
     (first / "payload/going.service").mkdir(parents=True)
     scandir = os.scandir
 
-    def gone(folder: str) -> Any:
+    def gone(folder):
         if str(folder).endswith("going.service"):
             raise FileNotFoundError(folder)
         return scandir(folder)
@@ -136,12 +131,10 @@ def test_a_group_that_goes_away_while_we_look_is_passed_over(
 
 @pytest.mark.parametrize("number", [errno.ENOENT, errno.ENODEV, errno.EACCES])
 @pytest.mark.usefixtures("hierarchy")
-def test_a_group_that_goes_away_under_the_reader_is_empty(
-    number: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_group_that_goes_away_under_the_reader_is_empty(number, monkeypatch):
     cgroups.create("rke-cp01")
 
-    def gone(_: Path) -> str:
+    def gone(_):
         raise OSError(number, os.strerror(number))
 
     monkeypatch.setattr(Path, "read_text", gone)
@@ -152,7 +145,7 @@ def test_a_group_that_goes_away_under_the_reader_is_empty(
         assert cgroups.processes() == set()
 
 
-def test_ending_an_empty_lab_removes_its_groups(hierarchy: Path) -> None:
+def test_ending_an_empty_lab_removes_its_groups(hierarchy):
     for group in cgroups.create("rke-cp01"):
         (group / "payload/init.scope").mkdir(parents=True)
     assert cgroups.end() == 0
@@ -160,12 +153,10 @@ def test_ending_an_empty_lab_removes_its_groups(hierarchy: Path) -> None:
     assert cgroups.end() == 0
 
 
-def test_mount_points_with_spaces_are_found(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    unmounted: list[str] = []
+def test_mount_points_with_spaces_are_found(tmp_path, monkeypatch):
+    unmounted = []
 
-    def note(argv: list[str]) -> None:
+    def note(argv):
         unmounted.append(argv[1])
 
     monkeypatch.setattr(mounts, "run", note)
@@ -180,7 +171,7 @@ def test_mount_points_with_spaces_are_found(
     assert unmounted == ["/lab state/tiny", "/lab state"]
 
 
-def test_a_failing_command_says_its_last_words() -> None:
+def test_a_failing_command_says_its_last_words():
     with pytest.raises(LabError, match=r"rc 3:\n\s+the reason"):
         run(["sh", "-c", "echo the reason >&2; exit 3"])
     with pytest.raises(LabError, match="not installed"):
@@ -189,7 +180,7 @@ def test_a_failing_command_says_its_last_words() -> None:
         run(["sleep", "5"], limit=0.05)
 
 
-def test_the_lab_wants_linux_and_root(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_lab_wants_linux_and_root(monkeypatch):
     monkeypatch.setattr(build.os, "geteuid", lambda: 1000)
     with pytest.raises(LabError, match="root"):
         build.require_root()
@@ -208,20 +199,18 @@ def test_the_lab_wants_linux_and_root(monkeypatch: pytest.MonkeyPatch) -> None:
     ],
 )
 @pytest.mark.usefixtures("hierarchy")
-def test_a_mistake_is_one_sentence(
-    arguments: list[str], sentence: str, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_a_mistake_is_one_sentence(arguments, sentence, capsys):
     assert cli.main(arguments) == 1
     with pytest.raises(AssertionError, match=sentence):
         raise AssertionError(capsys.readouterr().err)
 
 
-def test_the_faults_are_listed_without_a_lab(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_faults_are_listed_without_a_lab(capsys):
     assert cli.main(["faults"]) == 0
     assert "keepalived-killed" in capsys.readouterr().out
 
 
-def test_a_step_is_counted_and_told(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_step_is_counted_and_told(capsys):
     score = acceptance.Score()
     with score.step("good"):
         pass

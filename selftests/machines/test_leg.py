@@ -1,9 +1,6 @@
 """The saved plan on the bastion, without OpenTofu."""
 
-from __future__ import annotations
-
 import hashlib
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -12,20 +9,15 @@ from machines.errors import LabError
 from machines.tofu import PLAN, PRODUCTION, VARIABLES, Workspace
 from selftests.subjects.ceph.real_plans import FOLDER, decided, replayed
 
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from rke2_acceptance.inventory.cluster import Cluster
-
 
 @pytest.fixture
-def planned(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[str]:
+def planned(tmp_path, monkeypatch):
     """What each plan was made of: the variables at that time."""
     place = Workspace.here(tmp_path / "tofu", tmp_path / "layer")
     place.write()
-    made: list[str] = []
+    made = []
 
-    def plan(self: Workspace) -> None:
+    def plan(self):
         variables = (self.folder / VARIABLES).read_text()
         made.append(variables)
         (self.folder / PRODUCTION / PLAN).write_text(variables)
@@ -35,7 +27,7 @@ def planned(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[str]:
     return made
 
 
-def test_each_plan_begins_with_the_reviewed_change_alone(planned: list[str]) -> None:
+def test_each_plan_begins_with_the_reviewed_change_alone(planned):
     leg.save()
     replaced = leg_faults.FAULTS[0]
     replaced.inject()
@@ -46,7 +38,7 @@ def test_each_plan_begins_with_the_reviewed_change_alone(planned: list[str]) -> 
     assert leg.digest() == hashlib.sha256(again.encode()).hexdigest()
 
 
-def test_a_plan_that_is_cut_off_is_saved_anew(planned: list[str], tmp_path: Path) -> None:
+def test_a_plan_that_is_cut_off_is_saved_anew(planned, tmp_path):
     leg.save()
     saved = tmp_path / "tofu" / tofu.PRODUCTION / tofu.PLAN
     saved.write_bytes(b"x" * 5000)
@@ -57,13 +49,13 @@ def test_a_plan_that_is_cut_off_is_saved_anew(planned: list[str], tmp_path: Path
     assert saved.read_text() == planned[0] == planned[1]
 
 
-def test_without_a_saved_plan_there_is_no_digest(planned: list[str]) -> None:
+def test_without_a_saved_plan_there_is_no_digest(planned):
     with pytest.raises(LabError, match=r"wetopi-ops01: no saved plan: .*No such file"):
         leg.digest()
     leg.save()
     assert leg.digest() == hashlib.sha256(planned[0].encode()).hexdigest()
 
 
-def test_the_lab_s_inventory_says_what_is_in_its_plan(inventory: Cluster) -> None:
+def test_the_lab_s_inventory_says_what_is_in_its_plan(inventory):
     verdict, said = decided(inventory, replayed(FOLDER / "leg.json"))
     assert verdict == "PASS", said

@@ -1,16 +1,10 @@
 """What the lab planted is found in whatever form it is shown."""
 
-from __future__ import annotations
-
 import base64
-from typing import TYPE_CHECKING
 
 import pytest
 
 from machines import planted
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 VALUE = "planted-key-of-the-ceph-user"
 
@@ -23,7 +17,7 @@ VALUE = "planted-key-of-the-ceph-user"
         f"k8s\x00\xff{VALUE}\x1a",
     ],
 )
-def test_a_value_that_is_shown_is_found(tmp_path: Path, text: str) -> None:
+def test_a_value_that_is_shown_is_found(tmp_path, text):
     (tmp_path / "reports").mkdir()
     (tmp_path / "reports" / "run.html").write_text(text, encoding="latin-1")
     (tmp_path / "run.txt").write_text("PASS")
@@ -31,6 +25,6 @@ def test_a_value_that_is_shown_is_found(tmp_path: Path, text: str) -> None:
     assert found == f"the key is in {tmp_path}/reports/run.html"
 
 
-def test_what_is_not_shown_is_not_found(tmp_path: Path) -> None:
+def test_what_is_not_shown_is_not_found(tmp_path):
     (tmp_path / "run.txt").write_text("planted-key-of-the-ceph")
     assert planted.shown(tmp_path, {"the key": VALUE}) == []

@@ -1,12 +1,9 @@
 """The machines' configuration is the runbook's."""
 
-from __future__ import annotations
-
 import base64
 import dataclasses
 import json
 import re
-from typing import TYPE_CHECKING
 
 import pytest
 import yaml
@@ -17,18 +14,14 @@ from machines.dirs import CHECKOUT
 from machines.pki import Pair
 from rke2_acceptance.inventory import file as inventory_file
 
-if TYPE_CHECKING:
-    from machines.plan import Machine
-    from rke2_acceptance.inventory.cluster import Cluster
-
 
 @pytest.fixture
-def real() -> Cluster:
+def real():
     """The inventory of the real cluster."""
     return inventory_file.load(CHECKOUT / "inventories" / "wetopi.yaml")
 
 
-def test_the_inventory_has_the_real_cluster_s_facts(inventory: Cluster, real: Cluster) -> None:
+def test_the_inventory_has_the_real_cluster_s_facts(inventory, real):
     assert inventory.rehearsal
     assert inventory.network.vip == real.network.vip
     assert inventory.network.node_lan == real.network.node_lan
@@ -53,16 +46,14 @@ def test_the_inventory_has_the_real_cluster_s_facts(inventory: Cluster, real: Cl
     ] == wanted
 
 
-def test_the_bastion_listens_on_documentation_addresses_only(
-    inventory: Cluster, real: Cluster
-) -> None:
+def test_the_bastion_listens_on_documentation_addresses_only(inventory, real):
     assert inventory.bastion.address == "192.0.2.10"
     assert inventory.bastion.name == real.bastion.name
     assert inventory.bastion.lan_address == real.bastion.lan_address
 
 
 @pytest.mark.parametrize("machine", plan.CONTROL_PLANES, ids=lambda machine: machine.name)
-def test_keepalived_is_configured_as_designed(machine: Machine) -> None:
+def test_keepalived_is_configured_as_designed(machine):
     text = render.keepalived(machine)
     peers = re.search(r"unicast_peer \{([^}]*)\}", text)
     assert peers is not None
@@ -78,7 +69,7 @@ def test_keepalived_is_configured_as_designed(machine: Machine) -> None:
     assert "weight" not in text
 
 
-def test_the_check_asks_the_local_api_with_certificates_and_the_supervisor() -> None:
+def test_the_check_asks_the_local_api_with_certificates_and_the_supervisor():
     script = render.check_script()
     assert "https://127.0.0.1:6443/readyz" in script
     assert "--cert " in script
@@ -87,7 +78,7 @@ def test_the_check_asks_the_local_api_with_certificates_and_the_supervisor() -> 
     assert str(plan.VIP.ip) not in script
 
 
-def test_only_joining_nodes_have_a_server() -> None:
+def test_only_joining_nodes_have_a_server():
     first, second, third = (
         yaml.safe_load(render.rke2_config(machine, "0" * 32)) for machine in plan.CONTROL_PLANES
     )
@@ -100,7 +91,7 @@ def test_only_joining_nodes_have_a_server() -> None:
     assert first["service-cidr"] == "10.68.0.0/16"
 
 
-def test_a_kubeconfig_carries_its_certificates_inline() -> None:
+def test_a_kubeconfig_carries_its_certificates_inline():
     loaded = yaml.safe_load(render.kubeconfig(Pair("cert\n", "key\n"), "ca\n"))
     cluster, user = loaded["clusters"][0]["cluster"], loaded["users"][0]["user"]
     assert cluster["server"] == "https://127.0.0.1:6443"
@@ -109,7 +100,7 @@ def test_a_kubeconfig_carries_its_certificates_inline() -> None:
     assert base64.b64decode(user["client-key-data"]) == b"key\n"
 
 
-def test_secrets_are_encrypted_with_the_key_s_runbook_name() -> None:
+def test_secrets_are_encrypted_with_the_key_s_runbook_name():
     rules = json.loads(render.encryption_config(bytes(32)))["resources"][0]
     assert rules["resources"] == ["secrets"]
     first, last = rules["providers"]
@@ -118,6 +109,6 @@ def test_secrets_are_encrypted_with_the_key_s_runbook_name() -> None:
     assert last == {"identity": {}}
 
 
-def test_only_bastion_and_gateway_have_a_leg_on_the_wan() -> None:
+def test_only_bastion_and_gateway_have_a_leg_on_the_wan():
     with_wan = [one.name for one in plan.MACHINES if "eth1" in render.interfaces(one)]
     assert with_wan == ["wetopi-ops01", "wetopi-natgw01"]

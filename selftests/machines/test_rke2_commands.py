@@ -1,13 +1,10 @@
 """The commands of the stand-in answer in the real tool's words, as the suite reads them."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import re
 import socket
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any
 
 import pytest
 
@@ -33,21 +30,16 @@ from rke2_acceptance.subjects.restore.snapshot.snapshots import parse_rows, pars
 from rke2_acceptance.subjects.secrets.encryption import parse_status
 from selftests.machines.control_plane import CONFIG, FIRST, furnish
 
-if TYPE_CHECKING:
-    from pathlib import Path
-
 _SNAPSHOT = b"a page" + b"\0" * 506
 
 
 class FakeApi:
     """Nodes by name, with their annotation or none."""
 
-    def __init__(self, hashes: dict[str, str | None]) -> None:
+    def __init__(self, hashes):
         self.hashes = hashes
 
-    def request(
-        self, method: str, path: str, body: dict[str, Any] | None = None, patch: str = "merge"
-    ) -> dict[str, Any]:
+    def request(self, method, path, body=None, patch="merge"):
         del method, path, body, patch
         items = [
             {"metadata": {"name": name, "annotations": {encryption.ANNOTATION: value}}}
@@ -59,23 +51,21 @@ class FakeApi:
 
 
 @pytest.fixture
-def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def node(tmp_path, monkeypatch):
     """A control plane's data folder."""
     return furnish(tmp_path, monkeypatch)
 
 
 @pytest.fixture
-def serving(node: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, str | None]:
+def serving(node, monkeypatch):
     """A supervisor on a free port whose etcd saves; the nodes' annotations, to be changed."""
 
-    def save(path: Path) -> None:
+    def save(path):
         path.write_bytes(_SNAPSHOT + hashlib.sha256(_SNAPSHOT).digest())
 
     monkeypatch.setattr(etcd, "ctl", lambda *_, **__: {})
     monkeypatch.setattr(etcd, "snapshot", save)
-    hashes: dict[str, str | None] = {
-        machine.name: encryption.annotation() for machine in plan.CONTROL_PLANES
-    }
+    hashes = {machine.name: encryption.annotation() for machine in plan.CONTROL_PLANES}
     answers = server.routes(FakeApi(hashes), CONFIG)
     started = supervisor.Supervisor("right", answers, port=0)
     started.start()
@@ -83,16 +73,14 @@ def serving(node: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, str | None
     return hashes
 
 
-def _output(captured: Any, status: int) -> Output:
+def _output(captured, status):
     request = HostCommand(FIRST.name, "rke2", 1.0)
     now = datetime.now(UTC)
     return Output(request, status, captured.out.encode(), captured.err.encode(), now, 0.1)
 
 
 @pytest.mark.usefixtures("serving")
-def test_a_saved_snapshot_is_named_on_stderr_and_listed(
-    node: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_a_saved_snapshot_is_named_on_stderr_and_listed(node, capsys):
     status = commands.main(["etcd-snapshot", "save", "--name", "pre-addons-fase6"])
     captured = capsys.readouterr()
     saved = parse_save(_output(captured, status), FIRST.name, "pre-addons-fase6")
@@ -114,16 +102,14 @@ def test_a_saved_snapshot_is_named_on_stderr_and_listed(
 
 
 @pytest.mark.usefixtures("serving")
-def test_an_empty_list_is_a_heading(capsys: pytest.CaptureFixture[str]) -> None:
+def test_an_empty_list_is_a_heading(capsys):
     assert commands.main(["etcd-snapshot", "list"]) == 0
     assert capsys.readouterr().out == "Name Location Size Created\n"
 
 
 @pytest.mark.usefixtures("serving")
-def test_a_save_that_fails_on_the_server_is_silent(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    def full(_: Path) -> None:
+def test_a_save_that_fails_on_the_server_is_silent(monkeypatch, capsys):
+    def full(_):
         raise etcd.EtcdError("no space left on device")
 
     monkeypatch.setattr(etcd, "snapshot", full)
@@ -141,12 +127,7 @@ def test_a_save_that_fails_on_the_server_is_silent(
     ],
 )
 @pytest.mark.usefixtures("node")
-def test_a_stopped_server_is_told_as_the_real_tool_does(
-    words: list[str],
-    said: str,
-    monkeypatch: pytest.MonkeyPatch,
-    capsys: pytest.CaptureFixture[str],
-) -> None:
+def test_a_stopped_server_is_told_as_the_real_tool_does(words, said, monkeypatch, capsys):
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
     monkeypatch.setattr(supervisor, "LOCAL", f"https://127.0.0.1:{port}")
@@ -158,9 +139,7 @@ def test_a_stopped_server_is_told_as_the_real_tool_does(
     assert said in last.message
 
 
-def test_the_tool_s_own_failures(
-    serving: dict[str, str | None], node: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_the_tool_s_own_failures(serving, node, capsys):
     assert commands.main(["etcd-snapshot", "restore"]) == 3
     assert "No help topic for 'restore'" in capsys.readouterr().err
     del serving[FIRST.name]
@@ -176,9 +155,7 @@ def test_the_tool_s_own_failures(
 
 
 @pytest.mark.parametrize("form", [["-o", "json"], []], ids=["json", "text"])
-def test_the_encryption_status_is_the_node_s_own(
-    serving: dict[str, str | None], form: list[str], capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_the_encryption_status_is_the_node_s_own(serving, form, capsys):
     assert commands.main(["secrets-encrypt", "status", *form]) == 0
     healthy = parse_status(capsys.readouterr().out)
     assert (healthy.enabled, healthy.stage, healthy.hashes_match) == (True, "start", True)
@@ -190,9 +167,7 @@ def test_the_encryption_status_is_the_node_s_own(
     assert differing.hash_error == "hash does not match between rke-cp01 and rke-cp03"
 
 
-def test_crictl_knows_the_static_pods_by_their_manifests(
-    node: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_crictl_knows_the_static_pods_by_their_manifests(node, monkeypatch, capsys):
     del node
     words = crictl._WANTED
     for pod in components.of_server(CONFIG)[:2]:
@@ -210,7 +185,7 @@ def test_crictl_knows_the_static_pods_by_their_manifests(
     assert "containerd.sock: connect: connection refused" in capsys.readouterr().err
 
 
-def test_a_container_s_log_is_in_containerd_s_form(node: Path) -> None:
+def test_a_container_s_log_is_in_containerd_s_form(node):
     containers.write(components.of_server(CONFIG)[0], FIRST.name)
     manifest = containers.manifests()["etcd"]
     where = podlog.place(manifest).relative_to(node.parent / "pods")

@@ -1,12 +1,9 @@
 """The stand-in's cluster reset, on programs that only say what the real ones would."""
 
-from __future__ import annotations
-
 import base64
 import dataclasses
 import re
 import socket
-from typing import TYPE_CHECKING, Any
 
 import pytest
 
@@ -26,12 +23,6 @@ from rke2_acceptance.subjects.restore.reset import (
 )
 from selftests.machines.control_plane import CONFIG, FIRST, furnish
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
-
-    Resetting = Callable[..., ResetRun]
-
 _MISSING_HASH = "snapshot missing hash but --skip-hash-check=false"
 # Restores whatever is not called `cut`, and names the member's folder as etcdutl does.
 _ETCDUTL = f"""#!/bin/sh
@@ -44,7 +35,7 @@ mkdir -p "$2/member"
 
 
 @pytest.fixture
-def data(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def data(tmp_path, monkeypatch):
     """RKE2's data folder, with a snapshot that is good and one that was cut."""
     place = furnish(tmp_path, monkeypatch)
     (place / "server/db/etcd/name").write_text("rke-cp01-00000000")
@@ -56,9 +47,7 @@ def data(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 @pytest.fixture
-def resetting(
-    data: Path, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
-) -> Resetting:
+def resetting(data, monkeypatch, capfd):
     """Runs one reset; what the suite reads of it."""
     programs = data.parent / "bin"
     programs.mkdir()
@@ -67,9 +56,9 @@ def resetting(
         (programs / name).chmod(0o755)
     with socket.create_server(("127.0.0.1", 0)) as free:
         monkeypatch.setattr(balancer, "PORT", free.getsockname()[1])
-    marks: set[str] = set()
+    marks = set()
 
-    def ctl(*words: str, **_: object) -> dict[str, Any]:
+    def ctl(*words, **_):
         if words[0] == "put":
             marks.add(words[1])
         return {"kvs": [{"key": base64.b64encode(mark.encode()).decode()} for mark in marks]}
@@ -79,7 +68,7 @@ def resetting(
     monkeypatch.setattr(commands, "load", lambda _: CONFIG)
     bootstrap.reconcile(CONFIG.token)
 
-    def run(*flags: str) -> ResetRun:
+    def run(*flags):
         capfd.readouterr()
         status = commands.main(["server", *flags])
         lines = tuple(map(parse_line, capfd.readouterr().err.splitlines()))
@@ -90,7 +79,7 @@ def resetting(
     return run
 
 
-def test_a_restore_ends_as_the_real_one(data: Path, resetting: Resetting) -> None:
+def test_a_restore_ends_as_the_real_one(data, resetting):
     db = data / "server/db"
     path = f"--cluster-reset-restore-path={db}/snapshots/good"
     (db / "reset-flag").touch()  # of an earlier reset: a restore path ignores it
@@ -109,7 +98,7 @@ def test_a_restore_ends_as_the_real_one(data: Path, resetting: Resetting) -> Non
     assert "the reset-flag" in ending_of(bare).why
 
 
-def test_a_bare_reset_keeps_the_database(data: Path, resetting: Resetting) -> None:
+def test_a_bare_reset_keeps_the_database(data, resetting):
     run = resetting("--cluster-reset")
     assert ending_of(run).ending is Ending.SUCCEEDED
     assert (data / "server/db/etcd/name").read_text() != "rke-cp01-00000000"
@@ -125,9 +114,7 @@ def test_a_bare_reset_keeps_the_database(data: Path, resetting: Resetting) -> No
         ("cut", "the snapshot was cut", ASIDE),
     ],
 )
-def test_a_failed_restore_says_why(
-    data: Path, resetting: Resetting, name: str, why: str, database: str
-) -> None:
+def test_a_failed_restore_says_why(data, resetting, name, why, database):
     db = data / "server/db"
     run = resetting("--cluster-reset", f"--cluster-reset-restore-path={db}/snapshots/{name}")
     verdict = ending_of(run)
@@ -140,7 +127,7 @@ def test_a_failed_restore_says_why(
     )
 
 
-def test_another_token_fails_after_the_restore(data: Path, resetting: Resetting) -> None:
+def test_another_token_fails_after_the_restore(data, resetting):
     path = f"{data}/server/db/snapshots/good"
     run = resetting("--token", "wrong", "--cluster-reset", f"--cluster-reset-restore-path={path}")
     verdict = ending_of(run)
@@ -149,9 +136,7 @@ def test_another_token_fails_after_the_restore(data: Path, resetting: Resetting)
     assert (data / "server/db/reset-flag").exists()
 
 
-def test_what_runs_or_joins_is_not_reset(
-    resetting: Resetting, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_what_runs_or_joins_is_not_reset(resetting, monkeypatch):
     assert "--cluster-reset required" in resetting("--cluster-reset-restore-path=x").lines[-1].text
     with balancer.listen():
         assert "still runs" in ending_of(resetting("--cluster-reset")).why

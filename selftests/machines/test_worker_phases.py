@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from pathlib import Path
 from string import Template
-from typing import TYPE_CHECKING, Any
 
 import pytest
 import yaml
@@ -39,13 +38,10 @@ from rke2_acceptance.session.order.prerequisites import missing
 from rke2_acceptance.subjects.pods import components
 from selftests.machines import unasked
 
-if TYPE_CHECKING:
-    from machines.build import Layers
-
 _MANIFESTS = Path(workers.__file__).parent / "manifests"
 
 
-def _objects(name: str) -> list[dict[str, Any]]:
+def _objects(name):
     values = {"dns": "10.68.0.10", "coredns": "1.13.1", "cilium": "1.20.1"}
     text = Template((_MANIFESTS / f"{name}.yaml").read_text()).substitute(values)
     return list(yaml.safe_load_all(text))
@@ -59,7 +55,7 @@ def _objects(name: str) -> list[dict[str, Any]]:
     ],
     ids=lambda component: component.name,
 )
-def test_every_component_of_d2_is_installed_in_number(component: components.Component) -> None:
+def test_every_component_of_d2_is_installed_in_number(component):
     label, name = component.label, component.remedy.split()[-1]
     found = [
         one
@@ -73,7 +69,7 @@ def test_every_component_of_d2_is_installed_in_number(component: components.Comp
     assert workload["kind"] == "DaemonSet" or spec.get("replicas", 1) >= component.least
 
 
-def test_only_cilium_s_agents_run_on_a_cordoned_node() -> None:
+def test_only_cilium_s_agents_run_on_a_cordoned_node():
     every = [*_objects("rke2"), *_objects("cilium"), *_objects("workload")]
     templates = {
         one["metadata"]["name"]: one["spec"]["template"]["spec"]
@@ -88,7 +84,7 @@ def test_only_cilium_s_agents_run_on_a_cordoned_node() -> None:
     assert tolerant == ["cilium"]
 
 
-def test_a_worker_joins_through_the_vip_with_its_label_and_no_taint() -> None:
+def test_a_worker_joins_through_the_vip_with_its_label_and_no_taint():
     config = yaml.safe_load(render.agent_config("f" * 32))
     assert config == {
         "server": "https://10.72.0.20:9345",
@@ -105,9 +101,7 @@ def test_a_worker_joins_through_the_vip_with_its_label_and_no_taint() -> None:
         (";; communications error to 10.68.0.10#53: connection refused\n", False),
     ],
 )
-def test_the_resolver_s_own_address_is_no_answer(
-    printed: str, monkeypatch: pytest.MonkeyPatch, *, answered: bool
-) -> None:
+def test_the_resolver_s_own_address_is_no_answer(printed, monkeypatch, *, answered):
     class Done:
         stdout = printed
 
@@ -115,7 +109,7 @@ def test_the_resolver_s_own_address_is_no_answer(
     assert bool(workers.unanswered()) is not answered
 
 
-def _node(name: str, *, ready: str = "True", **spec: Any) -> dict[str, Any]:
+def _node(name, *, ready="True", **spec):
     worker = name.startswith("rke-platform")
     key, effect = "node-role.kubernetes.io/control-plane", "NoSchedule"
     taints = [] if worker else [{"key": key, "value": "true", "effect": effect}]
@@ -140,10 +134,8 @@ _TAINT = {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}
         ([_node("rke-cp01", taints=[]), *_NODES[1:]], "rke-cp01"),
     ],
 )
-def test_a_node_that_is_not_as_it_must_be_is_named(
-    nodes: list[Any], complaint: str | None, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    def kubectl(*arguments: str, **_: object) -> str:
+def test_a_node_that_is_not_as_it_must_be_is_named(nodes, complaint, monkeypatch):
+    def kubectl(*arguments, **_):
         return json.dumps({"items": nodes if "nodes" in arguments else []})
 
     monkeypatch.setattr(cluster, "kubectl", kubectl)
@@ -154,21 +146,21 @@ def test_a_node_that_is_not_as_it_must_be_is_named(
     assert complaint is None or complaint in found[0]
 
 
-def test_what_is_healthy_is_gone_on_from(state: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_what_is_healthy_is_gone_on_from(state, monkeypatch):
     done: list[str] = []
 
     class Built:
         lowerdir = "layers"
 
-    def reach(phase: plan.Phase) -> plan.Phase:
+    def reach(phase):
         lab.Facts(phase, "layers", Pair("certificate", "key")).save()
         return phase
 
-    def boot(_: Layers) -> plan.Phase:
+    def boot(_):
         done.append("boot")
         return reach(plan.Phase.ZERO)
 
-    def apply(phase: plan.Phase) -> plan.Phase:
+    def apply(phase):
         done.append(f"apply {phase}")
         return reach(min(phase, plan.Phase.C))
 
@@ -212,7 +204,7 @@ def test_what_is_healthy_is_gone_on_from(state: Path, monkeypatch: pytest.Monkey
         assert (done, lab.reached()) == (steps, phase)
 
 
-def test_the_images_are_the_real_cluster_s(tmp_path: Path) -> None:
+def test_the_images_are_the_real_cluster_s(tmp_path):
     path = tmp_path / "inventory.yaml"
     path.write_text(
         lab_inventory.text(
@@ -229,7 +221,7 @@ def test_the_images_are_the_real_cluster_s(tmp_path: Path) -> None:
     assert own.operations.items() <= real.operations.items()
 
 
-def test_each_gate_of_e_d_and_d2_is_asked_or_recorded_as_not_asked() -> None:
+def test_each_gate_of_e_d_and_d2_is_asked_or_recorded_as_not_asked():
     assert [gate.id for gate in of_phase(Phase.E)] == list(expectations.UNASKED_E)
     assert [gate.id for gate in of_phase(Phase.D)] == list(expectations.D)
     asked = {*expectations.D2_READ_ONLY, *expectations.D2_PODS}
@@ -237,7 +229,7 @@ def test_each_gate_of_e_d_and_d2_is_asked_or_recorded_as_not_asked() -> None:
     assert not asked & {*expectations.UNASKED_D2}
 
 
-def test_what_was_not_asked_is_never_a_pass(tmp_path: Path) -> None:
+def test_what_was_not_asked_is_never_a_pass(tmp_path):
     Ledger.open(tmp_path, "c").append(Kind.IDENTITY, identity="a" * 64)
     unasked.record(tmp_path, "c", ["E.2", "D2.status"])
     lines = [line for line in Ledger.open(tmp_path, "c").lines() if line.kind is Kind.GATE]
@@ -249,9 +241,7 @@ def test_what_was_not_asked_is_never_a_pass(tmp_path: Path) -> None:
         assert "not asked" in record.summary
 
 
-def test_what_was_not_asked_is_in_nobodys_way_here_and_counts_nowhere_else(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_what_was_not_asked_is_in_nobodys_way_here_and_counts_nowhere_else(monkeypatch):
     names = [*expectations.UNASKED_E, *expectations.UNASKED_D2]
     recorded = dict.fromkeys(names, Verdict.ATTESTED)
     assert missing(names, recorded)
@@ -261,13 +251,13 @@ def test_what_was_not_asked_is_in_nobodys_way_here_and_counts_nowhere_else(
     assert missing(["D.1"], {"D.1": Verdict.ATTESTED}) == ["D.1 (ATTESTED)"]
 
 
-def test_nothing_is_recorded_for_an_unknown_cluster(tmp_path: Path) -> None:
+def test_nothing_is_recorded_for_an_unknown_cluster(tmp_path):
     with pytest.raises(ValueError, match="knows no cluster"):
         unasked.record(tmp_path, "c", ["E.2"])
     assert not any(identity_of(line) for line in Ledger.open(tmp_path, "c").lines())
 
 
-def test_a_workload_that_is_not_spread_is_said(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_workload_that_is_not_spread_is_said(monkeypatch):
     pods = [{"spec": {"nodeName": name}} for name in ("rke-platform01", "rke-platform03")]
     monkeypatch.setattr(cluster, "kubectl", lambda *_, **__: json.dumps({"items": pods}))
     monkeypatch.setattr(workers, "complaints", list)

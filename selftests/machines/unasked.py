@@ -12,7 +12,7 @@ import sys
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from machines.expectations import UNASKED_D2, UNASKED_E
 from rke2_acceptance import gates
@@ -21,21 +21,18 @@ from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import GateRecord, Kind
 from rke2_acceptance.inventory.verdicts import Verdict
 
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
 SAID: Final = (
     "not asked here (docs/machines-lab.md); recorded so that what stands on it can be asked"
 )
 
 
-def pytest_configure() -> None:
+def pytest_configure():
     """Let a record that a gate was not asked satisfy what stands on that gate, in this run."""
     for gate_id in (*UNASKED_E, *UNASKED_D2):
         gates._BY_ID[gate_id] = replace(gates.lookup(gate_id), attestable=True)
 
 
-def record(reports: Path, cluster: str, names: Sequence[str]) -> None:
+def record(reports, cluster, names):
     """Write a line of each gate, for the cluster that the log knows.
 
     Raises:

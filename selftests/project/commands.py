@@ -5,13 +5,9 @@ from __future__ import annotations
 import re
 import shlex
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from selftests.project.tree import ROOT
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-    from pathlib import Path
 
 PAGES: Final = (ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted((ROOT / "docs").glob("*.md")))
 PROGRAMS: Final = ("pytest", "python")
@@ -27,25 +23,25 @@ class Command:
     page: str
     words: tuple[str, ...]
 
-    def __str__(self) -> str:
+    def __str__(self):
         """For the name of a test."""
         return f"{self.page}: {shlex.join(self.words)}"
 
 
-def commands(page: Path) -> Iterator[Command]:
+def commands(page):
     """Those in the page's blocks and in its sentences."""
     text = page.read_text("utf-8")
     yield from of_blocks(page.name, text)
     yield from _found(page.name, _CODE.findall(_FENCE.sub("", text).replace("\\|", "|")))
 
 
-def of_blocks(page: str, text: str) -> Iterator[Command]:
+def of_blocks(page, text):
     """Those in the text's blocks, in order."""
     for match in _FENCE.finditer(text):
         yield from _found(page, match.group(1).replace("\\\n", " ").splitlines())
 
 
-def _found(page: str, lines: Iterable[str]) -> Iterator[Command]:
+def _found(page, lines):
     """Comments and quotes are the shell's; behind `--` stands another command."""
     for line in lines:
         if not line.strip().removeprefix(".venv/bin/").startswith(PROGRAMS):

@@ -1,17 +1,11 @@
 """Which scenarios make each gate PASS, FAIL and UNKNOWN."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.gates import GATES, Phase
 from rke2_acceptance.lab.scenario import load
 from selftests.project.tree import ROOT
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 SCENARIOS = ROOT / "lab" / "scenarios"
 REHEARSAL = ROOT / ".ci" / "rehearse"
@@ -19,12 +13,12 @@ GREEN = ("PASS", "ATTESTED", "DEFERRED")
 RED = ("FAIL", "UNKNOWN")
 
 
-def verdicts() -> dict[str, dict[str, list[str]]]:
+def verdicts():
     """Of each gate, by verdict, the scenarios that bring it about, by path without ending.
 
     A `healthy` file makes what its folder's scenarios speak of PASS, unless it says otherwise.
     """
-    found: dict[str, dict[str, list[str]]] = defaultdict(lambda: defaultdict(list))
+    found = defaultdict(lambda: defaultdict(list))
     for folder in sorted({path.parent for path in SCENARIOS.rglob("*.yaml")}):
         files = {_name(path): load(path).expect for path in sorted(folder.glob("*.yaml"))}
         spoken = {_gate(key) for expect in files.values() for key in expect}
@@ -37,7 +31,7 @@ def verdicts() -> dict[str, dict[str, list[str]]]:
     return found
 
 
-def rehearsed() -> frozenset[str]:
+def rehearsed():
     """The ids of the gates that the rehearsal decides."""
     said = REHEARSAL.read_text(encoding="utf-8")
     markers = set(re.findall(r"\bgate_[a-z0-9]+\b", said))
@@ -46,7 +40,7 @@ def rehearsed() -> frozenset[str]:
     return frozenset(gate.id for gate in GATES if gate.phase.marker in markers)
 
 
-def missing() -> dict[str, list[str]]:
+def missing():
     """Of each gate that lacks any, the kinds of verdict that nothing in the embedded lab shows."""
     by_gate, green = verdicts(), rehearsed()
     found = {}
@@ -62,9 +56,9 @@ def missing() -> dict[str, list[str]]:
     return found
 
 
-def _name(path: Path) -> str:
+def _name(path):
     return str(path.relative_to(SCENARIOS).with_suffix(""))
 
 
-def _gate(key: str) -> str:
+def _gate(key):
     return key.partition("[")[0]

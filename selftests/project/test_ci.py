@@ -1,17 +1,11 @@
 """The scripts under .ci say what is wrong and pass exit statuses on."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
-from typing import TYPE_CHECKING
 
 import pytest
 
 from selftests.project.tree import ROOT
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 SKIPPED = """\
 <testsuites><testsuite><testcase classname="selftests.lab" name="test_sshd">
@@ -20,26 +14,26 @@ SKIPPED = """\
 RUN = '<testsuites><testsuite><testcase classname="a" name="b"/></testsuite></testsuites>'
 
 
-def run(*command: str | Path) -> subprocess.CompletedProcess[str]:
+def run(*command):
     return subprocess.run(
         command, cwd=ROOT, capture_output=True, text=True, timeout=30, check=False
     )
 
 
-def executable(path: Path, text: str) -> Path:
+def executable(path, text):
     path.write_text(text, "utf-8")
     path.chmod(0o755)
     return path
 
 
 @pytest.mark.parametrize("status", [0, 3])
-def test_step_passes_the_exit_status_on(status: int) -> None:
+def test_step_passes_the_exit_status_on(status):
     done = run(".ci/step", "a title", "sh", "-c", f"exit {status}")
     assert done.returncode == status
     assert done.stdout.startswith("==> a title\n")
 
 
-def test_an_old_python_is_named(tmp_path: Path) -> None:
+def test_an_old_python_is_named(tmp_path):
     old = executable(tmp_path / "python3", '#!/bin/sh\n[ "$2" != "import platform" ]\nexit 1\n')
     done = run(".ci/find-python", str(old))
     assert done.returncode == 1
@@ -47,7 +41,7 @@ def test_an_old_python_is_named(tmp_path: Path) -> None:
     assert "Traceback" not in done.stderr
 
 
-def test_a_python_without_ensurepip_is_told_apart(tmp_path: Path) -> None:
+def test_a_python_without_ensurepip_is_told_apart(tmp_path):
     half = executable(
         tmp_path / "python3",
         f'#!/bin/sh\ncase "$*" in *ensurepip*) exit 1;; esac\nexec "{sys.executable}" "$@"\n',
@@ -57,11 +51,11 @@ def test_a_python_without_ensurepip_is_told_apart(tmp_path: Path) -> None:
     assert "venv or ensurepip module is missing" in done.stderr
 
 
-def test_a_python_that_can_is_printed() -> None:
+def test_a_python_that_can_is_printed():
     assert run(".ci/find-python", sys.executable).stdout.strip() == sys.executable
 
 
-def test_a_skipped_selftest_fails_ci(tmp_path: Path) -> None:
+def test_a_skipped_selftest_fails_ci(tmp_path):
     report = tmp_path / "junit.xml"
     report.write_text(SKIPPED, "utf-8")
     done = run(sys.executable, ".ci/no_skips.py", report)
@@ -69,14 +63,14 @@ def test_a_skipped_selftest_fails_ci(tmp_path: Path) -> None:
     assert "selftests.lab::test_sshd: no sshd" in done.stdout
 
 
-def test_no_skips_passes_and_no_report_fails(tmp_path: Path) -> None:
+def test_no_skips_passes_and_no_report_fails(tmp_path):
     report = tmp_path / "junit.xml"
     report.write_text(RUN, "utf-8")
     assert run(sys.executable, ".ci/no_skips.py", report).returncode == 0
     assert run(sys.executable, ".ci/no_skips.py", report, tmp_path / "absent").returncode == 1
 
 
-def test_the_machines_lab_says_what_it_needs(tmp_path: Path) -> None:
+def test_the_machines_lab_says_what_it_needs(tmp_path):
     executable(tmp_path / "uname", "#!/bin/sh\necho Plan9\n")
     done = subprocess.run(
         [".ci/machines"],

@@ -1,22 +1,16 @@
 """Every gate and each STOP clause is covered by scenarios."""
 
-from __future__ import annotations
-
 import importlib
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.gates import GATES
 from selftests.project import coverage
 from selftests.project.stop_clauses import CLAUSES
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
 IDS = {gate.id for gate in GATES}
 
 
-def replayed() -> Iterator[Path]:
+def replayed():
     """The scenario files that the self-tests are parametrized by."""
     for module in sorted((coverage.ROOT / "selftests" / "scenarios").glob("test_*.py")):
         for test in vars(importlib.import_module(f"selftests.scenarios.{module.stem}")).values():
@@ -27,29 +21,29 @@ def replayed() -> Iterator[Path]:
                         yield from (value for value in values if isinstance(value, Path))
 
 
-def test_every_gate_has_a_scenario_for_each_verdict() -> None:
+def test_every_gate_has_a_scenario_for_each_verdict():
     missing = [f"{gate}: {', '.join(lacks)}" for gate, lacks in coverage.missing().items()]
     assert not missing, f"no scenario in lab/scenarios brings this about: {'; '.join(missing)}"
 
 
-def test_what_counts_is_replayed() -> None:
+def test_what_counts_is_replayed():
     """A file that nothing replays shows nothing, whatever it says that it expects."""
-    idle = {str(path) for path in coverage.SCENARIOS.rglob("*.yaml") if path not in set(replayed())}
+    idle = set(coverage.SCENARIOS.rglob("*.yaml")) - set(replayed())
     assert not idle, "no test in selftests/scenarios replays these"
 
 
-def test_scenarios_expect_something_of_gates_only() -> None:
+def test_scenarios_expect_something_of_gates_only():
     undone = {f"{gate.id}.undo" for gate in GATES if gate.drill}
     assert coverage.verdicts().keys() <= IDS | undone
 
 
-def test_the_stop_clauses_name_every_gate_and_none_that_is_not() -> None:
+def test_the_stop_clauses_name_every_gate_and_none_that_is_not():
     named = {gate for _, _, gates in CLAUSES for gate in gates}
     assert named - IDS == set(), "stop_clauses.py names what is no gate"
     assert IDS - named == set(), "stop_clauses.py has no STOP for these gates"
 
 
-def test_each_stop_clause_has_a_gate_and_is_there_once() -> None:
+def test_each_stop_clause_has_a_gate_and_is_there_once():
     assert [clause for _, clause, gates in CLAUSES if not gates] == []
     said = [(place, clause) for place, clause, _ in CLAUSES]
     assert len(said) == len(set(said))

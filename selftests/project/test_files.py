@@ -1,7 +1,5 @@
 """What every file of the project keeps to."""
 
-from __future__ import annotations
-
 import ast
 import re
 from pathlib import Path
@@ -19,7 +17,7 @@ FORBIDDEN = {
 }
 
 
-def test_no_file_holds_anything_forbidden() -> None:
+def test_no_file_holds_anything_forbidden():
     found = [
         f"{path.relative_to(ROOT)}: {what}: {match.group(0).strip()}"
         for path in text_files()
@@ -30,7 +28,7 @@ def test_no_file_holds_anything_forbidden() -> None:
     assert not found
 
 
-def test_python_files_are_short() -> None:
+def test_python_files_are_short():
     long = {
         str(path.relative_to(ROOT)): count
         for folder in CHECKED
@@ -40,12 +38,12 @@ def test_python_files_are_short() -> None:
     assert not long, f"one noun a file: these have more than {LINES} lines"
 
 
-def test_public_names_have_docstrings() -> None:
+def test_public_names_have_docstrings():
     missing = [name for module, path in modules().items() for name in undocumented(module, path)]
     assert not missing
 
 
-def undocumented(module: str, path: Path) -> list[str]:
+def undocumented(module, path):
     tree = parsed(path)
     missing = [module] if ast.get_docstring(tree) is None else []
     return missing + [
@@ -57,7 +55,7 @@ def undocumented(module: str, path: Path) -> list[str]:
     ]
 
 
-def test_no_selftest_is_switched_off() -> None:
+def test_no_selftest_is_switched_off():
     off = re.compile(r"mark\.(skip|xfail)\b(?!if)")
     found = [
         str(path.relative_to(ROOT))

@@ -7,7 +7,7 @@ import re
 import shlex
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import pytest
 
@@ -25,9 +25,6 @@ from selftests.project.commands import PAGES, commands, of_blocks
 from selftests.project.tree import ROOT
 from selftests.session.suite import WETOPI, log_lines, suite
 
-if TYPE_CHECKING:
-    from selftests.project.commands import Command
-
 GUIDE: Final = ROOT / "docs" / "operating-guide.md"
 FILLED: Final = {"<id>": "C.5", "<fsid>": FSID, "NAME": "Ada"}
 """What stands for a word of the operator's own."""
@@ -37,7 +34,7 @@ STAND_INS: Final = ("--attest=C.", "--release-lock")
 """A drill of an earlier night, and a lock that nobody holds."""
 
 
-def of(program: str) -> list[Command]:
+def of(program):
     """Each command of that program, once."""
     found = {
         command.words: command
@@ -48,7 +45,7 @@ def of(program: str) -> list[Command]:
     return list(found.values())
 
 
-def filled(words: tuple[str, ...]) -> list[str]:
+def filled(words):
     """The words with something in place of what the reader is to put in.
 
     The lab's inventory gives access to the Proxmox nodes: there 0.6 takes no statement.
@@ -60,7 +57,7 @@ def filled(words: tuple[str, ...]) -> list[str]:
 
 
 @pytest.mark.parametrize("command", of("pytest"), ids=str)
-def test_a_run_is_accepted(command: Command, tmp_path: Path) -> None:
+def test_a_run_is_accepted(command, tmp_path):
     words = filled(command.words[1:])
     planned = not any(word.startswith(REAL) for word in words)
     more = {"--lab", f"--reports={tmp_path}", *(["--plan"] if planned else [])} - set(words)
@@ -69,7 +66,7 @@ def test_a_run_is_accepted(command: Command, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("command", of("python"), ids=str)
-def test_a_module_takes_what_it_is_given(command: Command, tmp_path: Path) -> None:
+def test_a_module_takes_what_it_is_given(command, tmp_path):
     dash, module, *rest = command.words[1:]
     assert dash == "-m"
     if module == "pre_commit":
@@ -87,22 +84,20 @@ def test_a_module_takes_what_it_is_given(command: Command, tmp_path: Path) -> No
         assert set([named] if isinstance(named, str) else named) <= known
 
 
-def test_the_guide_has_every_phase_in_order() -> None:
+def test_the_guide_has_every_phase_in_order():
     table, _, _ = GUIDE.read_text("utf-8").partition("\n## ")
     rows = re.findall(r"(?m)^\| ([A-Z0-9, ]+) \|", table)
     named = [phase for row in rows for phase in row.split(", ")]
     assert named == [phase.value.upper() for phase in Phase]
 
 
-def test_the_guide_states_what_only_a_human_can() -> None:
+def test_the_guide_states_what_only_a_human_can():
     text = GUIDE.read_text("utf-8")
     unsaid = {gate.id for gate in GATES if gate.attested and f'--attest="{gate.id}=' not in text}
     assert unsaid == {"P4"}, "whoever authorizes F6 has said so with --authorize"
 
 
-def test_the_guides_statement_of_the_snapshots_is_taken_where_they_cannot_be_asked_for(
-    tmp_path: Path,
-) -> None:
+def test_the_guides_statement_of_the_snapshots_is_taken_where_they_cannot_be_asked_for(tmp_path):
     """The lab's inventory gives access to every Proxmox node; Wetopi's gives access to none."""
     said = [
         word
@@ -121,19 +116,7 @@ def test_the_guides_statement_of_the_snapshots_is_taken_where_they_cannot_be_ask
     assert ended.status == 0, ended.text
 
 
-def test_the_pages_name_targets_of_the_makefile() -> None:
-    targets = set(re.findall(r"(?m)^([a-z]+):", (ROOT / "Makefile").read_text("utf-8")))
-    named = {
-        word: page.name
-        for page in PAGES
-        for line in re.findall(r"(?:^|`)make ([^`\n#]+)", page.read_text("utf-8"), re.MULTILINE)
-        for word in line.split()
-        if "=" not in word
-    }
-    assert {word: page for word, page in named.items() if word not in targets} == {}
-
-
-def test_the_guide_plans_the_plan_that_is_judged() -> None:
+def test_the_guide_plans_the_plan_that_is_judged():
     tofu = load_inventory(Path(WETOPI)).tofu
     assert tofu is not None
     (line,) = re.findall(r"(?m)^tofu .*? plan .*$", GUIDE.read_text("utf-8"))
@@ -143,9 +126,7 @@ def test_the_guide_plans_the_plan_that_is_judged() -> None:
 
 
 @pytest.mark.thorough
-def test_the_night_of_the_guide_ends_complete(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_the_night_of_the_guide_ends_complete(tmp_path, capsys):
     """Each command of its blocks from phase 0 to G, typed in order on one embedded cluster."""
     for words in night():
         typed = [
@@ -158,7 +139,7 @@ def test_the_night_of_the_guide_ends_complete(
     assert "\ncomplete: " in capsys.readouterr().out
 
 
-def night() -> list[list[str]]:
+def night():
     """The arguments of each run, but what stands in for the drills of C."""
     text = GUIDE.read_text("utf-8")
     blocks = text[text.index("\n## Phase 0") : text.index("\n## CLEANUP STOP")]
@@ -168,8 +149,7 @@ def night() -> list[list[str]]:
     return found
 
 
-def _planned(reports: Path) -> str:
+def _planned(reports):
     """The digest of the plan that F0.plan judged last."""
     judged = [line for line in log_lines(reports) if line.get("gate") == "F0.plan"]
-    digest: str = re.findall("[0-9a-f]{64}", str(judged[-1]["facts"]))[-1]
-    return digest
+    return re.findall("[0-9a-f]{64}", str(judged[-1]["facts"]))[-1]

@@ -1,7 +1,5 @@
 """Imports point one way, and nothing heavy is imported before it is needed."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections import Counter
@@ -50,30 +48,30 @@ HEAVY = {
 }
 
 
-def part_of(module: str) -> str:
+def part_of(module):
     """The longest part of the table a module belongs to."""
     parts = [part for part in BELOW if within(module, part)]
     return max(parts, key=len, default="")
 
 
-def within(module: str, part: str) -> bool:
+def within(module, part):
     return f"{module}.".removeprefix("rke2_acceptance.").startswith(f"{part}.")
 
 
-def may_import(part: str) -> set[str]:
+def may_import(part):
     return {part}.union(*map(may_import, BELOW.get(part, ())))
 
 
-def own(module: str) -> frozenset[str]:
+def own(module):
     return (imports(modules()[module]) & modules().keys()) - {module}
 
 
-def test_every_module_belongs_to_a_part() -> None:
+def test_every_module_belongs_to_a_part():
     homeless = [name for name in modules() if not part_of(name)]
     assert homeless == ["rke2_acceptance", "rke2_acceptance.subjects"], "give it a room"
 
 
-def test_imports_point_one_way() -> None:
+def test_imports_point_one_way():
     wrong = {}
     for module in modules():
         part = part_of(module)
@@ -89,7 +87,7 @@ def test_no_folder_of_the_package_has_more_than_twenty_files():
     assert {folder: count for folder, count in counts.items() if count > 20} == {}
 
 
-def test_pytest_is_known_to_the_session_only() -> None:
+def test_pytest_is_known_to_the_session_only():
     knows = [
         module
         for module, path in modules().items()
@@ -99,7 +97,7 @@ def test_pytest_is_known_to_the_session_only() -> None:
     assert not knows, f"only {', '.join(TOUCHES_PYTEST)} may import pytest"
 
 
-def test_no_import_cycles() -> None:
+def test_no_import_cycles():
     graph = {
         name: imports(path, run_time=True) & modules().keys() - {name}
         for name, path in modules().items()
@@ -110,7 +108,7 @@ def test_no_import_cycles() -> None:
         pytest.fail(f"modules import each other: {' -> '.join(error.args[1])}")
 
 
-def test_collecting_imports_nothing_heavy() -> None:
+def test_collecting_imports_nothing_heavy():
     script = (
         "import sys, pytest\n"
         "status = pytest.main(['-m', 'gate_c', '--collect-only', '-q'])\n"

@@ -1,7 +1,5 @@
 """The wheel, installed beside another package `fixtures`, does the main job in an empty folder."""
 
-from __future__ import annotations
-
 import subprocess
 import sysconfig
 import venv

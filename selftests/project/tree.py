@@ -1,7 +1,5 @@
 """The project's own files, as the checks of this folder see them."""
 
-from __future__ import annotations
-
 import ast
 from functools import cache
 from pathlib import Path
@@ -12,7 +10,7 @@ CHECKED = (*PACKAGES, "bench", "docs", "selftests")
 
 
 @cache
-def modules() -> dict[str, Path]:
+def modules():
     """Every Python module of the product: dotted name to file."""
     return {
         dotted(path): path
@@ -22,13 +20,13 @@ def modules() -> dict[str, Path]:
     }
 
 
-def dotted(path: Path) -> str:
+def dotted(path):
     """The dotted module name of a file; a package's is that of its folder."""
     parts = path.relative_to(ROOT).with_suffix("").parts
     return ".".join(parts[:-1] if parts[-1] == "__init__" else parts)
 
 
-def text_files() -> list[Path]:
+def text_files():
     """Every file a person wrote: code, documents, data, recipes; not what tools leave behind."""
     top = [path for path in ROOT.iterdir() if path.is_file() and path.name != ".git"]
     deep = [
@@ -43,19 +41,19 @@ def text_files() -> list[Path]:
 
 
 @cache
-def parsed(path: Path) -> ast.Module:
+def parsed(path):
     """The file's syntax tree."""
     return ast.parse(path.read_text("utf-8"), filename=str(path))
 
 
 @cache
-def imports(path: Path, *, run_time: bool = False) -> frozenset[str]:
+def imports(path, *, run_time=False):
     """Dotted names a file imports; `from package import module` is the module.
 
     With `run_time`, those of `if TYPE_CHECKING:` are left out.
     """
     known = modules()
-    found: set[str] = set()
+    found = set()
     tree = parsed(path)
     typing = [
         each
@@ -72,7 +70,7 @@ def imports(path: Path, *, run_time: bool = False) -> frozenset[str]:
     return frozenset(found)
 
 
-def _absolute(node: ast.ImportFrom, path: Path) -> str:
+def _absolute(node, path):
     """What `from ..part import …` starts from, as a dotted name."""
     if not node.level:
         return node.module or ""

@@ -4,15 +4,12 @@ A log comes from another version, from another desk, or from whoever wants the p
 hashes say that it was not changed since, not that its fields are what this version writes.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re
 from datetime import datetime
 from pathlib import Path
 from tempfile import mkdtemp
-from typing import TYPE_CHECKING, Any
 
 import pytest
 from hypothesis import HealthCheck, example, given, settings
@@ -27,13 +24,6 @@ from rke2_acceptance.asking.milestones import BEGIN, LOCKING, LOOKED_AFTER, RECO
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report.command import main
 from selftests.applylog.story import AT
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from rke2_acceptance.applylog.ledger import Ledger
-
-    Fields = dict[str, Any]
 
 COMMANDS = (["verify"], ["status"], ["dod"], ["show"], ["show", "--gate=C.5"], ["render"])
 KEYS = [gate.id for gate in gates.GATES] + ["C.5.undo", "C.9", "[", ""]
@@ -54,8 +44,8 @@ WORDS = [
 ]
 
 
-def nested(depth: int) -> Any:
-    value: Any = "bottom"
+def nested(depth):
+    value = "bottom"
     for level in range(depth):
         value = [value] if level % 2 else {"it": value}
     return value
@@ -103,7 +93,7 @@ LINES = st.lists(
 )
 
 
-def written(folder: Path, lines: Sequence[tuple[Kind, Fields]]) -> Path:
+def written(folder, lines):
     """A log of these lines in a folder of its own."""
     head, rows = EMPTY, []
     for number, (kind, fields) in enumerate(lines):
@@ -114,7 +104,7 @@ def written(folder: Path, lines: Sequence[tuple[Kind, Fields]]) -> Path:
     return put(folder, b"".join(rows), head.encode())
 
 
-def put(folder: Path, log: bytes, head: bytes) -> Path:
+def put(folder, log, head):
     cluster = folder / "lab"
     cluster.mkdir(mode=0o700, exist_ok=True)
     for name, data in ((LOG, log), (HEAD, head)):
@@ -123,9 +113,7 @@ def put(folder: Path, log: bytes, head: bytes) -> Path:
     return folder
 
 
-def every_command(
-    folder: Path, capsys: pytest.CaptureFixture[str]
-) -> Iterator[tuple[int, str, str]]:
+def every_command(folder, capsys):
     for command in COMMANDS:
         code = main([*command, f"--reports={folder}"])
         yield code, *capsys.readouterr()
@@ -139,9 +127,7 @@ def every_command(
 @example([(Kind.GATE, {"gate": "C.5", "verdict": "PASS", "seconds": 10**98})])
 @example([(Kind.GATE, {"gate": "C.5", "verdict": "FAIL", "started": "0001-01-01T00:00:00+23:59"})])
 @given(LINES)
-def test_any_log_is_told(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str], lines: list[tuple[Kind, Fields]]
-) -> None:
+def test_any_log_is_told(tmp_path, capsys, lines):
     folder = written(Path(mkdtemp(dir=tmp_path)), lines)
     for code, out, err in every_command(folder, capsys):
         assert code == 0, out + err
@@ -155,9 +141,7 @@ def test_any_log_is_told(
 @pytest.mark.parametrize(
     "at", ["2026-13-01T00:00:00Z", "0000-01-01T00:00:00Z", "2026-11-30T25:00:00Z"]
 )
-def test_a_line_of_no_day_is_a_broken_log_and_no_traceback(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str], at: str
-) -> None:
+def test_a_line_of_no_day_is_a_broken_log_and_no_traceback(tmp_path, capsys, at):
     line = Line.after(EMPTY, at=AT, run="one", kind=Kind.RUN_END, fields={"status": 0})
     body = json.loads(line.encode())
     assert datetime.fromisoformat(body["at"])
@@ -179,17 +163,13 @@ def test_a_line_of_no_day_is_a_broken_log_and_no_traceback(
         (Kind.IDENTITY, {"identity": nested(60)}),
     ],
 )
-def test_what_is_nested_is_told(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str], kind: Kind, fields: Fields
-) -> None:
+def test_what_is_nested_is_told(tmp_path, capsys, kind, fields):
     for code, _out, err in every_command(written(tmp_path, [(kind, fields)]), capsys):
         assert (code, err) == (0, "")
 
 
 @pytest.mark.parametrize("depth", [70, 300, 900])
-def test_what_nobody_can_read_is_a_broken_log_and_no_traceback(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str], depth: int
-) -> None:
+def test_what_nobody_can_read_is_a_broken_log_and_no_traceback(tmp_path, capsys, depth):
     with pytest.raises(ValueError, match="deeper than 64"):
         Line.after(EMPTY, at=AT, run="one", kind=Kind.GATE, fields={"facts": nested(depth)})
     inner = b'{"it":' * depth + b"1" + b"}" * depth
@@ -205,7 +185,7 @@ def test_what_nobody_can_read_is_a_broken_log_and_no_traceback(
         assert "nests deeper" in out + err or "not JSON" in out + err
 
 
-def test_what_the_writer_is_given_can_be_read(ledger: Ledger) -> None:
+def test_what_the_writer_is_given_can_be_read(ledger):
     line = ledger.append(Kind.GATE, gate="C.5", facts={"deep": nested(900), "large": 10**5000})
     (again,) = ledger.lines()
     assert again == line

@@ -1,24 +1,15 @@
 """The pages as a browser shows them: hostile text, keyboard, links, phones, and nothing fetched."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from bench.browser import Browser, browser
+from bench.browser import browser
 from rke2_acceptance.applylog.counting.log import Reader
 from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.applylog.record import GateRecord, Kind
+from rke2_acceptance.applylog.record import Kind
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report.pages import render
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from pathlib import Path
-
-    MakeRecord = Callable[..., GateRecord]
 
 pytestmark = pytest.mark.external
 
@@ -39,13 +30,13 @@ EVIL = " ".join(ATTACKS)
 
 
 @pytest.fixture(scope="module")
-def tab() -> Iterator[Browser]:
+def tab():
     with browser() as tab:
         yield tab
 
 
 @pytest.fixture
-def hostile(ledger: Ledger, make_record: MakeRecord) -> Path:
+def hostile(ledger, make_record):
     """A log in which everything that is not the suite's own attacks whoever looks at it."""
     ledger.append(
         Kind.RUN_START,
@@ -72,7 +63,7 @@ def hostile(ledger: Ledger, make_record: MakeRecord) -> Path:
     ]
     said = {"text": EVIL, "name": EVIL, "at": EVIL}
     picture = f'<svg xmlns="http://www.w3.org/2000/svg" onload="{OWN}"><script>{OWN}</script></svg>'
-    facts: dict[str, Any] = {
+    facts = {
         "timeline": picture, "attested": said, "authorization": given, EVIL: EVIL,
         "availability": {"combined": {"gaps": [{"start": EVIL, "kinds": [EVIL]}]}, "trouble": EVIL},
     }  # fmt: skip
@@ -98,7 +89,7 @@ def hostile(ledger: Ledger, make_record: MakeRecord) -> Path:
     return ledger.folder
 
 
-def test_hostile_text_is_text_wherever_it_stands(tab: Browser, hostile: Path) -> None:
+def test_hostile_text_is_text_wherever_it_stands(tab, hostile):
     pages = [
         render.cumulative(hostile, Reader(hostile, "").read(), AT),
         render.one_run(hostile, "one", Reader(hostile, "").read(), AT),
@@ -128,16 +119,16 @@ def test_hostile_text_is_text_wherever_it_stands(tab: Browser, hostile: Path) ->
             assert link.startswith(("file:///", "data:image/svg+xml;")), link
 
 
-def counted(tab: Browser) -> str:
+def counted(tab):
     return str(tab.evaluate("document.getElementById('filter-count').textContent"))
 
 
-def focused(tab: Browser) -> str:
+def focused(tab):
     return str(tab.evaluate("document.activeElement.id || document.activeElement.tagName"))
 
 
 @pytest.fixture
-def page(ledger: Ledger, make_record: MakeRecord) -> Path:
+def page(ledger, make_record):
     ledger.append(Kind.RUN_START, cluster="lab", mode="lab", operator="anna")
     ledger.append(Kind.IDENTITY, identity=IDENTITY)
     long = "x" * 300 + " " + "/var/lib/rancher/rke2/server/db/snapshots" * 3
@@ -157,7 +148,7 @@ def page(ledger: Ledger, make_record: MakeRecord) -> Path:
     return render.cumulative(ledger.folder, ledger.read(), AT)
 
 
-def test_everything_is_reached_by_keyboard(tab: Browser, page: Path) -> None:
+def test_everything_is_reached_by_keyboard(tab, page):
     tab.screen(1280, 900)
     tab.open(page)
     for _ in range(40):
@@ -191,7 +182,7 @@ def test_everything_is_reached_by_keyboard(tab: Browser, page: Path) -> None:
     assert tab.evaluate(outline) != "none"
 
 
-def test_a_link_opens_its_row_whatever_was_filtered_away(tab: Browser, page: Path) -> None:
+def test_a_link_opens_its_row_whatever_was_filtered_away(tab, page):
     tab.screen(1280, 900)
     tab.open("about:blank")
     tab.open(f"{page.as_uri()}#gate-C.1")
@@ -213,14 +204,14 @@ def test_a_link_opens_its_row_whatever_was_filtered_away(tab: Browser, page: Pat
     assert tab.evaluate(f"{row}.open")
 
 
-def test_a_search_shows_what_it_found_and_nothing_else(tab: Browser, page: Path) -> None:
-    def search(words: str) -> None:
+def test_a_search_shows_what_it_found_and_nothing_else(tab, page):
+    def search(words):
         tab.evaluate(
             f"document.getElementById('filter-text').value = '{words}';"
             "document.getElementById('filter-text').dispatchEvent(new Event('input'))"
         )
 
-    def seen(selector: str) -> int:
+    def seen(selector):
         shown = f"[...document.querySelectorAll('{selector}')].filter(e => e.checkVisibility())"
         return int(tab.evaluate(f"{shown}.length"))
 
@@ -241,7 +232,7 @@ def test_a_search_shows_what_it_found_and_nothing_else(tab: Browser, page: Path)
 
 
 @pytest.mark.parametrize("width", [320, 390, 768, 1280])
-def test_no_page_is_wider_than_its_screen(tab: Browser, page: Path, width: int) -> None:
+def test_no_page_is_wider_than_its_screen(tab, page, width):
     run = render.one_run(page.parent, "one", Reader(page.parent, "").read(), AT)
     tab.screen(width, 844, phone=width < 800)
     for each in (page, run):
@@ -250,7 +241,7 @@ def test_no_page_is_wider_than_its_screen(tab: Browser, page: Path, width: int) 
         assert tab.evaluate("document.documentElement.scrollWidth") <= width
 
 
-def test_it_prints_on_paper_without_its_controls(tab: Browser, page: Path) -> None:
+def test_it_prints_on_paper_without_its_controls(tab, page):
     tab.screen(1280, 900, dark=True)
     tab.open(page)
     assert tab.paper().startswith(b"%PDF-")

@@ -1,11 +1,8 @@
-from __future__ import annotations
-
 import re
 import shlex
 import subprocess
 import sys
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -13,17 +10,11 @@ from rke2_acceptance import gates
 from rke2_acceptance.applylog.counting.log import Log
 from rke2_acceptance.applylog.counting.standing import standings
 from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.applylog.record import GateRecord, Kind
+from rke2_acceptance.applylog.record import Kind
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report import advice
 from rke2_acceptance.report.command import main
 from selftests.applylog.story import NODES, Story, keys, usual
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
-
-    Decide = Callable[..., None]
 
 IDENTITY = "ab" * 32
 STATED = " ".join(
@@ -33,13 +24,13 @@ STATED += " --operator=NAME"
 CONTROL_PLANES = ("rke-cp01", "rke-cp02", "rke-cp03")
 
 
-def run(capsys: pytest.CaptureFixture[str], *arguments: str) -> tuple[int, str, str]:
+def run(capsys, *arguments):
     code = main(arguments)
     out, err = capsys.readouterr()
     return code, out, err
 
 
-def start(ledger: Ledger, command: str = "pytest --lab -m gate_b") -> None:
+def start(ledger, command="pytest --lab -m gate_b"):
     nodes = [f"C.3[{node}]" for node in CONTROL_PLANES]
     ledger.append(
         Kind.RUN_START, cluster="lab", mode="lab", operator="anna", command=command, gates=nodes
@@ -47,12 +38,12 @@ def start(ledger: Ledger, command: str = "pytest --lab -m gate_b") -> None:
     ledger.append(Kind.IDENTITY, identity=IDENTITY)
 
 
-def next_command(ledger: Ledger) -> str | None:
+def next_command(ledger):
     lines = list(ledger.lines())
     return advice.next_step(standings(Log.of(lines)), Log.of(lines))
 
 
-def decide_phase(decide: Decide, phase: gates.Phase, *, drills: bool) -> None:
+def decide_phase(decide, phase, *, drills):
     for gate in gates.of_phase(phase):
         if gate.drill and not drills:
             continue
@@ -63,7 +54,7 @@ def decide_phase(decide: Decide, phase: gates.Phase, *, drills: bool) -> None:
                 decide(f"{gate.id}[{node}]")
 
 
-def test_the_next_command_follows_the_runbook(ledger: Ledger, decide: Decide) -> None:
+def test_the_next_command_follows_the_runbook(ledger, decide):
     start(ledger)
     assert next_command(ledger) == f"pytest -m gate_0 {STATED} --lab"
 
@@ -80,12 +71,12 @@ def test_the_next_command_follows_the_runbook(ledger: Ledger, decide: Decide) ->
     assert next_command(ledger) == "pytest --gate=B.3 --lab"
 
 
-def test_the_next_commands_lead_through_the_whole_runbook() -> None:
+def test_the_next_commands_lead_through_the_whole_runbook():
     """Typed one after the other, each decides something, until nothing is left."""
     story = Story()
     story.add(Kind.RUN_START, nodes={role: list(names) for role, names in NODES.items()})
     story.add(Kind.IDENTITY, identity=IDENTITY)
-    typed: list[str] = []
+    typed = []
     while command := advice.next_step(standings(Log.of(story.lines)), Log.of(story.lines)):
         assert command not in typed
         typed.append(command)
@@ -98,7 +89,7 @@ def test_the_next_commands_lead_through_the_whole_runbook() -> None:
     assert len(typed) < 2 * len(gates.Phase)
 
 
-def selected(command: str) -> list[gates.Gate]:
+def selected(command):
     """What that command would decide: nothing of what needs a name, without one."""
     words = shlex.split(command)
     named = [word.removeprefix("--gate=").split(",") for word in words if "--gate=" in word]
@@ -120,7 +111,7 @@ def selected(command: str) -> list[gates.Gate]:
     ]
 
 
-def test_the_next_command_names_the_cluster_as_the_last_run_did(ledger: Ledger) -> None:
+def test_the_next_command_names_the_cluster_as_the_last_run_did(ledger):
     start(ledger, "pytest -m 'gate_b' --inventory 'my clusters/a.yaml' --reports=/var/r")
 
     assert next_command(ledger) == (
@@ -128,7 +119,7 @@ def test_the_next_command_names_the_cluster_as_the_last_run_did(ledger: Ledger) 
     )
 
 
-def test_a_command_line_that_cannot_be_split_is_no_trouble(ledger: Ledger) -> None:
+def test_a_command_line_that_cannot_be_split_is_no_trouble(ledger):
     start(ledger, "pytest --lab -k 'it")
 
     assert next_command(ledger) == f"pytest -m gate_0 {STATED} --lab"
@@ -137,15 +128,13 @@ def test_a_command_line_that_cannot_be_split_is_no_trouble(ledger: Ledger) -> No
 @pytest.mark.parametrize(
     ("seconds", "said"), [(-5, "0 s"), (59, "59 s"), (61, "1 min"), (7300, "2 h"), (200_000, "2 d")]
 )
-def test_ages(seconds: int, said: str) -> None:
+def test_ages(seconds, said):
     now = datetime(2026, 11, 30, tzinfo=UTC)
 
     assert advice.age(now - timedelta(seconds=seconds), now) == said
 
 
-def test_status_prints_a_row_per_gate(
-    ledger: Ledger, decide: Decide, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_status_prints_a_row_per_gate(ledger, decide, capsys):
     start(ledger)
     decide("B.1")
     reports = str(ledger.folder.parent)
@@ -161,13 +150,11 @@ def test_status_prints_a_row_per_gate(
     assert rows[-1] == f"next: pytest -m gate_0 {STATED} --lab"
 
 
-def hostile(ledger: Ledger, record: GateRecord) -> None:
+def hostile(ledger, record):
     ledger.append(Kind.GATE, identity=IDENTITY, **record.fields())
 
 
-def test_no_command_lets_a_hosts_control_characters_through(
-    ledger: Ledger, make_record: Callable[..., GateRecord], capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_no_command_lets_a_hosts_control_characters_through(ledger, make_record, capsys):
     evil = "\x1b]0;owned\x07\u202e<script>"
     start(ledger, f"pytest {evil}")
     ledger.append(Kind.STEP, text=evil)
@@ -182,9 +169,7 @@ def test_no_command_lets_a_hosts_control_characters_through(
         assert "\u202e" not in out
 
 
-def test_show_prints_runs_newest_last_and_evidence_of_one_gate(
-    ledger: Ledger, make_record: Callable[..., GateRecord], capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_show_prints_runs_newest_last_and_evidence_of_one_gate(ledger, make_record, capsys):
     start(ledger)
     entry = {"host": "rke-cp01", "command": "ip addr", "rc": 0, "stdout": "a\nb\n", "stderr": ""}
     hostile(ledger, make_record("B.3", evidence=[entry]))
@@ -203,9 +188,7 @@ def test_show_prints_runs_newest_last_and_evidence_of_one_gate(
     assert (code, "there is no run 'three'" in err) == (2, True)
 
 
-def test_a_broken_log_is_told_by_every_command(
-    ledger: Ledger, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_a_broken_log_is_told_by_every_command(ledger, capsys):
     start(ledger)
     ledger.path.write_bytes(ledger.path.read_bytes().replace(b"anna", b"ANNA") + b"\xff\x00\n")
 
@@ -215,9 +198,7 @@ def test_a_broken_log_is_told_by_every_command(
         assert f"{ledger.path}:1: its content does not match its hash" in out + err
 
 
-def test_no_log_or_no_choice_is_a_clear_question(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_no_log_or_no_choice_is_a_clear_question(tmp_path, capsys):
     reports = f"--reports={tmp_path}"
     for command in ("status", "show", "verify", "render"):
         code, _, err = run(capsys, command, reports)
@@ -233,9 +214,7 @@ def test_no_log_or_no_choice_is_a_clear_question(
     assert run(capsys, "status", reports, "--cluster=two")[0] == 0
 
 
-def test_verify_holds_the_log_against_anchors_in_a_file(
-    ledger: Ledger, tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_verify_holds_the_log_against_anchors_in_a_file(ledger, tmp_path, capsys):
     start(ledger)
     kept = tmp_path / "kept"
     kept.write_text(f"2 {ledger.head.hash} 2026-11-30T03:04:05Z lab one\n")
@@ -253,7 +232,7 @@ def test_verify_holds_the_log_against_anchors_in_a_file(
     assert (code, said) == (2, "--anchors=/dev/zero: it is larger than 16 MiB\n")
 
 
-def test_a_reader_that_goes_away_is_no_error(ledger: Ledger) -> None:
+def test_a_reader_that_goes_away_is_no_error(ledger):
     start(ledger)
     for index in range(3000):
         ledger.append(Kind.STEP, index=index) if index < 3 else None
@@ -268,7 +247,7 @@ def test_a_reader_that_goes_away_is_no_error(ledger: Ledger) -> None:
         assert process.wait() == 0
 
 
-def test_names_are_told_visibly(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_names_are_told_visibly(tmp_path, capsys):
     for name in ("a\x1b[2Jb", "c\u202ed"):
         (tmp_path / name).mkdir()
         (tmp_path / name / "apply-log.jsonl").touch()
@@ -283,5 +262,5 @@ def test_names_are_told_visibly(tmp_path: Path, capsys: pytest.CaptureFixture[st
     assert "one of: a\\x1b[2Jb, c\\u202ed" in told[0][2]
 
 
-def test_an_empty_name_is_no_folder(capsys: pytest.CaptureFixture[str]) -> None:
+def test_an_empty_name_is_no_folder(capsys):
     assert run(capsys, "status", "--reports=") == (2, "", "--reports=: it names no folder\n")

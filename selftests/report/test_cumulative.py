@@ -1,28 +1,20 @@
 """The cumulative page: what stands first, what was said before, and that it stays light."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
 
 import pytest
 
 from rke2_acceptance.applylog.counting.history import runs
 from rke2_acceptance.applylog.counting.log import Log, Reader
 from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.applylog.record import EMPTY, GateRecord, Kind, Line
+from rke2_acceptance.applylog.record import EMPTY, Kind, Line
 from rke2_acceptance.gates import GATES
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report.pages import render
 from rke2_acceptance.report.pages.frame import log_page
 from rke2_acceptance.report.pages.past import Past
 from selftests.report.test_pages import Structure
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    MakeRecord = Callable[..., GateRecord]
 
 AT = datetime(2026, 11, 30, 3, 4, 5, tzinfo=UTC)
 IDENTITY = "ab" * 32
@@ -32,10 +24,10 @@ ENTRIES = 10_000
 class Written:
     """A log of several runs, and its page."""
 
-    def __init__(self, ledger: Ledger, make_record: MakeRecord) -> None:
+    def __init__(self, ledger, make_record):
         self._ledger, self._make = ledger, make_record
 
-    def run(self, name: str, **verdicts: Verdict) -> None:
+    def run(self, name, **verdicts):
         """A run of that name; `C_1` is C.1."""
         ledger = Ledger.open(self._ledger.folder.parent, "lab", run=name)
         report = f"{name}.html"
@@ -46,7 +38,7 @@ class Written:
             ledger.append(Kind.GATE, identity=IDENTITY, **record.fields())
         ledger.append(Kind.RUN_END, status=0)
 
-    def part(self, title: str) -> str:
+    def part(self, title):
         """The text of one part of the page."""
         page = render.cumulative(
             self._ledger.folder, Reader(self._ledger.folder, "").read(), AT
@@ -60,14 +52,12 @@ class Written:
 
 
 @pytest.fixture
-def written(ledger: Ledger, make_record: MakeRecord) -> Written:
+def written(ledger, make_record):
     return Written(ledger, make_record)
 
 
 @pytest.mark.parametrize("verdict", [Verdict.FAIL, Verdict.UNKNOWN])
-def test_an_open_stop_stands_until_the_gate_is_asked_again(
-    written: Written, verdict: Verdict
-) -> None:
+def test_an_open_stop_stands_until_the_gate_is_asked_again(written, verdict):
     written.run("monday", C_1=verdict, C_2=Verdict.PASS)
     stops = written.part("Open STOPs")
     assert "C_1 in monday" in stops
@@ -80,9 +70,7 @@ def test_an_open_stop_stands_until_the_gate_is_asked_again(
     assert "No STOP is open" in written.part("Open STOPs")
 
 
-def test_a_failed_undo_is_an_open_stop_that_stands_first(
-    written: Written, ledger: Ledger, make_record: MakeRecord
-) -> None:
+def test_a_failed_undo_is_an_open_stop_that_stands_first(written, ledger, make_record):
     written.run("monday", B_1=Verdict.FAIL, C_5=Verdict.FAIL)
     record = make_record("C.5.undo", Verdict.FAIL, summary="keepalived is still stopped")
     ledger.append(Kind.GATE, identity=IDENTITY, **record.fields())
@@ -93,7 +81,7 @@ def test_a_failed_undo_is_an_open_stop_that_stands_first(
     assert "keepalived is still stopped" not in written.part("Open STOPs")
 
 
-def test_a_gate_shows_its_latest_verdict_and_every_one_before(written: Written) -> None:
+def test_a_gate_shows_its_latest_verdict_and_every_one_before(written):
     written.run("monday", C_1=Verdict.FAIL)
     written.run("tuesday", C_1=Verdict.UNKNOWN)
     written.run("wednesday", C_1=Verdict.PASS)
@@ -105,9 +93,7 @@ def test_a_gate_shows_its_latest_verdict_and_every_one_before(written: Written) 
     assert "FAIL 2026-11-30 03:04:05Z anna, run monday" in gates
 
 
-def test_what_was_said_in_the_same_words_is_told_once_with_how_often(
-    written: Written, ledger: Ledger, make_record: MakeRecord
-) -> None:
+def test_what_was_said_in_the_same_words_is_told_once_with_how_often(written, ledger, make_record):
     for verdict in (*[Verdict.PASS] * 5, Verdict.FAIL, *[Verdict.PASS] * 3, Verdict.UNKNOWN):
         record = make_record("C.1", verdict, summary=f"said {verdict}")
         ledger.append(Kind.GATE, identity=IDENTITY, **record.fields())
@@ -123,14 +109,14 @@ def test_what_was_said_in_the_same_words_is_told_once_with_how_often(
     assert gates.count("said PASS") == 2
 
 
-def test_what_was_not_decided_is_never_shown_as_decided(written: Written) -> None:
+def test_what_was_not_decided_is_never_shown_as_decided(written):
     written.run("monday", C_1=Verdict.PASS)
     done = written.part("Definition of Done")
     assert done.count("not decided") > len(GATES) // 3
     assert "0 of 16 rows met, 1 explicit gap, 1 documented, not exercised" in done
 
 
-def test_a_row_of_the_definition_is_green_only_if_it_is_met(written: Written) -> None:
+def test_a_row_of_the_definition_is_green_only_if_it_is_met(written):
     written.run("monday", B_5=Verdict.PASS, C_1=Verdict.PASS)
     page = render.cumulative(
         written._ledger.folder, Reader(written._ledger.folder, "").read(), AT
@@ -143,7 +129,7 @@ def test_a_row_of_the_definition_is_green_only_if_it_is_met(written: Written) ->
     assert sorted(set(states)) == ["documented", "gap", "unmet"]
 
 
-def test_a_runs_report_is_linked_where_there_is_one(written: Written, ledger: Ledger) -> None:
+def test_a_runs_report_is_linked_where_there_is_one(written, ledger):
     written.run("monday", C_1=Verdict.FAIL)
     written.run("tuesday", C_1=Verdict.FAIL)
     (ledger.folder / "monday.html").write_text("the report")
@@ -152,9 +138,7 @@ def test_a_runs_report_is_linked_where_there_is_one(written: Written, ledger: Le
     assert 'href="tuesday.html"' not in page
 
 
-def test_a_statement_and_a_deviation_are_told_once(
-    written: Written, ledger: Ledger, make_record: MakeRecord
-) -> None:
+def test_a_statement_and_a_deviation_are_told_once(written, ledger, make_record):
     written.run("monday", C_1=Verdict.PASS)
     said = {"attested": {"text": "I saw <it>", "name": "Ada", "at": "2026-11-30T01:00:00Z"}}
     for _ in range(3):
@@ -167,12 +151,12 @@ def test_a_statement_and_a_deviation_are_told_once(
     assert written.part("Deviations").count("stopped otherwise") == 1
 
 
-def test_a_gate_that_the_table_does_not_have_is_not_lost(written: Written) -> None:
+def test_a_gate_that_the_table_does_not_have_is_not_lost(written):
     written.run("monday", X_9=Verdict.FAIL)
     assert "X_9 in monday" in written.part("Gates")
 
 
-def test_the_newest_drill_of_a_gate_has_its_course(written: Written, ledger: Ledger) -> None:
+def test_the_newest_drill_of_a_gate_has_its_course(written, ledger):
     for name in ("monday", "tuesday"):
         written.run(name, C_6=Verdict.PASS)
     for run in ("monday", "tuesday"):
@@ -183,7 +167,7 @@ def test_the_newest_drill_of_a_gate_has_its_course(written: Written, ledger: Led
     assert "stop it on tuesday" in drills
 
 
-def many(make_record: MakeRecord) -> list[Line]:
+def many(make_record):
     """A log of ten thousand gates in runs of a hundred, each with evidence of its own."""
     evidence = [
         {"host": f"cp0{number}", "command": "ask", "rc": 0, "stdout": "x" * 2_000, "seconds": 0.1}
@@ -191,11 +175,11 @@ def many(make_record: MakeRecord) -> list[Line]:
     ]
     keys = [gate.id for gate in GATES]
     verdicts = [Verdict.PASS] * 8 + [Verdict.FAIL, Verdict.UNKNOWN]
-    lines: list[Line] = []
+    lines = []
 
-    def add(run: str, kind: Kind, **fields: object) -> None:
+    def add(run, kind, **fields):
         head = lines[-1].head if lines else EMPTY
-        lines.append(Line.after(head, at=AT, run=run, kind=kind, fields=fields))  # type: ignore[arg-type]
+        lines.append(Line.after(head, at=AT, run=run, kind=kind, fields=fields))
 
     add("0", Kind.IDENTITY, identity=IDENTITY)
     for number in range(ENTRIES):
@@ -213,7 +197,7 @@ def many(make_record: MakeRecord) -> list[Line]:
     return lines
 
 
-def test_ten_thousand_entries_stay_light(make_record: MakeRecord) -> None:
+def test_ten_thousand_entries_stay_light(make_record):
     """What bounds the time to open it: bytes, elements, pictures, and what is open at first."""
     lines = many(make_record)
     past = Past(runs(lines), {})

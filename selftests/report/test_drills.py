@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 import re
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import pytest
 
@@ -15,10 +15,7 @@ from rke2_acceptance.report.pages.frame import environment
 from selftests.report.test_pages import Structure
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from rke2_acceptance.applylog.canonical import JSON
-    from rke2_acceptance.applylog.ledger import Ledger
 
 SVG = '<svg xmlns="http://www.w3.org/2000/svg"><script>alert(1)</script></svg>'
 LANE: dict[str, JSON] = {
@@ -55,7 +52,7 @@ def drawn(record, lines):
 class Night:
     """Writes the lines of one drill."""
 
-    def __init__(self, ledger: Ledger, make_record: Callable[..., GateRecord]) -> None:
+    def __init__(self, ledger, make_record):
         self._ledger = ledger
         self._make = make_record
         ledger.append(
@@ -68,34 +65,34 @@ class Night:
             identity="ab" * 32,
         )
 
-    def step(self, title: str, state: str, **more: JSON) -> None:
+    def step(self, title, state, **more):
         self._ledger.append(Kind.STEP, gate="C.5", step=title, state=state, **more)
 
-    def armed(self) -> None:
+    def armed(self):
         self.step("begin", "ready", host="rke-cp01", expected=["at most one gap of 10 s"])
         self.step("arm the undo", "sending", host="rke-cp01", command=ARMING)
         self.step("arm the undo", "done", host="rke-cp01", command=ARMING, after=120.0)
 
-    def detail(self, **facts: JSON) -> str:
+    def detail(self, **facts):
         record = self._make("C.5", facts=facts)
         line = self._ledger.append(Kind.GATE, identity=None, **record.fields())
         return drawn(GateRecord.of(line), list(self._ledger.lines()))
 
 
 @pytest.fixture
-def night(ledger: Ledger, make_record: Callable[..., GateRecord]) -> Night:
+def night(ledger, make_record):
     return Night(ledger, make_record)
 
 
-def text_of(page: str) -> str:
+def text_of(page):
     return " ".join(Structure(page).text.split())
 
 
-def rows_of(page: str) -> list[str]:
+def rows_of(page):
     return [text_of(row) for row in re.findall(r"(?s)<tr>.*?</tr>", page)]
 
 
-def test_it_says_who_authorized_what_how_it_was_proved_and_undone(night: Night) -> None:
+def test_it_says_who_authorized_what_how_it_was_proved_and_undone(night):
     night.armed()
     night.step("the fault is proved", "done", host="rke-cp01", seen="keepalived is stopped")
     night.step("disarm the undo", "sending", host="rke-cp01", command="stop it")
@@ -109,21 +106,21 @@ def test_it_says_who_authorized_what_how_it_was_proved_and_undone(night: Night) 
     assert re.search(r"armed on rke-cp01 at \S+, to act by itself after 120 s; disarmed", text)
 
 
-def test_a_drill_that_cannot_be_undone_says_why(night: Night) -> None:
+def test_a_drill_that_cannot_be_undone_says_why(night):
     night.step("begin", "ready", host="rke-platform02", expected=[])
     night.step("no undo", "done", host="rke-platform02", why="a reboot cannot be taken back")
     night.step("recovery", "done")
     assert "undonone: a reboot cannot be taken back; recovery done" in text_of(night.detail())
 
 
-def test_what_was_not_proved_or_disarmed_is_said(night: Night) -> None:
+def test_what_was_not_proved_or_disarmed_is_said(night):
     night.armed()
     text = text_of(night.detail())
     assert "the fault was not proved" in text
     assert "NOT DISARMED" in text
 
 
-def test_a_step_is_one_row_from_its_sending_to_its_outcome(night: Night) -> None:
+def test_a_step_is_one_row_from_its_sending_to_its_outcome(night):
     night.step("stop keepalived", "sending", host="rke-cp01", command="first")
     night.step("stop keepalived", "sending", host="rke-cp02", command="first")
     night.step("stop keepalived", "failed", host="rke-cp01", command="first", why="rc 1")
@@ -135,7 +132,7 @@ def test_a_step_is_one_row_from_its_sending_to_its_outcome(night: Night) -> None
     assert rows[3].endswith("health before done") or rows[3].endswith("health beforedone")
 
 
-def test_one_outcome_closes_all_parts_of_a_step(night: Night) -> None:
+def test_one_outcome_closes_all_parts_of_a_step(night):
     for command in ("read", "write"):
         night.step("copy the snapshot", "sending", host="rke-cp01", command=command)
     night.step("copy the snapshot", "done", sent=4096)
@@ -145,7 +142,7 @@ def test_one_outcome_closes_all_parts_of_a_step(night: Night) -> None:
     assert "sent: 4096" in last
 
 
-def test_what_a_reset_printed_is_kept_behind_its_step(night: Night) -> None:
+def test_what_a_reset_printed_is_kept_behind_its_step(night):
     night.step("reset", "sending", host="rke-cp01", command="reset")
     output = ["level=info a", "<b>level=error</b>"]
     night.step("reset", "failed", host="rke-cp01", command="reset", output=output)
@@ -154,7 +151,7 @@ def test_what_a_reset_printed_is_kept_behind_its_step(night: Night) -> None:
     assert "&lt;b&gt;level=error&lt;/b&gt;" in page
 
 
-def test_availability_is_a_table_by_connection(night: Night) -> None:
+def test_availability_is_a_table_by_connection(night):
     rows = rows_of(night.detail(availability=TOTALS))
     assert rows[0].replace(" ", "").startswith("APIthroughtheVIPLongestTotalOutages")
     new, reused, both = (row.replace(" ", "") for row in rows[1:4])
@@ -167,7 +164,7 @@ def test_availability_is_a_table_by_connection(night: Night) -> None:
     )
 
 
-def test_the_picture_cannot_run(night: Night) -> None:
+def test_the_picture_cannot_run(night):
     page = night.detail(timeline=SVG)
     assert "<script" not in page
     assert "<svg" not in page
@@ -179,22 +176,20 @@ def test_the_picture_cannot_run(night: Night) -> None:
 
 
 @pytest.mark.parametrize("held", ["<html><script>", "<svg " + "x" * 300_000, 7, None])
-def test_what_is_no_picture_is_not_shown(night: Night, held: Any) -> None:
+def test_what_is_no_picture_is_not_shown(night, held):
     page = night.detail(timeline=held)
     assert "<img" not in page
     assert "&lt;html" not in page
 
 
-def test_samples_are_named_with_their_digest(night: Night, ledger: Ledger) -> None:
+def test_samples_are_named_with_their_digest(night, ledger):
     ledger.append(
         Kind.SAMPLE, gate="C.5", file="samples/one-C.5.jsonl", sha256="cd" * 32, totals=TOTALS
     )
     assert f"samples/one-C.5.jsonl, SHA-256 {'cd' * 32}" in text_of(night.detail())
 
 
-def test_a_gate_that_changes_nothing_has_no_course(
-    ledger: Ledger, make_record: Callable[..., GateRecord]
-) -> None:
+def test_a_gate_that_changes_nothing_has_no_course(ledger, make_record):
     night = Night(ledger, make_record)
     night.step("stop keepalived", "done")
     page = drawn(make_record("C.1"), list(ledger.lines()))
@@ -202,7 +197,7 @@ def test_a_gate_that_changes_nothing_has_no_course(
     assert "Ada" not in page
 
 
-def test_hostile_text_stays_text(night: Night) -> None:
+def test_hostile_text_stays_text(night):
     evil = "</td></table><script>alert(1)</script>\x1b[31m\u202e"
     for name in ("why", "command", "host", "seen"):
         night.step(evil, "done", **{name: evil})
@@ -215,7 +210,7 @@ def test_hostile_text_stays_text(night: Night) -> None:
     assert "\u202e" not in page
 
 
-def test_the_console_names_the_picture_instead_of_printing_it(night: Night, ledger: Ledger) -> None:
+def test_the_console_names_the_picture_instead_of_printing_it(night, ledger):
     night.detail(timeline=SVG, availability=TOTALS)
     (run,) = history.runs(ledger.lines())
     said = "\n".join(run_lines(run, "C.5"))

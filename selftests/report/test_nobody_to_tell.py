@@ -1,10 +1,7 @@
 """The log's commands where their answer cannot be written: a sentence, and no wrong status."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -12,13 +9,10 @@ from rke2_acceptance.applylog.record import Kind
 from rke2_acceptance.report import command as command_line
 from selftests.project.tree import ROOT
 
-if TYPE_CHECKING:
-    from rke2_acceptance.applylog.ledger import Ledger
-
 COMMANDS = ["status", "dod", "show", "verify", "render"]
 
 
-def shell(ledger: Ledger, command: str, where: str) -> subprocess.CompletedProcess[str]:
+def shell(ledger, command, where):
     line = f"'{sys.executable}' -m fixtures.applylog {command} --reports='{ledger.folder.parent}'"
     return subprocess.run(
         ["/bin/bash", "-c", f"set -o pipefail; {line} {where}"],
@@ -31,18 +25,18 @@ def shell(ledger: Ledger, command: str, where: str) -> subprocess.CompletedProce
 
 
 @pytest.fixture(autouse=True)
-def a_run(ledger: Ledger) -> None:
+def a_run(ledger):
     ledger.append(Kind.RUN_START, cluster="lab", operator="ada")
     ledger.append(Kind.RUN_END, status=0)
 
 
-def damage(ledger: Ledger) -> None:
+def damage(ledger):
     path = ledger.folder / "apply-log.jsonl"
     path.write_bytes(path.read_bytes().replace(b'"ada"', b'"eve"'))
 
 
 @pytest.mark.parametrize("command", COMMANDS)
-def test_a_full_disk_is_one_sentence(ledger: Ledger, command: str) -> None:
+def test_a_full_disk_is_one_sentence(ledger, command):
     done = shell(ledger, command, ">/dev/full")
     assert (done.returncode, done.stdout) == (2, "")
     assert done.stderr == "the answer could not be written: No space left on device\n"
@@ -50,13 +44,13 @@ def test_a_full_disk_is_one_sentence(ledger: Ledger, command: str) -> None:
 
 
 @pytest.mark.parametrize("command", COMMANDS)
-def test_a_closed_output_is_no_success(ledger: Ledger, command: str) -> None:
+def test_a_closed_output_is_no_success(ledger, command):
     for where in (">&-", ">&- 2>&-"):
         done = shell(ledger, command, where)
         assert (done.returncode, done.stdout, done.stderr) == (2, "", "")
 
 
-def test_a_reader_who_has_enough_changes_no_status(ledger: Ledger) -> None:
+def test_a_reader_who_has_enough_changes_no_status(ledger):
     assert shell(ledger, "show", "| true").returncode == 0
     damage(ledger)
     assert shell(ledger, "verify", "| true").returncode == 1
@@ -64,13 +58,8 @@ def test_a_reader_who_has_enough_changes_no_status(ledger: Ledger) -> None:
 
 
 @pytest.mark.parametrize("command", COMMANDS)
-def test_an_interruption_is_one_sentence(
-    ledger: Ledger,
-    command: str,
-    capsys: pytest.CaptureFixture[str],
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    def interrupted(*_arguments: object, **_more: object) -> None:
+def test_an_interruption_is_one_sentence(ledger, command, capsys, monkeypatch):
+    def interrupted(*_arguments, **_more):
         raise KeyboardInterrupt
 
     monkeypatch.setattr(command_line.anchors, "verify", interrupted)

@@ -1,10 +1,7 @@
-from __future__ import annotations
-
 import re
 import stat
 from datetime import UTC, datetime
 from html.parser import HTMLParser
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -14,20 +11,12 @@ from rke2_acceptance.applylog.counting.log import Log
 from rke2_acceptance.applylog.describe import duration
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.applylog.record import EMPTY, GateRecord, Kind, Line
+from rke2_acceptance.applylog.record import EMPTY, Kind, Line
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report import answer
 from rke2_acceptance.report.pages import render
 from rke2_acceptance.report.pages.evidence import cap_for
 from rke2_acceptance.report.pages.frame import digest, run_page, source
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from rke2_acceptance.applylog.canonical import JSON
-
-    MakeRecord = Callable[..., GateRecord]
-    Decide = Callable[..., None]
 
 AT = datetime(2026, 11, 30, 3, 4, 5, tzinfo=UTC)
 IDENTITY = "ab" * 32
@@ -38,28 +27,28 @@ VOID = {"meta", "img", "input"}
 class Structure(HTMLParser):
     """Checks nesting, and gathers elements and attributes."""
 
-    def __init__(self, page: str) -> None:
+    def __init__(self, page):
         super().__init__(convert_charrefs=True)
-        self.open: list[str] = []
-        self.seen: list[tuple[str, dict[str, str | None]]] = []
+        self.open = []
+        self.seen = []
         self.text = ""
         self.feed(page)
         assert self.open == []
 
-    def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
+    def handle_starttag(self, tag, attrs):
         self.seen.append((tag, dict(attrs)))
         if tag not in VOID:
             self.open.append(tag)
 
-    def handle_endtag(self, tag: str) -> None:
+    def handle_endtag(self, tag):
         assert self.open.pop() == tag
 
-    def handle_data(self, data: str) -> None:
+    def handle_data(self, data):
         self.text += data
 
 
-def entry(**changes: JSON) -> dict[str, JSON]:
-    held: dict[str, JSON] = {
+def entry(**changes):
+    held = {
         "host": "rke-cp01",
         "command": "ip addr",
         "rc": 1,
@@ -70,17 +59,17 @@ def entry(**changes: JSON) -> dict[str, JSON]:
     return {**held, **changes}
 
 
-def write(ledger: Ledger, record: GateRecord) -> None:
+def write(ledger, record):
     ledger.append(Kind.GATE, identity=IDENTITY, **record.fields())
 
 
-def start(ledger: Ledger, **fields: JSON) -> None:
-    held: dict[str, JSON] = {"cluster": "lab", "mode": "lab", "operator": "anna"}
+def start(ledger, **fields):
+    held = {"cluster": "lab", "mode": "lab", "operator": "anna"}
     ledger.append(Kind.RUN_START, **{**held, **fields})
     ledger.append(Kind.IDENTITY, identity=IDENTITY)
 
 
-def page_of(ledger: Ledger, *, run: bool = False) -> str:
+def page_of(ledger, *, run=False):
     path = (
         render.one_run(ledger.folder, ledger.run, ledger.read(), AT)
         if run
@@ -91,9 +80,7 @@ def page_of(ledger: Ledger, *, run: bool = False) -> str:
 
 
 @pytest.mark.parametrize("run", [True, False])
-def test_a_red_gate_shows_its_stop_and_its_evidence(
-    ledger: Ledger, make_record: MakeRecord, *, run: bool
-) -> None:
+def test_a_red_gate_shows_its_stop_and_its_evidence(ledger, make_record, *, run):
     start(ledger)
     record = make_record("C.1", Verdict.FAIL, summary="two members", evidence=[entry()])
     write(ledger, record)
@@ -108,9 +95,7 @@ def test_a_red_gate_shows_its_stop_and_its_evidence(
     assert "open" in next(attrs for attrs in details if attrs.get("class") == "gate FAIL")
 
 
-def test_the_last_answer_to_a_question_stands_before_earlier_ones(
-    ledger: Ledger, make_record: MakeRecord
-) -> None:
+def test_the_last_answer_to_a_question_stands_before_earlier_ones(ledger, make_record):
     start(ledger)
     tries = [entry(stdout=f"try {number}") for number in range(3)]
     other = entry(host="rke-cp02", stdout="asked once")
@@ -122,7 +107,7 @@ def test_the_last_answer_to_a_question_stands_before_earlier_ones(
     assert places == sorted(places)
 
 
-def test_a_green_gate_is_closed_and_shows_no_stop(ledger: Ledger, make_record: MakeRecord) -> None:
+def test_a_green_gate_is_closed_and_shows_no_stop(ledger, make_record):
     start(ledger)
     write(ledger, make_record("C.1", evidence=[entry(rc=0)]))
 
@@ -134,7 +119,7 @@ def test_a_green_gate_is_closed_and_shows_no_stop(ledger: Ledger, make_record: M
 
 
 @pytest.mark.parametrize("run", [True, False])
-def test_hostile_text_stays_text(ledger: Ledger, make_record: MakeRecord, *, run: bool) -> None:
+def test_hostile_text_stays_text(ledger, make_record, *, run):
     start(ledger, cluster=EVIL, operator=EVIL, command=EVIL, mode=EVIL, gates=[EVIL])
     ledger.append(Kind.STEP, **{EVIL: EVIL})
     cut = [{"stream": "stdout", "file": "evidence/../../../etc/passwd", "bytes": 1, "sha256": EVIL}]
@@ -163,9 +148,7 @@ def test_hostile_text_stays_text(ledger: Ledger, make_record: MakeRecord, *, run
 
 
 @pytest.mark.parametrize("run", [True, False])
-def test_pages_are_self_contained_and_allow_only_our_script(
-    ledger: Ledger, make_record: MakeRecord, *, run: bool
-) -> None:
+def test_pages_are_self_contained_and_allow_only_our_script(ledger, make_record, *, run):
     start(ledger)
     write(ledger, make_record("B.1"))
     page = page_of(ledger, run=run)
@@ -183,7 +166,7 @@ def test_pages_are_self_contained_and_allow_only_our_script(
     assert not re.search(r"url\(|@import|src=", page)
 
 
-def test_a_page_remembers_the_log(ledger: Ledger, make_record: MakeRecord) -> None:
+def test_a_page_remembers_the_log(ledger, make_record):
     start(ledger)
     write(ledger, make_record("B.1"))
     page_of(ledger)
@@ -191,10 +174,10 @@ def test_a_page_remembers_the_log(ledger: Ledger, make_record: MakeRecord) -> No
     assert anchors.verify(ledger.folder).anchors == 1
 
 
-def test_a_whole_stream_is_linked(ledger: Ledger, make_record: MakeRecord) -> None:
+def test_a_whole_stream_is_linked(ledger, make_record):
     start(ledger)
     file = f"evidence/{'ab' * 32}.txt"
-    cut: list[JSON] = [{"stream": "stdout", "file": file, "bytes": 1, "sha256": "ab" * 32}]
+    cut = [{"stream": "stdout", "file": file, "bytes": 1, "sha256": "ab" * 32}]
     write(ledger, make_record("B.1", evidence=[entry(cut=cut)]))
 
     found = Structure(page_of(ledger))
@@ -203,7 +186,7 @@ def test_a_whole_stream_is_linked(ledger: Ledger, make_record: MakeRecord) -> No
 
 
 @pytest.mark.parametrize("text", ["<&>\n", '{"a":"b"}', "\x00\x1b", "\U0001d538"])
-def test_the_largest_run_stays_below_five_megabytes(make_record: MakeRecord, text: str) -> None:
+def test_the_largest_run_stays_below_five_megabytes(make_record, text):
     head, lines = EMPTY, []
     for number in range(50):
         evidence = [entry(stdout=text * (64_000 // len(text))) for _ in range(2)]
@@ -220,7 +203,7 @@ def test_the_largest_run_stays_below_five_megabytes(make_record: MakeRecord, tex
 
 
 @pytest.mark.parametrize("budget", [0, 10, 100, 1000, 10_000])
-def test_the_cap_keeps_all_streams_within_the_budget(budget: int, make_record: MakeRecord) -> None:
+def test_the_cap_keeps_all_streams_within_the_budget(budget, make_record):
     lengths = [0, 5, 50, 500, 5000]
     record = make_record("B.1", evidence=[entry(stdout="x" * n, stderr="") for n in lengths])
 
@@ -234,11 +217,11 @@ def test_the_cap_keeps_all_streams_within_the_budget(budget: int, make_record: M
     ("seconds", "said"),
     [(0, "0 ms"), (0.0123, "12 ms"), (1.25, "1.2 s"), (59.94, "59.9 s"), (61, "1 min 01 s")],
 )
-def test_durations(seconds: float, said: str) -> None:
+def test_durations(seconds, said):
     assert duration(seconds) == said
 
 
-def test_a_killed_runs_report_is_made_from_the_log(ledger: Ledger, make_record: MakeRecord) -> None:
+def test_a_killed_runs_report_is_made_from_the_log(ledger, make_record):
     start(ledger, report="20261130T030405Z-gate_b.html", gates=["B.1", "B.2"])
     write(ledger, make_record("B.1"))
     other = Ledger.open(ledger.folder.parent, "lab", run="two")
@@ -253,7 +236,7 @@ def test_a_killed_runs_report_is_made_from_the_log(ledger: Ledger, make_record: 
     assert render.unreported(ledger.folder, ledger.read(), AT, running="two") == []
 
 
-def test_a_report_that_was_cut_off_is_made_again(ledger: Ledger) -> None:
+def test_a_report_that_was_cut_off_is_made_again(ledger):
     start(ledger, report="report.html")
     (ledger.folder / "report.html").write_text("<html><head>")
 
@@ -263,21 +246,21 @@ def test_a_report_that_was_cut_off_is_made_again(ledger: Ledger) -> None:
 @pytest.mark.parametrize(
     "name", ["../../x.html", "/tmp/x.html", "apply-log.html", "x.txt", ".x.html", 7, None]
 )
-def test_a_report_cannot_be_written_elsewhere(ledger: Ledger, name: JSON) -> None:
+def test_a_report_cannot_be_written_elsewhere(ledger, name):
     start(ledger, report=name)
 
     (run,) = history.runs(ledger.lines())
     assert render.report_name(run) == "one.html"
 
 
-def test_an_ended_run_needs_no_second_report(ledger: Ledger) -> None:
+def test_an_ended_run_needs_no_second_report(ledger):
     start(ledger)
     ledger.append(Kind.RUN_END)
 
     assert render.unreported(ledger.folder, ledger.read(), AT, running="two") == []
 
 
-def test_nothing_to_render_is_a_sentence(ledger: Ledger) -> None:
+def test_nothing_to_render_is_a_sentence(ledger):
     with pytest.raises(LedgerError, match="no log to render"):
         render.cumulative(ledger.folder, ledger.read(), AT)
     with pytest.raises(LedgerError, match="no run 'three'"):

@@ -1,35 +1,27 @@
 """Whether a replay came to what its scenario expects."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+import json
 
 import pytest
 
 from rke2_acceptance.gates import lookup
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable
-    from pathlib import Path
-
-    from _pytest.mark import ParameterSet
-
-    from rke2_acceptance.lab.scenario import Scenario
-    from selftests.scenarios.replay import Replay
+from rke2_acceptance.lab.scenario import load
+from selftests.scenarios.replay import SCENARIOS, replay
+from selftests.session.suite import log_lines
 
 SATISFIED = frozenset({"PASS", "ATTESTED", "DEFERRED"})
 """Verdicts that let a run end with 0."""
 
 
-def cases(files: Iterable[Path]) -> list[ParameterSet]:
+def cases(paths):
     """The scenario files; `make check` replays every twelfth, `make thorough` the rest."""
     return [
         pytest.param(path, id=path.stem, marks=pytest.mark.thorough if place % 12 else ())
-        for place, path in enumerate(files)
+        for place, path in enumerate(paths)
     ]
 
 
-def expected(scenario: Scenario, key: str) -> set[str]:
+def expected(scenario, key):
     """What the gate may be: as listed, for its node or for all, else PASS."""
     gate = key.partition("[")[0]
     if key in scenario.expect:
@@ -39,7 +31,7 @@ def expected(scenario: Scenario, key: str) -> set[str]:
     return {"PASS"}
 
 
-def in_turn(scenario: Scenario, key: str) -> set[str]:
+def in_turn(scenario, key):
     """What the gate may be: as listed, BLOCKED by one it stands on that is listed as red, or green.
 
     One that takes a statement is green with and without it.
@@ -52,7 +44,7 @@ def in_turn(scenario: Scenario, key: str) -> set[str]:
     return {"PASS", "ATTESTED"} if gate.attested or gate.attestable else {"PASS"}
 
 
-def compare(run: Replay, wanted: Callable[[str], Collection[str]]) -> None:
+def compare(run, wanted):
     """Assert that each gate ended as wanted, the run with them, and that nothing broke meanwhile.
 
     Args:
@@ -70,3 +62,41 @@ def compare(run: Replay, wanted: Callable[[str], Collection[str]]) -> None:
     assert run.rc == int(red), run.console
     assert "Traceback" not in run.console, run.console
     assert run.unknown == []
+
+
+def files(folder):
+    return sorted((SCENARIOS / folder).glob("*.yaml"))
+
+
+def each_of(folder):
+    return pytest.mark.parametrize("path", cases(files(folder)))
+
+
+def ids(gates):
+    return [gate.id for gate in gates]
+
+
+def shortened(reports, **limits):
+    """These limits are over soon: what is replayed is what becomes of that."""
+    faults = [{"limit": {"name": name, "value": value}} for name, value in limits.items()]
+    (reports / "short.yaml").write_text(json.dumps({"name": "short", "faults": faults}))
+    return reports
+
+
+def as_expected(reports, path, gates, *options, wanted=expected):
+    """Replay it for these gates, after the general faults: its own count for more."""
+    short, scenario = next(reports.glob("short.yaml"), None), load(path)
+    run = replay(reports, short, "", f"--scenario={path}", f"--gate={','.join(gates)}", *options)
+    compare(run, lambda key: wanted(scenario, key))
+    undos = (key for key in scenario.expect if key.endswith(".undo"))
+    assert {key.partition("[")[0] for key in run.verdicts} == {*gates, *undos}, run.console
+    return run
+
+
+def steps(reports, title):
+    """The names of objects that steps of that title were done to."""
+    return {
+        line["step"].removeprefix(f"{title} ")
+        for line in log_lines(reports)
+        if line.get("step", "").startswith(f"{title} ") and line["state"] == "done"
+    }

@@ -1,21 +1,15 @@
 """Reports folders in which earlier phases were passed, for the scenarios of later ones."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shutil
-from typing import TYPE_CHECKING
 
 import pytest
 
 from rke2_acceptance.gates import Phase
-from selftests.passed import pass_all_before
+from selftests.passed import pass_all_before, pass_also
+from selftests.scenarios.comparing import shortened
 from selftests.scenarios.replay import replay
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
 
 # Everything a drill waits for comes sooner: what is replayed here is what becomes of it.
 SHORT = """\
@@ -28,7 +22,7 @@ faults:
 
 
 @pytest.fixture(scope="session")
-def passed_phase_b(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def passed_phase_b(tmp_path_factory):
     """Reports of a run that passed B."""
     reports = pass_all_before(tmp_path_factory.mktemp("reports"), Phase.B)
     ended = replay(reports, None, "gate_b")
@@ -37,17 +31,17 @@ def passed_phase_b(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture
-def reports_after_b(passed_phase_b: Path, tmp_path: Path) -> Callable[[], Path]:
+def reports_after_b(passed_phase_b, tmp_path):
     """Makes a copy of those reports: the same lab cluster, the same log."""
 
-    def copy() -> Path:
+    def copy():
         return shutil.copytree(passed_phase_b, tmp_path / "reports")
 
     return copy
 
 
 @pytest.fixture(scope="session")
-def passed_drills(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def passed_drills(tmp_path_factory):
     """Reports of runs that passed B, C and F6-2, made once for all workers."""
     shared = tmp_path_factory.getbasetemp()
     # Without workers the folder above outlives the session.
@@ -60,7 +54,7 @@ def passed_drills(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return reports
 
 
-def _pass_drills(reports: Path) -> None:
+def _pass_drills(reports):
     shutil.rmtree(reports, ignore_errors=True)
     reports.mkdir()
     pass_all_before(reports, Phase.B)
@@ -77,6 +71,17 @@ def _pass_drills(reports: Path) -> None:
 
 
 @pytest.fixture
-def reports_after_drills(passed_drills: Path, tmp_path: Path) -> Path:
+def reports_after_drills(passed_drills, tmp_path):
     """A copy of those reports: the same lab cluster, the same log."""
     return shutil.copytree(passed_drills, tmp_path / "reports")
+
+
+@pytest.fixture
+def before(tmp_path):
+    """Makes reports in which everything before a phase was passed, and these gates."""
+
+    def made(phase, *gates, **limits):
+        pass_also(pass_all_before(tmp_path, phase), *gates)
+        return shortened(tmp_path, **limits) if limits else tmp_path
+
+    return made

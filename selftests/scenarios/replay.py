@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 import json
+import re
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from selftests.golden.files import hold_scenario
 from selftests.session.suite import suite
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.scenario import Scenario
 
 ROOT = Path(__file__).resolve().parents[2]
 SCENARIOS = ROOT / "lab" / "scenarios"
@@ -32,13 +29,13 @@ class Replay:
     unknown: list[str]
 
 
-def needs_phase_b(scenario: Scenario) -> bool:
+def needs_phase_b(scenario):
     """Whether the fault comes after phase B was passed, as only gates of C are touched."""
     gates = [gate for gate, verdict in scenario.expect.items() if verdict != "BLOCKED"]
     return bool(gates) and not any(gate.startswith("B.") for gate in gates)
 
 
-def replay(reports: Path, scenario: Path | None, selection: str, *options: str) -> Replay:
+def replay(reports, scenario, selection, *options):
     """Run the suite on the embedded lab with that scenario; no selection is for `--gate`."""
     before = len(_log(reports))
     arguments = [f"--scenario={scenario}"] if scenario else []
@@ -46,6 +43,8 @@ def replay(reports: Path, scenario: Path | None, selection: str, *options: str) 
     arguments += ["-m", selection] if selection else []
     ended = suite("--lab", f"--reports={reports}", *arguments)
     lines = _log(reports)[before:]
+    _fits(ended.screen)
+    _fits(ended.screen)
     replayed = Replay(
         rc=ended.status,
         console=ended.text,
@@ -63,16 +62,25 @@ def replay(reports: Path, scenario: Path | None, selection: str, *options: str) 
     return replayed
 
 
-def _log(reports: Path) -> list[dict[str, str]]:
+def _fits(screen):
+    """With one thing wrong, everything that a run prints fits a screen."""
+    cards = re.findall(r"(?m)^(STOP|FAIL|NOT UNDONE|FROZEN|UNKNOWN)  ", screen)
+    most = 15 if "FROZEN" in cards else 40 if re.search(r"\dZ  ", screen) else 25
+    if len(cards) == 1 and cards != ["UNKNOWN"]:
+        # A busy machine adds the signs of life of a long wait.
+        assert len([e for e in screen.splitlines() if " s of " not in e]) <= most, screen
+
+
+def _log(reports):
     path = reports / "lab" / "apply-log.jsonl"
     return [json.loads(line) for line in path.read_text().splitlines()] if path.exists() else []
 
 
-def _key(line: dict[str, str]) -> str:
+def _key(line):
     return f"{line['gate']}[{line['node']}]" if line["node"] else line["gate"]
 
 
-def _unknown(reports: Path) -> list[str]:
+def _unknown(reports):
     return [
         line
         for log in (reports / ".lab" / "runs").glob("*/commands.jsonl")

@@ -1,13 +1,11 @@
 """Gate 0.8 ends as each scenario says, before phase E too, and leaves no Secret of its own."""
 
-import json
-
 import pytest
 
 from rke2_acceptance.gates import Phase
 from rke2_acceptance.lab.scenario import load
 from selftests.passed import pass_all_before
-from selftests.scenarios.comparing import cases
+from selftests.scenarios.comparing import cases, steps
 from selftests.scenarios.replay import SCENARIOS, replay
 
 FILES = sorted((SCENARIOS / "at-rest").glob("*.yaml"))
@@ -49,13 +47,3 @@ def test_what_a_dead_run_left_is_removed_by_the_next_one_whatever_it_asks(tmp_pa
     assert steps(tmp_path, "make Secret") == steps(tmp_path, "remove Secret")
     again = replay(tmp_path, SCENARIOS / "at-rest" / "healthy.yaml", "", "--gate=B.4")
     assert "a dead run" not in again.console
-
-
-def steps(reports, title):
-    """What steps of that title were done to."""
-    lines = (reports / "lab" / "apply-log.jsonl").read_text().splitlines()
-    return {
-        str(line["step"]).removeprefix(f"{title} ")
-        for line in map(json.loads, lines)
-        if str(line.get("step", "")).startswith(title) and line["state"] == "done"
-    }

@@ -4,13 +4,10 @@ Each scenario is replayed for each of the three, in a lab of its own: what a ser
 first, it answers so to each.
 """
 
-import shutil
-
 import pytest
 
-from rke2_acceptance.gates import Phase, f1
+from rke2_acceptance.gates import Phase
 from rke2_acceptance.lab.scenario import load
-from selftests.passed import pass_all_before, pass_also
 from selftests.scenarios.replay import SCENARIOS, replay
 
 FILES = sorted((SCENARIOS / "encryption").glob("*.yaml"))
@@ -30,15 +27,6 @@ ALWAYS = frozenset(
 CONTENT = ("hunter2", "68 75 6e", "68756e", "aHVudGVyMg", "\x1b", "\u202e")
 
 
-@pytest.fixture(scope="module")
-def passed(tmp_path_factory):
-    """Reports in which everything before G was passed."""
-    reports = tmp_path_factory.mktemp("passed")
-    pass_all_before(reports, Phase.G)
-    pass_also(reports, *(gate.id for gate in f1.GATES))
-    return reports
-
-
 def cases():
     return [
         pytest.param(
@@ -53,9 +41,9 @@ def cases():
 
 
 @pytest.mark.parametrize(("path", "place"), cases())
-def test_scenario(path, place, passed, tmp_path):
+def test_scenario(path, place, before):
     expect = dict(load(path).expect)
-    reports = shutil.copytree(passed, tmp_path / "reports")
+    reports = before(Phase.G)
     gates = PLACES[place]
     ended = replay(reports, path, "", f"--gate={','.join(gates)}")
     verdicts = {gate: verdict for gate, (verdict, _) in ended.verdicts.items()}

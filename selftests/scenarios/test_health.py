@@ -1,7 +1,5 @@
 """Each check of `-m health`: well, not well, and not to be asked."""
 
-from __future__ import annotations
-
 import pytest
 
 from selftests.scenarios.test_look_alikes import fault, merged, says

@@ -1,7 +1,5 @@
 """What looks well and is not, and what looks wrong and is not: each by a whole run."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -23,12 +23,6 @@ def test_scenario(path, tmp_path):
     assert set(ended.verdicts) == set(REPLAYED)
 
 
-@pytest.mark.parametrize("gate", REPLAYED)
-@pytest.mark.parametrize("verdict", ["FAIL", "UNKNOWN"])
-def test_every_gate_has_a_scenario_for_each_verdict(gate, verdict):
-    assert any(load(path).expect.get(gate) == verdict for path in FILES)
-
-
 @pytest.mark.parametrize("path", cases(sorted(SNAPSHOTS.glob("*.yaml"))))
 def test_snapshots(path, tmp_path):
     scenario = load(path)

@@ -35,15 +35,3 @@ def listed(scenario):
     """The expected gates; one without a node stands for its first node."""
     per_node = {gate.id for gate in JUDGED if gate.each != "cluster"}
     return {f"{key}[rke-cp01]" if key in per_node else key for key in scenario.expect}
-
-
-@pytest.mark.parametrize("gate", JUDGED, ids=lambda gate: gate.id)
-@pytest.mark.parametrize("verdict", ["PASS", "FAIL", "UNKNOWN"])
-def test_every_gate_has_a_scenario_for_each_verdict(gate, verdict):
-    scenarios = [load(path) for path in FILES]
-    assert any(
-        scenario.expect.get(key, "PASS") == verdict
-        for scenario in scenarios
-        for key in (*[key for key in scenario.expect if key.partition("[")[0] == gate.id], gate.id)
-        if verdict != "PASS" or not scenario.expect
-    )

@@ -1,32 +1,25 @@
 """Plugins that stand in for what an operator, a defect or the system does to a run."""
 
-from __future__ import annotations
-
 import os
-from typing import TYPE_CHECKING
 
 import pytest
 
 from rke2_acceptance.gates import Phase
 from selftests.passed import pass_all_before
-from selftests.session.suite import Ended, suite
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
+from selftests.session.suite import suite
 
 
 @pytest.fixture
-def reports(tmp_path: Path) -> Path:
+def reports(tmp_path):
     """Where phase 0 was passed already."""
     return pass_all_before(tmp_path / "reports", Phase.B)
 
 
 @pytest.fixture
-def with_plugin(tmp_path: Path) -> Callable[..., Ended]:
+def with_plugin(tmp_path):
     """Runs the suite with a plugin made of the given source."""
 
-    def run(source: str, *args: str) -> Ended:
+    def run(source, *args):
         (tmp_path / "meddling.py").write_text(source)
         path = os.pathsep.join([str(tmp_path), os.environ.get("PYTHONPATH", "")])
         return suite("-p", "meddling", *args, PYTHONPATH=path)

@@ -13,10 +13,9 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.model.pki import Pki
 from rke2_acceptance.lab.model.seed import Seed
-from selftests.session.suite import Ended, begin
+from selftests.session.suite import begin
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
     from pathlib import Path
 
 LIMIT = 240
@@ -33,7 +32,7 @@ ENVIRONMENT = {
 NAMESPACES = ("default", "kube-public", "kube-system")
 
 
-def drawn() -> str:
+def drawn():
     """A value that is nowhere else, looks like a password, and is another one in a URL."""
     return f"Pl4nt{secrets.token_hex(12)}+{secrets.token_hex(2)}=="
 
@@ -53,15 +52,15 @@ class Planted:
     passing: dict[str, bytes] = field(default_factory=dict)
 
     @property
-    def reports(self) -> Path:
+    def reports(self):
         """Where the run writes."""
         return self.folder / "reports"
 
-    def plant(self, where: str, value: str | None = None) -> str:
+    def plant(self, where, value=None):
         """A secret in that place, the same in each run; returns it."""
         return self.values.setdefault(where, value or drawn())
 
-    def plant_the_labs(self) -> None:
+    def plant_the_labs(self):
         """What the lab itself keeps secret: the join token, keys, and what its Secrets hold."""
         home = self.reports / ".lab"
         home.mkdir(parents=True)
@@ -73,7 +72,7 @@ class Planted:
         self.plant("the repository's credential", "lab-only-no-token-at-all")
         self.plant("the password of Argo CD", "lab-only-no-password")
 
-    def scenario(self, faults: str = "") -> Path:
+    def scenario(self, faults=""):
         """A healthy lab whose Secrets, files, outputs and journals hold planted values."""
         said = "; ".join(self._said())
         lines = [
@@ -117,7 +116,7 @@ class Planted:
         path.write_text("\n".join(lines) + "\n")
         return path
 
-    def _said(self) -> Iterator[str]:
+    def _said(self):
         """What commands complain of: by name, in a URL, encoded, in a sentence, cut in two."""
         yield f"password={self.plant('stderr, a password')}"
         yield f"token: {self.plant('stderr, a token')}"
@@ -140,12 +139,12 @@ class Planted:
             yield f"asked with {value}, {_base64(value)}, {urllib.parse.quote(value, safe='')}"
         yield f"cut off: {self.plant(ENVIRONMENT['ARGOCD_REPO_TOKEN'])[:-9]}"
 
-    def _journal(self, node: str) -> str:
+    def _journal(self, node):
         said = f"agent said token: {self.plant(f'the journal of {node}')}"
         known = _base64(self.plant(ENVIRONMENT["CEPH_USER_KEY"]))
         return f'time="2026-12-01T03:04:05Z" level=info msg="{said}, and {known}"'
 
-    def run(self, *arguments: str) -> Ended:
+    def run(self, *arguments):
         """The suite on the lab, with secrets in its own environment too."""
         temporary = self.folder / "tmp"
         temporary.mkdir(exist_ok=True)
@@ -155,7 +154,7 @@ class Planted:
         with watching(temporary, self.passing):
             return begin(*where, *arguments, limit=LIMIT, TMPDIR=str(temporary), **more)()
 
-    def found(self, ended: Ended) -> list[str]:
+    def found(self, ended):
         """Where which secret is, in whatever form: files that the suite wrote, console, argv."""
         texts = {"the console": ended.text.encode(), **self.passing, **dict(self._files())}
         return [
@@ -165,7 +164,7 @@ class Planted:
             if any(form in text for form in forms(value))
         ]
 
-    def _files(self) -> Iterator[tuple[str, bytes]]:
+    def _files(self):
         """Everything below the reports and the temporary folder but the lab's own machines.
 
         Of the lab, only what was asked of its hosts: no secret belongs into a command line.
@@ -178,11 +177,11 @@ class Planted:
 
 
 @contextmanager
-def watching(folder: Path, seen: dict[str, bytes]) -> Iterator[None]:
+def watching(folder, seen):
     """Remember what files of that folder hold, also those that are gone again."""
     over = threading.Event()
 
-    def look() -> None:
+    def look():
         while not over.wait(0.02):
             for path in folder.rglob("*"):
                 with suppress(OSError):
@@ -199,16 +198,16 @@ def watching(folder: Path, seen: dict[str, bytes]) -> Iterator[None]:
         watcher.join(10)
 
 
-def _base64(value: str) -> str:
+def _base64(value):
     return base64.b64encode(value.encode()).decode()
 
 
-def _quoted(text: str) -> str:
+def _quoted(text):
     """As a scalar of YAML."""
     return "'" + text.replace("'", "''") + "'"
 
 
-def forms(value: str) -> set[bytes]:
+def forms(value):
     """How a value may look: as it is, URL encoded, in hexadecimal, base64 at each alignment."""
     raw = value.encode()
     found = {raw, urllib.parse.quote(value, safe="").encode(), raw.hex().encode()}

@@ -10,16 +10,12 @@ import sys
 import tempfile
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
 
 from selftests.passed import RUN
 from selftests.project.tree import ROOT
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
-
-def _nowhere() -> str:
+def _nowhere():
     """Wetopi's inventory with a bastion that is nobody: a test that selects gates by mistake must
     not knock at a real one. The folder is left to the system's cleaning, like pytest's own.
     """
@@ -42,25 +38,25 @@ class Ended:
     screen: str
 
     @property
-    def text(self) -> str:
+    def text(self):
         """With the lines joined that were broken for their length."""
         return re.sub(r"\r?\n {12}(?=\S)", " ", self.screen)
 
 
-def environment(**more: str) -> dict[str, str]:
+def environment(**more):
     """This environment without what an outer test run or an operator left in it."""
     kept = {
         name: value
         for name, value in os.environ.items()
         if not name.startswith(("PYTEST_", "RKE2_", "COV_", "PYTHONDONTWRITE"))
     }
-    return {**kept, "TERM": "dumb", **more}
+    return {**kept, "TERM": "dumb", "COLUMNS": "100", **more}
 
 
 _IDLE: list[subprocess.Popen[str]] = []
 
 
-def begin(*args: str, cwd: Path = ROOT, limit: float = 120, **env: str) -> Callable[[], Ended]:
+def begin(*args, cwd=ROOT, limit=120, **env):
     """Start `pytest …` in a process forked from a warm one; returns what waits for its end."""
     warm = (
         _IDLE.pop()
@@ -77,7 +73,7 @@ def begin(*args: str, cwd: Path = ROOT, limit: float = 120, **env: str) -> Calla
     order = {"arguments": ["-p", "no:cacheprovider", *args], "environment": environment(**env)}
     print(json.dumps({**order, "cwd": str(cwd), "limit": limit}), file=warm.stdin, flush=True)
 
-    def end() -> Ended:
+    def end():
         answer = json.loads(warm.stdout.readline())
         _IDLE.append(warm)
         assert not answer.pop("late"), f"no end within {limit} s:\n{answer['text']}"
@@ -86,9 +82,7 @@ def begin(*args: str, cwd: Path = ROOT, limit: float = 120, **env: str) -> Calla
     return end
 
 
-def suite(
-    *args: str, cwd: Path = ROOT, python: tuple[str, ...] = (), fresh: bool = False, **env: str
-) -> Ended:
+def suite(*args, cwd=ROOT, python=(), fresh=False, **env):
     """`pytest …` in a process of its own; a fresh one imports everything by itself."""
     if not (fresh or python):
         return begin(*args, cwd=cwd, **env)()
@@ -105,13 +99,13 @@ def suite(
     return Ended(done.returncode, done.stdout + done.stderr)
 
 
-def log_lines(reports: Path, cluster: str = "lab") -> list[dict[str, Any]]:
+def log_lines(reports, cluster="lab"):
     """The apply log's lines as they are in the file."""
     text = (reports / cluster / "apply-log.jsonl").read_text("utf-8")
     return [json.loads(line) for line in text.split("\n")[:-1]]
 
 
-def verdicts(reports: Path, cluster: str = "lab") -> dict[str, str]:
+def verdicts(reports, cluster="lab"):
     """Gate key to its last verdict in the log, of what was decided and not only recorded."""
     return {
         f"{line['gate']}[{line['node']}]" if line["node"] else line["gate"]: line["verdict"]

@@ -7,7 +7,6 @@ import pty
 import select
 import sys
 from dataclasses import dataclass, field
-from typing import Self
 
 from selftests.project.tree import ROOT
 from selftests.session.suite import Ended, environment
@@ -28,7 +27,7 @@ class Attended:
     shown: str = field(default="")
 
     @classmethod
-    def start(cls, *args: str) -> Self:
+    def start(cls, *args):
         """`pytest …` with stdin, stdout and stderr on a new terminal."""
         program = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", *args]
         pid, terminal = pty.fork()
@@ -37,7 +36,7 @@ class Attended:
             os.execve(sys.executable, program, environment(COLUMNS="160"))
         return cls(pid, terminal)
 
-    def until(self, text: str) -> None:
+    def until(self, text):
         """Read what is printed until that text is there.
 
         Raises:
@@ -46,10 +45,10 @@ class Attended:
         while text not in self.shown:
             assert self._read(), f"never shown: {text}\n{self.shown}"
 
-    def type(self, keys: bytes) -> None:
+    def type(self, keys):
         os.write(self.terminal, keys)
 
-    def end(self) -> Ended:
+    def end(self):
         """Read to the end."""
         while self._read():
             pass
@@ -57,7 +56,7 @@ class Attended:
         os.close(self.terminal)
         return Ended(os.waitstatus_to_exitcode(status), self.shown)
 
-    def _read(self) -> bool:
+    def _read(self):
         ready, _, _ = select.select([self.terminal], [], [], _LIMIT)
         assert ready, f"silent for {_LIMIT:.0f} s:\n{self.shown}"
         try:

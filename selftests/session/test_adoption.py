@@ -1,7 +1,5 @@
 """A cluster that was applied before its log began is taken over by one command."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from dataclasses import replace

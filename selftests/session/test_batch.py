@@ -1,14 +1,12 @@
 """What a phase asks for before its first gate."""
 
-from __future__ import annotations
-
 from rke2_acceptance.asking.requests import HostCommand, is_secret
 from rke2_acceptance.gates import GATES
 from rke2_acceptance.session.batch import asked_ahead, requests_of
 from selftests.subjects.world import wetopi
 
 
-def test_what_is_secret_is_not_read_before_its_own_gate() -> None:
+def test_what_is_secret_is_not_read_before_its_own_gate():
     cluster = wetopi()
     secret = {
         gate.id: [each for each in requests_of(gate, None, cluster) if is_secret(each)]
@@ -21,7 +19,7 @@ def test_what_is_secret_is_not_read_before_its_own_gate() -> None:
         assert len(ahead) + len(secret[gate.id]) == len(requests_of(gate, None, cluster))
 
 
-def test_no_question_of_phase_0_reads_the_token() -> None:
+def test_no_question_of_phase_0_reads_the_token():
     cluster = wetopi()
     path = str(cluster.controller["node_token"])
     asked = [

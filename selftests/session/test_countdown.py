@@ -1,10 +1,7 @@
 """Before the first change to a real cluster: plan, authorization, and time to stop."""
 
-from __future__ import annotations
-
 import json
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
 
 import yaml
 
@@ -15,18 +12,12 @@ from selftests.scenarios.replay import SCENARIOS
 from selftests.session.suite import log_lines, suite, verdicts
 from selftests.session.terminal import Attended
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
 READ = "B.1,B.2,B.3,B.4,B.5,B.6,B.7,B.8,C.1,C.2,C.3,C.4"
 CTRL_C = b"\x03"
 
 
 @contextmanager
-def taken_for_real(
-    reports: Path, countdown: float, phase: str = "c", *more: str
-) -> Iterator[list[str]]:
+def taken_for_real(reports, countdown, phase="c", *more):
     """A lab that its inventory does not call one; the options to meet it."""
     child = Child.start([f"--reports={reports}", *more])
     try:
@@ -40,14 +31,14 @@ def taken_for_real(
         child.stop()
 
 
-def changes(reports: Path) -> list[str]:
+def changes(reports):
     """What the lab was sent that takes, makes or stops anything."""
     (log,) = (reports / ".lab" / "runs").glob("*/commands.jsonl")
     sent = (json.loads(line)["command"] for line in log.read_text("utf-8").splitlines())
     return [each for each in sent if "systemd-run" in each or "mkdir ~/.rke2-acceptance" in each]
 
 
-def test_ctrl_c_in_the_countdown_changes_nothing(tmp_path: Path) -> None:
+def test_ctrl_c_in_the_countdown_changes_nothing(tmp_path):
     pass_all_before(tmp_path, Phase.B)
     with taken_for_real(tmp_path, 60.0) as target:
         run = Attended.start(f"--gate={READ},C.5,C.6,C.7", *target, "--authorize=Ada")
@@ -70,7 +61,7 @@ def test_ctrl_c_in_the_countdown_changes_nothing(tmp_path: Path) -> None:
         assert text in shown
 
 
-def test_the_drill_follows_the_countdown(tmp_path: Path) -> None:
+def test_the_drill_follows_the_countdown(tmp_path):
     pass_all_before(tmp_path, Phase.B)
     with taken_for_real(tmp_path, 0.5) as target:
         ended = Attended.start(f"--gate={READ},C.5", *target, "--authorize=Ada").end()
@@ -81,7 +72,7 @@ def test_the_drill_follows_the_countdown(tmp_path: Path) -> None:
     ]
 
 
-def test_nobody_is_waited_for_without_a_terminal(tmp_path: Path) -> None:
+def test_nobody_is_waited_for_without_a_terminal(tmp_path):
     pass_all_before(tmp_path, Phase.B)
     with taken_for_real(tmp_path, 60.0) as target:
         ended = suite(f"--gate={READ},C.5", *target, "--authorize=Ada")
@@ -89,7 +80,7 @@ def test_nobody_is_waited_for_without_a_terminal(tmp_path: Path) -> None:
     assert "is a real cluster" not in ended.text
 
 
-def test_a_rehearsal_is_not_announced(tmp_path: Path) -> None:
+def test_a_rehearsal_is_not_announced(tmp_path):
     pass_all_before(tmp_path, Phase.B)
     run = Attended.start("--lab", f"--reports={tmp_path}", f"--gate={READ},C.5", "--authorize=Ada")
     ended = run.end()
@@ -98,8 +89,8 @@ def test_a_rehearsal_is_not_announced(tmp_path: Path) -> None:
 
 
 def test_what_is_only_perhaps_changed_is_announced_as_that_and_its_latch_comes_first(
-    tmp_path: Path,
-) -> None:
+    tmp_path,
+):
     pass_all_before(tmp_path, Phase.G)
     pass_also(tmp_path, "G.4", "G.6", "G.7")
     plaintext = f"--scenario={SCENARIOS / 'gitops' / 'plaintext.yaml'}"

@@ -1,7 +1,5 @@
 """What earlier records of a gate tell of an order."""
 
-from __future__ import annotations
-
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.session.order.earlier import held
 from rke2_acceptance.subjects.secrets.at_rest import CLOCK, FELL
@@ -10,7 +8,7 @@ from selftests.applylog.story import AT, IDENTITY, Story
 OTHER = "cd" * 32
 
 
-def test_what_held_and_when_it_did_not_of_this_cluster_in_their_order() -> None:
+def test_what_held_and_when_it_did_not_of_this_cluster_in_their_order():
     story = Story()
     story.decide("G.3", clock=7)
     story.decide("G.3", Verdict.FAIL)
@@ -23,7 +21,7 @@ def test_what_held_and_when_it_did_not_of_this_cluster_in_their_order() -> None:
     assert held(story.lines, "G.3", None) == []
 
 
-def test_what_was_seen_of_a_cluster_nobody_could_identify_makes_it_only_worse() -> None:
+def test_what_was_seen_of_a_cluster_nobody_could_identify_makes_it_only_worse():
     story = Story()
     story.decide("G.3", identity=None, clock=7)
     story.decide("G.3", Verdict.FAIL, identity=None)

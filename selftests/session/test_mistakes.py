@@ -3,125 +3,98 @@
 Nothing is contacted: the inventory's bastion does not exist, and every case ends before it.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+import shlex
 
 import pytest
 
 from selftests.session.suite import WETOPI, suite, verdicts
 
-if TYPE_CHECKING:
-    from pathlib import Path
+STATED = "--attest=0.3=seen --operator=Ada"
+PARTS = ("rke2_acceptance.session.guard", "rke2_acceptance.session.output.html_report")
+REFUSED = {
+    "--gate=": "--gate names no gate",
+    "--gate=,": "--gate names no gate",
+    "--gate= --authorize=Ada": "--gate names no gate",
+    "--gate=C.5 --authorize=Ada --scope=": "--scope names no gate",
+    "--gate=b.1": "there is no gate b.1; did you mean B.1?",
+    "--gate=C.3[rke-cp01]": "did you mean C.3?",
+    "--gate=C.33": "did you mean C.3?",
+    "--gate=C-5": "did you mean C.5?",
+    "C.1": "--gate=C.1",
+    "-m gate_x": "gate_x",
+    "-m nonsense": "nonsense",
+    "-m gate_b --inventory=": "--inventory= names nothing",
+    "-m gate_b --inventory=TMP/bad.yaml": "bad.yaml",
+    "-m gate_b --reports=": "--reports= names nothing",
+    "-m gate_b --reports=TMP/bad.yaml": "cannot be made",
+    "-m gate_b --html=TMP/bad.yaml/x": "bad.yaml/x: cannot be written: ",
+    "-m gate_b --junitxml=TMP/bad.yaml/x": "bad.yaml/x: cannot be written: ",
+    "-m gate_b --html=/dev/null": "--html=/dev/null: is not a regular file",
+    "-m gate_b --junitxml=/dev/null": "--junitxml=/dev/null: is not a regular file",
+    "--clear-latch=": "--clear-latch= names nothing",
+    "--clear-latch=ada": 'expected "NAME: reason"',
+    "--release-lock=' '": "--release-lock= names nothing",
+    "--release-lock=': done'": 'expected "NAME: reason"',
+    "--lab-nodes=0 -m gate_b": "--lab-nodes need --lab",
+    "--lab-rtt=10ms": "need --lab",
+    "--scenario=x.yaml": "--scenario needs --lab",
+    "--plan --ping": "choose one",
+    "--plan --clear-latch=Ada:why": "choose one",
+    "--ping --release-lock=Ada:why": "choose one",
+    "--collect-only --ping": "choose one",
+    "--authorize=ada": "select them with -m, --gate, a node id or --scope",
+    "-m gate_c --authorize=": "--authorize needs the name",
+    "-m gate_c --authorize=ada --window=soon": "--window=soon",
+    "-m gate_c --authorize=ada --scope=C.55": "there is no gate C.55",
+    "-m gate_c --scope=C.5": "--authorize=NAME",
+    "--attest=B.1=seen": "B.1 is measured",
+    "--attest=B.1": "is not GATE=TEXT",
+    f"--gate=B.1 {STATED}": "0.3 is not selected",
+    f"--gate=0.3 {STATED} --ping": "--ping records no statement",
+    f"--gate=0.3 {STATED} --clear-latch=Ada:why": "--clear-latch records no statement",
+    f"--gate=0.3 {STATED} --release-lock=Ada:why": "--release-lock records no statement",
+    "-m gate_c -n2": "-n (xdist)",
+    "--lab -m gate_b -p no:rke2_acceptance.lab.plugin": "--lab would ask the real cluster",
+    **{f"-m gate_b -p no:{e}": f"-p no:{e}: " for e in (*PARTS, "html", "metadata", "dependency")},
+}
 
 
-def refused(*args: str) -> str:
-    ended = suite(f"--inventory={WETOPI}", *args, RKE2_INVENTORY=WETOPI)
+def refused(*args, **how):
+    ended = suite(f"--inventory={WETOPI}", *args, RKE2_INVENTORY=WETOPI, **how)
     assert ended.status == 4, ended.text
     assert "Traceback" not in ended.text
     assert "INTERNALERROR" not in ended.text
     return ended.text
 
 
-@pytest.mark.parametrize(
-    ("args", "said"),
-    [
-        (["--gate="], "--gate names no gate"),
-        (["--gate=", "--authorize=Ada"], "--gate names no gate"),
-        (["--gate=C.5", "--authorize=Ada", "--scope="], "--scope names no gate"),
-        (["-m", "gate_b", "--inventory="], "--inventory= names nothing"),
-        (["-m", "gate_b", "--reports="], "--reports= names nothing"),
-        (["--clear-latch="], "--clear-latch= names nothing"),
-        (["--release-lock= "], "--release-lock= names nothing"),
-        (["--lab-nodes=0", "-m", "gate_b"], "--lab-nodes need --lab"),
-    ],
-    ids=lambda value: " ".join(value) if isinstance(value, list) else None,
-)
-def test_an_empty_value_never_selects_something_wider(args: list[str], said: str) -> None:
-    assert said in refused(*args)
+@pytest.mark.parametrize("typed", REFUSED)
+def test_what_cannot_be_meant_is_refused_and_leaves_neither_log_nor_report(typed, tmp_path):
+    (tmp_path / "bad.yaml").write_text("name: [\n")
+    words = shlex.split(f"--reports=TMP {typed}".replace("TMP", str(tmp_path)))
+    assert REFUSED[typed] in refused(*words)
+    assert not [*tmp_path.rglob("*.html"), *tmp_path.rglob("apply-log.jsonl")]
 
 
-@pytest.mark.parametrize(
-    ("given", "meant"), [("b.1", "B.1"), ("C.3[rke-cp01]", "C.3"), ("C-5", "C.5")]
-)
-def test_the_nearest_gate_is_named(given: str, meant: str) -> None:
-    assert f"there is no gate {given}; did you mean {meant}?" in refused(f"--gate={given}")
-
-
-@pytest.mark.parametrize(
-    "args",
-    [
-        ["--plan", "--ping"],
-        ["--plan", "--clear-latch=Ada: rehearsed"],
-        ["--ping", "--release-lock=Ada: rehearsed"],
-        ["--collect-only", "--ping"],
-    ],
-    ids=" ".join,
-)
-def test_what_contacts_a_host_is_refused_beside_what_promises_not_to(args: list[str]) -> None:
-    assert "do different things: choose one" in refused(*args)
-
-
-@pytest.mark.parametrize(
-    "switch", ["--ping", "--clear-latch=Ada: rehearsed", "--release-lock=Ada: rehearsed"]
-)
-def test_what_runs_no_gate_loses_no_statement(switch: str) -> None:
-    found = refused("--gate=0.3", "--attest=0.3=seen", "--operator=Ada", switch)
-    assert f"{switch.partition('=')[0]} run no gate, so nothing would record what" in found
-
-
-@pytest.mark.parametrize(
-    "plugin",
-    [
-        "rke2_acceptance.session.guard",
-        "rke2_acceptance.session.output.html_report",
-        "html",
-        "metadata",
-    ],
-)
-def test_a_part_without_which_verdicts_get_lost_cannot_be_taken_away(plugin: str) -> None:
-    assert f"-p no:{plugin}: " in refused("-m", "gate_b", "-p", f"no:{plugin}")
-
-
-def test_the_lab_is_never_replaced_by_the_real_cluster_of_the_inventory() -> None:
-    assert "-p no:rke2_acceptance.lab.plugin: " in refused(
-        "--lab", "-m", "gate_b", "-p", "no:rke2_acceptance.lab.plugin"
+def test_switches_that_weaken_a_check_are_refused_all_at_once():
+    switches = (
+        *("-n=2", "--assert=plain", "--setup-only", "--setup-plan", "--runxfail", "--nagios"),
+        *("--hosts=ssh://x", "--connection=local", "--sudo", "--sudo-user=root", "--ssh-config=x"),
+        *("--ssh-extra-args=x", "--ssh-identity-file=x", "--ansible-inventory=x"),
+        "--ignore-unknown-dependency",
     )
+    said = refused("-m", "gate_c", *switches)
+    assert [each for each in switches if each.partition("=")[0] not in said] == []
+    assert "python -O" in refused("-m", "gate_c", python=("-O",))
 
 
-@pytest.mark.parametrize("switch", ["--junitxml", "--html"])
-def test_a_report_that_cannot_be_written_is_refused_before_anything_is_asked(
-    switch: str, tmp_path: Path
-) -> None:
-    for place, why in (
-        ("/proc/report", "cannot be written: "),
-        ("/dev/null", "is not a regular file"),
-    ):
-        said = refused(f"--reports={tmp_path}", "-m", "gate_b", f"{switch}={place}")
-        assert f"{switch}={place}: {why}" in said
-    assert not list(tmp_path.rglob("apply-log.jsonl"))
-
-
-def test_a_report_somewhere_else_is_still_one_file(tmp_path: Path, reports: Path) -> None:
+def test_a_report_elsewhere_is_one_file_and_nothing_is_left_open(tmp_path, reports):
     page = tmp_path / "elsewhere" / "report.html"
-    ended = suite("--lab", f"--reports={reports}", "--gate=B.4", f"--html={page}")
+    ended = suite("--lab", f"--reports={reports}", "--gate=B.4", f"--html={page}", "-W", "error")
     assert ended.status == 0, ended.text
-    assert [each.name for each in page.parent.iterdir()] == ["report.html"]
+    assert list(page.parent.iterdir()) == [page]
 
 
-def test_a_run_without_an_optional_plugin_decides_and_records_as_ever(reports: Path) -> None:
+def test_a_run_without_an_optional_plugin_decides_and_records_as_ever(reports):
     ended = suite("--lab", f"--reports={reports}", "--gate=B.4,C.5", "-p", "no:skipping")
-    assert ended.status == 1, ended.text
-    assert "Traceback" not in ended.text
+    assert (ended.status, "Traceback" in ended.text) == (1, False), ended.text
     assert verdicts(reports) == {"B.4": "PASS", "C.5": "BLOCKED"}
-
-
-def test_warnings_as_errors_find_nothing_left_open(reports: Path) -> None:
-    ended = suite("--lab", f"--reports={reports}", "--gate=B.4", "-W", "error")
-    assert ended.status == 0, ended.text
-
-
-def test_what_is_refused_after_collecting_leaves_no_report(tmp_path: Path) -> None:
-    stated = ("--attest=0.3=seen by me", "--operator=Ada")
-    assert "0.3 is not selected" in refused(f"--reports={tmp_path}", "--gate=B.1", *stated)
-    assert not list(tmp_path.rglob("*.html"))

@@ -1,7 +1,5 @@
 """Plugins that repeat a test or cut it short, written as such plugins are."""
 
-from __future__ import annotations
-
 import pytest
 
 from rke2_acceptance.gates import Phase

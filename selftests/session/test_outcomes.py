@@ -1,7 +1,5 @@
 """Verdicts: FAIL only for a judgement, UNKNOWN for everything else that went wrong."""
 
-from __future__ import annotations
-
 import json
 import signal
 from datetime import UTC, datetime
@@ -23,38 +21,38 @@ from rke2_acceptance.session.outcomes import (
     message,
     sentence,
 )
-from rke2_acceptance.session.output.explain import explain
+from rke2_acceptance.session.output.reporting import explained
 
 
-def attempt(**raised: BaseException) -> Attempt:
+def attempt(**raised):
     made = Attempt(lookup("C.1"), None, "C.1", started=datetime.now(UTC))
     made.raised.update(raised)
     made.called = not raised
     return made
 
 
-def raised_in(module: str, error: BaseException) -> BaseException:
+def raised_in(module, error):
     """The error as if code of that module had raised it."""
     code = compile("def go(error):\n    raise error\n", "anywhere.py", "exec")
-    names: dict[str, object] = {"__name__": module}
+    names = {"__name__": module}
     exec(code, names)
     try:
-        names["go"](error)  # type: ignore[operator]
+        names["go"](error)
     except BaseException as caught:
         return caught
     raise RuntimeError
 
 
-def judged(text: str) -> BaseException:
+def judged(text):
     return raised_in("tests.phase_c.test_gates", AssertionError(text))
 
 
-def test_a_gate_that_ran_through_passes_with_its_claim() -> None:
+def test_a_gate_that_ran_through_passes_with_its_claim():
     assert decide(attempt()) == (Verdict.PASS, lookup("C.1").title)
 
 
 @pytest.mark.parametrize("verdict", [Verdict.ATTESTED, Verdict.DEFERRED])
-def test_what_a_gate_can_not_be_is_a_defect_and_never_green(verdict: Verdict) -> None:
+def test_what_a_gate_can_not_be_is_a_defect_and_never_green(verdict):
     made = attempt()
     made.not_run = NotRun(verdict, "somebody says so")
     decided, summary = decide(made)
@@ -62,7 +60,7 @@ def test_what_a_gate_can_not_be_is_a_defect_and_never_green(verdict: Verdict) ->
     assert f"C.1 can not be {verdict} (somebody says so)" in summary
 
 
-def test_a_judgement_of_the_gate_fails() -> None:
+def test_a_judgement_of_the_gate_fails():
     verdict, summary = decide(attempt(call=judged("2 members, not 3\nassert 2 == 3")))
     assert (verdict, summary) == (Verdict.FAIL, "2 members, not 3")
 
@@ -72,14 +70,14 @@ def test_an_assert_fails_in_whatever_folder_the_test_lies(module):
     assert decide(attempt(call=raised_in(module, AssertionError("no"))))[0] is Verdict.FAIL
 
 
-def test_a_wait_whose_last_sample_answered_no_fails() -> None:
+def test_a_wait_whose_last_sample_answered_no_fails():
     with pytest.raises(AssertionError) as caught:
         eventually(lambda: 0, bool, within=0, every=1, what="a holder")
     assert decide(attempt(call=caught.value))[0] is Verdict.FAIL
 
 
-def test_a_wait_whose_last_sample_could_not_be_asked_is_unknown() -> None:
-    def silent() -> int:
+def test_a_wait_whose_last_sample_could_not_be_asked_is_unknown():
+    def silent():
         raise Undecided("rke-cp02 is silent")
 
     with pytest.raises(Undecided) as caught:
@@ -104,21 +102,21 @@ def test_a_wait_whose_last_sample_could_not_be_asked_is_unknown() -> None:
     ids=repr,
 )
 @pytest.mark.parametrize("when", ["setup", "call"])
-def test_anything_else_is_unknown(when: str, error: BaseException) -> None:
+def test_anything_else_is_unknown(when, error):
     assert decide(attempt(**{when: error}))[0] is Verdict.UNKNOWN
 
 
-def test_an_assertion_in_set_up_is_not_the_gates_judgement() -> None:
+def test_an_assertion_in_set_up_is_not_the_gates_judgement():
     assert decide(attempt(setup=judged("not a judgement")))[0] is Verdict.UNKNOWN
 
 
-def test_a_bare_skip_is_never_a_verdict() -> None:
+def test_a_bare_skip_is_never_a_verdict():
     verdict, summary = decide(attempt(call=pytest.skip.Exception("later")))
     assert verdict is Verdict.UNKNOWN
     assert "skipped without a verdict" in summary
 
 
-def test_a_teardown_error_makes_green_unknown_and_keeps_red() -> None:
+def test_a_teardown_error_makes_green_unknown_and_keeps_red():
     green = attempt(teardown=RuntimeError("undo failed"))
     green.called = True
     assert decide(green)[0] is Verdict.UNKNOWN
@@ -131,7 +129,7 @@ def test_a_teardown_error_makes_green_unknown_and_keeps_red() -> None:
 
 
 @pytest.mark.parametrize("verdict", [Verdict.BLOCKED, Verdict.UNAUTHORIZED])
-def test_a_gate_that_was_not_admitted_keeps_its_reason(verdict: Verdict) -> None:
+def test_a_gate_that_was_not_admitted_keeps_its_reason(verdict):
     made = attempt(setup=pytest.skip.Exception("x"))
     made.not_run = NotRun(verdict, "waits for B.1 (FAIL)")
     assert decide(made) == (verdict, "waits for B.1 (FAIL)")
@@ -139,13 +137,13 @@ def test_a_gate_that_was_not_admitted_keeps_its_reason(verdict: Verdict) -> None
     assert decide(made)[0] is Verdict.UNKNOWN
 
 
-def test_a_gate_never_called_is_unknown() -> None:
+def test_a_gate_never_called_is_unknown():
     made = attempt()
     made.called = False
     assert decide(made)[0] is Verdict.UNKNOWN
 
 
-def test_a_defect_names_itself_and_its_place() -> None:
+def test_a_defect_names_itself_and_its_place():
     try:
         lookup("no such gate")
     except KeyError as error:
@@ -155,7 +153,7 @@ def test_a_defect_names_itself_and_its_place() -> None:
     assert "KeyError" in said
 
 
-def test_summaries_are_one_short_line() -> None:
+def test_summaries_are_one_short_line():
     said = sentence(Undecided("a\nb " + "x" * 1000))
     assert "\n" not in said
     assert len(said) <= 400
@@ -174,11 +172,11 @@ def test_summaries_are_one_short_line() -> None:
         ),
     ],
 )
-def test_exit_status(verdicts: list[Verdict | None], status: int) -> None:
+def test_exit_status(verdicts, status):
     assert exit_status(verdicts) == status
 
 
-def test_a_key_in_what_a_host_printed_is_not_taken_apart_before_it_is_recognised() -> None:
+def test_a_key_in_what_a_host_printed_is_not_taken_apart_before_it_is_recognised():
     rows = ["MIIEvQIBADANBgkqhkiG9w0BAQEFAASCBKcwggSj", "AgEAAoIBAQC7bV3xqkAgEAAoIBAQC7bV3xqk"]
     printed = "\n".join(["-----BEGIN PRIVATE KEY-----", *rows * 40, "-----END PRIVATE KEY-----"])
     asked = attempt(call=Undecided(f"rke-cp01: cannot be read, seen `{printed}`"))
@@ -187,11 +185,11 @@ def test_a_key_in_what_a_host_printed_is_not_taken_apart_before_it_is_recognised
     ]
 
     verdict, summary = decide(asked)
-    for said in (redact(summary), redact(explain(asked, verdict, "cannot be read"))):
+    for said in (redact(summary), *explained(asked, verdict, "cannot be read")):
         assert not [row for row in rows if row in said]
 
 
-def test_a_run_under_nohup_outlives_its_terminal() -> None:
+def test_a_run_under_nohup_outlives_its_terminal():
     before = signal.signal(signal.SIGHUP, signal.SIG_IGN)
     interruptions = Interruptions(lambda _: None)
     try:

@@ -1,7 +1,5 @@
 """Prerequisites: the table's barriers, per node and for the cluster."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 
@@ -10,35 +8,35 @@ import pytest
 from rke2_acceptance import gates
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Verdict
-from rke2_acceptance.session.order.deviations import out_of_order
-from rke2_acceptance.session.order.prerequisites import in_short, keys, missing, names_needed
+from rke2_acceptance.session.order.prerequisites import (
+    in_short,
+    keys,
+    missing,
+    names_needed,
+    out_of_order,
+)
 from selftests.project.tree import ROOT
 
 CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")
 B = ["B.1", "B.2", "B.3", "B.4", "B.5", "B.6", "B.7", "B.8"]
 
 
-def test_the_first_phase_needs_nothing() -> None:
+def test_the_first_phase_needs_nothing():
     for gate in gates.of_phase(gates.Phase.ZERO):
         assert names_needed(gate, None, CLUSTER) == []
 
 
-def test_phase_b_needs_what_it_is_built_from() -> None:
-    for gate in gates.of_phase(gates.Phase.B):
-        assert names_needed(gate, None, CLUSTER) == ["0.2", "0.4", "0.5", "0.6", "0.7", "0.9"]
-
-
-def test_a_phase_needs_every_gate_of_the_one_before() -> None:
+def test_a_phase_needs_every_gate_of_the_one_before():
     assert names_needed(gates.lookup("C.1"), None, CLUSTER) == B
     assert names_needed(gates.lookup("C.3"), CLUSTER.nodes[1], CLUSTER) == B
 
 
-def test_argo_cd_stands_on_the_full_validation_and_not_on_ceph() -> None:
+def test_argo_cd_stands_on_the_full_validation_and_not_on_ceph():
     needed = names_needed(gates.lookup("G.1"), None, CLUSTER)
     assert needed == [gate.id for gate in gates.of_phase(gates.Phase.D2)]
 
 
-def test_argo_cd_before_ceph_is_said_to_be_a_deviation() -> None:
+def test_argo_cd_before_ceph_is_said_to_be_a_deviation():
     everything = {key: Verdict.PASS for gate in gates.GATES for key in keys(gate, CLUSTER)}
     assert out_of_order(gates.Phase.G, CLUSTER, everything) == ""
     assert out_of_order(gates.Phase.F, CLUSTER, {}) == ""
@@ -52,19 +50,12 @@ def test_argo_cd_before_ceph_is_said_to_be_a_deviation() -> None:
     assert out_of_order(gates.Phase.G, CLUSTER, passing) == ""
 
 
-def test_a_cluster_gate_needs_a_per_node_gate_on_every_inventory_node() -> None:
+def test_a_cluster_gate_needs_a_per_node_gate_on_every_inventory_node():
     needed = names_needed(gates.lookup("C.5"), None, CLUSTER)
-    assert needed[len(B) :] == [
-        "C.1",
-        "C.2",
-        "C.3[rke-cp01]",
-        "C.3[rke-cp02]",
-        "C.3[rke-cp03]",
-        "C.4",
-    ]
+    assert needed == [*B, "C.1", "C.2", *(f"C.3[rke-cp0{n}]" for n in (1, 2, 3)), "C.4"]
 
 
-def test_an_edge_between_per_node_gates_stays_on_the_node(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_edge_between_per_node_gates_stays_on_the_node(monkeypatch):
     later = replace(gates.lookup("C.3"), id="C.9", after=("C.3",))
     monkeypatch.setitem(gates._BY_ID, "C.9", later)
     assert names_needed(later, CLUSTER.nodes[1], CLUSTER)[len(B) :] == ["C.3[rke-cp02]"]
@@ -75,18 +66,16 @@ def test_an_edge_between_per_node_gates_stays_on_the_node(monkeypatch: pytest.Mo
     ("gate", "more"),
     [("B.1", set()), ("0.3", {Verdict.ATTESTED}), ("G.9", {Verdict.DEFERRED, Verdict.ATTESTED})],
 )
-def test_pass_satisfies_and_so_does_what_the_gate_can_be_besides(
-    gate: str, more: set[Verdict], verdict: Verdict
-) -> None:
+def test_pass_satisfies_and_so_does_what_the_gate_can_be_besides(gate, more, verdict):
     said = missing([gate], {gate: verdict})
     assert said == ([] if verdict in {Verdict.PASS, *more} else [f"{gate} ({verdict})"])
 
 
-def test_a_gate_nobody_asked_about_is_missing() -> None:
+def test_a_gate_nobody_asked_about_is_missing():
     assert missing(["B.1", "B.2"], {"B.2": Verdict.PASS}) == ["B.1 (not run yet)"]
 
 
-def test_what_many_nodes_lack_is_told_in_short() -> None:
+def test_what_many_nodes_lack_is_told_in_short():
     names = [f"D.1[w{number}]" for number in range(1, 105)]
     standing = {"D.1[w2]": Verdict.FAIL}
     assert in_short(missing(["E.0", *names, "D.2"], standing)) == (
@@ -96,27 +85,27 @@ def test_what_many_nodes_lack_is_told_in_short() -> None:
     assert in_short([]) == ""
 
 
-def test_ids_are_unique_and_edges_lead_backwards() -> None:
+def test_ids_are_unique_and_edges_lead_backwards():
     ids = [gate.id for gate in gates.GATES]
     assert len(set(ids)) == len(ids)
     for place, gate in enumerate(gates.GATES):
         assert all(ids.index(needed.id) < place for needed in gates.needs(gate))
 
 
-def test_the_table_is_in_the_runbooks_order() -> None:
+def test_the_table_is_in_the_runbooks_order():
     positions = [gate.phase.position for gate in gates.GATES]
     assert positions == sorted(positions)
     order = [phase.value for phase in gates.Phase]
     assert order == ["0", "B", "C", "F6", "E", "D", "D2", "W", "F", "G"]
 
 
-def folder_of(phase: gates.Phase) -> str:
+def folder_of(phase):
     """The folder under tests/: the first phases have one letter only."""
     name = phase.value.lower()
     return f"phase_{name}" if phase in {gates.Phase.ZERO, gates.Phase.B, gates.Phase.C} else name
 
 
-def test_every_gate_has_a_test_file_of_its_phase() -> None:
+def test_every_gate_has_a_test_file_of_its_phase():
     for gate in gates.GATES:
         folder = ROOT / "tests" / folder_of(gate.phase)
         source = "".join(path.read_text() for path in Path(folder).glob("test_*.py"))

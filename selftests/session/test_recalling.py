@@ -1,28 +1,21 @@
 """Drills of before the log: which statements are taken, and what a run makes of them."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
 
 import pytest
 
 from rke2_acceptance.applylog.counting.log import Log
 from rke2_acceptance.applylog.record import Kind
 from rke2_acceptance.inventory.verdicts import Verdict
-from rke2_acceptance.session.order import recalling
+from rke2_acceptance.session.order import attesting
 from selftests.applylog.story import IDENTITY, Story
 from selftests.session.suite import log_lines, suite, verdicts
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-    from pathlib import Path
 
 SAID = "2026-08-29, card t_a88bb36b in the operations log"
 """Older than the lines of a `Story`, which are of 2026-11-30."""
 
 
-def story(*verdicts: Verdict) -> Story:
+def story(*verdicts):
     told = Story()
     told.add(Kind.IDENTITY, identity=IDENTITY)
     for verdict in verdicts:
@@ -30,9 +23,9 @@ def story(*verdicts: Verdict) -> Story:
     return told
 
 
-def refused(text: str, told: Story, authorized: Collection[str] = ()) -> str:
+def refused(text, told, authorized=()):
     with pytest.raises(pytest.UsageError) as caught:
-        recalling.refuse({"C.5": text}, authorized, Log.of(told.lines))
+        attesting.refuse_drills({"C.5": text}, authorized, Log.of(told.lines))
     return str(caught.value)
 
 
@@ -49,39 +42,41 @@ def refused(text: str, told: Story, authorized: Collection[str] = ()) -> str:
         "2026-08-29 and again 2027-01-01, card t_1234567",
     ],
 )
-def test_date_and_reference_are_asked_for(text: str) -> None:
-    assert "before this log began (2026-11-30), with its date and where" in refused(text, story())
+def test_date_and_reference_are_asked_for(text):
+    assert "a date up to 2026-11-30, when this log began, and a reference" in refused(text, story())
 
 
-def test_a_drill_stated_with_date_and_reference_is_taken() -> None:
-    recalling.refuse({"C.5": SAID, "0.3": "seen"}, (), Log.of(story().lines))
-    recalling.refuse(
+def test_a_drill_stated_with_date_and_reference_is_taken():
+    attesting.refuse_drills({"C.5": SAID, "0.3": "seen"}, (), Log.of(story().lines))
+    attesting.refuse_drills(
         {"C.5": SAID}, ("C.6",), Log.of(story(Verdict.ATTESTED, Verdict.UNAUTHORIZED).lines)
     )
 
 
-def test_without_a_log_the_drill_is_not_of_tomorrow() -> None:
-    recalling.refuse({"C.5": f"{datetime.now(UTC):%Y-%m-%d}, card t_1234567"}, (), Log.of(()))
-    assert "with its date" in refused("2999-01-01, card t_1234567", Story())
+def test_without_a_log_the_drill_is_not_of_tomorrow():
+    attesting.refuse_drills(
+        {"C.5": f"{datetime.now(UTC):%Y-%m-%d}, card t_1234567"}, (), Log.of(())
+    )
+    assert "needs a date" in refused("2999-01-01, card t_1234567", Story())
 
 
 @pytest.mark.parametrize("verdict", [Verdict.PASS, Verdict.FAIL, Verdict.UNKNOWN])
-def test_what_this_log_measured_no_statement_replaces(verdict: Verdict) -> None:
+def test_what_this_log_measured_no_statement_replaces(verdict):
     assert f"C.5 is {verdict} in this log" in refused(SAID, story(verdict))
 
 
-def test_what_this_run_may_measure_no_statement_replaces() -> None:
+def test_what_this_run_may_measure_no_statement_replaces():
     assert "C.5 is authorized as well" in refused(SAID, story(), ("C.5",))
 
 
-def test_a_stated_drill_is_not_made(tmp_path: Path) -> None:
+def test_a_stated_drill_is_not_made(tmp_path):
     where = ("--lab", f"--reports={tmp_path}")
     before = "gate_0 or gate_b or (gate_c and not drill)"
     suite(*where, "-m", before, f"--junitxml={tmp_path / 'before.xml'}")
     said = ["--operator=Ada", *(f"--attest={gate}={SAID}" for gate in ("C.5", "C.6"))]
     ended = suite(*where, "--gate=C.5,C.6", *said, f"--junitxml={tmp_path / 'junit.xml'}")
     assert ended.status == 0, ended.text
-    assert "stated by Ada at 20" in ended.text
+    assert "VIP failover: stated by Ada, " in ended.text
     assert "2 ATTESTED" in ended.text
     junit = (tmp_path / "junit.xml").read_text()
     assert '<property name="stated_by" value="Ada"' in junit

@@ -63,7 +63,7 @@ class Report:
     environment: dict[str, Any]
 
     @property
-    def rows(self) -> dict[str, str]:
+    def rows(self):
         """Verdict by the text of the gate and node cells."""
         cells = [
             [re.sub(r"<.*?>", "", cell) for cell in test["resultsTableRow"]]
@@ -72,12 +72,12 @@ class Report:
         ]
         return {f"{row[0]}{row[2]}": row[1] for row in cells}
 
-    def evidence(self, gate: str) -> str:
+    def evidence(self, gate):
         """The details of the gate's row."""
         return self.page.split(f'id="gate-{gate}"')[1].split("of the apply log.")[0]
 
 
-def read(path: Path) -> Report:
+def read(path):
     page = path.read_text()
     blob = re.search(r'data-jsonblob="(.*?)"', page)
     assert blob
@@ -85,14 +85,14 @@ def read(path: Path) -> Report:
     return Report(path, page, data["tests"], data["environment"])
 
 
-def meddled(folder: Path, source: str, *args: str, **more: str) -> None:
+def meddled(folder, source, *args, **more):
     (folder / "meddling.py").write_text(source)
     path = os.pathsep.join([str(folder), os.environ.get("PYTHONPATH", "")])
     suite("--lab", "-p", "meddling", *args, PYTHONPATH=path, **more)
 
 
 @pytest.fixture(scope="module")
-def report(tmp_path_factory: pytest.TempPathFactory) -> Report:
+def report(tmp_path_factory):
     folder = pass_all_before(tmp_path_factory.mktemp("hostile"), Phase.B)
     (folder / "hostile.yaml").write_text(HOSTILE)
     meddled(
@@ -108,14 +108,14 @@ def report(tmp_path_factory: pytest.TempPathFactory) -> Report:
     return read(path)
 
 
-def test_one_row_a_gate_with_its_final_verdict(report: Report) -> None:
+def test_one_row_a_gate_with_its_final_verdict(report):
     expected = {f"B.{number}": "PASS" for number in range(1, 9)}
 
     assert report.rows == {**expected, "B.2": "UNKNOWN", "B.4": "UNKNOWN"}
     assert all(len(tests) == 1 for tests in report.tests.values())
 
 
-def test_a_red_row_shows_stop_and_evidence_with_the_streams_apart(report: Report) -> None:
+def test_a_red_row_shows_stop_and_evidence_with_the_streams_apart(report):
     shown = report.evidence("B.2")
 
     assert "Runbook, Validation gate B; STOP: " in shown
@@ -126,7 +126,7 @@ def test_a_red_row_shows_stop_and_evidence_with_the_streams_apart(report: Report
     assert "STOP" not in report.evidence("B.3")
 
 
-def test_hostile_output_is_text_in_every_part_of_the_page(report: Report) -> None:
+def test_hostile_output_is_text_in_every_part_of_the_page(report):
     shown = "".join(report.evidence(f"B.{number}") for number in range(1, 9))
     written = json.dumps([report.tests, report.environment])
 
@@ -139,12 +139,12 @@ def test_hostile_output_is_text_in_every_part_of_the_page(report: Report) -> Non
     assert report.page.count("<script>") == 1
 
 
-def test_no_secret_reaches_the_report(report: Report) -> None:
+def test_no_secret_reaches_the_report(report):
     assert "hunter2" not in report.page
     assert "hunter2" not in (report.path.parent / "apply-log.html").read_text()
 
 
-def test_the_header_names_the_run(report: Report) -> None:
+def test_the_header_names_the_run(report):
     (start,) = (line for line in log_lines(report.path.parents[1]) if line["kind"] == "run-start")
 
     assert start["report"] == report.path.name
@@ -154,7 +154,7 @@ def test_the_header_names_the_run(report: Report) -> None:
     assert "<b>Definition of Done</b>: 0 of 16 rows met" in html.unescape(report.page)
 
 
-def test_the_report_is_private_and_remembers_the_log(report: Report) -> None:
+def test_the_report_is_private_and_remembers_the_log(report):
     folder = report.path.parent
 
     assert stat.S_IMODE(report.path.stat().st_mode) == 0o600
@@ -162,7 +162,7 @@ def test_the_report_is_private_and_remembers_the_log(report: Report) -> None:
     assert (found.problems, found.anchors) == ((), 2)
 
 
-def test_the_next_start_writes_the_report_that_a_killed_run_could_not(tmp_path: Path) -> None:
+def test_the_next_start_writes_the_report_that_a_killed_run_could_not(tmp_path):
     pass_all_before(tmp_path, Phase.B)
     meddled(tmp_path, KILL, "-m", "gate_b", f"--reports={tmp_path}")
     (start,) = (line for line in log_lines(tmp_path) if line["kind"] == "run-start")
@@ -177,7 +177,7 @@ def test_the_next_start_writes_the_report_that_a_killed_run_could_not(tmp_path: 
     assert anchors.verify(tmp_path / "lab").problems == ()
 
 
-def browse(page: Path, profile: Path) -> str:
+def browse(page, profile):
     """The document after its scripts ran."""
     chromium = shutil.which("chromium") or shutil.which("chromium-browser")
     assert chromium, "chromium is not installed"
@@ -196,7 +196,7 @@ def browse(page: Path, profile: Path) -> str:
 
 
 @pytest.mark.external
-def test_no_script_of_a_host_runs_in_a_browser(report: Report, tmp_path: Path) -> None:
+def test_no_script_of_a_host_runs_in_a_browser(report, tmp_path):
     for page in (report.path, report.path.parent / "apply-log.html"):
         document = browse(page, tmp_path)
 
@@ -207,9 +207,7 @@ def test_no_script_of_a_host_runs_in_a_browser(report: Report, tmp_path: Path) -
 
 
 @pytest.mark.external
-def test_the_policy_stops_a_script_that_got_past_the_escaping(
-    report: Report, tmp_path: Path
-) -> None:
+def test_the_policy_stops_a_script_that_got_past_the_escaping(report, tmp_path):
     attack = (
         "<script>document.title = 'owned'</script><img src=x onerror=\"document.title='owned'\">"
     )
@@ -227,9 +225,7 @@ def test_the_policy_stops_a_script_that_got_past_the_escaping(
 
 
 @pytest.mark.external
-def test_the_filters_come_with_the_script_and_hide_what_is_not_sought(
-    report: Report, tmp_path: Path
-) -> None:
+def test_the_filters_come_with_the_script_and_hide_what_is_not_sought(report, tmp_path):
     source = (report.path.parent / "apply-log.html").read_text()
     assert re.search('<div id="filter" class="filter" hidden>', source)
     shown = re.search(
@@ -246,7 +242,7 @@ def test_the_filters_come_with_the_script_and_hide_what_is_not_sought(
 
 
 @pytest.mark.external
-def test_a_timeline_runs_nothing_even_without_a_policy(tmp_path: Path) -> None:
+def test_a_timeline_runs_nothing_even_without_a_policy(tmp_path):
     attack = "top.document.title='owned'; document.title='owned'"
     script = f'onload="{attack}"><script>{attack}</script>'
     svg = f'<svg xmlns="http://www.w3.org/2000/svg" {script}</svg>'

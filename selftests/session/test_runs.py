@@ -1,38 +1,39 @@
 """Whole runs against the embedded lab, as an operator sees them."""
 
-from __future__ import annotations
-
 import json
 import xml.etree.ElementTree as ET
-from typing import TYPE_CHECKING
 
 import pytest
 
 from selftests.session.suite import log_lines, suite, verdicts
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
-
-    from selftests.session.suite import Ended
-
 READ_ONLY_C = ["C.1", "C.2", *(f"C.3[rke-cp0{n}]" for n in (1, 2, 3)), "C.4", "C.7", "C.8"]
 
-MEDDLE = """
-import os, signal, pytest
-from rke2_acceptance.session.marks import gate_of
-
-def gate(item):
-    entry = gate_of(item)
-    return entry.id if entry else None
-"""
+MEDDLE = "import os, resource, signal, pytest\nfrom rke2_acceptance.session.marks import gate_of\n"
 
 
-def lab(reports: Path, *args: str) -> Ended:
+def lab(reports, *args):
     return suite("--lab", f"--reports={reports}", *args)
 
 
-def test_phase_by_phase_as_on_a_real_cluster(tmp_path: Path) -> None:
+@pytest.fixture
+def meddled(reports, with_plugin):
+    """A run in which a plugin does something at one gate."""
+
+    def run(gate, deed, *args, at="call", order="tryfirst"):
+        hook = f"@pytest.hookimpl({order}=True)\ndef pytest_runtest_{at}(item):\n"
+        source = f"{MEDDLE}{hook} if gate_of(item).id == {gate!r}: {deed}"
+        return with_plugin(source, "--lab", f"--reports={reports}", "-m", "gate_b", *args)
+
+    return run
+
+
+def told_everywhere(text, ended, reports):
+    pages = [reports / "junit.xml", next(reports.glob("lab/2*.html"))]
+    return text in ended.text and all(text in each.read_text() for each in pages)
+
+
+def test_phase_by_phase_as_on_a_real_cluster(tmp_path):
     blocked = lab(tmp_path, "-m", "gate_b or gate_c")
     assert blocked.status == 1
     assert set(verdicts(tmp_path).values()) == {"BLOCKED"}
@@ -64,7 +65,7 @@ def test_phase_by_phase_as_on_a_real_cluster(tmp_path: Path) -> None:
     assert "Traceback" not in outside.text
 
 
-def test_a_later_red_supersedes_an_earlier_green(tmp_path: Path, reports: Path) -> None:
+def test_a_later_red_supersedes_an_earlier_green(tmp_path, reports):
     assert lab(reports, "-m", "gate_b").status == 0
     scenario = tmp_path / "dead.yaml"
     scenario.write_text(
@@ -81,23 +82,13 @@ def test_a_later_red_supersedes_an_earlier_green(tmp_path: Path, reports: Path) 
     assert "waits for B.4 (FAIL)" in blocked.text
 
 
-def test_first_failure_options_end_the_run_and_it_is_never_green(
-    reports: Path, with_plugin: Callable[..., Ended]
-) -> None:
-    source = MEDDLE + (
-        "@pytest.hookimpl(tryfirst=True)\n"
-        "def pytest_runtest_call(item):\n"
-        "    if gate(item) == 'B.2': raise OSError('cut')\n"
-    )
-    ended = with_plugin(source, "--lab", f"--reports={reports}", "-m", "gate_b", "-x")
-    assert ended.status == 1
-    assert verdicts(reports) == {"B.1": "PASS", "B.2": "UNKNOWN"}
+def test_first_failure_options_end_the_run_and_it_is_never_green(reports, meddled):
+    ended = meddled("B.2", "raise OSError('cut')", "-x")
+    assert (ended.status, verdicts(reports)) == (1, {"B.1": "PASS", "B.2": "UNKNOWN"})
     assert "6 gates not reached" in ended.text
 
 
-def test_a_runner_that_breaks_is_exit_1_and_not_the_logs_3(
-    reports: Path, with_plugin: Callable[..., Ended]
-) -> None:
+def test_a_runner_that_breaks_is_exit_1_and_not_the_logs_3(reports, with_plugin):
     source = MEDDLE + (
         "def pytest_runtest_logfinish(nodeid):\n    if 'ping' in nodeid: raise OSError('cut')\n"
     )
@@ -109,88 +100,39 @@ def test_a_runner_that_breaks_is_exit_1_and_not_the_logs_3(
 
 
 @pytest.mark.parametrize("where", ["setup", "call", "teardown"])
-def test_an_error_anywhere_is_never_lost(
-    tmp_path: Path, reports: Path, with_plugin: Callable[..., Ended], where: str
-) -> None:
-    source = MEDDLE + (
-        f"@pytest.hookimpl(trylast=True)\n"
-        f"def pytest_runtest_{where}(item):\n"
-        f"    if gate(item) == 'B.6': raise KeyError('boom-{where}')\n"
-    )
-    ended = with_plugin(
-        source,
-        "--lab",
-        f"--reports={reports}",
-        "--gate=B.6,B.4",
-        f"--junitxml={tmp_path}/junit.xml",
-    )
-    assert ended.status == 1
-    assert verdicts(reports) == {"B.4": "PASS", "B.6": "UNKNOWN"}
-    assert f"boom-{where}" in ended.text
-    assert f"boom-{where}" in (tmp_path / "junit.xml").read_text()
-    page = next((reports / "lab").glob("2*.html")).read_text()
-    assert f"boom-{where}" in page
+def test_an_error_anywhere_is_never_lost(reports, meddled, where):
+    options = "--gate=B.6,B.4", f"--junitxml={reports}/junit.xml"
+    ended = meddled("B.6", "raise KeyError('boom')", *options, at=where, order="trylast")
+    assert (ended.status, verdicts(reports)) == (1, {"B.4": "PASS", "B.6": "UNKNOWN"})
+    assert told_everywhere("boom", ended, reports)
 
 
-@pytest.mark.parametrize("signal", ["SIGINT", "SIGTERM"])
-def test_an_interrupt_becomes_the_running_gates_unknown(
-    tmp_path: Path, reports: Path, with_plugin: Callable[..., Ended], signal: str
-) -> None:
-    source = MEDDLE + (
-        "@pytest.hookimpl(tryfirst=True)\n"
-        "def pytest_runtest_call(item):\n"
-        f"    if gate(item) == 'B.4': os.kill(os.getpid(), signal.{signal})\n"
-    )
-    junit = tmp_path / "junit.xml"
-    ended = with_plugin(
-        source, "--lab", f"--reports={reports}", "-m", "gate_b", f"--junitxml={junit}"
-    )
-    assert ended.status == 2, ended.text
-    said = verdicts(reports)
-    assert said == {"B.1": "PASS", "B.2": "PASS", "B.3": "PASS", "B.4": "UNKNOWN"}
-    assert f"interrupted by {signal}" in ended.text
+@pytest.mark.parametrize("name", ["SIGINT", "SIGTERM"])
+def test_an_interrupt_becomes_the_running_gates_unknown(reports, meddled, name):
+    ended = meddled("B.4", f"signal.raise_signal(signal.{name})", f"--junitxml={reports}/junit.xml")
+    assert verdicts(reports) == {"B.1": "PASS", "B.2": "PASS", "B.3": "PASS", "B.4": "UNKNOWN"}
+    assert told_everywhere(f"interrupted by {name}", ended, reports)
     assert "Traceback" not in ended.text
-    assert f"interrupted by {signal}" in junit.read_text()
-    page = next((reports / "lab").glob("2*.html")).read_text()
-    assert f"interrupted by {signal}" in page
-    assert log_lines(reports)[-1]["kind"] == "run-end"
-    assert log_lines(reports)[-1]["status"] == 2
+    last = log_lines(reports)[-1]
+    assert (ended.status, last["kind"], last["status"]) == (2, "run-end", 2)
 
 
-def test_a_signal_during_teardown_waits_for_it(
-    tmp_path: Path, reports: Path, with_plugin: Callable[..., Ended]
-) -> None:
-    done = tmp_path / "undone"
-    source = MEDDLE + (
-        "def pytest_runtest_teardown(item):\n"
-        "    if gate(item) == 'B.2':\n"
-        "        os.kill(os.getpid(), signal.SIGINT)\n"
-        f"        open({str(done)!r}, 'w').close()\n"
-    )
-    ended = with_plugin(source, "--lab", f"--reports={reports}", "-m", "gate_b")
-    assert done.exists()
-    assert ended.status == 2, ended.text
+def test_a_signal_during_teardown_waits_for_it(reports, meddled):
+    deed = f"signal.raise_signal(signal.SIGINT); os.mkdir('{reports}/undone')"
+    assert meddled("B.2", deed, at="teardown").status == 2
+    assert (reports / "undone").exists()
     assert verdicts(reports) == {"B.1": "PASS", "B.2": "PASS"}
 
 
-def test_a_killed_run_leaves_a_log_that_verifies_and_the_next_tells(
-    reports: Path, with_plugin: Callable[..., Ended]
-) -> None:
-    source = MEDDLE + (
-        "def pytest_runtest_call(item):\n"
-        "    if gate(item) == 'B.3': os.kill(os.getpid(), signal.SIGKILL)\n"
-    )
-    killed = with_plugin(source, "--lab", f"--reports={reports}", "-m", "gate_b")
-    assert killed.status == -9
+def test_a_killed_run_leaves_a_log_that_verifies_and_the_next_tells(reports, meddled):
+    assert meddled("B.3", "signal.raise_signal(signal.SIGKILL)").status == -9
     assert verdicts(reports) == {"B.1": "PASS", "B.2": "PASS"}
     after = lab(reports, "--gate=B.1")
-    assert after.status == 0, after.text
-    assert "did not end" in after.text
-    pages = sorted((reports / "lab").glob("2*.html"))
-    assert len(pages) == 2
+    assert (after.status, "did not end" in after.text) == (0, True), after.text
+    assert len(list(reports.glob("lab/2*.html"))) == 2
 
 
-def test_pytests_own_options_work_as_its_users_expect(reports: Path) -> None:
+def test_pytests_own_options_work_as_its_users_expect(reports):
     assert lab(reports, "-m", "gate_b", "-q").status == 0
     verbose = lab(reports, "-v", "-m", "gate_b")
     assert "PASS  B.4" in verbose.text
@@ -201,7 +143,7 @@ def test_pytests_own_options_work_as_its_users_expect(reports: Path) -> None:
     assert "1 of 1 read-only gate PASS" in lab(reports, node_id).text
 
 
-def test_the_failed_ones_can_be_asked_again(tmp_path: Path, reports: Path) -> None:
+def test_the_failed_ones_can_be_asked_again(tmp_path, reports):
     scenario = tmp_path / "silent.yaml"
     scenario.write_text(
         "name: no ping\nexpect: {B.4: UNKNOWN}\nreplies:\n"
@@ -215,7 +157,7 @@ def test_the_failed_ones_can_be_asked_again(tmp_path: Path, reports: Path) -> No
     assert "1 of 1 read-only gate PASS" in again.text
 
 
-def test_junit_carries_verdict_gate_and_node(tmp_path: Path, reports: Path) -> None:
+def test_junit_carries_verdict_gate_and_node(tmp_path, reports):
     junit = tmp_path / "junit.xml"
     lab(reports, "-m", "gate_b or gate_c", f"--junitxml={junit}")
     cases = ET.parse(junit).getroot().iter("testcase")
@@ -229,7 +171,7 @@ def test_junit_carries_verdict_gate_and_node(tmp_path: Path, reports: Path) -> N
     assert len(found) == 18
 
 
-def test_a_log_that_is_broken_is_exit_4_before_any_contact(reports: Path) -> None:
+def test_a_log_that_is_broken_is_exit_4_before_any_contact(reports):
     assert lab(reports, "--gate=B.4").status == 0
     path = reports / "lab" / "apply-log.jsonl"
     lines = path.read_text().splitlines()
@@ -243,39 +185,32 @@ def test_a_log_that_is_broken_is_exit_4_before_any_contact(reports: Path) -> Non
     assert "Traceback" not in ended.text
 
 
-def test_a_log_that_cannot_be_written_any_more_is_exit_3(
-    reports: Path, with_plugin: Callable[..., Ended]
-) -> None:
-    source = MEDDLE + (
-        "import resource\n"
-        "def pytest_runtest_call(item):\n"
-        "    if gate(item) == 'B.2':\n"
-        "        signal.signal(signal.SIGXFSZ, signal.SIG_IGN)\n"
-        "        resource.setrlimit(resource.RLIMIT_FSIZE, (1024, 1024))\n"
-    )
-    ended = with_plugin(source, "--lab", f"--reports={reports}", "-m", "gate_b")
-    assert ended.status == 3, ended.text
+def test_a_log_that_cannot_be_written_any_more_is_exit_3(meddled):
+    full = "resource.setrlimit(resource.RLIMIT_FSIZE, (1024, 1024))"
+    ended = meddled("B.2", f"signal.signal(signal.SIGXFSZ, signal.SIG_IGN); {full}")
+    assert (ended.status, "Traceback" in ended.text) == (3, False), ended.text
     assert "INCOMPLETE  the apply log cannot be written" in ended.text
-    assert "Traceback" not in ended.text
 
 
-def test_planted_secrets_appear_nowhere(
-    tmp_path: Path, reports: Path, with_plugin: Callable[..., Ended]
-) -> None:
+def test_planted_secrets_appear_nowhere(reports, meddled):
     token = "K10" + "ab" * 32 + "::server:" + "cd" * 16
+    deed = f"print('token: {token}'); raise OSError('password={token} is wrong')"
+    ended = meddled("B.6", deed, "--gate=B.6", f"--junitxml={reports}/junit.xml")
+    assert (ended.status, "cd" * 16 in ended.text) == (1, False)
+    assert not [e for e in reports.rglob("*") if e.is_file() and token.encode() in e.read_bytes()]
+
+
+def test_a_signal_while_the_run_is_opened_still_gives_it_an_end(tmp_path, with_plugin):
     source = MEDDLE + (
-        "def pytest_runtest_call(item):\n"
-        "    if gate(item) == 'B.6':\n"
-        f"        print('token: {token}')\n"
-        f"        raise OSError('password={token} is wrong')\n"
+        "from rke2_acceptance.applylog.ledger import Ledger\n"
+        "append = Ledger.append\n"
+        "def signalled(self, kind, /, **fields):\n"
+        "    line = append(self, kind, **fields)\n"
+        "    if kind == 'run-start': os.kill(os.getpid(), signal.SIGTERM)\n"
+        "    return line\n"
+        "Ledger.append = signalled\n"
     )
-    junit = tmp_path / "junit.xml"
-    ended = with_plugin(
-        source, "--lab", f"--reports={reports}", "--gate=B.6", f"--junitxml={junit}"
-    )
-    assert ended.status == 1
-    written = [path for path in reports.rglob("*") if path.is_file()]
-    for path in [*written, junit]:
-        assert token not in path.read_text("utf-8", errors="replace"), path
-    assert token not in ended.text
-    assert "cd" * 16 not in ended.text
+    ended = with_plugin(source, "--lab", f"--reports={tmp_path}/r", "--gate=B.4")
+    assert ended.status == 2, ended.text
+    kinds = [line["kind"] for line in log_lines(tmp_path / "r")]
+    assert kinds == ["run-start", "run-end"]

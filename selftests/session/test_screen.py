@@ -1,14 +1,20 @@
 """What a tired person sees: short, the answer last, each cause once."""
 
 import re
+from types import SimpleNamespace
 
 import pytest
 
 from rke2_acceptance.gates import GATES, Phase
+from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.report.answer import HEALTH_CHECKS
 from rke2_acceptance.report.command import main
+from rke2_acceptance.report.findings import told
+from rke2_acceptance.session.output.rows import Rows
 from selftests.passed import pass_all_before
 from selftests.session.suite import suite
 from selftests.session.terminal import Attended
+from tests.health import test_health as health
 
 
 def run(reports, scenario, *words, phase=Phase.C, **env):
@@ -41,7 +47,7 @@ def test_one_fail_fits_a_screen_and_ends_with_what_it_means(tmp_path, columns, c
     lines = ended.screen.splitlines()
     assert len(lines) <= 25
     assert [e for e in lines if len(e) > columns and tmp_path.name not in e] == []
-    assert "STOP  C.3 x 3  2 nodes hold the VIP 10.72.0.20, must be 1" in ended.text
+    assert "STOP  C.3  2 nodes hold the VIP 10.72.0.20, must be 1" in ended.text
     assert lines[-1] == "  Do not start phase F6."
     assert "\x1b" not in ended.screen
     assert re.findall(r"(\S+): C.3 fails, holds the VIP", page(tmp_path)) == [
@@ -65,7 +71,7 @@ def test_one_cause_is_told_once(tmp_path):
 def test_v_brings_each_node_and_vv_the_evidence(tmp_path):
     text = run(tmp_path, "c-two-holders", "--gate=C.3", "-vv").text
     assert "FAIL  C.3[rke-cp02]" in text
-    assert "rke-cp02 $ ip -j -4 addr show" in text
+    assert "rke-cp02: ip -j -4 addr show" in text
 
 
 def test_a_drill_tells_its_steps_what_ctrl_c_does_and_that_it_is_undone(tmp_path):
@@ -101,3 +107,55 @@ def test_a_part_of_a_phase_does_not_make_it_green(tmp_path, chosen):
     text = run(tmp_path, None, "-m", "gate_c and not drill", "-k", chosen).text
     assert "\nGREEN  C.1, " in text
     assert "Phase C" not in page(tmp_path)
+
+
+def test_a_part_of_health_does_not_make_it_green(tmp_path):
+    assert "\nGREEN  H3  1 of 1" in run(tmp_path, None, "-m", "health", "-k", "authorities").text
+    assert sum(name.startswith("test_") for name in vars(health)) == HEALTH_CHECKS
+
+
+def test_a_frozen_restore_is_fifteen_lines_in_all(tmp_path):
+    words = ("-m", "destructive", "--authorize=ops")
+    damaged = "restore/reset-finds-a-damaged-file"
+    lines = run(tmp_path, damaged, *words, phase=Phase.F6).screen.splitlines()
+    assert len(lines) <= 15
+    assert lines[-6].startswith("FROZEN  F6-3  Touch nothing on rke-cp01, rke-cp02, rke-cp03.")
+    assert "RESET  etcd on rke-cp01" in "".join(lines)
+
+
+def test_rows_that_do_not_fit_are_counted_and_a_terminal_shows_them_meanwhile():
+    shown = []
+    live = SimpleNamespace(tty=True, show=shown.extend, say=lambda _: None)
+    rows = Rows(live, 20, restores=False)
+    for number in range(20):
+        verdict = Verdict.FAIL if number == 7 else Verdict.PASS
+        gate = f"H{number}"
+        rows.gate(SimpleNamespace(gate=gate, key=gate, verdict=verdict, facts={}), [gate])
+    assert (shown, len(live.above)) == ([], 20)
+    rows.release(5)
+    assert (shown, live.above) == (["  PASS  H0, H1, H2, H3 and 15 more", "H7"], [])
+
+
+def test_what_is_alike_is_told_once_and_no_finding_loses_its_details():
+    def found(host, seen):
+        return {"where": host, "seen": seen, "rows": ["rc 1"], "look": f"on {host}: ip route"}
+
+    findings = [found("cp1", "no route"), found("cp2", "no route"), found("cp3", "no link")]
+    headline, rows = told(
+        [SimpleNamespace(found={"findings": findings}, verdict=Verdict.FAIL, summary="")]
+    )
+    assert headline == "cp1: no route"
+    assert rows["seen"] == ["rc 1", "the same on cp2", "cp3: no link", "- rc 1"]
+    assert rows["look"] == ["on cp1, cp2 and cp3: ip route"]
+
+
+def test_a_changed_host_key_is_not_lost_among_many_causes(tmp_path):
+    text = run(tmp_path, "nodes-we-may-not-enter", "-m", "health").text
+    assert "THE HOST KEY OF rke-cp03" in text
+    assert text.count("UNKNOWN  no SSH login on rke-cp02") == 1
+
+
+def test_a_refusing_api_is_one_cause(tmp_path):
+    text = run(tmp_path, "join/api-forbids-nodes", "-m", "gate_d", phase=Phase.D).text
+    (card,) = re.findall("(?m)^UNKNOWN.*", text)
+    assert card.startswith("UNKNOWN  the API answers HTTP 403: D.1")

@@ -1,17 +1,10 @@
 """No secret reaches a file that the suite writes, its console, or a command line."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 
 from rke2_acceptance.gates import Phase
 from selftests.passed import pass_all_before
 from selftests.session.planting import ENVIRONMENT, Planted, forms
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 WRONG = {
     "programs": (
@@ -39,13 +32,13 @@ RED = "  - keepalived-absent: {node: rke-cp01}"
 
 
 @pytest.fixture
-def planted(tmp_path: Path) -> Planted:
+def planted(tmp_path):
     planted = Planted(tmp_path)
     planted.plant_the_labs()
     return planted
 
 
-def test_the_search_finds_each_of_them(planted: Planted) -> None:
+def test_the_search_finds_each_of_them(planted):
     pass_all_before(planted.reports, Phase.B)
     ended = planted.run("--gate=B.4", f"--scenario={planted.scenario()}")
     assert planted.found(ended) == []
@@ -54,7 +47,7 @@ def test_the_search_finds_each_of_them(planted: Planted) -> None:
         assert planted.found(ended) == [f"tmp/leak: {where}"]
 
 
-def test_nothing_is_told_by_red_gates(planted: Planted) -> None:
+def test_nothing_is_told_by_red_gates(planted):
     pass_all_before(planted.reports, Phase.B)
     ended = planted.run("-m", "gate_b", f"--scenario={planted.scenario(RED)}", "-vv")
     assert ended.status == 1, ended.text
@@ -63,7 +56,7 @@ def test_nothing_is_told_by_red_gates(planted: Planted) -> None:
     assert planted.found(ended) == []
 
 
-def test_nothing_is_told_by_a_plan(planted: Planted) -> None:
+def test_nothing_is_told_by_a_plan(planted):
     scenario = planted.scenario()
     every = " or ".join(each.marker for each in Phase)
     ended = planted.run(f"--scenario={scenario}", "--plan", "-m", every, "--authorize=Ada")
@@ -73,7 +66,7 @@ def test_nothing_is_told_by_a_plan(planted: Planted) -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("faults", WRONG.values(), ids=WRONG)
-def test_nothing_is_told_by_what_goes_wrong(planted: Planted, faults: tuple[str, ...]) -> None:
+def test_nothing_is_told_by_what_goes_wrong(planted, faults):
     """Errors that quote a secret: of programs, of the API, of journals, of what cannot be read."""
     told = (
         f"token: {planted.plant('an error text')}, asked with "

@@ -1,17 +1,10 @@
 """Secrets of the environment are known before anything is said, and so is the live line's text."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 
 from rke2_acceptance.applylog.redaction import environment_secrets
 from rke2_acceptance.applylog.redaction.redact import MARK, Redactor
 from rke2_acceptance.session.output.live import LiveLine
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 SECRET = "Pl4nt0123456789abcdef"
 
@@ -20,11 +13,11 @@ SECRET = "Pl4nt0123456789abcdef"
     "name",
     ["ARGOCD_REPO_TOKEN", "GITHUB_PAT", "CEPH_USER_KEY", "DB_PASSWORD", "x_secret", "TOKEN2"],
 )
-def test_variables_named_like_a_secret_are_learnt(name: str) -> None:
+def test_variables_named_like_a_secret_are_learnt(name):
     assert list(environment_secrets.secrets_in({name: SECRET})) == [SECRET]
 
 
-def test_what_evidence_may_need_is_not_learnt(tmp_path: Path) -> None:
+def test_what_evidence_may_need_is_not_learnt(tmp_path):
     environment = {
         "HOME": SECRET,
         "TOKENIZERS": SECRET,
@@ -36,14 +29,12 @@ def test_what_evidence_may_need_is_not_learnt(tmp_path: Path) -> None:
     assert list(environment_secrets.secrets_in(environment)) == []
 
 
-def test_the_live_line_tells_no_secret(
-    monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
-) -> None:
+def test_the_live_line_tells_no_secret(monkeypatch, capfd):
     redactor = Redactor()
     redactor.learn(SECRET)
     monkeypatch.setattr("rke2_acceptance.applylog.redaction.redact.redact", redactor.text)
     live = LiveLine()
-    live._fd, live._tty = 2, True
+    live._fd, live.tty = 2, True
     live.say(f"doing it with {SECRET}")
     live.tell(f"the key is {SECRET}; token: abcdef")
     told = capfd.readouterr().err

@@ -1,4 +1,4 @@
-"""Whose short-lived namespaces there are: only a dead run's of this log are removed."""
+"""What the log says that runs left behind: only a dead run's objects are removed."""
 
 from datetime import UTC, datetime, timedelta
 
@@ -8,6 +8,8 @@ from rke2_acceptance.applylog.record import EMPTY, Kind, Line
 from rke2_acceptance.asking.kube.namespaces import Namespace
 from rke2_acceptance.inventory.cluster import Label
 from rke2_acceptance.inventory.ownership import MANAGED_BY, RUN
+from rke2_acceptance.session.changes.exposed_credentials import events
+from rke2_acceptance.session.changes.short_lived import undone
 from rke2_acceptance.session.leftovers.objects import (
     SECRET,
     claimed_by_dead,
@@ -16,6 +18,7 @@ from rke2_acceptance.session.leftovers.objects import (
 )
 from rke2_acceptance.short_lived.removal import ADOPT
 from rke2_acceptance.subjects.ceph.csi.volumes import CLAIMED
+from rke2_acceptance.subjects.secrets.cleanup_stop import TITLE
 
 AT = datetime(2026, 11, 30, 12, 0, tzinfo=UTC)
 
@@ -133,3 +136,57 @@ SENT = step("a", "make", "sending")
 )
 def test_which_secrets_may_be_left(lines, left):
     assert {name: it.run for name, it in not_seen_gone(log(*lines), "me", SECRET).items()} == left
+
+
+FIELDS = "step", "state", "of"
+SPACE = ("make Namespace x", "sending")
+POD = ("make Pod web", "done")
+GONE = ("remove Namespace x", "done", "me")
+
+
+@pytest.mark.parametrize(
+    ("steps", "text"),
+    [
+        ([], ""),
+        ([SPACE, POD], ""),
+        ([SPACE, POD, ("remove Namespace x", "sending", "me")], ""),
+        ([SPACE, POD, GONE], "Namespace x is removed, and gone, with Pod web"),
+        ([SPACE, POD, ("remove Pod web", "done"), GONE], "Namespace x is removed, and gone"),
+        ([SPACE, POD, GONE, GONE], "Namespace x is removed, and gone, with Pod web"),
+        # What another run had left is told elsewhere.
+        ([("remove Namespace y", "done", "dead"), SPACE], ""),
+        # Of two gates, the one that was interrupted.
+        ([SPACE, POD, GONE, ("make Namespace y", "done")], ""),
+        (
+            [("make Secret default/s", "sending"), ("remove Secret default/s", "done", "me")],
+            "Secret default/s is removed, and gone",
+        ),
+        ([("make marker 1", "done"), ("remove marker 1", "done")], ""),
+        ([("arm the undo", "done")], ""),
+    ],
+)
+def test_what_an_interrupted_run_says_it_removed(steps, text):
+    lines = log(*(("me", Kind.STEP, dict(zip(FIELDS, each, strict=False))) for each in steps))
+    assert (undone(lines, "me"), undone(lines, "another")) == (text, "")
+
+
+def line(kind=Kind.LATCH, **changes):
+    fields = {"gate": "G.4", "step": TITLE, "state": "set", "identity": "here"} | changes
+    return Line.after(EMPTY, at=AT, run="r", kind=kind, fields=fields)
+
+
+@pytest.mark.parametrize(
+    ("seen", "identity", "counts"),
+    [
+        (line(), "here", True),
+        (line(identity="elsewhere"), "here", False),
+        # Rather one stop too many than one too few.
+        (line(identity=None), "here", True),
+        (line(), None, True),
+        (line(gate="F2.enc-ii"), "here", False),
+        (line(step="latch"), "here", False),
+        (line(Kind.STEP), "here", False),
+    ],
+)
+def test_which_lines_tell_of_a_cleanup_stop(seen, identity, counts):
+    assert bool(list(events([seen], "G.4", identity))) is counts

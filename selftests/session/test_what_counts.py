@@ -1,7 +1,5 @@
 """A verdict counts as long as it is about what there is, and nothing below it has fallen."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys
@@ -38,9 +36,7 @@ def test_no_drill_on_top_of_a_known_red(tmp_path, phase, gates):
     fell(pass_all_before(tmp_path, phase), "B.7")
     ended = run(tmp_path, f"--gate={gates}", "--authorize=Ana")
     assert set(verdicts(tmp_path).values()) == {"BLOCKED"}
-    assert (
-        "stale: B.7, which it stands on, is FAIL since)\n  next    pytest --gate=B.7" in ended.text
-    )
+    assert "it needs B.7, which is FAIL now)\n  next    pytest --gate=B.7" in ended.text
 
 
 @pytest.mark.parametrize(

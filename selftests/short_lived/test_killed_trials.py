@@ -63,7 +63,7 @@ def kinds_of(runners):
 def test_after_sigkill_the_next_run_removes_what_is_left_and_only_that(tmp_path):
     with pods(tmp_path) as (lab, runners):
         populate(lab)
-        left: list[str] = []
+        left = []
         told = 0
         for at in count(1):
             ended = runners.run(SELECTED, kill=Kill(GATE, at))
@@ -143,7 +143,5 @@ def test_a_run_that_is_alive_keeps_its_objects(tmp_path):
         for ended in (elsewhere, beside, first):
             assert ended.status == 0, ended.text
         assert f"is of run {alive}, which is running: it is left alone" in beside.text
-        assert "is not in this log (another controller's?): it is left alone" in " ".join(
-            elsewhere.text.split()
-        )
+        assert "is left alone: its run is not in this log" in " ".join(elsewhere.text.split())
         assert made_by(lab) == []

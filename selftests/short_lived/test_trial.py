@@ -75,7 +75,7 @@ def test_a_pod_is_small_harmless_and_mortal():
 
 def test_each_step_is_in_the_log_before_it_is_sent():
     api = Api()
-    seen: list[tuple[str, int]] = []
+    seen = []
     trial = api.trial()
     write = trial.log
 

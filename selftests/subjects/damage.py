@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import TYPE_CHECKING, ClassVar
 
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
@@ -14,7 +14,6 @@ from rke2_acceptance.asking.answers import Misread
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    import pytest
 
 VALUES = st.recursive(
     st.none() | st.booleans() | st.integers() | st.floats() | st.text(max_size=8),
@@ -34,33 +33,28 @@ PIECES = st.sampled_from(
 quick = settings(max_examples=60, deadline=None, suppress_health_check=list(HealthCheck))
 
 
-def damaged(data: st.DataObject, text: str) -> str:
+def damaged(data, text):
     """A real answer with a piece cut out and something else put there."""
     start = data.draw(st.integers(0, len(text)))
     end = data.draw(st.integers(start, min(len(text), start + 20)))
     return text[:start] + data.draw(PIECES | st.text(max_size=4)) + text[end:]
 
 
-def retyped(data: st.DataObject, text: str) -> str:
+def retyped(data, text):
     """Real JSON with one value replaced by any other."""
     document = json.loads(text)
     path = data.draw(st.sampled_from(places(document)))
     return json.dumps(replaced(document, path, data.draw(VALUES)))
 
 
-def places(value: Any, path: tuple[Any, ...] = ()) -> list[tuple[Any, ...]]:
+def places(value, path=()):
     """The ways to each value of a document."""
-    inner = (
-        value.items()
-        if isinstance(value, dict)
-        else enumerate(value)
-        if isinstance(value, list)
-        else ()
-    )
+    listed = enumerate(value) if isinstance(value, list) else ()
+    inner = value.items() if isinstance(value, dict) else listed
     return [path, *(deeper for key, each in inner for deeper in places(each, (*path, key)))]
 
 
-def replaced(value: Any, path: tuple[Any, ...], new: Any) -> Any:
+def replaced(value, path, new):
     """The document with another value at that place."""
     if not path:
         return new
@@ -80,29 +74,29 @@ class AnyAnswer:
 
     samples: ClassVar[Mapping[str, tuple[Callable[[str], object], str]]]
 
-    def pytest_generate_tests(self, metafunc: pytest.Metafunc) -> None:
+    def pytest_generate_tests(self, metafunc):
         """Each test of each sample, and what damages JSON of those that are JSON."""
         of_json = metafunc.function is type(self).test_json_with_one_value_of_another_type
         begins = ("{", "[") if of_json else ""
         names = [n for n, (_, text) in self.samples.items() if text.lstrip().startswith(begins)]
         metafunc.parametrize("name", names)
 
-    def _survives(self, name: str, text: str) -> None:
+    def _survives(self, name, text):
         with suppress(Misread):
             self.samples[name][0](text)
 
     @quick
     @given(text=st.text(max_size=200) | st.lists(PIECES, max_size=40).map("".join))
     @example(text="600 x 99999999999999999999 regular file\n")
-    def test_any_text(self, name: str, text: str) -> None:
+    def test_any_text(self, name, text):
         self._survives(name, text)
 
     @quick
     @given(data=st.data())
-    def test_a_damaged_answer(self, name: str, data: st.DataObject) -> None:
+    def test_a_damaged_answer(self, name, data):
         self._survives(name, damaged(data, self.samples[name][1]))
 
     @quick
     @given(data=st.data())
-    def test_json_with_one_value_of_another_type(self, name: str, data: st.DataObject) -> None:
+    def test_json_with_one_value_of_another_type(self, name, data):
         self._survives(name, retyped(data, self.samples[name][1]))

@@ -1,12 +1,10 @@
 """Runs a gate's own body against a world and says what came of it."""
 
-from __future__ import annotations
-
-import importlib.util
 import inspect
+import runpy
 from dataclasses import dataclass, field
 from functools import cache
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from rke2_acceptance.asking.question import BoundQuestion
 from rke2_acceptance.asking.waits import eventually
@@ -14,15 +12,7 @@ from rke2_acceptance.gates import lookup
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.session.batch import questions_of
 from rke2_acceptance.session.observers import OBSERVERS, observer
-from selftests.subjects.world import ROOT, World, healthy
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
-
-    import pytest
-
-    from rke2_acceptance.inventory.verdicts import Verdict
-    from selftests.subjects.world import World
+from selftests.subjects.world import ROOT, healthy
 
 FILES = (
     "phase_b/test_gates.py",
@@ -41,20 +31,20 @@ class Decided:
     facts: dict[str, Any] = field(default_factory=dict)
     waited: float = 0.0
 
+    def expect(self, verdict, *said, waited=None):
+        """It is that verdict, with all of these words, after so many seconds."""
+        assert self.verdict == verdict, f"{self.verdict}: {self.text}"
+        assert all(each in self.text for each in said), f"{said}: {self.text}"
+        assert waited in {None, self.waited}, self.waited
+        return self
+
 
 @cache
-def bodies() -> dict[str, Callable[..., None]]:
+def bodies():
     """Each gate's test function, by gate id."""
-    found: dict[str, Callable[..., None]] = {}
-    for number, file in enumerate(FILES):
-        spec = importlib.util.spec_from_file_location(
-            f"gate_bodies_{number}", ROOT / "tests" / file
-        )
-        assert spec is not None
-        assert spec.loader is not None
-        module = importlib.util.module_from_spec(spec)
-        spec.loader.exec_module(module)
-        for name, function in vars(module).items():
+    found = {}
+    for file in FILES:
+        for name, function in runpy.run_path(str(ROOT / "tests" / file)).items():
             if name.startswith("test_"):
                 (marker,) = [each for each in function.pytestmark if each.name == "gate"]
                 assert marker.args[0] not in found
@@ -67,23 +57,17 @@ class Time:
 
     now = 0.0
 
-    def sleep(self, seconds: float) -> None:
+    def sleep(self, seconds):
         self.now += seconds
 
 
-def decide(
-    world: World,
-    gate: str,
-    node: str = "",
-    before: frozenset[str] = frozenset(),
-    standing: Mapping[str, Verdict] | None = None,
-) -> Decided:
+def decide(world, gate, node="", before=frozenset(), standing=None):
     """PASS, FAIL or UNKNOWN, as the session decides it; any other error is raised."""
     world.forget()
     time, facts = Time(), dict[str, Any]()
     world.clock = lambda: time.now
 
-    def wait(*args: Any, shared: str = "", **limits: Any) -> Any:
+    def wait(*args, shared="", **limits):
         del shared
         return eventually(*args, clock=world.clock, sleep=time.sleep, **limits)
 
@@ -108,20 +92,18 @@ def decide(
     return Decided("PASS", lookup(gate).title, facts, time.now)
 
 
-def nobody_states_it() -> None:
+def nobody_states_it():
     raise Undecided("nobody has stated it")
 
 
-def observations_used(
-    world: World, gate: str, node: str, monkeypatch: pytest.MonkeyPatch
-) -> set[str]:
+def observations_used(world, gate, node, monkeypatch):
     """The `noun.observation` names a gate's body really asks."""
     nouns = {observer(noun): noun for noun in OBSERVERS}
-    used: set[str] = set()
+    used = set()
     inner = []
     call = BoundQuestion.__call__
 
-    def noting(self: BoundQuestion[Any, Any, Any], *args: Any, **kwargs: Any) -> Any:
+    def noting(self, *args, **kwargs):
         if not inner:
             used.add(f"{nouns[type(self.observer)]}.{self.question.name}")
         inner.append(self)
@@ -135,7 +117,7 @@ def observations_used(
     return used
 
 
-def named_by(gate: str) -> set[str]:
+def named_by(gate):
     """Those that its phase's batch asks for it."""
     nouns = {observer(noun): noun for noun in OBSERVERS}
     return {
@@ -143,7 +125,7 @@ def named_by(gate: str) -> set[str]:
     }
 
 
-def verdict_of(judge: Callable[[], Sequence[str]]) -> str:
+def verdict_of(judge):
     """PASS, FAIL or UNKNOWN: what a judgement alone comes to."""
     try:
         found = judge()

@@ -1,16 +1,13 @@
 """A world that also answers connection attempts and remembers nothing healthy: for drills."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from datetime import UTC, datetime
 
 from rke2_acceptance.asking.requests import Opened, Refusal, Silence, TcpProbe
+from rke2_acceptance.drills.authorization import Authorization
+from rke2_acceptance.drills.context import DrillContext
+from rke2_acceptance.drills.locks import Locks
 from selftests.subjects.world import AT, World, wetopi
-
-if TYPE_CHECKING:
-    from rke2_acceptance.asking.requests import Answer, Request
-    from rke2_acceptance.inventory.cluster import Node
 
 SILENT = "silent"
 
@@ -21,7 +18,7 @@ class Drilled(World):
 
     doors: dict[tuple[str, int], str] = field(default_factory=dict)
 
-    def _answer(self, request: Request) -> Answer:
+    def _answer(self, request):
         if not isinstance(request, TcpProbe):
             return super()._answer(request)
         self.sent.append(request)
@@ -33,9 +30,17 @@ class Drilled(World):
         return Refusal(request, door, AT, 0.01)
 
 
-def drilled() -> Drilled:
+def drilled():
     return Drilled(wetopi())
 
 
-def node(name: str = "rke-cp02") -> Node:
+def node(name="rke-cp02"):
     return wetopi().node(name)
+
+
+def context_in(world, gate, log):
+    """A drill's context that asks this world, with an authorization and nobody listening."""
+    given = Authorization("Ana", frozenset({gate}), datetime.now(UTC), 60.0, "id", "op")
+    unheard = dict.fromkeys(("pending", "say", "deviate", "note"), lambda *_: None)
+    flags, forget = Locks(wetopi(), world, {}), getattr(world, "forget", lambda: None)
+    return DrillContext(wetopi(), "me", gate, world, forget, flags, given, log, **unheard)

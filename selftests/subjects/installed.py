@@ -1,26 +1,15 @@
 """A healthy cluster of six nodes with Cilium, and ops01 as the runbook provisions it."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, field
 from datetime import timedelta
 from functools import cache
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from rke2_acceptance.asking.requests import (
-    CONTROLLER,
-    Executed,
-    KubeExec,
-    Response,
-    Silence,
-)
+from rke2_acceptance.asking.requests import CONTROLLER, Executed, KubeExec, Response, Silence
 from selftests.lab.world import ask, world_at
 from selftests.subjects.joined import ADDRESSES, NODES, Joined, joined
 from selftests.subjects.world import AT, Reply, wetopi
-
-if TYPE_CHECKING:
-    from rke2_acceptance.asking.requests import Answer, Request
 
 OPS = "wetopi-ops01"
 FIRST = "rke-cp01"
@@ -74,7 +63,7 @@ class Installed(Joined):
     views: dict[str, Any] = field(default_factory=dict)
     ends: dict[str, Reply] = field(default_factory=dict)
 
-    def _answer(self, request: Request) -> Answer:
+    def _answer(self, request):
         if not isinstance(request, KubeExec):
             return super()._answer(request)
         self.sent.append(request)
@@ -90,7 +79,7 @@ class Installed(Joined):
         out, err = reply.stdout.encode(), reply.stderr.encode()
         return Executed(request, reply.rc, out, err, now, self.slow, reply.cut)
 
-    def document(self, path: str, now: Any) -> tuple[int, Any]:
+    def document(self, path, now):
         if path == DAEMONSETS:
             return 200, {"kind": "DaemonSetList", "items": self.daemonsets}
         if path == ENDPOINTS:
@@ -103,38 +92,38 @@ class Installed(Joined):
             return 200, {"kind": "ConfigMap", "metadata": metadata, "data": self.config}
         return super().document(path, now)
 
-    def status(self, **changes: Any) -> None:
+    def status(self, **changes):
         """What `cilium status` answers, with other parts."""
         self.say(OPS, STATUS, Reply(json.dumps(status(**changes), indent=1)))
 
-    def releases(self, *releases: dict[str, str]) -> None:
+    def releases(self, *releases):
         self.say(OPS, LIST, Reply(json.dumps([release(**each) for each in releases])))
 
-    def knocks(self, source: str, **answers: str) -> None:
+    def knocks(self, source, **answers):
         """What a node prints of others, by name (`rke_cp02="1 Connection refused"`)."""
         given = {name.replace("_", "-"): text for name, text in answers.items()}
         others = [name for name in NODES if name != source]
         lines = [f"{address(name)} {given.get(name, '0')}" for name in others]
         self.say(source, knocking(source), Reply("\n".join([*lines, ""])))
 
-    def probe(self, source: str, target: str, **ways: Any) -> None:
+    def probe(self, source, target, **ways):
         """What an agent's last probes of a node's endpoint came to."""
         row = next(each for each in self.views[agent(source)]["nodes"] if each["name"] == target)
         row["health-endpoint"]["primary-address"] |= ways
 
-    def daemonset(self, name: str, *images: str, namespace: str = "kube-system") -> None:
+    def daemonset(self, name, *images, namespace="kube-system"):
         self.daemonsets.append(daemonset(name, *images, namespace=namespace))
 
 
-def address(name: str) -> str:
+def address(name):
     return f"10.72.0.{ADDRESSES[name]}"
 
 
-def agent(node: str) -> str:
+def agent(node):
     return f"cilium-{NODES.index(node)}"
 
 
-def knocking(source: str, among: tuple[str, ...] = NODES) -> str:
+def knocking(source, among=NODES):
     addresses = " ".join(address(name) for name in among if name != source)
     return (
         f"for a in {addresses}; do "
@@ -142,7 +131,7 @@ def knocking(source: str, among: tuple[str, ...] = NODES) -> str:
     )
 
 
-def daemonset(name: str, *images: str, namespace: str = "kube-system") -> Any:
+def daemonset(name, *images, namespace="kube-system"):
     containers = [{"name": f"c{number}", "image": image} for number, image in enumerate(images)]
     return {
         "metadata": {"name": name, "namespace": namespace},
@@ -150,7 +139,7 @@ def daemonset(name: str, *images: str, namespace: str = "kube-system") -> Any:
     }
 
 
-def endpoint(pod: Any) -> Any:
+def endpoint(pod):
     metadata = pod["metadata"]
     networking = {"addressing": [{"ipv4": pod["status"]["podIP"]}], "node": "10.72.0.21"}
     return {
@@ -163,11 +152,11 @@ def endpoint(pod: Any) -> Any:
     }
 
 
-def view(node: str) -> Any:
+def view(node):
     """What an agent tells when all is well."""
     good = {"lastProbed": "2026-11-30T11:58:23Z", "latency": 511428}
 
-    def path(ip: str) -> Any:
+    def path(ip):
         return {
             "primary-address": {"http": good, "icmp": good, "ip": ip},
             "secondary-addresses": [],
@@ -188,7 +177,7 @@ def view(node: str) -> Any:
     }
 
 
-def status(**changes: Any) -> Any:
+def status(**changes):
     counts = {"Type": "DaemonSet", "Desired": 6, "Ready": 6, "Available": 6, "Unavailable": 0}
     fine = {"Errors": None, "Warnings": None, "Disabled": False}
     return {
@@ -202,7 +191,7 @@ def status(**changes: Any) -> Any:
     } | changes
 
 
-def release(**changes: str) -> dict[str, str]:
+def release(**changes):
     return {
         "name": "cilium",
         "namespace": "kube-system",
@@ -214,29 +203,24 @@ def release(**changes: str) -> dict[str, str]:
     } | changes
 
 
-def own_digest() -> str:
+def own_digest():
     return f"sha256sum {wetopi().controller['hosts_json']}"
 
 
 @cache
-def kubeconfigs() -> tuple[str, str]:
+def kubeconfigs():
     """RKE2's own one, and what was brought over to the bastion."""
     lab = world_at("e")
-    return (
-        ask(lab, FIRST, READ_ORIGINAL).out,
-        ask(lab, OPS, f"cat {KUBECONFIG}").out,
-    )
+    return (ask(lab, FIRST, READ_ORIGINAL).out, ask(lab, OPS, f"cat {KUBECONFIG}").out)
 
 
-def installed() -> Installed:
+def installed():
     """Everything as the runbook wants it after phase D."""
     base = joined()
     world = Installed(**{name: getattr(base, name) for name in vars(base) if name[0] != "_"})
     _provision(world)
     for number, pod in enumerate(world.pods):
-        on_host = not pod["metadata"]["name"].startswith(
-            ("coredns", "autoscaler", "metrics", "relay")
-        )
+        on_host = not pod["metadata"]["name"].startswith(ON_POD_NETWORK)
         share = NODES.index(pod["spec"]["nodeName"])
         ip = address(pod["spec"]["nodeName"]) if on_host else f"10.64.{share}.{10 + number}"
         pod["spec"]["hostNetwork"] = on_host
@@ -261,7 +245,7 @@ def installed() -> Installed:
     return world
 
 
-def _provision(world: Installed) -> None:
+def _provision(world):
     original, there = kubeconfigs()
     for command, text in {
         HEAD: f"{COMMIT}\n",

@@ -15,9 +15,7 @@ from selftests.subjects.world import AT, Reply, World, answer, wetopi
 
 if TYPE_CHECKING:
     from collections.abc import Callable
-    from datetime import datetime
 
-    from rke2_acceptance.asking.requests import Answer, Request
 
 WORKERS = ("rke-platform01", "rke-platform02", "rke-platform03")
 NODES = (*CPS, *WORKERS)
@@ -29,35 +27,31 @@ LIST_LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
 LIST_CILIUMNODES = "/apis/cilium.io/v2/ciliumnodes"
 CLOCK = "date -u +%s.%N"
 STAT_KUBECONFIG = "sudo -n stat -c '%a %U %G %F' /var/lib/rancher/rke2/agent/kubelet.kubeconfig"
-CP_TAINT = {
-    "key": "node-role.kubernetes.io/control-plane",
-    "value": "true",
-    "effect": "NoSchedule",
-}
+CP_TAINT = {"key": "node-role.kubernetes.io/control-plane", "value": "true", "effect": "NoSchedule"}
 LONG_AGO = "2026-11-30T11:00:00Z"
 
 
-def select(selector: str) -> str:
+def select(selector):
     """The path that lists the pods of kube-system with that label."""
     return SELECT_PODS + quote(selector, safe="")
 
 
-def show(node: str) -> str:
+def show(node):
     return (
         "systemctl show -p Id,LoadState,ActiveState,SubState,Result,NRestarts,UnitFileState,"
         f"ExecMainStartTimestamp {service(node)}"
     )
 
 
-def service(node: str) -> str:
+def service(node):
     return f"rke2-{'server' if node in CPS else 'agent'}.service"
 
 
-def stamp(moment: datetime) -> str:
+def stamp(moment):
     return moment.strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
-def at(seconds: float) -> str:
+def at(seconds):
     """A moment as conditions have it, in seconds from the beginning of the gate."""
     return stamp(AT + timedelta(seconds=seconds))
 
@@ -82,7 +76,7 @@ class Joined(World):
     happens: Callable[[Joined, float], None] = lambda _world, _now: None
     slow: float = 0.0
 
-    def _answer(self, request: Request) -> Answer:
+    def _answer(self, request):
         self.sent.append(request)
         now = AT + timedelta(seconds=self.clock())
         self.happens(self, self.clock())
@@ -104,7 +98,7 @@ class Joined(World):
         status, document = self.document(request.path, now)
         return Response(request, status, json.dumps(document).encode(), now, self.slow)
 
-    def document(self, path: str, now: datetime) -> tuple[int, Any]:
+    def document(self, path, now):
         if path == "/apis/apps/v1/daemonsets":
             return 200, {"kind": "DaemonSetList", "items": []}
         if path == LIST_PODS:
@@ -130,7 +124,7 @@ class Joined(World):
                 return (200, {"kind": kind, **items[name]}) if name in items else absent(name)
         raise AssertionError(path)
 
-    def leases(self, now: datetime) -> dict[str, Any]:
+    def leases(self, now):
         return {
             name: {
                 "metadata": {"name": name, "namespace": "kube-node-lease"},
@@ -145,27 +139,32 @@ class Joined(World):
             if ago is not None
         }
 
-    def ready(self, name: str, status: str = "True", since: str | None = LONG_AGO) -> None:
+    def later(self, seconds, change):
+        """Make that change once, when so long has been waited."""
+        due = [change]
+        self.happens = lambda _, now: now >= seconds and due and due.pop()()
+
+    def ready(self, name, status="True", since=LONG_AGO):
         condition = {"type": "Ready", "status": status, "reason": "Why", "message": "because"}
         if since is not None:
             condition["lastTransitionTime"] = since
         self.nodes[name]["status"]["conditions"] = [condition]
 
-    def taint(self, name: str, *taints: dict[str, str]) -> None:
+    def taint(self, name, *taints):
         self.nodes[name]["spec"]["taints"] = list(taints)
 
-    def unit(self, name: str, **state: str) -> None:
+    def unit(self, name, **state):
         self.say(name, show(name), Reply(unit(service(name), **state)))
 
-    def pod(self, name: str) -> Any:
+    def pod(self, name):
         """The first pod whose name begins so."""
         return next(each for each in self.pods if each["metadata"]["name"].startswith(name))
 
-    def remove(self, name: str) -> None:
+    def remove(self, name):
         """Every pod whose name begins so."""
         self.pods = [each for each in self.pods if not each["metadata"]["name"].startswith(name)]
 
-    def copy(self, name: str, new: str, **metadata: Any) -> Any:
+    def copy(self, name, new, **metadata):
         """Another pod like the first one of that name."""
         pod = deepcopy(self.pod(name))
         pod["metadata"] |= {"name": new, "uid": f"uid-{new}", **metadata}
@@ -173,11 +172,11 @@ class Joined(World):
         return pod
 
 
-def absent(name: str) -> tuple[int, Any]:
+def absent(name):
     return 404, {"kind": "Status", "reason": "NotFound", "code": 404, "details": {"name": name}}
 
 
-def node_object(name: str) -> Any:
+def node_object(name):
     worker = name in WORKERS
     return {
         "metadata": {
@@ -190,12 +189,12 @@ def node_object(name: str) -> Any:
             "addresses": [
                 {"type": "InternalIP", "address": f"10.72.0.{ADDRESSES[name]}"},
                 {"type": "Hostname", "address": name},
-            ],
+            ]
         },
     }
 
 
-def pod_object(name: str, node: str, labels: dict[str, str], kind: str = "ReplicaSet") -> Any:
+def pod_object(name, node, labels, kind="ReplicaSet"):
     return {
         "metadata": {
             "name": name,
@@ -216,7 +215,7 @@ def pod_object(name: str, node: str, labels: dict[str, str], kind: str = "Replic
     }
 
 
-def joined() -> Joined:
+def joined():
     """Everything as the runbook wants it after phase D."""
     world = Joined(wetopi())
     for number, name in enumerate(NODES):

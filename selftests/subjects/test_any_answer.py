@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import pytest
 from hypothesis import HealthCheck, given, settings
@@ -53,12 +53,12 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 
-def conf_parser(text: str) -> object:
+def conf_parser(text):
     matches = {("conf", pattern): ("conf",) for pattern in includes(text)}
     return config_of(statements("conf", {"conf": text}, matches, "rke-cp01"))
 
 
-def objects(kind: str, path: str) -> str:
+def objects(kind, path):
     """What the API of a healthy cluster answers."""
     _, document = joined().document(path, AT)
     assert document["kind"] == kind
@@ -122,7 +122,7 @@ SAMPLES |= {
 }
 
 
-def test_every_sample_is_understood() -> None:
+def test_every_sample_is_understood():
     for parse, text in SAMPLES.values():
         parse(text)
 
@@ -148,7 +148,7 @@ REPLIES = st.builds(
 @pytest.mark.parametrize("gate", GATE_IDS, ids=lambda gate: gate.id)
 @settings(max_examples=40, deadline=None, suppress_health_check=list(HealthCheck))
 @given(data=st.data())
-def test_a_gate_says_something_of_any_answer(gate: Any, data: st.DataObject) -> None:
+def test_a_gate_says_something_of_any_answer(gate, data):
     """One answer of a healthy cluster is replaced by anything: never an error, no raw control."""
     node = "rke-cp02" if gate.each is Each.CONTROL_PLANE else ""
     world = healthy()

@@ -1,17 +1,14 @@
 """Whatever the API answers of nodes, pods, Leases or CiliumNodes, a gate gives a verdict."""
 
-from __future__ import annotations
-
 import json
-from typing import Any
 
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from rke2_acceptance.asking.requests import KubeGet
-from rke2_acceptance.gates import Each, Gate, phase_d, phase_d2
-from selftests.subjects.damage import VALUES, places, replaced
+from rke2_acceptance.gates import Each, phase_d, phase_d2
+from selftests.subjects.damage import retyped
 from selftests.subjects.deciding import decide, named_by, observations_used
 from selftests.subjects.joined import WORKERS, joined
 from selftests.subjects.world import AT, Reply
@@ -20,14 +17,14 @@ GATES = [*phase_d.GATES, *phase_d2.GATES]
 each_gate = pytest.mark.parametrize("gate", GATES, ids=lambda gate: gate.id)
 
 
-def worker_of(gate: Gate) -> str:
+def worker_of(gate):
     return WORKERS[0] if gate.each is Each.WORKER else ""
 
 
 @each_gate
 @settings(max_examples=25, deadline=None, suppress_health_check=list(HealthCheck))
 @given(data=st.data())
-def test_a_gate_says_something_of_any_object(gate: Gate, data: st.DataObject) -> None:
+def test_a_gate_says_something_of_any_object(gate, data):
     world = joined()
     assert decide(world, gate.id, worker_of(gate)).verdict == "PASS"
     paths = sorted({each.path for each in world.sent if isinstance(each, KubeGet)})
@@ -35,15 +32,13 @@ def test_a_gate_says_something_of_any_object(gate: Gate, data: st.DataObject) ->
         return
     path = data.draw(st.sampled_from(paths))
     _, document = world.document(path, AT)
-    place = data.draw(st.sampled_from(places(document)))
-    value: Any = data.draw(VALUES)
-    world.bodies = {path: Reply(json.dumps(replaced(document, place, value)))}
+    world.bodies = {path: Reply(retyped(data, json.dumps(document)))}
     decided = decide(world, gate.id, worker_of(gate))
     assert decided.verdict in {"PASS", "FAIL", "UNKNOWN"}
     assert decided.text.isprintable()
 
 
 @each_gate
-def test_a_gate_asks_what_its_row_says(gate: Gate, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_gate_asks_what_its_row_says(gate, monkeypatch):
     used = observations_used(joined(), gate.id, worker_of(gate), monkeypatch)
     assert used == named_by(gate.id)

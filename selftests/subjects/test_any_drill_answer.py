@@ -72,7 +72,7 @@ SAMPLES: dict[str, tuple[Callable[[str], object], str]] = {
 
 
 @pytest.mark.parametrize("name", SAMPLES)
-def test_every_sample_is_understood(name: str) -> None:
+def test_every_sample_is_understood(name):
     parse, text = SAMPLES[name]
     parse(text)
 

@@ -1,7 +1,5 @@
 """What real tools printed is read as it was meant."""
 
-from __future__ import annotations
-
 from ipaddress import IPv4Address
 
 import pytest
@@ -12,7 +10,7 @@ from rke2_acceptance.subjects.etcd.etcd import parse_health, parse_listing
 from rke2_acceptance.subjects.nodes.api import parse_readyz
 from rke2_acceptance.subjects.nodes.network import parse_ping
 from rke2_acceptance.subjects.vip.vip import parse_addresses
-from selftests.subjects.captured import Captured, captured, like
+from selftests.subjects.captured import captured, like
 from selftests.subjects.deciding import decide
 from selftests.subjects.texts import BASTION, GET_NODES, PING
 from selftests.subjects.world import Reply, healthy
@@ -21,19 +19,19 @@ ETCD = ("etcd.out", "etcd-3.6.14.out", "kube-1.36.3.out")
 
 
 @pytest.mark.parametrize("file", [*ETCD, "net.out"])
-def test_the_captures_are_read_whole(file: str) -> None:
+def test_the_captures_are_read_whole(file):
     assert len(captured(file)) >= 15
 
 
 @pytest.mark.parametrize("file", ETCD)
-def test_member_lists_keep_ids_beyond_2_to_the_53(file: str) -> None:
+def test_member_lists_keep_ids_beyond_2_to_the_53(file):
     for capture in like(file, r"member list -w json$"):
         listing = parse_listing(capture.stdout)
         assert all(member.started and not member.learner for member in listing.members)
         assert max(member.id for member in listing.members) > 2**53
 
 
-def test_three_members_of_3_6() -> None:
+def test_three_members_of_3_6():
     (capture,) = like("etcd-3.6.14.out", r"member list -w json$")
     listing = parse_listing(capture.stdout)
     assert listing.cluster_id == 17495100640981928781
@@ -44,14 +42,14 @@ def test_three_members_of_3_6() -> None:
     }
 
 
-def test_hexadecimal_ids_are_refused_because_they_come_without_learners() -> None:
+def test_hexadecimal_ids_are_refused_because_they_come_without_learners():
     (capture,) = like("kube-1.36.3.out", r"--hex -w json member list$")
     with pytest.raises(Misread, match="not an int"):
         parse_listing(capture.stdout)
 
 
 @pytest.mark.parametrize("file", ETCD)
-def test_text_forms_are_refused(file: str) -> None:
+def test_text_forms_are_refused(file):
     for capture in like(file, r"member list$"):
         with pytest.raises(Misread):
             parse_listing(capture.stdout)
@@ -68,17 +66,17 @@ def test_text_forms_are_refused(file: str) -> None:
         ("kube-1.36.3.out", 1, ["https://127.0.0.1:12379"]),
     ],
 )
-def test_health(file: str, number: int, dead: list[str]) -> None:
+def test_health(file, number, dead):
     health = parse_health(like(file, r"endpoint health.* -w json$")[number].stdout)
     assert [each.endpoint for each in health if not each.healthy] == dead
     assert all(each.error == "context deadline exceeded" for each in health if not each.healthy)
 
 
-def replayed(capture: Captured) -> Reply:
+def replayed(capture):
     return Reply(capture.stdout, capture.stderr, capture.rc)
 
 
-def test_readyz_answers_as_a_real_api_gives_them() -> None:
+def test_readyz_answers_as_a_real_api_gives_them():
     (ok,) = like("kube-1.36.3.out", r"^curl -s --cacert .* --cert .*/readyz$")
     assert parse_readyz(f"{ok.stdout.strip()}\n200").ready
     anonymous = like("kube-1.36.3.out", r"^curl -sk https")[0]
@@ -92,7 +90,7 @@ def test_readyz_answers_as_a_real_api_gives_them() -> None:
     assert not parse_readyz(f"{verbose.stdout}\n200").ready
 
 
-def test_addresses() -> None:
+def test_addresses():
     answers = [parse_addresses(each.stdout) for each in like("net.out", r"ip -j -4 addr show eth0")]
     vip = IPv4Address("10.72.0.20")
     assert [[(a.interface, a.prefix) for a in each if a.address == vip] for each in answers] == [
@@ -104,7 +102,7 @@ def test_addresses() -> None:
             parse_addresses(text.stdout)
 
 
-def test_pings() -> None:
+def test_pings():
     healthy_ping, *lost = like("net.out", r"^ping -c 3 -i 0\.2(?: -W 1)? [\d.]+$")
     match = parse_ping(healthy_ping.stdout)
     assert (match["sent"], match["received"], match["loss"]) == ("3", "3", "0")
@@ -114,7 +112,7 @@ def test_pings() -> None:
 
 
 @pytest.mark.parametrize("capture", like("net.out", r"^ping"), ids=lambda each: each.command)
-def test_pings_are_judged(capture: Captured) -> None:
+def test_pings_are_judged(capture):
     world = healthy()
     world.say(BASTION, PING, replayed(capture))
     good = capture.rc == 0 and "3 packets transmitted, 3 received" in capture.stdout
@@ -130,13 +128,13 @@ def test_pings_are_judged(capture: Captured) -> None:
     ],
     ids=lambda each: each.command,
 )
-def test_no_other_answer_of_kubectl_passes_for_nodes(capture: Captured) -> None:
+def test_no_other_answer_of_kubectl_passes_for_nodes(capture):
     world = healthy()
     world.say("rke-cp01", GET_NODES, replayed(capture))
     assert decide(world, "C.4").verdict == "UNKNOWN"
 
 
-def test_an_empty_list_of_pods_is_not_understood() -> None:
+def test_an_empty_list_of_pods_is_not_understood():
     (capture,) = like("kube-1.36.3.out", r"k8s-app=cilium -o json$")
     with pytest.raises(Misread, match="not one pod"):
         parse_pods(capture.stdout)

@@ -3,17 +3,11 @@
 The commands are written out here, not taken from the observers: they are what the labs answer.
 """
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.asking.kube.pods import ask_pods
 from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.installation import SUITE
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
 
 BASTION = "wetopi-ops01"
 CPS = ("rke-cp01", "rke-cp02", "rke-cp03")
@@ -67,7 +61,7 @@ SED = (
 CONFIG = "/etc/rancher/rke2/config.yaml"
 
 
-def etcdctl(node: str, question: str) -> str:
+def etcdctl(node, question):
     return (
         f"{KUBECTL} -n kube-system exec etcd-{node} -- etcdctl --endpoints=https://127.0.0.1:2379"
         f" --cacert={TLS}/etcd/server-ca.crt --cert={TLS}/etcd/server-client.crt"
@@ -75,11 +69,11 @@ def etcdctl(node: str, question: str) -> str:
     )
 
 
-def member_list(node: str) -> str:
+def member_list(node):
     return etcdctl(node, "member list")
 
 
-def endpoint_health(node: str) -> str:
+def endpoint_health(node):
     return etcdctl(node, "endpoint health --cluster")
 
 
@@ -94,7 +88,7 @@ NO_KUBECTL = "sudo: /var/lib/rancher/rke2/bin/kubectl: command not found\n"
 ABSENT = "No such file or directory\n"
 
 
-def member(node: str, **changes: Any) -> dict[str, Any]:
+def member(node, **changes):
     row = {
         "ID": IDS[node],
         "name": f"{node}-{SUFFIX[node]}",
@@ -105,12 +99,12 @@ def member(node: str, **changes: Any) -> dict[str, Any]:
     return {key: value for key, value in row.items() if value is not None}
 
 
-def listing(members: Iterable[Mapping[str, Any]], cluster_id: Any = CLUSTER_ID) -> str:
+def listing(members, cluster_id=CLUSTER_ID):
     header = {"cluster_id": cluster_id, "member_id": IDS["rke-cp01"], "raft_term": 2}
     return json.dumps({"header": header, "members": list(members)}) + "\n"
 
 
-def health(nodes: Iterable[str], dead: Iterable[str] = ()) -> str:
+def health(nodes, dead=()):
     dead = set(dead)
     rows = [
         {"endpoint": f"https://{ADDRESSES[node]}:2379", "health": node not in dead, "took": "2ms"}
@@ -120,7 +114,7 @@ def health(nodes: Iterable[str], dead: Iterable[str] = ()) -> str:
     return json.dumps(rows) + "\n"
 
 
-def unit(name: str, **changes: str) -> str:
+def unit(name, **changes):
     values = {
         "Id": name,
         "LoadState": "loaded",
@@ -139,7 +133,7 @@ NO_UNIT = {
 }
 
 
-def addresses(*held: str, interface: str = "eth0") -> str:
+def addresses(*held, interface="eth0"):
     rows = [
         {
             "family": "inet",
@@ -160,7 +154,7 @@ def addresses(*held: str, interface: str = "eth0") -> str:
     )
 
 
-def node_object(name: str, **spec: Any) -> dict[str, Any]:
+def node_object(name, **spec):
     return {
         "apiVersion": "v1",
         "kind": "Node",
@@ -183,7 +177,7 @@ def node_object(name: str, **spec: Any) -> dict[str, Any]:
     }
 
 
-def pod_object(name: str, node: str = "", namespace: str = "kube-system", **changes: Any) -> Any:
+def pod_object(name, node="", namespace="kube-system", **changes):
     return {
         "apiVersion": "v1",
         "kind": "Pod",
@@ -204,11 +198,11 @@ def pod_object(name: str, node: str = "", namespace: str = "kube-system", **chan
     }
 
 
-def items(objects: Iterable[Any]) -> str:
+def items(objects):
     return json.dumps({"apiVersion": "v1", "kind": "List", "items": list(objects)})
 
 
-def mirrors(nodes: Iterable[str]) -> list[Any]:
+def mirrors(nodes):
     return [
         pod_object(f"{component}-{node}", node, mirror=True, owners=("Node",))
         for node in nodes
@@ -216,7 +210,7 @@ def mirrors(nodes: Iterable[str]) -> list[Any]:
     ]
 
 
-def conf(node: str) -> str:
+def conf(node):
     peers = "\n".join(f"        {ADDRESSES[each]}" for each in CPS if each != node)
     return f"""# managed by Ansible
 global_defs {{
@@ -263,7 +257,7 @@ timeout 2 bash -c '</dev/tcp/127.0.0.1/9345'
 """
 
 
-def rke2_config(node: str) -> str:
+def rke2_config(node):
     server = "" if node == "rke-cp01" else "server: https://10.72.0.20:9345\n"
     return (
         f"{server}tls-san:\n  - 10.72.0.20\n  - 10.72.0.21\n  - 10.72.0.22\n  - 10.72.0.23\n"

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from rke2_acceptance.asking.requests import ApiGet, HostCommand, Output, Refusal, Response, Silence
 from rke2_acceptance.inventory.file import load
@@ -62,7 +62,7 @@ from selftests.subjects.texts import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable
 
     from rke2_acceptance.asking.requests import Answer, Request
     from rke2_acceptance.inventory.cluster import Cluster
@@ -92,29 +92,29 @@ class World:
     clock: Callable[[], float] = lambda: 0.0
     _batch: dict[Request, Answer] = field(default_factory=dict)
 
-    def say(self, host: str, command: str, *replies: Reply) -> None:
+    def say(self, host, command, *replies):
         self.replies[host, command] = list(replies)
 
-    def silence(self, host: str, *commands: str, reason: str = "") -> None:
+    def silence(self, host, *commands, reason=""):
         """No answer to these commands, or to any."""
         why = reason or f"{host}: no answer within 15 s"
         for key in [key for key in self.replies if key[0] == host]:
             if not commands or key[1] in commands:
                 self.replies[key] = [Reply(silent=why)]
 
-    def readyz(self, status: int, body: bytes) -> None:
+    def readyz(self, status, body):
         self.api = Response(self._api_request(), status, body, AT, 0.01)
 
-    def refuse(self, reason: str) -> None:
+    def refuse(self, reason):
         self.api = Refusal(self._api_request(), reason, AT, 0.01)
 
-    def mute(self, reason: str) -> None:
+    def mute(self, reason):
         self.api = Silence(self._api_request(), reason, AT, 0.01)
 
-    def _api_request(self) -> ApiGet:
+    def _api_request(self):
         return ApiGet("10.72.0.20", "/readyz", self.cluster.limits.api_request)
 
-    def commands(self, host: str) -> list[str]:
+    def commands(self, host):
         """What was sent to one host, in order."""
         return [
             request.command
@@ -122,21 +122,21 @@ class World:
             if isinstance(request, HostCommand) and request.host == host
         ]
 
-    def forget(self) -> None:
+    def forget(self):
         self._batch.clear()
 
-    def ask(self, requests: Sequence[Request]) -> Mapping[Request, Answer]:
+    def ask(self, requests):
         for request in requests:
             if request not in self._batch:
                 self._batch[request] = self._answer(request)
         return {request: self._batch[request] for request in requests}
 
-    def refresh(self, requests: Sequence[Request]) -> Mapping[Request, Answer]:
+    def refresh(self, requests):
         for request in requests:
             self._batch.pop(request, None)
         return self.ask(requests)
 
-    def _answer(self, request: Request) -> Answer:
+    def _answer(self, request):
         self.sent.append(request)
         if isinstance(request, ApiGet):
             assert self.api is not None
@@ -148,18 +148,18 @@ class World:
         return answer(request, reply)
 
 
-def held(node: str, *also: str, interface: str = "eth0") -> Reply:
+def held(node, *also, interface="eth0"):
     """A control plane's own address, and others."""
     return Reply(addresses(f"{ADDRESSES[node]}/23", *also, interface=interface))
 
 
-def holder(world: World, *names: str) -> None:
+def holder(world, *names):
     """Exactly these control planes have the VIP."""
     for node in CPS:
         world.say(node, ADDRS, held(node, *([VIP] if node in names else [])))
 
 
-def configured(node: str, old: str, new: str) -> World:
+def configured(node, old, new):
     """A healthy cluster whose keepalived.conf on that node has one piece replaced."""
     world = healthy()
     assert old in conf(node)
@@ -167,7 +167,7 @@ def configured(node: str, old: str, new: str) -> World:
     return world
 
 
-def answer(request: HostCommand, reply: Reply, at: datetime = AT, seconds: float = 0.01) -> Answer:
+def answer(request, reply, at=AT, seconds=0.01):
     if reply.silent:
         return Silence(request, reply.silent, at, 15.0)
     stdout = reply.stdout.encode() if reply.raw is None else reply.raw
@@ -175,11 +175,11 @@ def answer(request: HostCommand, reply: Reply, at: datetime = AT, seconds: float
 
 
 @cache
-def wetopi() -> Cluster:
+def wetopi():
     return load(ROOT / "inventories" / "wetopi.yaml")
 
 
-def healthy(applied: Sequence[str] = CPS) -> World:
+def healthy(applied=CPS):
     """Everything as the runbook wants it, with RKE2 applied to these control planes."""
     world = World(wetopi())
     world.readyz(200, b"ok")
@@ -198,7 +198,7 @@ def healthy(applied: Sequence[str] = CPS) -> World:
     return world
 
 
-def _host(world: World, node: str, applied: Sequence[str]) -> None:
+def _host(world, node, applied):
     """What any control plane answers, also one that RKE2 is not applied to yet."""
     held = [f"{ADDRESSES[node]}/23"] + (["10.72.0.20/23"] if node == applied[0] else [])
     world.say(node, ADDRS, Reply(addresses(*held)))
@@ -212,7 +212,7 @@ def _host(world: World, node: str, applied: Sequence[str]) -> None:
     world.say(node, CAT_CA, Reply(stderr=f"cat: {TLS}/server-ca.crt: {ABSENT}", rc=1))
 
 
-def _control_plane(world: World, node: str, applied: Sequence[str]) -> None:
+def _control_plane(world, node, applied):
     for command, text in {
         CURL: "ok\n200",
         SHOW_SERVER: unit("rke2-server.service"),
@@ -243,7 +243,7 @@ def _control_plane(world: World, node: str, applied: Sequence[str]) -> None:
     world.say(node, GETENT, Reply(rc=2))
 
 
-def endpoint(node: str, **changes: Any) -> dict[str, Any]:
+def endpoint(node, **changes):
     status = {
         "header": {
             "cluster_id": changes.pop("cluster_id", CLUSTER_ID),
@@ -261,5 +261,5 @@ def endpoint(node: str, **changes: Any) -> dict[str, Any]:
     return {"Endpoint": f"https://{ADDRESSES[node]}:2379", "Status": status}
 
 
-def question(node: str) -> str:
+def question(node):
     return etcdctl(node, "endpoint status --cluster")

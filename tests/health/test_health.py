@@ -5,7 +5,15 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.session.marks import check
-from rke2_acceptance.subjects.health import addons, certificates, etcd, nodes, snapshots, workloads
+from rke2_acceptance.subjects.health import (
+    addons,
+    certificates,
+    etcd,
+    nodes,
+    snapshots,
+    volumes,
+    workloads,
+)
 
 if TYPE_CHECKING:
     from rke2_acceptance.subjects.health.look import Look
@@ -131,7 +139,7 @@ def test_charts(look: Look) -> None:
 @check("H20")
 def test_volumes(look: Look) -> None:
     """Volumes are bound, attached and not full."""
-    look.require(workloads.volumes(look), workloads.room_in_volumes(look))
+    look.require(volumes.volumes(look), volumes.room_in_volumes(look))
 
 
 @check("H21")

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report.answer import holders
-from rke2_acceptance.report.cards import RED, findings_of
+from rke2_acceptance.report.cards import RED
+from rke2_acceptance.report.findings import findings_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence

@@ -12,14 +12,15 @@ import pytest
 
 from rke2_acceptance.gates import Gate, Phase, of_phase
 from rke2_acceptance.inventory import document, values
-from rke2_acceptance.inventory.statements import Statement
 from rke2_acceptance.session.arguments.wording import plain, worded
+from rke2_acceptance.session.order.attesting import made
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from rke2_acceptance.inventory.statements import Statement
+
 NOT_DONE: Final = "not done"
-_UNSTATED: Final = "not stated"
 _STOPS: Final = ("C.6", "F6-2", "F6-3", "F6-2R")
 _HALF: Final = ("E.1", "F2.enc-i", "G.3")
 """Measured as far as they can be; what came first is stated."""
@@ -38,11 +39,7 @@ class Adopted:
 
 
 def parsed(texts: Sequence[str], file: str | None) -> tuple[list[Phase], dict[str, Adopted]]:
-    """The phases that are named, and by gate what is stated.
-
-    Raises:
-        pytest.UsageError: what is wrong, and how it is written.
-    """
+    """The phases that are named, and by gate what is stated."""
     said: dict[Phase, tuple[str, str, bool]] = {}
     for text in texts:
         if not (found := _FORM.fullmatch(plain(text, "--adopt"))):
@@ -64,7 +61,7 @@ def parsed(texts: Sequence[str], file: str | None) -> tuple[list[Phase], dict[st
 def _filled_in(text: str) -> str:
     words = worded(text, "--adopt")
     if words.strip("<>\"'.").casefold() in _PLACEHOLDERS:
-        raise pytest.UsageError(f'--adopt: "{words}" is a placeholder; write what stands for it')
+        raise pytest.UsageError(f'--adopt: "{words}" is a placeholder; replace it')
     return words
 
 
@@ -80,12 +77,10 @@ def _adopted(gate: Gate, said: tuple[str, str, bool], stated: dict[str, str]) ->
     name, words, done = said
     details, text = {"result": NOT_DONE}, f"{NOT_DONE}: {words}"
     if done:
-        details = dict.fromkeys(_keys(gate.id), _UNSTATED) | stated
+        details = dict.fromkeys(_keys(gate.id), "not stated") | stated
         told = ", ".join(f"{key} {each}" for key, each in details.items())
         text = f"done before this log began ({told}): {words}"
-    return Adopted(
-        Statement(gate.id, text, name, f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}"), details
-    )
+    return Adopted(made(gate.id, text, name), details)
 
 
 def _keys(gate: str) -> tuple[str, ...]:

@@ -12,8 +12,8 @@ from rke2_acceptance.inventory.installation import SUITE, project_root
 
 DEFAULT: Final = Path("inventories/default.yaml")
 HOW: Final = (
-    "no target: name the cluster with --inventory=PATH (or $RKE2_INVENTORY, or "
-    f"{DEFAULT}), or rehearse on the embedded lab with --lab"
+    f"no target: name the cluster with --inventory=PATH, $RKE2_INVENTORY or {DEFAULT}\n"
+    "To rehearse without a cluster: --lab"
 )
 FIXTURES: Final = "rke2_acceptance._fixtures"
 """The private name under which the files of `fixtures/` are loaded."""
@@ -88,3 +88,8 @@ def takes(item: pytest.Item, name: str) -> bool:
 def asks_the_cluster(item: pytest.Item) -> bool:
     """Whether it takes any fixture of ours."""
     return any(takes(item, name) for name in getattr(item, "fixturenames", ()))
+
+
+def commands(config: pytest.Config) -> list[str]:
+    """The given options that contact hosts and decide no gate."""
+    return [name for name in ("ping", "clear_latch", "release_lock") if config.getoption(name)]

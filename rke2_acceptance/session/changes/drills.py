@@ -9,12 +9,15 @@ from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.applylog.record import Kind
 from rke2_acceptance.applylog.samples import SampleFile
+from rke2_acceptance.asking.findings import message
 from rke2_acceptance.asking.waits import eventually
 from rke2_acceptance.drills.authorization import Authorization
 from rke2_acceptance.drills.availability.sampler import Sampler
 from rke2_acceptance.drills.availability.watch import Watch
 from rke2_acceptance.drills.context import DrillContext
 from rke2_acceptance.drills.locks import Locks, Refused, Stopped
+from rke2_acceptance.drills.notes import in_short, parts
+from rke2_acceptance.drills.step import told
 from rke2_acceptance.gates import Phase
 from rke2_acceptance.inventory.verdicts import Undecided, Verdict
 from rke2_acceptance.reach.copying import Copy
@@ -102,11 +105,11 @@ class Drilling:
         if not self.name and gate.phase is Phase.F6 and self.run.counting.running:
             raise NotRun(Verdict.BLOCKED, "F6 is for a cluster without workers; this one has some")
         if not self.name:
-            raise NotRun(Verdict.UNAUTHORIZED, "a drill; authorize it by name: --authorize=NAME")
+            raise NotRun(Verdict.UNAUTHORIZED, "a drill needs a human's word: --authorize=NAME")
         if self._given is None:
             self._given = self._give(self.name)
         if why := self._given.covers(gate.id, self.run.identity):
-            raise NotRun(Verdict.UNAUTHORIZED, f"the authorization of {self.name}: {why}")
+            raise NotRun(Verdict.UNAUTHORIZED, why)
         if not self._announced:
             self._announced = True
             self._announce(self._given)
@@ -128,8 +131,9 @@ class Drilling:
         """
         run = self.run
         if run.identity is None:
-            why = run.no_identity or "there is none yet"
-            raise NotRun(Verdict.UNAUTHORIZED, f"which cluster it would be for is unknown: {why}")
+            why = run.no_identity or "there is no cluster yet"
+            unknown = message([why], "nobody knows which cluster the authorization is for")
+            raise NotRun(Verdict.UNAUTHORIZED, unknown)
         given = Authorization(
             name=name,
             scope=self.scope,
@@ -139,7 +143,7 @@ class Drilling:
             operator=run.operator,
         )
         if not run.write(Kind.AUTHORIZATION, **given.fields()):
-            raise NotRun(Verdict.UNAUTHORIZED, "it cannot be recorded: the apply log is broken")
+            raise NotRun(Verdict.UNAUTHORIZED, "the apply log is broken, and cannot record it")
         run.anchor()
         return given
 
@@ -172,6 +176,7 @@ class Drilling:
             deviate=deviate,
             note=run.notes.append,
             checks=HEALTH,
+            show=lambda said: narration.step(told(said)),
         )
         narration = self.narration = Narration(run.live, lambda: context.on_interrupt)
         return context
@@ -267,7 +272,8 @@ class Drilling:
         except (Refused, Undecided) as error:
             self._flags.locked = False
             self.run.write(Kind.STEP, state="failed", why=str(error), **about)
-            return f"the lock is still there: {error}"
+            why = message(map(in_short, parts(error)))
+            return f"the lock is still there, the next drill says how to release it: {why}"
         self.run.write(Kind.STEP, state="done", **about)
         return None
 

@@ -10,17 +10,19 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rke2_acceptance.gates import Gate, Phase
-from rke2_acceptance.inventory.cluster import Cluster, Role
 from rke2_acceptance.inventory.installation import SUITE
 from rke2_acceptance.inventory.names import full_name
 from rke2_acceptance.session import target
 from rke2_acceptance.session.arguments import choice
 from rke2_acceptance.session.marks import CHECK, gate_of, host_of
 from rke2_acceptance.session.order import selection
+from rke2_acceptance.session.order.prerequisites import by_role
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
     from pathlib import Path
+
+    from rke2_acceptance.inventory.cluster import Cluster
 
 _MISTAKES: pytest.StashKey[dict[str, str]] = pytest.StashKey()
 
@@ -54,8 +56,9 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     """One test a node, of a per-node gate and of a check that takes `host`."""
     test = metafunc.definition
     try:
-        if gate_of(test):
-            selection.parametrize(metafunc, target.cluster(test.config))
+        if gate := gate_of(test):
+            if "node" in metafunc.fixturenames:
+                selection.parametrize(metafunc, gate, target.cluster(test.config))
         elif choice.takes(test, "host"):
             cluster = target.cluster(test.config)
             names = _hosts(test, cluster) if cluster else ["each-node"]
@@ -70,10 +73,7 @@ def _hosts(test: pytest.Item, cluster: Cluster) -> list[str]:
     if marker is None:
         return [node.name for node in cluster.nodes]
     machines = (*cluster.nodes, cluster.bastion, cluster.gateway)
-    known = {
-        role.value: [each.name for each in cluster.nodes if each.role is role] for role in Role
-    }
-    known |= {each.name: [each.name] for each in machines if each}
+    known = by_role(cluster) | {each.name: [each.name] for each in machines if each}
     wanted = [full_name(str(each), known) for each in marker.args]
     wrong = [each for each in wanted if each not in known]
     if wrong or marker.kwargs or not any(known[each] for each in wanted):
@@ -85,11 +85,7 @@ def _hosts(test: pytest.Item, cluster: Cluster) -> list[str]:
 
 
 def adopt(session: pytest.Session) -> list[pytest.Item]:
-    """The selected tests that are checks: all where a cluster is named, else those that ask it.
-
-    Raises:
-        pytest.UsageError: one of them cannot be decided as it is written.
-    """
+    """The selected tests that are checks: all where a cluster is named, else those that ask it."""
     config, checks = session.config, []
     every = choice.named(config) and choice.meant(config)
     for item in session.items:
@@ -104,9 +100,9 @@ def adopt(session: pytest.Session) -> list[pytest.Item]:
 
 def _mistake(item: pytest.Item) -> str | None:
     if item.get_closest_marker("xfail"):
-        return "xfail: no check of a cluster is expected to fail; mend it, or deselect it"
+        return "xfail would hide a failure; mend the check, or deselect it"
     if choice.takes(item, "host") and hasattr(getattr(item, "module", None), "testinfra_hosts"):
-        return "testinfra_hosts: hosts are the inventory's; choose with @pytest.mark.nodes(…)"
+        return "testinfra_hosts: the inventory names the hosts; choose with @pytest.mark.nodes(…)"
     definition = item.nodeid.removesuffix(item.name) + getattr(item, "originalname", item.name)
     return item.config.stash.get(_MISTAKES, {}).get(definition)
 

@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.asking.findings import message
+from rke2_acceptance.asking.findings import Finding, message
 from rke2_acceptance.drills.locks import Refused
 from rke2_acceptance.inventory.verdicts import Undecided, Verdict
 from rke2_acceptance.session.guard import run_of
 from rke2_acceptance.session.marks import CHECK, host_of
-from rke2_acceptance.session.outcomes import NotRun
+from rke2_acceptance.session.outcomes import Attempt, NotRun
 from rke2_acceptance.session.state import RUN
 
 if TYPE_CHECKING:
@@ -25,23 +25,17 @@ _BEGUN: pytest.StashKey[bool] = pytest.StashKey()
 _OWED: pytest.StashKey[dict[str, list[str]]] = pytest.StashKey()
 
 
-def admit(item: pytest.Item, run: Run) -> None:
-    """Let a check run; one that is a drill needs what a gate's drill needs.
-
-    Raises:
-        NotRun: BLOCKED by latch, STOP file or lock, or UNAUTHORIZED.
-        Undecided: it would not be run.
-    """
-    assert run.current is not None
-    config, check = item.config, run.current.gate
-    run.current.host = host_of(item)
+def admit(item: pytest.Item, run: Run, attempt: Attempt) -> None:
+    """Let a check run, or raise `NotRun`; one that is a drill needs what a gate's drill needs."""
+    config, check = item.config, attempt.gate
+    attempt.host = host_of(item)
     if _BEGUN not in config.stash:
         config.stash[_BEGUN] = True
         config.hook.rke2_phase_starting(config=config, phase="checks")
         run.asker.forget()
     function = inspect.unwrap(getattr(item, "function", admit))
     if inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function):
-        raise Undecided("an `async def` is never run: write it as a plain function")
+        raise Undecided(Finding("pytest never runs an `async def`", look="make it a plain `def`"))
     if check.authorized:
         run.drilling.forbid_latched()
         if run.drilling.means(check) and run.identity is None:
@@ -51,7 +45,7 @@ def admit(item: pytest.Item, run: Run) -> None:
             run.drilling.flags.lock()
         except Refused as refusal:
             raise NotRun(Verdict.BLOCKED, str(refusal)) from None
-        run.current.admitted = True
+        attempt.admitted = True
     run.asker.used()
 
 

@@ -29,11 +29,7 @@ def told(error: BaseException) -> str:
     # pytest's diff repeats both sides in pieces, which redaction may not know.
     kept = [line for line in lines if line and not line.startswith("  ")]
     # Of what the values were made, a whole object says nothing and may hold an environment.
-    kept = [
-        line
-        for line in kept
-        if not line.startswith(" +") or (len(line) <= _WIDTH and "<" not in line)
-    ]
+    kept = [e for e in kept if not e.startswith(" +") or (len(e) <= _WIDTH and "<" not in e)]
     said = [line if len(line) <= _WIDTH else f"{line[:_WIDTH]}…" for line in kept[:12]]
     if frames:
         (last,) = traceback.StackSummary.extract(iter(frames[-1:]))

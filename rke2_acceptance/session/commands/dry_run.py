@@ -5,14 +5,12 @@ from __future__ import annotations
 import inspect
 from contextlib import nullcontext
 from dataclasses import dataclass, field
-from functools import partial
 from typing import TYPE_CHECKING, Any, NoReturn, cast
 
 from rke2_acceptance.applylog import anchors
 from rke2_acceptance.asking.not_asked import NotAsked
 from rke2_acceptance.asking.requests import HostCommand
-from rke2_acceptance.drills.dry_run import RUN, Paper, PaperWatch
-from rke2_acceptance.drills.locks import Locks
+from rke2_acceptance.drills.dry_run import RUN, Paper, PaperLocks, PaperWatch
 from rke2_acceptance.drills.placeholders import EPOCH, word
 from rke2_acceptance.drills.plan import Asked, PaperAsker
 from rke2_acceptance.gates import barrier
@@ -20,12 +18,15 @@ from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.reach.copying import Copy
 from rke2_acceptance.session.batch import questions_of, requests_of
 from rke2_acceptance.session.changes.health import HEALTH
-from rke2_acceptance.session.leftovers import changed_objects, unfinished_drills
-from rke2_acceptance.session.leftovers.objects import namespace_requests, volume_requests
+from rke2_acceptance.session.leftovers import unfinished_drills
+from rke2_acceptance.session.leftovers.changed_objects import undo_on_worker
+from rke2_acceptance.session.leftovers.objects import namespace_requests
 from rke2_acceptance.session.marks import gate_of, key_of, node_of
 from rke2_acceptance.session.observers import OBSERVERS, RENAMED, observer
-from rke2_acceptance.short_lived.dry_run import PaperTrial, draft_removal
+from rke2_acceptance.short_lived.dry_run import PaperTrial
+from rke2_acceptance.subjects.argocd.drift_edit import ConfigMap, Edit
 from rke2_acceptance.subjects.ceph.csi.volume_life import VolumeLife
+from rke2_acceptance.subjects.ceph.csi.volumes import Volumes
 from rke2_acceptance.subjects.nodes.identity import asked_first
 from rke2_acceptance.subjects.restore.snapshot.memory import Began, Memory
 from rke2_acceptance.subjects.restore.snapshot.take import SNAPSHOTS, Snapshot, folder_on_bastion
@@ -79,7 +80,7 @@ class _Drafting:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._asker = PaperAsker(cluster)
-        self._flags = Locks(cluster, self._asker, {})
+        self._flags = PaperLocks(cluster, self._asker, {"run": RUN})
         self._memory = Memory()
         self._volume = VolumeLife(PaperTrial(cluster, self._asker, "F2.volume"))
         self._swept = False
@@ -97,11 +98,10 @@ class _Drafting:
             yield self._section(gate, item, batches[key_of(item)])
         if self._volume.open:
             self._volume.close()
-            yield Section(
-                None, "what was made for a volume is removed", entries=self._asker.taken()
-            )
+            yield self._taken("what was made for a volume is removed")
         if any(gate.authorized for gate, _ in gates):
-            yield self._released()
+            self._flags.unlock()
+            yield self._taken("at the end: the lock is released")
         if gates:
             yield self._aftermath()
 
@@ -113,20 +113,23 @@ class _Drafting:
         keeping = anchors.append_command(word("anchor"), self._cluster.name)
         self._asker.announce("keep the log's head", keeping)
         self._asker.ask([HostCommand(bastion, keeping, limit)])
-        when = "at the start, after an authorization, and at the end"
-        yield Section(None, when, entries=self._asker.taken())
+        yield self._taken("at the start, after an authorization, and at the end")
+
+    def _taken(self, title: str) -> Section:
+        return Section(None, title, entries=self._asker.taken())
 
     def _aftermath(self) -> Section:
         """What a run asks first of all when an earlier one was killed in a drill."""
         asker = PaperAsker(self._cluster)
         with asker.only_if("a drill of an earlier run was not finished"):
-            changed_objects.draft(self._cluster, asker)
+            for node in self._cluster.workers[:1]:
+                undo_on_worker(Paper(self._cluster, asker, "W-1"), node, drained=True)
+            Edit.of(ConfigMap.on_paper()).take_back(Paper(self._cluster, asker, "G.9"))
             asker.forget()
             unfinished_drills.look(self._cluster, asker, self._cluster.workers[:2])
         with asker.only_if("a dead run of this log left its Secret (0.8)"):
             asker.forget()
-            log = partial(_announced, asker)
-            OwnSecret(self._cluster, asker, RUN, log).remove_of(word("leftover"), RUN)
+            OwnSecret(self._cluster, asker, RUN, asker.log).remove_of(word("leftover"), RUN)
         return Section(None, "before all of it: what is true now", entries=asker.taken())
 
     def _begun(self, phase: Phase) -> Section:
@@ -143,9 +146,9 @@ class _Drafting:
         if sweeps:
             self._swept = True
             with self._asker.only_if("a dead run of this log left its namespace"):
-                draft_removal(self._cluster, self._asker, word("leftover"))
+                PaperTrial(self._cluster, self._asker, "").remove_any("leftover")
             with self._asker.only_if("a dead run of this log claimed a volume"):
-                self._asker.ask(volume_requests(self._cluster))
+                self._asker.ask(Volumes.listed.requests(self._cluster))
         begun.entries = self._asker.taken()
         return begun
 
@@ -166,12 +169,6 @@ class _Drafting:
         for question, args in questions_of(gate, node_of(item), self._cluster):
             getattr(question.owner(self._cluster, self._asker), question.name)(*args)
         return Section(gate, key_of(item), batch, known, self._asker.taken(), whole)
-
-    def _released(self) -> Section:
-        self._flags.names()
-        self._flags.holder()
-        self._flags.release()
-        return Section(None, "at the end: the lock is released", entries=self._asker.taken())
 
     def _requests(self) -> list[Request]:
         asked = (entry for entry in self._asker.taken() if isinstance(entry, Asked))
@@ -198,20 +195,19 @@ class _Drafting:
         """What stands for the fixtures."""
         cluster, asker = self._cluster, self._asker
         began = Began(EPOCH, 0)
-        own_secret = OwnSecret(cluster, asker, RUN, partial(_announced, asker))
         return {
             **{name: observer(name)(cluster, asker) for name in OBSERVERS},
             "cluster": cluster,
-            "record": _unrecorded,
+            "record": lambda _name, _value: None,
             "wait": self._wait,
             "applied_before": frozenset(),
             "standing": {},
             "statement": NotAsked,
             "defer": _deferred,
-            "held": _nothing_recorded,
+            "held": lambda *_gates: [],
             "trial": PaperTrial(cluster, asker, gate.id),
             "volume": self._volume,
-            "own_secret": own_secret,
+            "own_secret": OwnSecret(cluster, asker, RUN, asker.log),
             "cleanup": PaperCleanup(cluster, asker, gate.id),
             "follow": lambda request, _line, **_: asker.refresh([request])[request],
             "drill_context": Paper(cluster, asker, gate.id, HEALTH),
@@ -255,20 +251,6 @@ class _Drafting:
 
 def _deferred(_reason: str) -> NoReturn:
     raise Undecided("on paper nothing is deferred")
-
-
-def _announced(asker: PaperAsker, what: str, /, **fields: Any) -> bool:
-    if fields.get("state") == "sending":
-        asker.announce(what, fields["command"])
-    return True
-
-
-def _unrecorded(_name: str, _value: object) -> None:
-    pass
-
-
-def _nothing_recorded(*_gates: str) -> list[Any]:
-    return []
 
 
 def _snapshot(cluster: Cluster) -> Snapshot:

@@ -4,46 +4,27 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-import pytest
-
-from rke2_acceptance.session.arguments.choice import HOW
-from rke2_acceptance.session.state import CLUSTER, COMMAND_FAILED
+from rke2_acceptance.reach.ping import ping
+from rke2_acceptance.session.connect import connect
+from rke2_acceptance.session.output.live import LiveLine
+from rke2_acceptance.session.output.reporting import clean
+from rke2_acceptance.session.state import CLUSTER
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    import pytest
 
 
-def instead(session: pytest.Session) -> bool:
-    """Ping every host and print what came of it, instead of collecting anything.
-
-    Raises:
-        pytest.UsageError: no target was named.
-    """
-    config = session.config
-    if CLUSTER not in config.stash:
-        raise pytest.UsageError(HOW)
-    config.stash[COMMAND_FAILED] = False
+def do(config: pytest.Config) -> bool:
+    """Print a line for each host; whether all were reached."""
     reporter = config.pluginmanager.getplugin("terminalreporter")
-    for reached, line in _ping(config):
-        config.stash[COMMAND_FAILED] |= not reached
-        reporter.write_line(line, green=reached, red=not reached)
-    session.items = []
-    return True
-
-
-def _ping(config: pytest.Config) -> Iterator[tuple[bool, str]]:
-    from rke2_acceptance.reach.ping import ping
-    from rke2_acceptance.session.connect import connect
-    from rke2_acceptance.session.output.live import LiveLine
-    from rke2_acceptance.session.output.reporting import clean
-
-    live = LiveLine()
-    cluster = config.stash[CLUSTER]
+    cluster, live, reached = config.stash[CLUSTER], LiveLine(), True
     asker = connect(cluster, live)
     try:
         for host in ping(cluster, asker):
             live.clear()
-            yield host.ok, clean(host.line)
+            reached &= host.ok
+            reporter.write_line(clean(host.line), green=host.ok, red=not host.ok)
     finally:
         live.clear()
         asker.close()
+    return reached

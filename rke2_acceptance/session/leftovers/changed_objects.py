@@ -3,59 +3,83 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime
+from functools import partial
 from itertools import count
 from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.applylog.record import Kind
+from rke2_acceptance.asking.findings import Finding, message
+from rke2_acceptance.asking.kube.nodes import Nodes
 from rke2_acceptance.drills.authorization import Authorization
 from rke2_acceptance.drills.context import DrillContext
-from rke2_acceptance.drills.dry_run import Paper
 from rke2_acceptance.drills.locks import Locks
+from rke2_acceptance.drills.notes import noted
+from rke2_acceptance.drills.recovery import Recovery
+from rke2_acceptance.drills.step import removals, step_units
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.session.leftovers.objects import may_live
-from rke2_acceptance.subjects.argocd.drift_edit import MAKE, ConfigMap, Edit
-from rke2_acceptance.subjects.workers.drain_drill import undo_of
-from rke2_acceptance.subjects.workers.leftovers import mend
+from rke2_acceptance.subjects.argocd.drift_edit import MAKE, Edit
+from rke2_acceptance.subjects.workers.cordon import schedulable
+from rke2_acceptance.subjects.workers.drain_drill import uncordoning, undo_of
 
 if TYPE_CHECKING:
     from rke2_acceptance.applylog.counting.unfinished import Unfinished
-    from rke2_acceptance.drills.plan import PaperAsker
-    from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.inventory.cluster import Node
     from rke2_acceptance.session.run import Run
 
 # Its steps must not have the names of those that the dead run made.
 _FIRST = 101
-_DRAIN, _DRIFT = "W-1", "G.9"
 
 
-def undo_dead(run: Run, drill: Unfinished, node: Node) -> str | None:
-    """Undo a dead run's drill on a worker; what was done, or None if nothing had to be.
+def undo_on_worker(context: DrillContext, node: Node, *, drained: bool) -> list[str]:
+    """Remove the steps of the context's run, uncordon its worker, and take its timer away.
 
-    It never fails: what could not be asked or undone is told as that. A run that may be alive is
-    left alone.
+    That undo was authorized and armed together with the fault. Without a timer that still waits,
+    or before the run may have `drained`, a cordon is somebody else's. It never fails: the notes
+    tell what was done, or could not be; there are none if nothing was left.
     """
-    if drill.recovered or may_live(run, drill.run):
-        return None
-    context = context_of(run, drill)
-    undo = undo_of(node, run.cluster, drill.run, drill.gate)
-    what = f"{drill.gate} of run {drill.run}"
+    undo, units = undo_of(node, context.cluster, context.run, context.gate), context.units
+    what, places = f"{context.gate} of run {context.run}", (undo.node, node)
     try:
-        there = [
-            *context.seen(lambda: context.units.leftovers.again(undo.node)),
-            *context.seen(lambda: context.units.leftovers.again(node)),
-        ]
-        left = [unit for unit in there if f"-{drill.run}-" in unit.name]
-        armed = context.seen(lambda: context.units.undo.again(undo.node, undo.unit)).armed
+        there = [each for at in places for each in context.seen(partial(units.leftovers.again, at))]
+        timer = context.seen(lambda: units.undo.again(undo.node, undo.unit))
     except Undecided as undecided:
-        return f"what {what} left could not be asked: {undecided}"
+        return noted(f"nobody knows what {what} left", undecided)
+    left = any(f"-{context.run}-" in each.name for each in there)
+    left, armed = context.learn(lambda: (left, timer.armed), (True, True))
     if not left:
-        return None
-    troubles = mend(context, node, armed=armed, drained=drill.drained)
-    if troubles:
-        return f"{what} is not undone: {'; '.join(map(str, troubles))}"
-    names = ", ".join(unit.name for unit in left)
-    undone = f"{node.name} is uncordoned, and " if armed and drill.drained else ""
-    return f"{what} is undone now: {undone}{names} removed"
+        return []
+    recovery = Recovery(context)
+    with context.recovery(undo.after):
+        for place in places:
+            recovery.attempt(partial(_remove_steps, context, place))
+        if armed and drained:
+            recovery.attempt(partial(_uncordon, recovery, node))
+        if armed and not recovery.troubles:
+            recovery.attempt(partial(context.disarm, undo))
+    if recovery.troubles:
+        return noted(f"{what} is NOT undone", *recovery.troubles)
+    uncordoned = f"{node.name} is uncordoned, and " if armed and drained else ""
+    return [f"{what} is undone now: {uncordoned}its units are removed"]
+
+
+def _remove_steps(context: DrillContext, node: Node) -> None:
+    pattern = step_units(context.run, context.gate)
+    context.log("remove its steps", state="sending", host=node.name, units=pattern)
+    for removing in removals(node, pattern, context.cluster.limits.command):
+        context.asker.refresh([removing])
+    context.require(partial(context.steps_left, node))
+    context.log("remove its steps", state="done", host=node.name)
+
+
+def _uncordon(recovery: Recovery, node: Node) -> None:
+    context, cluster = recovery.context, recovery.context.cluster
+    recovery.change_all([uncordoning(node, cluster)])
+    context.until_clear(
+        lambda: schedulable(Nodes(cluster, context.asker).one(node), node),
+        f"{node.name} takes pods again",
+        within=cluster.limits.kubectl,
+    )
 
 
 def undo_edit(run: Run, drill: Unfinished) -> tuple[str, bool] | None:
@@ -71,20 +95,8 @@ def undo_edit(run: Run, drill: Unfinished) -> tuple[str, bool] | None:
     try:
         return f"{what}: {edits[-1].take_back(context_of(run, drill))}", True
     except Undecided as undecided:
-        return f"{what}: its edit may be there still: {undecided}; {edits[-1].by_hand}", False
-
-
-def draft(cluster: Cluster, asker: PaperAsker) -> None:
-    """Plan it for the drills that drain and edit: what a dead run of them may have left."""
-    for node in cluster.workers[:1]:
-        context = Paper(cluster, asker, _DRAIN)
-        undo = undo_of(node, cluster, context.run, context.gate)
-        context.units.leftovers(undo.node)
-        context.units.leftovers(node)
-        context.units.undo(undo.node, undo.unit)
-        mend(context, node, armed=True, drained=True)
-    asker.forget()
-    Edit.of(ConfigMap.on_paper()).take_back(Paper(cluster, asker, _DRIFT))
+        left = Finding(f"{what}: its edit may be there still", look=edits[-1].by_hand)
+        return message([left, str(undecided)]), False
 
 
 def context_of(run: Run, drill: Unfinished) -> DrillContext:
@@ -93,6 +105,9 @@ def context_of(run: Run, drill: Unfinished) -> DrillContext:
     def log(what: str, /, **fields: Any) -> bool:
         return run.write(Kind.STEP, gate=None, step=what, of=drill.run, **fields)
 
+    # The dead run's own one, which covers its undo and nothing that is to begin.
+    who, scope = drill.operator, frozenset({drill.gate})
+    given = Authorization(who, scope, datetime.now(UTC), window=0.0, cluster="", operator=who)
     return DrillContext(
         cluster=run.cluster,
         run=drill.run,
@@ -100,7 +115,7 @@ def context_of(run: Run, drill: Unfinished) -> DrillContext:
         asker=run.asker,
         forget=run.asker.forget,
         flags=Locks(run.cluster, run.asker, {}),
-        authorization=_given(drill),
+        authorization=given,
         log=log,
         pending=lambda: None,
         say=run.live.say,
@@ -108,9 +123,3 @@ def context_of(run: Run, drill: Unfinished) -> DrillContext:
         note=run.notes.append,
         _numbers=count(_FIRST),
     )
-
-
-def _given(drill: Unfinished) -> Authorization:
-    """The dead run's own one, which covers its undo and nothing that is to begin."""
-    who, scope = drill.operator, frozenset({drill.gate})
-    return Authorization(who, scope, datetime.now(UTC), window=0.0, cluster="", operator=who)

@@ -17,6 +17,7 @@ from rke2_acceptance.asking.answers import excerpt
 from rke2_acceptance.asking.kube.namespaces import Namespace, Namespaces
 from rke2_acceptance.asking.requests import KUBERNETES, Request
 from rke2_acceptance.asking.waits import eventually
+from rke2_acceptance.drills.notes import noted
 from rke2_acceptance.gates.gate import Phase
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.short_lived.removal import ADOPT, Adoption, Doomed
@@ -90,7 +91,7 @@ def _remove(run: Run, what: str, remove: Callable[[], None], gone: str) -> None:
     try:
         remove()
     except Undecided as undecided:
-        run.notes.append(f"a dead run {what}, and it is not removed: {undecided}")
+        run.notes += noted(f"a dead run {what}, and it is NOT removed", undecided)
     else:
         run.notes.append(f"a dead run {what}; it is {gone}")
     finally:
@@ -114,11 +115,6 @@ def namespace_requests(phase: Phase, cluster: Cluster) -> Sequence[Request]:
     return Namespaces.listed.requests(cluster) if phase.position >= Phase.E.position else ()
 
 
-def volume_requests(cluster: Cluster) -> Sequence[Request]:
-    """What tells of volumes, for the plan."""
-    return Volumes.listed.requests(cluster)
-
-
 def sweep_namespaces(run: Run) -> bool:
     """Remove namespaces, and see their volumes gone; whether the cluster was changed."""
     lines, own, lives = run.ledger.read().lines, run.ledger.run, partial(may_live, run)
@@ -127,13 +123,13 @@ def sweep_namespaces(run: Run) -> bool:
         there = Namespaces(run.cluster, run.asker).listed()
     except Undecided as undecided:
         if claimed or not_seen_gone(lines, own, NAMESPACE):
-            run.notes.append(f"what earlier runs may have left could not be asked: {undecided}")
+            run.notes += noted("nobody knows whether earlier runs left namespaces", undecided)
         return False
     # The log is read again: a run that began meanwhile may have made one of them.
     dead, notes = sort_out(
         run.ledger.read().lines, there, own, lives, run.cluster.limits.clock_skew
     )
-    run.notes.extend(notes.values())
+    run.notes += [line for note in notes.values() for line in note.splitlines()]
     if dead:
         names = ", ".join(f"{each.name} (run {each.run})" for each in dead)
         remove = partial(_trial(run).removal().remove, dead)
@@ -159,9 +155,9 @@ def sort_out(
             continue
         if of not in runs:
             notes[name] = (
-                f"namespace {excerpt(name)} is of run {excerpt(of)}, which is not in this log "
-                "(another controller's?): it is left alone; if that run is dead: "
-                f"kubectl delete namespace {name}"
+                f"namespace {excerpt(name)} is left alone: its run is not in this log\n"
+                f"seen: run {excerpt(of)} made it, perhaps on another controller\n"
+                f"look: if that run is dead: `kubectl delete namespace {name}`"
             )
         elif lives(of):
             notes[name] = f"namespace {name} is of run {of}, which is running: it is left alone"
@@ -206,7 +202,7 @@ def _see_volumes_gone(run: Run, spaces: dict[str, str], within: float) -> None:
             what=f"no volume of {names} is left",
         )
     except Undecided as undecided:
-        run.notes.append(f"whether volumes of {names} are left could not be asked: {undecided}")
+        run.notes += noted(f"nobody knows whether volumes of {names} are left", undecided)
         return
     finally:
         run.live.clear()
@@ -214,4 +210,4 @@ def _see_volumes_gone(run: Run, spaces: dict[str, str], within: float) -> None:
         its = left_in(left, {space})
         trial.log(CLAIMED, state="failed" if its else "done", host=KUBERNETES, space=space, of=of)
         if its:
-            run.notes.append(f"dead run {of}: {left_behind(its)}")
+            run.notes += noted(f"dead run {of} left a volume", left_behind(its))

@@ -6,7 +6,8 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.asking.answers import known
-from rke2_acceptance.drills.recovery import Recovery, plain
+from rke2_acceptance.drills.notes import in_short, noted, parts
+from rke2_acceptance.drills.recovery import Recovery
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.control_plane.health import unhealthy
 from rke2_acceptance.subjects.restore.seal import Seal
@@ -17,22 +18,22 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Node
 
 
-def free(context: DrillContext, drill: Unfinished) -> str:
-    """The first control plane decides; no peer is touched without its word. What became of it."""
+def free(context: DrillContext, drill: Unfinished) -> list[str]:
+    """The first control plane decides; no peer is touched without its word. The notes of it."""
     cluster, seal = context.cluster, Seal(context)
     first, *peers = cluster.control_planes
+    what = f"{drill.gate} of run {drill.run}"
     try:
         marks = _marks(seal, first)
         if not marks:
-            return f"{first.name} has no mark of it: nothing is started"
+            return [f"{what}: {first.name} has no mark of it, so nothing is started"]
         if marks != ["spare"]:
-            return f"FROZEN: its reset began on {first.name}; touch nothing"
+            return [f"{what} is FROZEN: its reset began on {first.name}; touch nothing"]
         seal.free(first, sent=drill.froze)
     except Undecided as error:
-        return (
-            "whether its reset began is unknown, so the peers stay as they are; bring "
-            f"{first.name} back ({str(error).partition('; ')[0]})"
-        )
+        unknown = f"{what}: whether its reset began is unknown, so the peers stay as they are"
+        # Advice that fits a gate is wrong here.
+        return noted(unknown, *map(in_short, parts(error)), look=f"bring {first.name} back")
     context.log("no reset began", state="done", host=first.name, freed=True)
     recovery = Recovery(context)
     # One that cannot be asked may be sealed.
@@ -46,8 +47,8 @@ def free(context: DrillContext, drill: Unfinished) -> str:
                 lambda: seal.end(recovery, [first, *peers]),
             )
     if recovery.troubles:
-        return f"no reset began, but not every server is back: {plain(recovery.troubles[0])}"
-    return "no reset began: every server is started again, on its own database"
+        return noted(f"{what}: no reset began, but not every server is back", recovery.troubles[0])
+    return [f"{what}: no reset began: every server is started again, on its own database"]
 
 
 def end(context: DrillContext) -> None:

@@ -8,14 +8,15 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.applylog.counting.unfinished import unfinished
 from rke2_acceptance.applylog.record import Kind
 from rke2_acceptance.asking.commands import KUBECTL
-from rke2_acceptance.asking.findings import all_of
+from rke2_acceptance.asking.findings import Finding, all_of
 from rke2_acceptance.asking.milestones import LOOKED_AFTER
 from rke2_acceptance.drills.locks import Locks, held_by
+from rke2_acceptance.drills.notes import in_short, noted, parts
 from rke2_acceptance.drills.units import DrillUnits
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.session.leftovers import seals
-from rke2_acceptance.session.leftovers.changed_objects import context_of, undo_dead, undo_edit
+from rke2_acceptance.session.leftovers.changed_objects import context_of, undo_edit, undo_on_worker
 from rke2_acceptance.session.leftovers.objects import may_live
 from rke2_acceptance.subjects.control_plane.health import unhealthy
 from rke2_acceptance.subjects.nodes.node_heartbeat import NodeHeartbeat
@@ -33,10 +34,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.session.run import Run
 
-_WHOLE = (
-    "every service runs, nothing of a drill is left on any control plane, quorum, VIP and API are "
-    "as they should be, neither lock nor latch is set"
-)
+_WHOLE = "the control planes are healthy, no unit of a drill is left, neither lock nor latch is set"
 
 
 def tell(run: Run) -> None:
@@ -45,16 +43,15 @@ def tell(run: Run) -> None:
     It never fails: what cannot be asked is told as that.
     """
     for drill in of_others(run):
-        if drill.sealing and not drill.recovered and not may_live(run, drill.run):
-            told = seals.free(context_of(run, drill), drill)
-            run.notes.append(f"{drill.gate} of run {drill.run}: {told}")
+        if drill.sealing and _abandoned(run, drill):
+            run.notes += seals.free(context_of(run, drill), drill)
     if not (drills := of_others(run)):
         return
     hurt = [(drill, _worker(drill, run.cluster)) for drill in drills]
     left: list[str] = []
     for drill, worker in hurt:
-        if worker and (done := undo_dead(run, drill, worker)):
-            run.notes.append(done)
+        if worker and _abandoned(run, drill):
+            run.notes += undo_on_worker(context_of(run, drill), worker, drained=drill.drained)
         elif undone := undo_edit(run, drill):
             told, settled = undone
             (run.notes if settled else left).append(told)
@@ -64,6 +61,9 @@ def tell(run: Run) -> None:
     unknown += left
     state = "failed" if found else "unknown" if unknown else "done"
     now = [*found, *unknown] or [_whole(workers)]
+    # Advice that fits a gate is wrong in the middle of a restore.
+    restoring = any(drill.sealing or drill.froze for drill in drills)
+    advice = [] if restoring else [each.look for each in parts(*now)]
     for drill, worker in hurt:
         next_steps = list(_next_steps(drill, worker, run.cluster)) if state != "done" else []
         run.write(
@@ -76,13 +76,19 @@ def tell(run: Run) -> None:
             now=now,
             next=next_steps,
         )
-        run.notes.append(f"{drill}. Now: {'; '.join([*now, *next_steps])}")
+        seen = dict.fromkeys(map(in_short, parts(*now)))
+        run.notes += noted(str(drill), *seen, look="\n".join([*next_steps, *advice]))
     run.asker.forget()
 
 
 def of_others(run: Run) -> list[Unfinished]:
     """The unfinished drills of other runs."""
     return [each for each in unfinished(run.ledger.read().lines) if each.run != run.ledger.run]
+
+
+def _abandoned(run: Run, drill: Unfinished) -> bool:
+    """Whether its undo is this run's to finish: a run that may be alive is left alone."""
+    return not drill.recovered and not may_live(run, drill.run)
 
 
 def _worker(drill: Unfinished, cluster: Cluster) -> Node | None:
@@ -99,27 +105,18 @@ def _next_steps(drill: Unfinished, worker: Node | None, cluster: Cluster) -> Ite
     if not drill.ended:
         yield f"if run {drill.run} is still running, leave it alone"
     if drill.froze:
-        yield (
-            "its reset may have begun: start nothing, kill nothing; the runbook's recovery options "
-            "(F6-3) are the lead's decision"
-        )
+        yield "FREEZE: its reset may have begun; start nothing, kill nothing"
+        yield "call the lead, who decides on the runbook's recovery options (F6-3)"
     elif worker and drill.drained:
-        yield (
-            f"a cordon of {worker.name} is that drill's own, unless somebody cordoned it since: on "
-            f"{cluster.first_control_plane.name}, `{KUBECTL} uncordon {worker.name}`"
-        )
+        yield f"unless somebody else has cordoned {worker.name} since, uncordon it"
+        yield f"on {cluster.first_control_plane.name}: `{KUBECTL} uncordon {worker.name}`"
     elif drill.objects:
-        yield (
-            "it changed an object of the API and nothing on any host: "
-            f"`{COMMAND.gates} --gate={drill.gate}` says what there is now"
-        )
+        yield f"it changed no host: `{COMMAND.gates} --gate={drill.gate}` says what there is now"
     elif drill.sealing:
-        yield f"its databases are untouched; if a server is stopped: {by_hand(cluster, drill.run)}"
+        yield "the databases are untouched; if a server is stopped, start it so:"
+        yield from by_hand(cluster, drill.run).splitlines()
     elif worker is None and drill.changed:
-        yield (
-            "its databases are untouched: what is stopped or masked may be unmasked and started by "
-            "hand (`systemctl unmask`, `systemctl start`)"
-        )
+        yield "the databases are untouched: what is stopped or masked may be unmasked and started"
 
 
 def look(
@@ -160,8 +157,9 @@ def _takes_pods(vitals: NodeHeartbeat, node: Node) -> Findings:
 
 
 def _units(units: DrillUnits, node: Node) -> Iterator[str]:
-    for unit in units.leftovers(node):
-        yield f"{node.name}: {unit} is left"
+    if left := units.leftovers(node):
+        look = f"on {node.name}: `systemctl list-units --all 'rke2-undo-*' 'rke2-drill-*'`"
+        yield Finding(f"{node.name} still has units of a drill", rows=map(str, left), look=look)
 
 
 def _holders(vip: Vip) -> Iterator[str]:
@@ -177,4 +175,4 @@ def _flags(flags: Locks) -> Iterator[str]:
     if "latch" in names:
         yield flags.latched()
     if "STOP" in names:
-        yield f"a colleague stopped the drills: {flags.content('STOP')}"
+        yield flags.stopped()

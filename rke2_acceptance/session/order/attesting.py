@@ -2,135 +2,124 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
+import re
+from contextlib import suppress
+from datetime import UTC, date, datetime
 from typing import TYPE_CHECKING
 
 import pytest
 
+from rke2_acceptance.applylog.canonical import moment
+from rke2_acceptance.applylog.counting.book import measured
 from rke2_acceptance.applylog.describe import STATEMENT
 from rke2_acceptance.asking.findings import Finding
-from rke2_acceptance.gates import lookup
+from rke2_acceptance.gates import Gate, lookup
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.statements import Statement
 from rke2_acceptance.inventory.verdicts import Undecided, Verdict
 from rke2_acceptance.report import advice
-from rke2_acceptance.session.arguments.wording import plain, worded
-from rke2_acceptance.session.marks import gate_of
-from rke2_acceptance.session.order.selection import gate_ids
+from rke2_acceptance.session.arguments.wording import gate_ids, plain, worded
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
+    from collections.abc import Collection, Iterable, Iterator, Mapping
 
+    from rke2_acceptance.applylog.counting.log import Log
     from rke2_acceptance.applylog.record import GateRecord
-    from rke2_acceptance.gates import Gate
     from rke2_acceptance.inventory.cluster import Cluster
 
-_SHOWN = 60
+_DATE = re.compile(r"(?<!\d)\d{4}-\d\d-\d\d(?!\d)")
+_REFERENCE = 6
+"""So many characters beside the date say where it is written down."""
+
+
+def _refusal(gate_id: str, why: str) -> pytest.UsageError:
+    return pytest.UsageError(f"--attest: {gate_id} {why}")
 
 
 def parsed(statements: Iterable[str]) -> dict[str, str]:
-    """The texts of `--attest=GATE=TEXT` by gate.
-
-    Raises:
-        pytest.UsageError: not that form, a gate that is measured, one gate twice, or words that
-            cannot be kept as they are.
-    """
+    """The texts by gate: one each, and only of gates that take a statement."""
     texts: dict[str, str] = {}
     for statement in statements:
-        given, equals, text = statement.partition("=")
-        if not equals or not text.strip():
-            raise pytest.UsageError(
-                f'--attest: "{plain(statement, "--attest")[:_SHOWN]}" is not GATE=TEXT: which '
-                "gate, and what was seen?"
-            )
-        gate_id = _gate_of(plain(given, "--attest"))
-        if gate_id in texts:
-            raise pytest.UsageError(f"--attest={gate_id}: stated twice; which one is meant?")
-        texts[gate_id] = worded(text, f"--attest={gate_id}")
+        given, _, text = statement.partition("=")
+        if not text.strip():
+            raise _refusal(f'"{plain(statement, "--attest")[:60]}"', "is not GATE=TEXT")
+        gate, *more = map(lookup, gate_ids([plain(given, "--attest")], "--attest"))
+        if more:
+            raise _refusal(gate.id, "needs its own --attest: one statement for one gate")
+        if gate.authorized and gate.attested:
+            raise _refusal(gate.id, "is stated by --authorize=NAME")
+        if not gate.takes_statement:
+            raise _refusal(gate.id, "is measured, not attested")
+        if gate.id in texts:
+            raise _refusal(gate.id, "is stated twice; keep one")
+        texts[gate.id] = worded(text, f"--attest={gate.id}")
     return texts
 
 
-def _gate_of(given: str) -> str:
-    """The one gate that a statement is about, if it takes one."""
-    ids = gate_ids([given], "--attest")
-    if len(ids) > 1:
-        raise pytest.UsageError(f"--attest={given}: one statement for one gate, each by itself")
-    (gate_id,) = ids
-    gate = lookup(gate_id)
-    if gate.authorized and gate.attested:
-        raise pytest.UsageError(f"--attest={gate_id}: {gate_id} is stated by --authorize=NAME")
-    if not gate.takes_statement:
-        raise pytest.UsageError(f"--attest={gate_id}: {gate_id} is measured, not attested")
-    return gate_id
+def refuse_unused(stated: Iterable[str], selected: set[str], cluster: Cluster | None) -> None:
+    """A statement would be lost if its gate does not run, or the inventory lets it be measured."""
+    for gate in map(lookup, stated):
+        if gate.id not in selected:
+            raise _refusal(gate.id, f"is not selected; add --gate={gate.id}")
+        if cluster and gate.stated and not gate.stated(cluster):
+            why = f"{cluster.source.name} gives access to all of it"
+            raise _refusal(gate.id, f"is measured, {why}; leave --attest out")
 
 
-def refuse_unselected(statements: Iterable[str], gates: Iterable[pytest.Item]) -> None:
-    """A statement about a gate that does not run would be lost.
-
-    Raises:
-        pytest.UsageError: names the first such gate and how to select it.
-    """
-    selected = {gate.id for item in gates if (gate := gate_of(item))}
-    for gate_id in parsed(statements):
-        if gate_id not in selected:
-            raise pytest.UsageError(
-                f"--attest={gate_id}: {gate_id} is not selected, so nothing would record it; add "
-                f"--gate={gate_id}"
+def refuse_drills(texts: Mapping[str, str], authorized: Collection[str], log: Log) -> None:
+    """A drill is stated only if it is older than the log, and never beside a measurement."""
+    began = (moment(log.lines[0].at) if log.lines else datetime.now(UTC)).date()
+    known = {each.gate: each.verdict for each in log.dated.records.values() if measured(each)}
+    for gate, text in texts.items():
+        if not lookup(gate).recallable:
+            continue
+        if gate in authorized:
+            raise _refusal(gate, "is authorized as well; drop --attest, or take it out of --scope")
+        if gate in known:
+            raise _refusal(gate, f"is {known[gate]} in this log; only a new run of it changes that")
+        reference = _DATE.sub("", text).strip()
+        said = len(reference) >= _REFERENCE and any(map(str.isalnum, reference))
+        if max(_days(text), default=date.max) > began or not said:
+            raise _refusal(
+                gate,
+                f"needs a date up to {began}, when this log began, and a reference\n"
+                f'  state it:   --attest="{gate}=YYYY-MM-DD, where it is written down"\n'
+                f"  or run it:  --gate={gate} --authorize=NAME",
             )
 
 
-def refuse_measured(statements: Iterable[str], cluster: Cluster) -> None:
-    """No statement stands for what the inventory gives access to.
-
-    Raises:
-        pytest.UsageError: names the first gate that is measured whole.
-    """
-    for gate_id in parsed(statements):
-        gate = lookup(gate_id)
-        if gate.stated is not None and not gate.stated(cluster):
-            raise pytest.UsageError(
-                f"--attest={gate_id}: {gate_id} is measured, {cluster.source.name} gives access to "
-                "all of it; leave the statement out"
-            )
+def _days(text: str) -> Iterator[date]:
+    for each in _DATE.findall(text):
+        with suppress(ValueError):
+            yield date.fromisoformat(each)
 
 
-def made(texts: Mapping[str, str], name: str) -> dict[str, Statement]:
-    """The statements of this run, made now by that operator."""
-    at = f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}"
-    return {gate: Statement(gate, text, name, at) for gate, text in texts.items()}
+def made(gate: str, text: str, name: str) -> Statement:
+    """What that human states now."""
+    return Statement(gate, text, name, f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}")
 
 
-def earlier(records: Mapping[str, GateRecord]) -> dict[str, Statement]:
-    """The statements that records of earlier runs hold, as far as those records count."""
-    found = {}
-    for record in records.values():
-        fact = record.facts.get(STATEMENT)
-        if record.verdict is Verdict.ATTESTED and isinstance(fact, dict):
-            text, name, at = (str(fact.get(key, "")) for key in ("text", "name", "at"))
-            if text and name and at:
-                found[record.gate] = Statement(record.gate, text, name, at)
-    return found
+def earlier(record: GateRecord | None) -> Statement | None:
+    """The statement that a record of an earlier run holds."""
+    fact = record and record.facts.get(STATEMENT)
+    if record and record.verdict is Verdict.ATTESTED and isinstance(fact, dict):
+        parts = [str(fact.get(key, "")) for key in ("text", "name", "at")]
+        return Statement(record.gate, *parts) if all(parts) else None
+    return None
 
 
 def missing(gate: Gate) -> Undecided:
     """Why an attested gate without a statement is undecided, and how to make one."""
     stating = f'--gate={gate.id} --attest="{gate.id}=what was seen, and where" --operator=NAME'
-    return Undecided(
-        Finding(f"{advice.YOUR_WORD}: {gate.title}", look=f"{COMMAND.gates} {stating}")
-    )
+    seen = f"{advice.YOUR_WORD}: {gate.title}"
+    return Undecided(Finding(seen, look=f"{COMMAND.gates} {stating}"))
 
 
 def not_used(stated: Iterable[str], verdicts: Mapping[str, Verdict]) -> Iterator[str]:
-    """What became of statements of this run that are no gate's verdict.
-
-    Args:
-        stated: ids of the gates they are about.
-        verdicts: of this run, by key.
-    """
-    for gate_id in stated:
-        verdict = verdicts.get(gate_id)
+    """What became of statements of this run that are no gate's verdict."""
+    for gate in stated:
+        verdict = verdicts.get(gate, "not reached")
         if verdict is Verdict.PASS:
-            yield f"--attest={gate_id}: {gate_id} was measured, the statement was not needed"
+            yield f"{gate} is measured: your statement was not needed"
         elif verdict is not Verdict.ATTESTED:
-            said = f"{gate_id} is {verdict}" if verdict else f"{gate_id} was not reached"
-            yield f"--attest={gate_id}: {said}, so the statement does not count; state it again"
+            yield f"{gate} is {verdict}: your statement does not count; state it again next time"

@@ -5,14 +5,20 @@ from __future__ import annotations
 import shlex
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.applylog.counting.book import RESTORE, measured
+from rke2_acceptance.applylog.counting.book import RESTORE
 from rke2_acceptance.asking.findings import Finding
 from rke2_acceptance.gates import Phase, about_cluster, below, carries, lookup, of_phase
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report import advice
-from rke2_acceptance.session.order import deviations
-from rke2_acceptance.session.order.prerequisites import in_short, missing, names_needed, unsatisfied
+from rke2_acceptance.session.order.prerequisites import (
+    gate_in,
+    in_short,
+    missing,
+    names_needed,
+    out_of_order,
+    unsatisfied,
+)
 from rke2_acceptance.subjects.nodes.identity import Identity
 
 if TYPE_CHECKING:
@@ -22,75 +28,85 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.session.run import Run
 
+_Barred = tuple[str, list[str]]
+"""What a gate waits for, and the options that decide that."""
+
 
 def why(run: Run, gate: Gate, node: Node | None, *, recalled: bool) -> str | None:
-    """What stands in the gate's way, and the command that decides it; None if nothing does.
-
-    Args:
-        run: what stands so far.
-        gate: what is to run.
-        node: its node, where it is decided per node.
-        recalled: it is only stated: what was needed to do it was needed then.
-    """
-    counting, standing = run.counting, run.standing
-    if gate.authorized and not recalled and (frozen := run.ledger.read().owed.frozen):
-        return f"{frozen[0].summary}; do NOT retry: no drill runs until the cluster is seen whole"
+    """What stands in the way of a gate that is to run, or only to be stated (`recalled`)."""
+    frozen = run.ledger.read().owed.frozen
+    if frozen and gate.authorized and not recalled:
+        return f"{frozen[0].summary}; do NOT retry: drills are locked until the cluster is whole"
     needed = _needed(run, gate, node, recalled=recalled)
-    if lacking := unsatisfied(needed, standing):
-        said = f"waits for {in_short(missing(lacking, standing))}"
-        if run.no_identity and any(about_cluster(key.partition("[")[0]) for key in lacking):
-            return f"{said}; earlier verdicts do not count: {run.no_identity}"
-        return _advised(run, gate, node, said)
-    # A look at the grown cluster harms nothing, and tells what is wrong with the new nodes.
+    if not (found := _lacking(run, gate, node, needed) or _lapsed(run, gate, needed)):
+        return None
+    said, options = found
+    command = shlex.join([COMMAND.gates, *options, *advice.target_of(run.command)])
+    return Finding(said, look=command) if options and not frozen else said
+
+
+def deviation(run: Run, phase: Phase) -> str:
+    """What is recorded of a phase that does not wait for an earlier one; else empty."""
+    if _passes_w(run, phase):
+        return "phase F is decided before W: the workers' drills are still due"
+    return out_of_order(phase, run.cluster, run.standing)
+
+
+def _passes_w(run: Run, phase: Phase) -> bool:
+    """On an adopted cluster a look at Ceph waits for no drain or reboot: F stands on D2."""
+    return phase is Phase.F and run.counting.adopted and "W-1" not in run.standing
+
+
+def _needed(run: Run, gate: Gate, node: Node | None, *, recalled: bool) -> list[str]:
+    """What the table asks for, less what a cluster that was applied earlier is spared."""
+    counting, keys = run.counting, names_needed(gate, node, run.cluster)
+    if _passes_w(run, gate.phase):
+        keys = [key for key in keys if not key.startswith("W-")]
+        keys += names_needed(lookup("W-1"), None, run.cluster)
+    if recalled:
+        # What was needed to do it was needed then.
+        keys = [key for key in keys if key not in gate.after or (run.adoption and carries(key))]
+    elif run.adoption and gate.phase is Phase.C:
+        # Both phases look at the same three servers now; C says best what is wrong with them.
+        keys = [key for key in keys if not key.startswith("B.")]
+    return [key for key in keys if counting.bars(gate_in(key))]
+
+
+def _lacking(run: Run, gate: Gate, node: Node | None, needed: list[str]) -> _Barred | None:
+    """What is not green."""
+    log, standing = run.ledger.read(), run.standing
+    if not (lacking := unsatisfied(needed, standing)):
+        return None
+    said = f"waits for {in_short(missing(lacking, standing))}"
+    if run.no_identity and any(gate_in(key).about_cluster for key in lacking):
+        return f"{said}; earlier verdicts do not count: {run.no_identity}", []
+    options = first_of_all(gate, node, run.cluster, standing, running=log.now.running)
+    red = any(standing.get(each) is Verdict.FAIL and about_cluster(each) for each in below(gate.id))
+    if red or not log.now.running or not advice.unseen(log, RESTORE):
+        return said, options
+    # Workers have joined, and the log knows nothing of the restore: only an adoption leads on.
+    if advice.adoption(log) and not run.adoption:
+        found, cilium = Identity(run.cluster, run.asker).in_short()
+        said = f"this cluster runs already ({found}), and its apply is not in the log"
+        return said, advice.adoption(log, cilium=cilium)
+    return advice.OF_F6 if RESTORE in below(gate.id) and not options else said, options
+
+
+def _lapsed(run: Run, gate: Gate, needed: list[str]) -> _Barred | None:
+    """What was green, and counts no longer."""
+    counting = run.counting
     lapsed = [each for each in map(counting.standing, needed) if run.identity or each.fallen]
+    # A look at the grown cluster harms nothing, and tells what is wrong with the new nodes.
     lapsed = [each for each in lapsed if each.remark and not each.outgrown]
     if gate.authorized and run.drilling.means(gate):
         lapsed += counting.unsure_below(gate)
     for each in lapsed:
         cause = lookup(each.fallen.gate) if each.fallen else each.gate
-        if gate.id == f"{cause.id}R" and not gate.authorized:
-            # It asks the very question again.
-            continue
-        options = [] if cause.authorized else advice.options([cause], whole=False)
-        return _typed(
-            run, f"waits for {each.key} ({each.remark or standing.get(each.key)})", options
-        )
+        # F6-1R asks the very question of F6-1 again.
+        if gate.authorized or gate.id != f"{cause.id}R":
+            said = f"waits for {each.key} ({each.remark or run.standing.get(each.key)})"
+            return said, [] if cause.authorized else advice.options([cause], whole=False)
     return None
-
-
-def _needed(run: Run, gate: Gate, node: Node | None, *, recalled: bool) -> list[str]:
-    counting, keys = run.counting, names_needed(gate, node, run.cluster)
-    if gate.phase is Phase.F and deviations.before_w(run):
-        keys = [key for key in keys if not key.startswith("W-")]
-        keys += names_needed(lookup("W-1"), None, run.cluster)
-    if run.adoption and gate.phase is Phase.C and not recalled:
-        # Both phases look at the same three servers now; C says best what is wrong with them.
-        keys = [key for key in keys if not key.startswith("B.")]
-    then = [key for key in gate.after if recalled and not (run.adoption and carries(key))]
-    return [key for key in keys if counting.bars(lookup(key.partition("[")[0])) and key not in then]
-
-
-def _advised(run: Run, gate: Gate, node: Node | None, said: str) -> str:
-    log, standing = run.ledger.read(), run.standing
-    red = any(standing.get(each) is Verdict.FAIL and about_cluster(each) for each in below(gate.id))
-    if advice.adoption(log) and not red and not run.adoption:
-        found, cilium = Identity(run.cluster, run.asker).in_short()
-        said = f"this cluster runs already ({found}), and this log has not seen it applied"
-        return _typed(run, said, advice.adoption(log, cilium=cilium))
-    options = first_of_all(gate, node, run.cluster, standing, running=log.now.running)
-    restored = RESTORE in standing and (
-        standing[RESTORE].satisfies or measured(log.now.records.get(RESTORE))
-    )
-    if log.now.running and not (options or red or restored) and RESTORE in below(gate.id):
-        return advice.OF_F6
-    return _typed(run, said, options)
-
-
-def _typed(run: Run, said: str, options: list[str]) -> str:
-    if not options or run.ledger.read().owed.frozen:
-        return said
-    command = shlex.join([COMMAND.gates, *options, *advice.target_of(run.command)])
-    return Finding(said, look=command)
 
 
 def first_of_all(
@@ -110,7 +126,7 @@ def first_of_all(
     queue: list[tuple[Gate, Node | None]] = [(gate, node)]
     while queue:
         for key in unsatisfied(names_needed(*queue.pop(), cluster), standing):
-            needed = lookup(key.partition("[")[0])
+            needed = gate_in(key)
             if needed.id not in lacking and not (running and needed.phase is Phase.ZERO):
                 lacking[needed.id] = needed
                 queue.append((needed, None))

@@ -5,9 +5,8 @@ from __future__ import annotations
 from itertools import starmap
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.gates import Each, lookup, needs
+from rke2_acceptance.gates import Each, Phase, lookup, needs, passed_over
 from rke2_acceptance.inventory.cluster import Role
-from rke2_acceptance.session.order.selection import nodes_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -16,8 +15,17 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.inventory.verdicts import Verdict
 
-# A hundred workers that lack the same are one line to be read, not a page.
-_NAMED = 3
+
+def nodes_of(gate: Gate, cluster: Cluster) -> tuple[Node, ...]:
+    """The nodes a per-node gate is decided for; none for a gate of the cluster."""
+    if gate.each is Each.CLUSTER:
+        return ()
+    return cluster.workers if gate.each is Each.WORKER else cluster.control_planes
+
+
+def gate_in(key: str) -> Gate:
+    """C.3 of `C.3[rke-cp02]`."""
+    return lookup(key.partition("[")[0])
 
 
 def names_needed(gate: Gate, node: Node | None, cluster: Cluster) -> list[str]:
@@ -28,25 +36,23 @@ def names_needed(gate: Gate, node: Node | None, cluster: Cluster) -> list[str]:
     """
     names: list[str] = []
     for needed in needs(gate):
-        own = node is not None and needed.each is gate.each and needed.id in gate.after
-        if node is not None and own and needed.each is not Each.CLUSTER:
-            names.append(f"{needed.id}[{node.name}]")
-        else:
-            names += keys(needed, cluster)
+        own = needed.each is gate.each is not Each.CLUSTER and needed.id in gate.after
+        names += [f"{needed.id}[{node.name}]"] if node and own else keys(needed, cluster)
     return names
 
 
 def missing(names: list[str], standing: Mapping[str, Verdict]) -> list[str]:
     """The needed keys that are not satisfied, each with what stands in the way."""
-    return [
-        f"{name} ({standing[name]})" if name in standing else f"{name} (not run yet)"
-        for name in unsatisfied(names, standing)
-    ]
+    return [f"{key} ({standing.get(key, 'not run yet')})" for key in unsatisfied(names, standing)]
 
 
 def unsatisfied(names: Iterable[str], standing: Mapping[str, Verdict]) -> list[str]:
-    """The needed keys that are not satisfied."""
-    return [name for name in names if name not in standing or not satisfies(name, standing[name])]
+    """The keys without a verdict that can answer their gate; whether one does, `Counting` says."""
+    return [
+        key
+        for key in names
+        if key not in standing or not gate_in(key).satisfied_by(standing[key], adopted=True)
+    ]
 
 
 def keys(gate: Gate, cluster: Cluster) -> list[str]:
@@ -54,11 +60,6 @@ def keys(gate: Gate, cluster: Cluster) -> list[str]:
     if gate.each is Each.CLUSTER:
         return [gate.id]
     return [f"{gate.id}[{node.name}]" for node in nodes_of(gate, cluster)]
-
-
-def satisfies(key: str, verdict: Verdict) -> bool:
-    """Whether that verdict can answer the gate of this key; whether it does, `Counting` says."""
-    return lookup(key.partition("[")[0]).satisfied_by(verdict, adopted=True)
 
 
 def in_short(absent: Iterable[str]) -> str:
@@ -69,7 +70,7 @@ def in_short(absent: Iterable[str]) -> str:
         alike.setdefault(why, {}).setdefault(key.partition("[")[0], []).append(key)
 
     def named(gate: str, keys: list[str]) -> str:
-        return ", ".join(keys) if len(keys) < _NAMED else f"{gate} x {len(keys)}"
+        return ", ".join(keys) if len(keys) < 3 else f"{gate} x {len(keys)}"
 
     return ", ".join(f"{', '.join(starmap(named, of.items()))} {why}" for why, of in alike.items())
 
@@ -77,3 +78,10 @@ def in_short(absent: Iterable[str]) -> str:
 def by_role(cluster: Cluster) -> dict[str, list[str]]:
     """The names of its nodes."""
     return {each.value: [node.name for node in cluster.nodes if node.role is each] for each in Role}
+
+
+def out_of_order(phase: Phase, cluster: Cluster, standing: Mapping[str, Verdict]) -> str:
+    """What is said of a phase that comes before an earlier one on which it does not stand."""
+    skipped = [gate for gate in passed_over(phase) if unsatisfied(keys(gate, cluster), standing)]
+    names = " and ".join(dict.fromkeys(gate.phase.value for gate in skipped))
+    return names and f"phase {phase.value} is decided before {names}, out of the runbook's order"

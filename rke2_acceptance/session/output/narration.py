@@ -39,8 +39,10 @@ class Narration:
             if isinstance(fields.get(word), str):
                 self.undone = word.upper(), fields[word]
         if said := fields.get("said"):
-            margin = f"  {datetime.now(UTC):%H:%M:%S}Z  {fields.get('mark', 'ok'):<6} "
-            self.live.show(wrapped(margin, one_line(redact(said))))
+            mark = fields.get("mark", "ok")
+            margin = f"  {datetime.now(UTC):%H:%M:%S}Z  {mark:<6} "
+            room = self.live.size().columns - 1
+            self.live.on_step(mark, wrapped(margin, one_line(redact(said)), room=room))
             self.live.footer = self._footer
             self.live.say("")
 

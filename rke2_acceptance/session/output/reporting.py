@@ -6,12 +6,13 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from rke2_acceptance.applylog.describe import Stated
+from rke2_acceptance.applylog import evidence
+from rke2_acceptance.applylog.describe import Stated, answer_lines
 from rke2_acceptance.applylog.redaction.redact import redact
 from rke2_acceptance.drills.recovery import UndoFailed
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.session.outcomes import Attempt, decide, message
-from rke2_acceptance.session.output.explain import explain
+from rke2_acceptance.session.records import first_and_last
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -19,13 +20,15 @@ if TYPE_CHECKING:
     from rke2_acceptance.applylog.record import GateRecord
     from rke2_acceptance.session.run import Run
 
+_SHOWN = 480
+
 
 def annotate(item: pytest.Item, report: pytest.TestReport, attempt: Attempt, run: Run) -> None:
     """Explain a part of a gate's test; after its teardown, decide and record the gate."""
     verdict, _ = decide(attempt)
     if report.failed and report.when in attempt.raised:
         said = message(attempt.raised[report.when], own=attempt.gate.own)
-        report.longrepr = clean(explain(attempt, verdict, said))
+        report.longrepr = clean("\n".join(explained(attempt, verdict, said)))
     elif report.skipped and isinstance(report.longrepr, tuple):
         path, line, _ = item.location
         report.longrepr = (path, (line or 0) + 1, clean(report.longrepr[2]))
@@ -41,6 +44,21 @@ def annotate(item: pytest.Item, report: pytest.TestReport, attempt: Attempt, run
         failed = attempt.raised.get("call")
         if isinstance(failed, UndoFailed):
             run.failed_undo = run.finish_undo(record, failed)
+
+
+def explained(attempt: Attempt, verdict: Verdict, said: str) -> Iterator[str]:
+    """For JUnit and `-vv`: what was seen, what was asked, the runbook's STOP; no traceback."""
+    gate = attempt.gate
+    yield f"{attempt.key} {verdict}: {gate.title}\n\n{said.strip()}"
+    if attempt.answers:
+        yield "\nasked:"
+    # More is read than shown: a secret that is cut in two is not recognised.
+    for entry in evidence.of(first_and_last(attempt.answers), _SHOWN, read=32 * _SHOWN):
+        yield from (f"  {each}" for each in answer_lines(entry, _SHOWN))
+    if not gate.own and verdict is Verdict.FAIL:
+        yield f"\nSTOP (runbook, {gate.section}): {gate.stop}"
+    elif not gate.own and verdict is Verdict.UNKNOWN:
+        yield f"\nNot decided: do not go on (runbook, {gate.section})."
 
 
 def report_undo(item: pytest.Item, run: Run) -> None:

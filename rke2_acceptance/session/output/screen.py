@@ -11,22 +11,26 @@ import pytest
 
 from rke2_acceptance import gates
 from rke2_acceptance.applylog.counting import done
+from rke2_acceptance.applylog.counting.book import RESTORE
 from rke2_acceptance.applylog.describe import Stated
 from rke2_acceptance.applylog.redaction.redact import redact
 from rke2_acceptance.applylog.visible import one_line
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report import answer, layout
-from rke2_acceptance.report.cards import findings_of, listed, named, stated
+from rke2_acceptance.report.cards import named
+from rke2_acceptance.report.findings import findings_of, listed, stated
 from rke2_acceptance.session.output import ending
+from rke2_acceptance.session.output.rows import Rows
 from rke2_acceptance.session.state import REPORT_TROUBLE, SOURCE
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterator, Sequence
 
     from rke2_acceptance.applylog.record import GateRecord
     from rke2_acceptance.session.run import Run
 
 _NOT_RUN: Final = {Verdict.BLOCKED, Verdict.UNAUTHORIZED}
+_LINES, _WITH_A_DRILL, _FROZEN = 25, 40, 15
 
 
 class Screen:
@@ -38,13 +42,18 @@ class Screen:
         self._wanted = Counter(gate.id for gate, _, _ in run.selected)
         self._width = min(16, max(map(len, self._wanted)))
         self._decided: dict[str, list[GateRecord]] = {}
+        self._asked = {
+            key: e for e, _, key in run.selected if not e.authorized or run.drilling.means(e)
+        }
+        restores = RESTORE in self._asked and self._verbose <= 0
+        self._above = Rows(run.live, len({e.id for e in self._asked.values()}), restores=restores)
+        self._room, run.live.on_step = _LINES, self._above.step
         reporter = config.pluginmanager.getplugin("terminalreporter")
         run.live.colour = bool(reporter and reporter.hasmarkup)
 
     def begin(self, target: Sequence[str]) -> None:
         """Which cluster, what is asked of it, and who answers for that."""
-        run, source = self._run, self._config.stash[SOURCE]
-        asked = {key: e for e, _, key in run.selected if not e.authorized or run.drilling.means(e)}
+        run, source, asked = self._run, self._config.stash[SOURCE], self._asked
         what, noun = answer.subject(asked or self._wanted)
         what, who = (
             f"{what}, {answer.several(len(asked or self._wanted), noun)}",
@@ -63,15 +72,22 @@ class Screen:
             self._write(
                 each for each, told in zip(target, unseen, strict=True) if told or self._verbose
             )
-            self._write([""])
+            self._write([] if self._above.restores else [""])
         self.notes()
 
     def notes(self) -> None:
         """Say now what was noted since it was last said."""
+        self._write(self._noted())
+
+    def _noted(self) -> Iterator[str]:
         run = self._run
-        for note in run.notes[run.told :]:
-            self._write(layout.wrapped("note: ", one_line(redact(note)), typed="`" in note))
-        run.told = len(run.notes)
+        new, run.told = run.notes[run.told :], len(run.notes)
+        for note in new:
+            margin, text = "note: ", one_line(redact(note))
+            if text.startswith(("seen: ", "look: ")):
+                label, _, text = text.partition(": ")
+                margin = f"  {label:<8}"
+            yield from layout.wrapped(margin, text, typed="`" in text or "look" in margin)
 
     @pytest.hookimpl(trylast=True)
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
@@ -86,7 +102,12 @@ class Screen:
         if record is None or report.when != "teardown":
             return
         drill, live = self._run.drilling.narration, self._run.live
-        self._write([""] if live.footer else [])
+        # Of a restore that is not whole, the card says all that is to be read now.
+        brief = (record.gate == RESTORE) != record.verdict.satisfies
+        if stepped := bool(live.footer):
+            self._above.release_steps(every=not brief)
+            self._write([] if self._above.restores else [""])
+            self._room = _WITH_A_DRILL
         self._run.drilling.narration = live.footer = None
         record = ending.redacted(record)
         if self._verbose > 0:
@@ -102,8 +123,10 @@ class Screen:
             records.append(record)
             if len(records) >= self._wanted[record.gate]:
                 self._rows(self._decided.pop(record.gate))
-        if drill and (undone := drill.undone):
-            self._write(layout.wrapped(f"  {undone[0]:<{self._width + 6}}  ", redact(undone[1])))
+        if (undone := drill and drill.undone) or (stepped and record.verdict.satisfies):
+            self._above.release()
+        if undone:
+            self._write(layout.wrapped(f"  {undone[0]:<9}  ", redact(undone[1])))
 
     def _rows(self, records: Sequence[GateRecord]) -> None:
         worst = min(records, key=lambda each: answer.ORDER.index(each.verdict))
@@ -111,25 +134,19 @@ class Screen:
         nodes = f"{alike} of {self._wanted[worst.gate]}" if worst.node else ""
         margin = f"  {worst.verdict}  {worst.gate}  ".ljust(self._width + 10)
         if worst.verdict.satisfies:
-            self._write(layout.wrapped(margin, self._held(worst, nodes)))
+            lines = layout.wrapped(margin, self._held(worst, nodes))
         else:
             why = stated(findings_of(worst)[0]) if worst.verdict is Verdict.FAIL else "not decided"
-            self._write(
-                [
-                    layout.clipped(
-                        margin + (f"{nodes}: " if alike < len(records) else "") + why,
-                        layout.width(),
-                    )
-                ]
-            )
-        remarks = listed(worst.facts.get("remarks"))
-        for each in [*remarks[:3], f"and {len(remarks) - 3} more"] if remarks[4:] else remarks:
-            self._write(layout.wrapped("    remark  ", one_line(str(each))))
+            some = f"{nodes}: " if alike < len(records) else ""
+            lines = [layout.clipped(margin + some + why, layout.width())]
+        for each in layout.first(listed(worst.facts.get("remarks")), 3):
+            lines += layout.wrapped("    remark  ", one_line(str(each)))
+        self._above.gate(worst, lines)
 
     def _held(self, record: GateRecord, nodes: str) -> str:
         gate, said = gates.find(record.gate), Stated.of(record.facts)
         if record.verdict is Verdict.DEFERRED:
-            return one_line(record.summary)
+            return one_line(record.summary).replace("; next: ", "; ")
         title = one_line(record.title or "").removesuffix(".")
         if gate and gate.short:
             holder = ", ".join(answer.holders(record)) or "one node"
@@ -137,40 +154,52 @@ class Screen:
                 servers=len(self._run.cluster.control_planes), nodes=nodes, holder=holder
             )
         if record.verdict is Verdict.ATTESTED and said:
-            return f"{title}: stated by {said.name} at {said.at}"
+            today = said.at.startswith(f"{datetime.now(UTC):%Y-%m-%d}")
+            return (
+                f"{title}: stated by {said.name}, {said.at[11:16] + 'Z' if today else said.at[:10]}"
+            )
         more = answer.outage(record.facts) or ("" if nodes in title else nodes)
         return f"{title}: {more}" if more else title
 
     def end(self) -> None:
         """What is left to say, then the answer; nothing comes after it."""
-        run, report = self._run, self._config.option.htmlpath
+        run, report, end = self._run, self._config.option.htmlpath, ending.of(self._config)
+        worst, run.live.footer = end.cards[0], None
+        self._above.release_steps(every=worst.word != "FROZEN")
         for records in self._decided.values():
             self._rows(records)
         trouble = self._config.stash[REPORT_TROUBLE]
         run.notes += trouble
-        self.notes()
-        end = ending.of(self._config)
-        worst = end.cards[0]
-        blocked = [each for each in run.records if each.verdict is Verdict.BLOCKED]
-        if blocked and worst.word != "BLOCKED" and not self._verbose:
+        before = [*self._noted(), *self._besides(end)]
+        after = [f"  report  {min(report, os.path.relpath(report), key=len)}"] if report else []
+        after += [f"  {worst.last}"] if worst.last else []
+        room = (
+            (_FROZEN if worst.word == "FROZEN" else self._room)
+            - run.live.lines
+            - len(before + after)
+        )
+        told = layout.answer_lines(end.cards, whole=self._verbose > 0, room=room - 1)
+        # Several cards need more than a screen anyway; what passed keeps its line.
+        left = max(room - len(told), 1 if end.cards[1:] else 0)
+        self._above.release(left if worst.records else None)
+        self._write([*before, *told, *after])
+
+    def _besides(self, end: ending.Ending) -> Iterator[str]:
+        """What stands between the rows and the answer."""
+        run, worst = self._run, end.cards[0]
+        blocked = [each for each in end.records if each.verdict is Verdict.BLOCKED]
+        if blocked and worst.word not in {"BLOCKED", "FROZEN"} and not self._verbose:
             # That they wait for what is red goes without saying; a lock or a latch does not.
             others = (
-                e.summary
-                for e in blocked
-                if not e.summary.startswith("waits") and worst.word != "FROZEN"
+                stated(findings_of(e)[0]) for e in blocked if not e.summary.startswith("waits")
             )
-            why = one_line(redact(next(others, "not run")))
-            self._write(layout.wrapped("  BLOCKED  ", f"{named(blocked)}: {why}"))
+            why = next(others, "not run, because of what follows" if worst.records else "not run")
+            yield from layout.wrapped("  BLOCKED  ", f"{named(blocked)}: {why}")
         if {e.phase for e, _, _ in run.selected if not e.own} == set(gates.Phase):
-            self._write([f"dod: {answer.rows_met(done.of(end.log))}"])
+            yield f"dod: {answer.rows_met(done.of(end.log))}"
         if self._verbose:
-            self._write([f"{len(run.selected)} selected: {answer.counts(run.verdicts.values())}"])
-            self._write(
-                f"log: {run.ledger.path} (line {e.seq}, {e.hash[:16]}…)" for e in end.log.lines[-1:]
-            )
-        self._write([""] if worst.records and len(blocked) < len(run.records) else [])
-        self._write(layout.answer_lines(end.cards, whole=self._verbose > 0))
-        self._write(
-            [f"  report  {min(report, os.path.relpath(report), key=len)}"] if report else []
-        )
-        self._write([f"  {worst.last}"] if worst.last else [])
+            yield f"{len(run.selected)} selected: {answer.counts(run.verdicts.values())}"
+            for last in end.log.lines[-1:]:
+                yield f"log: {run.ledger.path} (line {last.seq}, {last.hash[:16]}…)"
+        if worst.records and len(blocked) < len(run.records):
+            yield ""

@@ -33,7 +33,8 @@ def weigh_pairs(
     """The same of the notes on each node and monitor; no pair may be missing."""
     wanted = {(node, str(monitor)) for node, monitor in node_monitor_pairs(cluster)}
     if {(node, str(monitor)) for node, monitor, _ in judged} != wanted or not wanted:
-        raise Undecided(Finding("not every node was asked about every monitor of the inventory"))
+        seen = "not every node was asked about every monitor of the inventory"
+        raise Undecided(Finding(seen, look=f"`ceph: {{monitors: …}}` of {cluster.source.name}"))
     placed = (
         Finding(each, where=node)
         if isinstance(each, str)

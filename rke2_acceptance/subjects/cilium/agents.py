@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 AGENT_LOGS: Final = "kubectl -n kube-system logs -l k8s-app=cilium"
 OPERATOR_LOGS: Final = "kubectl -n kube-system logs -l io.cilium/app=operator"
-SHOW_CONFIG: Final = "kubectl -n kube-system get configmap cilium-config -o yaml"
+SHOW_CONFIG: Final = "kubectl -n kube-system get cm cilium-config -o yaml"
 
 
 def members(seen: Registered, cluster: Cluster) -> list[Node]:
@@ -36,5 +36,5 @@ def served(seen: Registered, nodes: Iterable[Node]) -> Findings:
             findings += unregistered([node], ())
         elif any(taint.key == AGENT_NOT_READY for taint in found.taints):
             still = f"{node.name} still has the taint {AGENT_NOT_READY}"
-            findings.append(Finding(still, where=node.name, look=f"{AGENT_LOGS}; {OPERATOR_LOGS}"))
+            findings.append(Finding(still, where=node.name, look=AGENT_LOGS))
     return tuple(findings)

@@ -68,7 +68,8 @@ def before_cilium(
         stated()
     except Undecided as undecided:
         seen = f"Cilium is installed already, and neither {EARLIER} nor {BEFORE} passed before"
-        return decide((), [Finding(seen, rows=[excerpt(", ".join(found))]), str(undecided)])
+        rows, look = [excerpt(", ".join(found))], "ask who installed it what ran before"
+        return decide((), [Finding(seen, rows=rows, look=look), str(undecided)])
     return ()
 
 

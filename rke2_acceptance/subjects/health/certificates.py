@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime
-from typing import Final
+from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.asking import fields
-from rke2_acceptance.asking.answers import Unknown, ran
+from rke2_acceptance.asking.answers import Unknown, ran, succeeded, understood
+from rke2_acceptance.asking.commands import RKE2, TLS
 from rke2_acceptance.asking.findings import Finding
 from rke2_acceptance.asking.host.units import service_of
+from rke2_acceptance.asking.question import Asking, Observer, question
+from rke2_acceptance.asking.rows import Row, json_of, typed
 from rke2_acceptance.inventory.cluster import Node, Role
-from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.reach.kube import config
-from rke2_acceptance.subjects.health import questions as ask
-from rke2_acceptance.subjects.health.look import Found, Look, Remark, at
+from rke2_acceptance.subjects.ceph.site import named
+from rke2_acceptance.subjects.health.look import Found, Look, Remark
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
 
 _SOON, _RENEWED, _OF_A_CA = 30, 120, 365
 """Days: too few for a leaf; so few that RKE2 renews it when it starts; too few for an authority."""
@@ -25,49 +30,92 @@ _NEEDED: Final = {
         "peer-server-client.crt",
     },
 }
+_CHECK: Final = f"sudo -n {RKE2} certificate check --output json"
+AUTHORITIES: Final = ("server", "client", "request-header", "etcd/server", "etcd/peer")
+
+
+class _Leaf(Row, frozen=True, rename="pascal"):
+    filename: str
+    status: str
+    expiry_time: Any = None
+
+
+class _Checked(Row, frozen=True, rename="pascal"):
+    certificates: list[Any] | None = None
+
+
+class Certificates(Observer):
+    """The certificates of a node."""
+
+    @question
+    def leaves(self, node: Node) -> Asking[Iterator[_Leaf]]:
+        """Those that RKE2 can read."""
+        told = understood(succeeded((yield self.command_on(node.name, _CHECK))), json_of(_Checked))
+        return (typed(each, _Leaf) for each in told.certificates or ())
+
+    @question
+    def served(self, node: Node) -> Asking[datetime]:
+        """When that of a server's supervisor ends."""
+        own = f"127.0.0.1:{self.cluster.network.supervisor_port}"
+        fetch = f"timeout 5 openssl s_client -connect {own} </dev/null 2>/dev/null"
+        return self._end(node, f"{fetch} | openssl x509 -noout -enddate")
+
+    @question
+    def authority(self, node: Node, name: str) -> Asking[datetime]:
+        """When one of `AUTHORITIES` ends."""
+        return self._end(node, f"sudo -n openssl x509 -noout -enddate -in {TLS}/{name}-ca.crt")
+
+    def _end(self, node: Node, command: str) -> Asking[datetime]:
+        text = succeeded((yield self.command_on(node.name, command))).text.strip()
+        return datetime.strptime(text, "notAfter=%b %d %H:%M:%S %Y GMT").replace(tzinfo=UTC)
+
+    @question
+    def of_kubeconfig(self) -> Asking[datetime]:
+        """When that of the kubeconfig on the bastion ends."""
+        key = f"operations: {config.NAME}"
+        answer = yield named(config.reading(self.cluster), key, self.cluster)
+        return config.Kubeconfig.parse(ran(answer)).admin.not_after
 
 
 def leaves(look: Look, node: Node) -> Found:
     """RKE2 ends with 0 whatever it finds, and leaves out what it cannot read."""
-    rows = at(fields.parsed(look.text(node, ask.CERTIFICATES)), "Certificates", [])
+    missing = set(_NEEDED[node.role])
     ends: dict[datetime, list[str]] = {}
-    for row in rows:
-        if row["Status"] == "NOT YET VALID":
-            said = f"{row['Filename']} is not valid yet"
+    for row in look.beside(Certificates).leaves(node):
+        missing.discard(row.filename)
+        if row.status == "NOT YET VALID":
+            said = f"{row.filename} is not valid yet"
             yield Finding(said, where=node.name, look=f"on {node.name}: timedatectl")
         else:
-            end = fields.is_time(row["ExpiryTime"], "ExpiryTime").replace(minute=0, second=0)
-            ends.setdefault(end, []).append(row["Filename"])
+            end = fields.is_time(row.expiry_time, "ExpiryTime").replace(minute=0, second=0)
+            ends.setdefault(end, []).append(row.filename)
     for end, (first, *more) in ends.items():
         what = f"{first} and {len(more)} more" if more else first
         yield from _leaf(look, node.name, what, end, _restart(node))
-    if missing := _NEEDED[node.role] - {row["Filename"] for row in rows}:
-        seen = f"RKE2 could not read {', '.join(sorted(missing))}"
-        yield Unknown(Finding(seen, where=node.name, look=f"on {node.name}: {ask.CERTIFICATES}"))
+    if missing:
+        seen, then = "RKE2 cannot read some certificates", f"on {node.name}: {_CHECK}"
+        yield Unknown(Finding(seen, where=node.name, rows=sorted(missing), look=then))
 
 
 def served(look: Look, node: Node) -> Found:
     """RKE2's own list lacks the one that agents meet."""
-    end = _end(look.text(node, ask.served(look.cluster)))
+    end = look.beside(Certificates).served(node)
     yield from _leaf(look, node.name, "the supervisor's certificate", end, _restart(node))
 
 
 def authorities(look: Look, node: Node) -> Found:
     """Nothing renews them."""
-    for name, command in ask.AUTHORITIES.items():
-        if ((end := _end(look.text(node, command))) - look.now).days < _OF_A_CA:
-            said = f"{name} ends {end:%Y-%m-%d}"
+    for name in AUTHORITIES:
+        if ((end := look.beside(Certificates).authority(node, name)) - look.now).days < _OF_A_CA:
+            said = f"{name}-ca.crt ends {end:%Y-%m-%d}"
             yield Finding(said, where=node.name, look="plan `rke2 certificate rotate-ca`")
 
 
 def kubeconfig(look: Look) -> Found:
     """A copy is not renewed with its original."""
-    if (request := config.reading(look.cluster)) is None:
-        raise Undecided(f"the inventory has no `operations: {config.NAME}`")
-    admin = config.Kubeconfig.parse(ran(look.answer(request))).admin
-    end = admin.not_after
+    host, end = look.cluster.bastion.name, look.beside(Certificates).of_kubeconfig()
     if (end - look.now).days < _SOON:
-        yield from _leaf(look, request.host, "the kubeconfig", end, "copy it anew from a server")
+        yield from _leaf(look, host, "the kubeconfig", end, "copy it anew from a server")
 
 
 def _leaf(look: Look, where: str, what: str, end: datetime, then: str) -> Found:
@@ -82,7 +130,3 @@ def _restart(node: Node) -> str:
     return (
         f"renew it, one node at a time; on {node.name}: sudo systemctl restart {service_of(node)}"
     )
-
-
-def _end(text: str) -> datetime:
-    return datetime.strptime(text.strip(), "notAfter=%b %d %H:%M:%S %Y GMT").replace(tzinfo=UTC)

@@ -5,13 +5,14 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.asking.answers import excerpt
+from rke2_acceptance.asking.answers import excerpt, succeeded
 from rke2_acceptance.asking.findings import Finding
+from rke2_acceptance.asking.host.units import look_at
 from rke2_acceptance.asking.kube.nodes import Nodes
+from rke2_acceptance.asking.question import Asking, Observer, question
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.etcd.etcd import Etcd, voters_on_every_control_plane
 from rke2_acceptance.subjects.etcd.status import EtcdStatus, MemberStatus, caught_up, voting
-from rke2_acceptance.subjects.health import questions as ask
 from rke2_acceptance.subjects.health.look import Found, Look, Remark
 
 if TYPE_CHECKING:
@@ -22,6 +23,19 @@ _DEFAULT_QUOTA: Final = 2 << 30
 _SLOW: Final = {"wal_fsync": 0.5, "backend_commit": 0.25}
 """Seconds of the 99th percentile at which etcd's own rules raise an alert."""
 _ELECTIONS: Final = 4
+_METRICS: Final = (
+    "curl -sS --max-time 5 http://127.0.0.1:2381/metrics | grep -E "
+    "'^etcd_(disk_(wal_fsync|backend_commit)_duration_seconds_bucket|server_(leader_ch|slow_ap))'"
+)
+
+
+class Metrics(Observer):
+    """What etcd measures of itself."""
+
+    @question
+    def of(self, node: Node) -> Asking[str]:
+        """Its lines about disk, elections and slow requests."""
+        return succeeded((yield self.command_on(node.name, _METRICS))).text
 
 
 def room(look: Look, node: Node) -> Found:
@@ -31,25 +45,27 @@ def room(look: Look, node: Node) -> Found:
     then = f"defragment, one node at a time; on {node.name}: sudo systemctl restart rke2-server"
     if share >= _FULL:
         said = f"etcd is at {100 * share:.0f} % of its quota"
-        yield Finding(said, where=node.name, look=f"find what fills it; {then}")
+        yield Finding(said, where=node.name, look=f"find what fills it;\n{then}")
     elif 100_000_000 < status.in_use < status.db_size / 2:
         yield Remark("less than half of etcd's file is in use", where=node.name, look=then)
     for error in status.errors:
         said = f"etcd complains of {excerpt(error)}"
-        yield Finding(said, where=node.name, look="`etcdctl alarm list`")
+        yield Finding(said, where=node.name, look="in its pod: etcdctl alarm list")
 
 
 def _own(look: Look, node: Node) -> MemberStatus:
-    for status in EtcdStatus(look.cluster, look.asker).seen_from(node).statuses:
+    for status in look.beside(EtcdStatus).seen_from(node).statuses:
         if f"//{node.address}:" in status.endpoint:
             return status
-    raise Undecided(Finding("etcd gives no status", where=node.name, look="see H10"))
+    raise Undecided(
+        Finding("etcd gives no status", where=node.name, look=look_at(node.name, "rke2-server"))
+    )
 
 
 def agreement(look: Look) -> Found:
     """Members are asked one after the other while the cluster writes: a gap counts if it stays."""
     cluster = look.cluster
-    sample = EtcdStatus(cluster, look.asker).everywhere.polling()
+    sample = look.beside(EtcdStatus).everywhere.polling()
 
     def differing() -> tuple[str, ...]:
         seen, revisions = sample(), dict[int, set[int]]()
@@ -67,7 +83,8 @@ def agreement(look: Look) -> Found:
 
 def speed(look: Look, node: Node) -> Found:
     """Its disk since it started; elections and slow requests of the last day."""
-    text, then = look.text(node, ask.METRICS), "look at the node's disk and at what shares it"
+    text = look.beside(Metrics).of(node)
+    then = f"what shares etcd's disk? On {node.name}: vmstat 1 5"
     for name, limit in _SLOW.items():
         rows = re.findall(rf'etcd_disk_{name}_duration_seconds_bucket{{le="(.+)"}} (.+)', text)
         buckets = sorted((float(bound), float(count)) for bound, count in rows)
@@ -86,10 +103,7 @@ def speed(look: Look, node: Node) -> Found:
 
 def voters(look: Look) -> Found:
     """As C.1, and as the nodes' conditions have it."""
-    cluster, asker = look.cluster, look.asker
-    yield from look.as_a_gate(
-        "etcd", lambda: voters_on_every_control_plane(Etcd(cluster, asker).membership(), cluster)
-    )
-    yield from look.as_a_gate(
-        "etcd", lambda: voting(Nodes(cluster, asker).listed(), cluster.control_planes)
-    )
+    cluster, members = look.cluster, look.beside(Etcd).membership
+    nodes = look.beside(Nodes).listed
+    yield from look.as_a_gate("etcd", lambda: voters_on_every_control_plane(members(), cluster))
+    yield from look.as_a_gate("etcd", lambda: voting(nodes(), cluster.control_planes))

@@ -2,26 +2,23 @@
 
 from __future__ import annotations
 
-import shlex
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
-from functools import lru_cache
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
 
-from rke2_acceptance.asking.answers import Unknown, excerpt, succeeded
+from rke2_acceptance.asking.answers import Unknown, excerpt
 from rke2_acceptance.asking.findings import Finding, Findings, decide, require_none
 from rke2_acceptance.asking.host.replies import reasons
-from rke2_acceptance.asking.kube import kubectl, objects
-from rke2_acceptance.asking.requests import Answer, Asker, HostCommand, KubeGet, Request
+from rke2_acceptance.asking.question import Observer
 from rke2_acceptance.inventory.text import shown
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.subjects.health.questions import LISTS
+from rke2_acceptance.subjects.health.objects import Listed, Lists, row
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping
     from datetime import datetime
 
-    from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.inventory.cluster import Node
 
 
 class Remark(Finding):
@@ -32,27 +29,7 @@ Found: TypeAlias = "Iterator[Finding | tuple[str, Finding] | Unknown]"
 """The inventory accepts a finding by its place: its `where`, unless it comes behind another."""
 _TOLD: Final = 50
 _SHOWN: Final = 600
-_items = lru_cache(maxsize=len(LISTS))(kubectl.items)
-
-
-def at(item: Any, path: str, default: Any = None) -> Any:
-    """The field `status.phase` of an object; the API leaves out what is empty."""
-    for key in path.split("."):
-        item = item.get(key)
-        if item is None:
-            return default
-    return item
-
-
-def named(item: Any) -> str:
-    """`namespace/name`, or the name of what has no namespace."""
-    return "/".join(filter(None, (at(item, "metadata.namespace"), item["metadata"]["name"])))
-
-
-def describe(kind: str, name: str) -> str:
-    """The command that shows an object, which is `named` so."""
-    namespace, _, own = name.rpartition("/")
-    return shlex.join(["kubectl", *(("-n", namespace) if namespace else ()), "describe", kind, own])
+T = TypeVar("T")
 
 
 def quietly(where: str, found: Found) -> Found:
@@ -62,13 +39,12 @@ def quietly(where: str, found: Found) -> Found:
     except Undecided as undecided:
         yield Unknown(str(undecided))
     except (ArithmeticError, AttributeError, LookupError, TypeError, ValueError) as error:
-        yield Unknown(
-            Finding("its answer cannot be read", where=where, rows=[excerpt(repr(error))])
-        )
+        rows, then = [excerpt(repr(error))], "the report has all it said"
+        yield Unknown(Finding("its answer cannot be read", where=where, rows=rows, look=then))
 
 
 @dataclass(frozen=True, slots=True)
-class Look:
+class Look(Observer):
     """What a check works with.
 
     Attributes:
@@ -78,30 +54,15 @@ class Look:
         growth: of a counter with this name and value, in the last 24 hours.
     """
 
-    cluster: Cluster
-    asker: Asker
     check: str
     now: datetime
     facts: dict[str, Any]
     earlier: Mapping[str, Any]
     growth: Callable[[str, int], int]
 
-    def answer(self, request: Request) -> Answer:
-        """From the batch, if it is there."""
-        return self.asker.ask([request])[request]
-
-    def text(self, node: Node, command: str) -> str:
-        """What a command prints there."""
-        request = HostCommand(node.name, command, self.cluster.limits.command)
-        return succeeded(self.answer(request)).text
-
-    def request(self, name: str) -> KubeGet:
-        """That for one of `LISTS`."""
-        return objects.listing(self.cluster, LISTS[name])
-
-    def items(self, name: str) -> list[Any]:
-        """The objects of one of `LISTS`."""
-        return objects.got(self.answer(self.request(name)), _items)
+    def items(self, listed: Listed, kind: type[T]) -> Iterator[T]:
+        """The objects of a list, one by one: what was found before an unreadable one counts."""
+        return (row(each, kind) for each in self.beside(Lists).items(listed))
 
     def grown(self, name: str, value: int) -> int:
         """Record a counter; by how much it has grown in the last 24 hours."""
@@ -140,7 +101,8 @@ class Look:
     def _accepted(self, placed: Finding | tuple[str, Finding]) -> Finding:
         """Safe to show, whatever names are in it; a remark while the inventory accepts it."""
         place, found = (placed.where, placed) if isinstance(placed, Finding) else placed
-        seen, where, look = (shown(each, _SHOWN) for each in (found.seen, found.where, found.look))
+        seen, where = shown(found.seen, _SHOWN), shown(found.where, _SHOWN)
+        look = "\n".join(shown(step, _SHOWN) for step in found.look.split("\n"))
         kind = Remark if isinstance(found, Remark) else Finding
         rows = [shown(each, _SHOWN) for each in found.rows]
         ours = (each for each in self.cluster.accepted if each.check == self.check)

@@ -98,9 +98,9 @@ def registered_exactly(names: frozenset[str], cluster: Cluster) -> Findings:
 
 def not_registered(node: Node) -> str:
     """A node of the inventory that the API does not have."""
-    other = f"for {node.address} under another name: kubectl get nodes -o wide"
-    look = f"{other}; {look_at(node.name, service_of(node))}"
-    return Finding(f"{node.name} is not registered under that name", where=node.name, look=look)
+    seen = f"{node.name} is not registered under that name"
+    rows = [f"look for {node.address} under another name: kubectl get nodes -o wide"]
+    return Finding(seen, where=node.name, rows=rows, look=look_at(node.name, service_of(node)))
 
 
 def _against(sign: Sign, limits: Limits) -> Iterator[Finding]:
@@ -122,8 +122,8 @@ def _against(sign: Sign, limits: Limits) -> Iterator[Finding]:
     elif not isinstance(sign.clock, Unknown):
         age, _ = elapsed(sign.renewed, sign.lease_seen, sign.clock)
         if age > limits.lease_age:
-            seen = f"{name} says Ready, but has not renewed its Lease since {_at(sign.renewed)}"
-            why = f"{age:.0f} s by its own clock, at most {limits.lease_age:g} s"
+            seen = f"{name} has not renewed its Lease since {_at(sign.renewed)}"
+            why = f"it says Ready; {age:.0f} s by its own clock, at most {limits.lease_age:g} s"
             yield found(seen, rows=[why])
 
 

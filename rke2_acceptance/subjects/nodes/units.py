@@ -23,9 +23,8 @@ if TYPE_CHECKING:
 def running(unit: Unit, host: str) -> Findings:
     """The unit is loaded, active and running: each word exactly."""
     if unit.load == "not-found":
-        return (
-            Lasting(f"{unit.name} is not installed", where=host, look="the playbook's failure"),
-        )
+        look = "see where the playbook failed"
+        return (Lasting(f"{unit.name} is not installed", where=host, look=look),)
     if (unit.load, unit.active, unit.sub) == ("loaded", "active", "running"):
         return ()
     result = f", result {unit.result}" if unit.result not in {None, "", "success"} else ""

@@ -1,4 +1,7 @@
-"""An inventory file as Ansible reads it: groups, and the variables by which a host is reached."""
+"""An inventory file as Ansible reads it: groups, and the variables by which a host is reached.
+
+`ansible-inventory` agrees with it, but a rehearsal must be decided where there is no Ansible.
+"""
 
 from __future__ import annotations
 

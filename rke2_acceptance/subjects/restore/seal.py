@@ -40,11 +40,11 @@ def command(verb: str, run: str, *more: object) -> str:
     return " ".join(["/bin/sh", SCRIPT, verb, run, *map(str, more)])
 
 
-def by_hand(cluster: Cluster, run: str, *, sent: bool = False) -> str:
+def by_hand(cluster: Cluster, run: str) -> str:
     """How a human starts all three again when there was no reset."""
     return (
-        f"`sudo {command('free', run, *['sent'] * sent)}` on {cluster.first_control_plane.name}; "
-        f"only if that ends with 0, `sudo {command('free', run)}` on the other control planes"
+        f"on {cluster.first_control_plane.name}: `sudo {command('free', run)}`\n"
+        "only if that ends with 0: the same on the other control planes"
     )
 
 

@@ -71,8 +71,8 @@ def _tracking(instance: Instance, config: Config, cluster: Cluster) -> Iterator[
     scripts = {each.name: each for each in config.scripts if each.path == design.script}
     tracked = [(scripts[name], weight) for name, weight in instance.tracked if name in scripts]
     if len(tracked) != 1:
-        seen = f"keepalived tracks {len(tracked)} scripts that run {design.script}"
-        yield Finding(seen, right="must be 1")
+        seen = f"keepalived tracks {len(tracked)} scripts that check the API"
+        yield Finding(seen, right="must be 1", rows=[design.script])
         return
     script, override = tracked[0]
     yield from _differing(
@@ -90,8 +90,8 @@ def _installed(script: Installed, readyz: Readyz | Unknown, cluster: Cluster) ->
     if script.file is None:
         yield f"{path} is not there"
     elif not isinstance(script.file, Unknown) and not is_safe(script.file):
-        right = "must be an executable that only root can write"
-        yield Finding(f"{path} is {_value(script.file)}", right=right)
+        rows = [f"{path} must be an executable that only root can write"]
+        yield Finding(f"the check script is {_value(script.file)}", rows=rows)
     if isinstance(script.text, str):
         lacks, certain = lacking(script.text, cluster.network)
         yield from (f"{path} {lack}" for lack in lacks if certain)
@@ -112,8 +112,8 @@ def _unknown(setting: Setting, cluster: Cluster) -> Iterator[str]:
         yield from reasons(script.user, script.file, script.text, script.run)
     if script and isinstance(script.text, str):
         for lack in lacking(script.text, cluster.network)[0]:
-            seen = f"the check {lack}, as far as its variables can be followed"
-            yield Finding(seen, where=node, look=f"on {node}: sudo cat {path}")
+            seen, rows = f"the check {lack}", ["as far as its variables can be followed"]
+            yield Finding(seen, where=node, rows=rows, look=f"on {node}: sudo cat {path}")
     if not isinstance(setting.readyz, Unknown) and not setting.readyz.ready:
         seen = "the local API is not ready, so the check script cannot be tried"
         yield Finding(seen, where=node, look=look_at(node, "rke2-server"))
@@ -122,7 +122,7 @@ def _unknown(setting: Setting, cluster: Cluster) -> Iterator[str]:
 def _differing(*keys: tuple[str, object, object]) -> Iterator[str]:
     for key, seen, right in keys:
         if seen != right:
-            yield Finding(f"keepalived's {key} is {_value(seen)}", right=f"must be {_value(right)}")
+            yield Finding(f"{key} is {_value(seen)}", right=f"must be {_value(right)}")
 
 
 def _value(value: object) -> str:

@@ -1,7 +1,5 @@
 """An operator's folder outside the checkout."""
 
-from __future__ import annotations
-
 import json
 from textwrap import dedent
 from xml.etree import ElementTree as ET

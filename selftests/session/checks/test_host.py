@@ -1,7 +1,5 @@
 """`host` and `get_host` in an operator's own tests, and the verdicts of those."""
 
-from __future__ import annotations
-
 import re
 
 from selftests.session.suite import log_lines
@@ -22,7 +20,7 @@ def test_each_control_plane_has_its_verdict(folder):
     ended = folder.run("--lab", "-vv", faults=faults)
     assert ended.status == 1
     assert list(folder.verdicts.values()) == ["PASS", "FAIL", "UNKNOWN"]
-    assert "rke-cp02 $ systemctl is-active keepalived" in ended.text
+    assert "rke-cp02: systemctl is-active keepalived" in ended.text
     assert "refused" in folder.decided["test_a[rke-cp03]"][1]
     rows = [(e["kind"], e["verdict"]) for e in log_lines(folder.path / "reports") if "verdict" in e]
     assert rows[-3:] == [("check", "PASS"), ("check", "FAIL"), ("check", "UNKNOWN")]

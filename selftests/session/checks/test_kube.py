@@ -1,7 +1,5 @@
 """`kube` in an operator's own tests: it reads, and changes in an authorized drill alone."""
 
-from __future__ import annotations
-
 import pytest
 
 from selftests.project.tree import ROOT
@@ -81,7 +79,7 @@ def test_it_reads_and_refuses_the_rest(folder):
         ],
     )
     assert (
-        "the Kubernetes API GET /api/v1/nodes\\n    status 200"
+        "the Kubernetes API: GET /api/v1/nodes  [HTTP 200]"
         in max(folder.path.glob("reports/lab/2*.html")).read_text()
     )
     assert "GET /api/v1/nodes" in sent(folder)

@@ -1,7 +1,5 @@
 """Whose run it is: never the workstation by default, and nobody's unit tests are taken over."""
 
-from __future__ import annotations
-
 import pytest
 
 from rke2_acceptance.gates import Phase

@@ -7,11 +7,10 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.asking.requests import HostCommand, Output
-from selftests.short_lived.cluster import Api, Ran
+from selftests.short_lived.cluster import Api
 from selftests.subjects.world import AT, wetopi
 
 if TYPE_CHECKING:
-    from rke2_acceptance.asking.requests import Answer, KubeChange, Request
     from rke2_acceptance.inventory.cluster import Cluster
 
 VOLUMES = "/api/v1/persistentvolumes"
@@ -19,12 +18,12 @@ DRIVERS = "/api/v1/namespaces/kube-system/pods"
 MOUNTS = "overlay / overlay rw 0 0\n/dev/rbd0 /mnt/data ext4 rw 0 0\n"
 
 
-def with_rbd() -> Cluster:
+def with_rbd():
     cluster = wetopi()
     return replace(cluster, names={**cluster.names, "rbd_host": cluster.bastion.name})
 
 
-def driver(name: str, uid: str = "", restarts: int = 0) -> dict[str, Any]:
+def driver(name, uid="", restarts=0):
     state = {"name": "csi-rbdplugin", "ready": True, "restartCount": restarts, "state": {}}
     labels = {"app": "ceph-csi-rbd", "component": "provisioner"}
     about = {"name": name, "namespace": "kube-system", "uid": uid or name, "labels": labels}
@@ -75,31 +74,31 @@ class CephApi(Api):
     notes: dict[str, str] = field(default_factory=dict)
     between: bool = False
 
-    def __post_init__(self) -> None:
+    def __post_init__(self):
         self.runs = self._runs
 
-    def _runs(self, argv: tuple[str, ...]) -> Ran:
+    def _runs(self, argv):
         if argv == ("cat", "/proc/mounts"):
             return 0, self.mounts, ""
         if argv[0] == "sh":
             self.marker = argv[-1]
         return 0, self.marker, ""
 
-    def _answer(self, request: Request) -> Answer:
+    def _answer(self, request):
         if not isinstance(request, HostCommand):
             return super()._answer(request)
         self.sent.append(request)
         held = self.trash if " trash " in request.command else self.images
         if held is self.trash and held and self.between:
             held, self.between = [], False
-        rows: list[Any] = [*held]
+        rows = [*held]
         if " trash " in request.command:
             rows = [{"id": "1e7a", "name": name} for name in held]
         said = json.dumps(rows) if not self.rbd else ""
         complaint = "rbd: couldn't connect to the cluster!" if self.rbd else ""
         return Output(request, self.rbd, said.encode(), complaint.encode(), AT, 0.1)
 
-    def _put(self, path: str, body: dict[str, Any]) -> dict[str, Any]:
+    def _put(self, path, body):
         made = super()._put(path, body)
         if body["kind"] == "PersistentVolumeClaim":
             made["status"] = {"phase": "Pending"}
@@ -107,7 +106,7 @@ class CephApi(Api):
                 self._provision(made)
         return made
 
-    def _provision(self, claim: dict[str, Any]) -> None:
+    def _provision(self, claim):
         metadata = claim["metadata"]
         name, image = f"pvc-{metadata['uid']}", f"csi-vol-{metadata['uid']}"
         self.images.append(image)
@@ -130,7 +129,7 @@ class CephApi(Api):
         claim["spec"]["volumeName"] = name
         claim["status"] = {"phase": "Bound"}
 
-    def _got(self, target: str) -> tuple[int, dict[str, Any]]:
+    def _got(self, target):
         path = target.partition("?")[0]
         if path == VOLUMES:
             items = [each for each in self.objects.values() if each["kind"] == "PersistentVolume"]
@@ -141,7 +140,7 @@ class CephApi(Api):
         self._release()
         return found
 
-    def _delete(self, request: KubeChange) -> tuple[int, dict[str, Any]]:
+    def _delete(self, request):
         status, item = super()._delete(request)
         inside = "/persistentvolumeclaims/" in request.path or "/pods/" in request.path
         if status == 200 and inside and not any(part in request.path for part in self.sticks):
@@ -150,11 +149,11 @@ class CephApi(Api):
             self._release()
         return status, item
 
-    def _age(self, path: str) -> None:
+    def _age(self, path):
         if not any(part in path for part in self.sticks):
             super()._age(path)
 
-    def _release(self) -> None:
+    def _release(self):
         """What the driver does about volumes whose claims are gone."""
         claims = {
             each["metadata"]["uid"]

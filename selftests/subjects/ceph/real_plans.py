@@ -10,23 +10,19 @@ import re
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from machines import tofu, tofu_builtin
 from rke2_acceptance.asking.requests import HostCommand, Output
-from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.ceph.tofu.changes import told
 from rke2_acceptance.subjects.ceph.tofu.new_nic import adds_one_nic
 from rke2_acceptance.subjects.ceph.tofu.plan import Plans
-from selftests.subjects.world import ROOT
+from selftests.subjects.world import wetopi
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable
 
-    from machines.tofu_case import Case
-    from rke2_acceptance.asking.requests import Answer, Request
-    from rke2_acceptance.inventory.cluster import Cluster
 
 FOLDER: Final = Path(__file__).parent / "plans"
 PRODUCTION: Final = "/infrastructure/tofu/proxmox/environments/prod"
@@ -43,9 +39,9 @@ class Commands:
 
     run: Callable[[HostCommand], Output]
 
-    def ask(self, requests: Sequence[Request]) -> Mapping[Request, Answer]:
+    def ask(self, requests):
         """Run each."""
-        found: dict[Request, Answer] = {}
+        found = {}
         for request in requests:
             assert isinstance(request, HostCommand)
             found[request] = self.run(request)
@@ -54,7 +50,7 @@ class Commands:
     refresh = ask
 
 
-def cluster(case: Case, production: str, program: str = "tofu") -> Cluster:
+def cluster(case, production, program="tofu"):
     """A cluster whose saved plan is that case's, on the controller.
 
     Args:
@@ -62,7 +58,7 @@ def cluster(case: Case, production: str, program: str = "tofu") -> Cluster:
         production: the folder with the plan.
         program: OpenTofu.
     """
-    found = load(ROOT / "inventories" / "wetopi.yaml")
+    found = wetopi()
     assert found.tofu is not None
     resource = tofu.FACTS["resource"]
     facts = replace(found.tofu, on_controller=True, program=program, chdir=production)
@@ -73,7 +69,7 @@ def cluster(case: Case, production: str, program: str = "tofu") -> Cluster:
     return replace(found, tofu=facts)
 
 
-def decided(about: Cluster, run: Callable[[HostCommand], Output]) -> tuple[str, str]:
+def decided(about, run):
     """The verdict on the saved plan, and what is said or, of a PASS, recorded."""
     try:
         plan = Plans(about, Commands(run)).saved()
@@ -83,7 +79,7 @@ def decided(about: Cluster, run: Callable[[HostCommand], Output]) -> tuple[str, 
     return ("FAIL", "; ".join(findings)) if findings else ("PASS", str(told(plan, about)))
 
 
-def recorded(outputs: Sequence[Output], production: str) -> str:
+def recorded(outputs, production):
     """The answers as they are kept: what no gate reads and what differs from run to run is cut."""
     parts = {_name(output.request): _listed(_part(output)) for output in outputs}
     text = _listed(parts) + "\n"
@@ -92,11 +88,11 @@ def recorded(outputs: Sequence[Output], production: str) -> str:
     )
 
 
-def replayed(path: Path) -> Callable[[HostCommand], Output]:
+def replayed(path):
     """A machine that answers as recorded."""
     parts = json.loads(path.read_text())
 
-    def run(request: HostCommand) -> Output:
+    def run(request):
         part = parts[_name(request)]
         text = json.dumps(part["document"]) if "document" in part else part["stdout"]
         at = datetime(2026, 12, 1, tzinfo=UTC)
@@ -105,14 +101,14 @@ def replayed(path: Path) -> Callable[[HostCommand], Output]:
     return run
 
 
-def _name(request: HostCommand) -> str:
+def _name(request):
     return "sha256sum" if request.command.startswith("sha256sum ") else "show"
 
 
-def _part(output: Output) -> dict[str, str]:
+def _part(output):
     part = {"rc": json.dumps(output.rc), "stderr": json.dumps(output.stderr.decode())}
     try:
-        document: dict[str, Any] = json.loads(output.text)
+        document = json.loads(output.text)
     except ValueError:
         stdout = _DIGEST if output.rc == 0 and _name(output.request) != "show" else output.text
         return part | {"stdout": json.dumps(stdout)}
@@ -127,7 +123,7 @@ def _part(output: Output) -> dict[str, str]:
     return part | {"document": _listed(told_)}
 
 
-def _named_only(module: dict[str, Any]) -> dict[str, Any]:
+def _named_only(module):
     """A module of the configuration: which attributes its resources set, and not to what."""
     resources = [
         each | {"expressions": {key: {} for key in each.get("expressions", {})}}
@@ -140,6 +136,6 @@ def _named_only(module: dict[str, Any]) -> dict[str, Any]:
     return {"resources": resources, "module_calls": calls}
 
 
-def _listed(parts: Mapping[str, str]) -> str:
+def _listed(parts):
     """An object of texts that are JSON already, each on a line."""
     return "{\n" + ",\n".join(f"{json.dumps(key)}: {text}" for key, text in parts.items()) + "\n}"

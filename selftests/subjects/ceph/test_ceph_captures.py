@@ -40,11 +40,7 @@ def test_the_captures_are_read_whole():
         ("the gateway drops", [[GATEWAY], [], [], []], [[GATEWAY], [], [], []]),
         ("the gateway rejects: port-unreachable", [[GATEWAY]] * 2, [[GATEWAY]] * 2),
         ("the gateway rejects: admin-prohibited", [[GATEWAY]] * 2, [[GATEWAY]] * 2),
-        (
-            "nobody answers the gateway's ARP",
-            [[GATEWAY], [], [GATEWAY]],
-            [[GATEWAY], [GATEWAY]],
-        ),
+        ("nobody answers the gateway's ARP", [[GATEWAY], [], [GATEWAY]], [[GATEWAY], [GATEWAY]]),
     ],
 )
 def test_hops(note, by_traceroute, by_tracepath):
@@ -146,8 +142,7 @@ def test_the_other_arping_is_not_taken_for_this_one(note):
 
 
 @pytest.mark.parametrize(
-    "words",
-    ["sudo: arping: command not found", "sudo: busybox: command not found"],
+    "words", ["sudo: arping: command not found", "sudo: busybox: command not found"]
 )
 def test_without_any_arping_nothing_is_known(words):
     missing = Captured("", "", f"{words}\n", 1)

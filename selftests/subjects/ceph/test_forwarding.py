@@ -68,9 +68,7 @@ HALVES = (
     {"prefix": {"addr": "192.168.96.0", "len": 21}},
     {"elem": {"val": {"prefix": {"addr": "192.168.104.0", "len": 21}}, "timeout": 9}},
 )
-JUMP = {
-    "chain": {"family": "inet", "table": "wetopi_filter", "name": "ceph"},
-}
+JUMP = {"chain": {"family": "inet", "table": "wetopi_filter", "name": "ceph"}}
 IN_JUMP = {"rule": {"family": "inet", "table": "wetopi_filter", "chain": "ceph", "expr": OUT}}
 OTHER = {
     "chain": {"family": "ip", "table": "filter", "name": "FORWARD", "type": "filter",

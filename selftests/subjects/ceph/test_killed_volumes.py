@@ -97,7 +97,7 @@ def test_after_sigkill_the_next_run_removes_what_is_left_and_only_that(tmp_path)
             assert ("Namespace" in left) == (f"(run {dead}); it is removed" in following.text)
             told += "Namespace" in left
             clean(lab, before)
-            assert "left could not" not in following.text, title
+            assert "nobody knows whether" not in following.text, title
         assert told > 10
         assert "dead run" not in runners.run("--gate=E.3").text
 
@@ -135,8 +135,8 @@ def test_a_volume_that_is_retained_is_told_by_every_run_until_it_is_gone(tmp_pat
         dead = runners.last_run
         for _ in range(2):
             text = " ".join(runners.run("--gate=E.3").text.split())
-            assert f"note: dead run {dead}: PersistentVolume `pvc-" in text
-            assert "its reclaim policy is Retain; next: kubectl delete pv pvc-" in text
+            assert f"dead run {dead} left a volume note: seen: PersistentVolume `pvc-" in text
+            assert "its reclaim policy is Retain note: look: kubectl delete pv pvc-" in text
         assert seen(lab, OURS) == {"PersistentVolume"}
 
         def delete():

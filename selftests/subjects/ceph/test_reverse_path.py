@@ -72,8 +72,7 @@ class Counting(Answering):
 
 
 @pytest.mark.parametrize(
-    ("values", "at_rest"),
-    [((7, 7), None), ((7, 10, 10), 0), ((7, 10, 14), 4)],
+    ("values", "at_rest"), [((7, 7), None), ((7, 10, 10), 0), ((7, 10, 14), 4)]
 )
 def test_it_is_watched_at_rest_only_where_it_grew(values, at_rest):
     asker = Counting(5, *values)  # the first is the batch's

@@ -126,9 +126,11 @@ def test_a_gateway_at_another_address_is_named_and_not_judged(address):
     with pytest.raises(Undecided) as undecided:
         adds_one_nic(judged(elsewhere(address)), CLUSTER, None)
     text = str(undecided.value)
-    assert f"`{address}` looks like the gateway: if it is, set `tofu: {{resource: …}}`" in text
+    assert (
+        f"`{address}` looks like the gateway); next: if it is, set `tofu: {{resource: …}}`" in text
+    )
     assert "wetopi.yaml" in text
-    assert 'speaks 0 times of `module.vm["wetopi-natgw01"].proxmox' in text
+    assert 'looked for `module.vm["wetopi-natgw01"].proxmox' in text
 
 
 def test_without_anything_like_the_gateway_the_plans_addresses_are_told():
@@ -141,7 +143,7 @@ def test_without_anything_like_the_gateway_the_plans_addresses_are_told():
     with pytest.raises(Undecided) as undecided:
         adds_one_nic(judged(change), CLUSTER, None)
     assert "it speaks of `null_resource.a`, `module.vm" in str(undecided.value)
-    assert " and 4 more: compare `tofu state list`" in str(undecided.value)
+    assert " and 4 more); next: compare `tofu state list`" in str(undecided.value)
 
 
 @pytest.mark.parametrize(

@@ -3,8 +3,6 @@
 From reports of issues (cilium/cilium#36771, #34995, #37819) and of public test runs.
 """
 
-from __future__ import annotations
-
 _CLIENT = "cilium-test-1/client-645b68dcf7-w7kcn (172.22.48.10)"
 _OTHER = "cilium-test-1/echo-other-node-689b8c9477-rvkw4 (172.22.48.12:8080)"
 _SAME = "cilium-test-1/echo-same-node-798cc5d967-jh4jv (172.22.48.14:8080)"

@@ -48,12 +48,7 @@ def test_only_control_planes_are_judged(world):
 
 def test_an_agent_that_comes_late_is_waited_for(world):
     world.taint("rke-cp02", NOT_READY)
-
-    def happens(_world, now):
-        if now >= 250:
-            world.taint("rke-cp02")
-
-    world.happens = happens
+    world.later(250, lambda: world.taint("rke-cp02"))
     decided = expect(world, "E.3", "PASS")
     assert 250 <= decided.waited < 270
 

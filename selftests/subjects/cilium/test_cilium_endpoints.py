@@ -7,11 +7,11 @@ from selftests.subjects.deciding import decide
 from selftests.subjects.installed import endpoint
 
 
-def of(world, name):
+def of(world, name="coredns-1"):
     return next(each for each in world.endpoints if each["metadata"]["name"] == name)
 
 
-def moved(world, name, address):
+def moved(world, address, name="coredns-1"):
     """A pod with another address, and its endpoint with it."""
     pod = world.pod(name)
     pod["status"] |= {"podIP": address, "podIPs": [{"ip": address}]}
@@ -21,28 +21,16 @@ def moved(world, name, address):
 
 
 def no_endpoint(world):
-    world.endpoints.remove(of(world, "coredns-1"))
-
-
-def other_namespace(world):
-    of(world, "coredns-1")["metadata"]["namespace"] = "default"
+    world.endpoints.remove(of(world))
 
 
 def other_address(world):
-    addressing = of(world, "coredns-1")["status"]["networking"]["addressing"]
+    addressing = of(world)["status"]["networking"]["addressing"]
     addressing[0]["ipv4"] = "10.64.0.99"
 
 
-def no_address(world):
-    of(world, "coredns-1")["status"]["networking"] = None
-
-
 def other_owner(world):
-    of(world, "coredns-1")["metadata"]["ownerReferences"] = [{"kind": "Pod", "uid": "old"}]
-
-
-def other_nodes_share(world):
-    moved(world, "coredns-1", "10.64.5.7")
+    of(world)["metadata"]["ownerReferences"] = [{"kind": "Pod", "uid": "old"}]
 
 
 def share_of_kubernetes_only(world):
@@ -51,26 +39,18 @@ def share_of_kubernetes_only(world):
     world.ciliumnodes["rke-cp01"]["spec"]["ipam"]["podCIDRs"] = ["10.66.0.0/24"]
 
 
-def no_ciliumnode(world):
-    del world.ciliumnodes["rke-cp01"]
-
-
-def only_ipv6(world):
-    moved(world, "coredns-1", "fd00::7")
-
-
 @pytest.mark.parametrize(
     ("change", "said"),
     [
         (no_endpoint, "has no CiliumEndpoint"),
-        (other_namespace, "has no CiliumEndpoint"),
+        (lambda w: of(w)["metadata"].update(namespace="default"), "has no CiliumEndpoint"),
         (other_address, "has a CiliumEndpoint with `10.64.0.99`"),
-        (no_address, "has a CiliumEndpoint with nothing"),
+        (lambda w: of(w)["status"].update(networking=None), "has a CiliumEndpoint with nothing"),
         (other_owner, "but that of an earlier pod of its name"),
-        (other_nodes_share, "has 10.64.5.7, and the CiliumNode of its node has 10.64.0.0/24"),
+        (lambda w: moved(w, "10.64.5.7"), "5.7, and the CiliumNode of its node has 10.64.0.0/24"),
         (share_of_kubernetes_only, "the CiliumNode of its node has 10.66.0.0/24"),
-        (no_ciliumnode, "the CiliumNode of its node has no podCIDR"),
-        (only_ipv6, "has no IPv4 address"),
+        (lambda w: w.ciliumnodes.pop("rke-cp01"), "the CiliumNode of its node has no podCIDR"),
+        (lambda w: moved(w, "fd00::7"), "has no IPv4 address"),
     ],
 )
 def test_a_pod_that_cilium_does_not_have(world, change, said):
@@ -82,7 +62,7 @@ def test_a_pod_that_cilium_does_not_have(world, change, said):
 
 @pytest.mark.parametrize("address", ["10.0.3.7", "10.68.0.7", "10.6.4.1", "192.168.1.1"])
 def test_an_address_of_another_pool_is_not_waited_for(world, address):
-    moved(world, "coredns-1", address)
+    moved(world, address)
     world.ciliumnodes["rke-cp01"]["spec"]["ipam"]["podCIDRs"] = [f"{address}/32"]
     decided = expect(world, "E.6", "FAIL", "not in the cluster's pod network 10.64.0.0/14")
     assert decided.waited == 0.0
@@ -90,28 +70,21 @@ def test_an_address_of_another_pool_is_not_waited_for(world, address):
 
 @pytest.mark.parametrize("address", ["10.64.0.1", "10.65.255.255", "10.67.255.254"])
 def test_the_whole_pool_is_the_clusters(world, address):
-    moved(world, "coredns-1", address)
+    moved(world, address)
     world.ciliumnodes["rke-cp01"]["spec"]["ipam"]["podCIDRs"].append(f"{address}/32")
     expect(world, "E.6", "PASS")
 
 
-def ended(pod):
-    pod["status"]["phase"] = "Succeeded"
-
-
-def leaving(pod):
-    pod["metadata"]["deletionTimestamp"] = "2026-11-30T12:00:00Z"
-
-
-def not_started(pod):
-    pod["status"] = {"phase": "Pending"}
-
-
-def on_host(pod):
-    pod["spec"]["hostNetwork"] = True
-
-
-@pytest.mark.parametrize("change", [ended, leaving, not_started, on_host])
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda pod: pod["status"].update(phase="Succeeded"),
+        lambda pod: pod["metadata"].update(deletionTimestamp="2026-11-30T12:00:00Z"),
+        lambda pod: pod.update(status={"phase": "Pending"}),
+        lambda pod: pod["spec"].update(hostNetwork=True),
+    ],
+    ids=["ended", "leaving", "not started", "on the host"],
+)
 def test_pods_that_are_not_on_the_pod_network_now(world, change):
     no_endpoint(world)
     change(world.pod("coredns-1"))
@@ -138,12 +111,7 @@ def test_many_exceptions_are_told_in_part_and_recorded_in_full(world):
 
 
 def test_an_endpoint_that_comes_a_moment_later_is_waited_for(world):
-    late = of(world, "coredns-1")
+    late = of(world)
     world.endpoints.remove(late)
-
-    def happens(_world, now):
-        if now >= 10 and late not in world.endpoints:
-            world.endpoints.append(late)
-
-    world.happens = happens
+    world.later(10, lambda: world.endpoints.append(late))
     expect(world, "E.6", "PASS")

@@ -157,11 +157,6 @@ def test_a_control_plane_that_is_not_registered_is_unknown(world):
 @pytest.mark.parametrize("ways", [{"http": BAD, "icmp": BAD}, {"http": NEVER, "icmp": NEVER}])
 def test_an_agents_next_probe_is_waited_for(world, ways):
     world.probe("rke-cp01", "rke-cp03", **ways)
-
-    def happens(_world, now):
-        if now >= 90:
-            world.probe("rke-cp01", "rke-cp03", http=GOOD, icmp=GOOD)
-
-    world.happens = happens
+    world.later(90, lambda: world.probe("rke-cp01", "rke-cp03", http=GOOD, icmp=GOOD))
     decided = expect(world, "E.5", "PASS")
     assert 90 <= decided.waited < 110

@@ -60,9 +60,7 @@ def ailing(component, pod, **found):
     ],
 )  # fmt: skip
 def test_status(changes, verdict, said):
-    decided = told(**changes)
-    assert decided.verdict == verdict, decided.text
-    assert said in decided.text
+    told(**changes).expect(verdict, said)
 
 
 @pytest.mark.parametrize(
@@ -136,12 +134,7 @@ def test_the_api_must_agree(world):
 def test_what_starts_is_waited_for(world):
     starting, good = (Reply(json.dumps(status(pod_state=agents(6, n, n)))) for n in (4, 6))
     world.say(OPS, STATUS, starting)
-
-    def happens(_world, now):
-        if now >= 100:
-            world.say(OPS, STATUS, good)
-
-    world.happens = happens
+    world.later(100, lambda: world.say(OPS, STATUS, good))
     decided = expect(world, "E.2", "PASS")
     assert 100 <= decided.waited < 120
 

@@ -14,6 +14,7 @@ from selftests.subjects.world import Reply, wetopi
 
 GATE = "D2.ciliumnodes"
 NODE = "rke-platform02"
+world = pytest.fixture(joined, name="world")
 
 
 def with_cidrs(*cidrs):
@@ -23,8 +24,7 @@ def with_cidrs(*cidrs):
 
 
 def test_a_healthy_cluster_passes_at_once_and_is_recorded():
-    decided = decide(joined(), GATE)
-    assert (decided.verdict, decided.waited) == ("PASS", 0.0), decided.text
+    decided = decide(joined(), GATE).expect("PASS", waited=0.0)
     assert decided.facts["podCIDRs"][NODE] == ["10.64.4.0/24"]
 
 
@@ -66,8 +66,7 @@ def test_the_nodes_own_pod_cidr_counts_for_nothing():
     expect(world, GATE, "FAIL")
 
 
-def test_names_are_those_of_the_nodes():
-    world = joined()
+def test_names_are_those_of_the_nodes(world):
     world.ciliumnodes["stray"] = world.ciliumnodes.pop(NODE)
     world.ciliumnodes["stray"]["metadata"]["name"] = "stray"
     expect(world, GATE, "FAIL", f"{NODE} has no CiliumNode", "`stray`")
@@ -75,8 +74,7 @@ def test_names_are_those_of_the_nodes():
     expect(world, GATE, "FAIL")
 
 
-def test_what_the_operator_says_is_named():
-    world = joined()
+def test_what_the_operator_says_is_named(world):
     world.ciliumnodes[NODE]["status"]["ipam"]["operator-status"] = {
         "error": "allocator full\x1b[31m"
     }
@@ -86,16 +84,14 @@ def test_what_the_operator_says_is_named():
     assert decided.text.isprintable()
 
 
-def test_a_late_allocation_is_waited_for():
-    world = joined()
+def test_a_late_allocation_is_waited_for(world):
 
     def allocate(world, now):
         cidrs = ["10.66.0.0/24"] if now >= 60 else []
         world.ciliumnodes[NODE]["spec"]["ipam"]["podCIDRs"] = cidrs
 
     world.happens = allocate
-    decided = decide(world, GATE)
-    assert (decided.verdict, decided.waited) == ("PASS", 60)
+    decide(world, GATE).expect("PASS", waited=60)
 
 
 @pytest.mark.parametrize(
@@ -107,8 +103,7 @@ def test_a_late_allocation_is_waited_for():
         Reply('{"kind":"NodeList","items":[{"spec":{}}]}'),
     ],
 )
-def test_what_is_no_list_is_unknown(body):
-    world = joined()
+def test_what_is_no_list_is_unknown(world, body):
     world.bodies = {LIST_CILIUMNODES: body}
     expect(world, GATE, "UNKNOWN")
 

@@ -85,12 +85,7 @@ def test_a_mirror_pod_that_is_late_is_waited_for():
     world = not_installed()
     missing = world.pod("kube-proxy-rke-cp02")
     world.pods.remove(missing)
-
-    def happens(world, now):
-        if now >= 20 and missing not in world.pods:
-            world.pods.append(missing)
-
-    world.happens = happens
+    world.later(20, lambda: world.pods.append(missing))
     decided = expect(world, "E.1", "PASS")
     assert 20 <= decided.waited <= 40
 

@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.subjects.cilium.traffic.flows import Peer
 from rke2_acceptance.subjects.cilium.traffic.hubble import Flows, Status, parse_flows, parse_status
+from selftests.subjects.damage import VALUES
 
 # cilium/cilium, hubble/pkg/printer/printer_test.go.
 WITH_NODES = (
@@ -123,17 +124,12 @@ def test_lines_that_are_none_are_misread(text):
         parse_flows(text)
 
 
-_VALUES = st.recursive(
-    st.none() | st.booleans() | st.integers() | st.text(max_size=6),
-    lambda inner: st.lists(inner, max_size=2) | st.dictionaries(st.text(max_size=6), inner),
-    max_leaves=6,
-)
 _PARTS = st.sampled_from(
     ["verdict", "source", "destination", "identity", "labels", "drop_reason", "time", "node_name"]
 )
 
 
-@given(st.dictionaries(_PARTS, _VALUES), st.text(max_size=20), st.integers(0, 800))
+@given(st.dictionaries(_PARTS, VALUES), st.text(max_size=20), st.integers(0, 800))
 def test_any_answer_is_read_or_misread(part, noise, cut):
     lines = json.dumps({"flow": part | {"source": part}})
     for text in (lines, noise, lines + noise, (DENIED + "\r\n" + lines)[:cut]):

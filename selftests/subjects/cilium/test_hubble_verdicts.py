@@ -1,16 +1,15 @@
 """D2.hubble and D2.flows: what speaks against Hubble, and what only is not known."""
 
+from collections import defaultdict
 from dataclasses import replace
-from datetime import UTC, datetime
 from functools import partial
 
 import pytest
 from msgspec import structs
 
 from rke2_acceptance.asking.kube.nodes import parse_nodes
-from rke2_acceptance.asking.requests import HostCommand, Output, Silence
+from rke2_acceptance.asking.requests import HostCommand
 from rke2_acceptance.asking.waits import eventually
-from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.cilium.traffic.flows import Flow, Peer
 from rke2_acceptance.subjects.cilium.traffic.hubble import (
@@ -25,10 +24,11 @@ from rke2_acceptance.subjects.cilium.traffic.hubble import (
 )
 from rke2_acceptance.subjects.cilium.traffic.hubble_relay import NO_FORWARD
 from selftests.subjects.cilium.test_hubble import DENIED, WITH_NODES
+from selftests.subjects.deciding import Time
 from selftests.subjects.texts import items, node_object
-from selftests.subjects.world import ROOT
+from selftests.subjects.world import Reply, World, wetopi
 
-CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")
+CLUSTER = wetopi()
 GOOD = Status(healthy=True, flows=9, max_flows=24570, seen=100, connected=6, version="relay")
 REAL = Flow("FORWARDED", "", Peer(1, labels=("reserved:host",)), Peer(7, "a", "b"), "", "rke-cp01")
 
@@ -38,30 +38,9 @@ def registered(*names):
     return parse_nodes(items([node_object(name) for name in names]))
 
 
-class Answering:
-    """Answers every command the same."""
-
-    def __init__(self, rc=0, stdout="", stderr="", reason=""):
-        self._given = (rc, stdout.encode(), stderr.encode(), reason)
-
-    def ask(self, requests):
-        rc, stdout, stderr, reason = self._given
-        now = datetime.now(UTC)
-        answers = {}
-        for request in requests:
-            assert isinstance(request, HostCommand)
-            answers[request] = (
-                Silence(request, reason, now, 1.0)
-                if reason
-                else Output(request, rc, stdout, stderr, now, 1.0)
-            )
-        return answers
-
-    refresh = ask
-
-
-def hubble(**answer):
-    return Hubble(CLUSTER, Answering(**answer))
+def hubble(**reply):
+    """Every command is answered the same."""
+    return Hubble(CLUSTER, World(CLUSTER, defaultdict(lambda: [Reply(**reply)])))
 
 
 @pytest.mark.parametrize(
@@ -108,13 +87,6 @@ def test_flows_of_a_node_of_this_cluster(node):
 def test_flows_of_another_cluster_s_nodes_decide_nothing(node):
     with pytest.raises(Undecided, match="which the API does not have"):
         real_flows(Flows((structs.replace(REAL, node=node),)), registered("rke-cp01"))
-
-
-class Time:
-    now = 0.0
-
-    def sleep(self, seconds):
-        self.now += seconds
 
 
 def grown(*seen):
@@ -194,7 +166,7 @@ def test_one_real_flow_is_enough():
         {"rc": 127, "stderr": "bash: line 1: /home/ubuntu/bin/hubble: No such file\n"},
         {"rc": 0, "stdout": "Healthcheck (via localhost:4245): Ok\n"},
         {"rc": 0},
-        {"reason": "the link was lost"},
+        {"silent": "the link was lost"},
     ],
 )
 def test_what_is_no_answer_of_the_relay(answer):

@@ -35,21 +35,10 @@ class Network:
     def _observe(self, command):
         space = f"rke2-acceptance-netpol-{RUN_NAME}"
         assert f"--namespace {space}" in command
-        return "".join(
-            json.dumps(
-                {
-                    "flow": {
-                        "verdict": verdict,
-                        "drop_reason_desc": reason,
-                        "source": {"namespace": space, "pod_name": f"probe-{RUN_NAME}"},
-                        "destination": {"namespace": space, "pod_name": f"{self.to}-{RUN_NAME}"},
-                    },
-                    "node_name": "rke-platform01",
-                }
-            )
-            + "\n"
-            for verdict, reason in self.flows
-        )
+        pods = {"source": f"probe-{RUN_NAME}", "destination": f"{self.to}-{RUN_NAME}"}
+        ends = {end: {"namespace": space, "pod_name": pod} for end, pod in pods.items()}
+        flows = ({"verdict": it, "drop_reason_desc": why, **ends} for it, why in self.flows)
+        return "".join(json.dumps({"flow": e, "node_name": "rke-platform01"}) + "\n" for e in flows)
 
 
 SEGFAULT = (139, "", "Segmentation fault\n")

@@ -1,41 +1,33 @@
 """Phase E as a whole: it holds when all is well, asks what its rows say, and survives anything."""
 
-from __future__ import annotations
-
 import json
-from typing import Any
 
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from rke2_acceptance.asking.requests import KubeExec, KubeGet
-from rke2_acceptance.gates import Gate, phase_e
+from rke2_acceptance.gates import phase_e
 from rke2_acceptance.inventory.verdicts import Verdict
-from selftests.subjects.damage import VALUES, places, replaced
+from selftests.subjects.damage import retyped
 from selftests.subjects.deciding import decide, named_by, observations_used
-from selftests.subjects.installed import LIST, OPS, STATUS, Installed, installed, release, status
+from selftests.subjects.installed import LIST, OPS, STATUS, installed, release, status
 from selftests.subjects.world import AT, Reply
 
 BEFORE = {"F6-2R": Verdict.PASS}
 each_gate = pytest.mark.parametrize("gate", phase_e.GATES, ids=lambda gate: gate.id)
-COMMANDS = {
-    "E.2": (STATUS, status()),
-    "E.7": (LIST, [release()]),
-}
+COMMANDS = {"E.2": (STATUS, status()), "E.7": (LIST, [release()])}
 
 
 @each_gate
-def test_it_holds_when_all_is_well(gate: Gate) -> None:
-    decided = decide(installed(), gate.id, standing=BEFORE)
-    assert decided.verdict == "PASS", decided.text
-    assert decided.waited == 0.0
+def test_it_holds_when_all_is_well(gate):
+    decided = decide(installed(), gate.id, standing=BEFORE).expect("PASS", waited=0.0)
     assert decided.facts
     json.dumps(decided.facts)
 
 
 @each_gate
-def test_a_gate_asks_what_its_row_says(gate: Gate, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_gate_asks_what_its_row_says(gate, monkeypatch):
     assert observations_used(installed(), gate.id, "", monkeypatch) == named_by(gate.id)
 
 
@@ -52,7 +44,7 @@ def test_a_gate_asks_what_its_row_says(gate: Gate, monkeypatch: pytest.MonkeyPat
         Reply(raw=b"\xff"),
     ],
 )
-def test_what_the_api_does_not_answer_is_unknown(gate: Gate, reply: Reply) -> None:
+def test_what_the_api_does_not_answer_is_unknown(gate, reply):
     world = installed()
     decide(world, gate.id, standing=BEFORE)
     for path in {each.path for each in world.sent if isinstance(each, KubeGet)}:
@@ -62,7 +54,7 @@ def test_what_the_api_does_not_answer_is_unknown(gate: Gate, reply: Reply) -> No
         assert decided.verdict == "UNKNOWN", (path, decided.text)
 
 
-def any_answer(world: Installed, gate: Gate, data: st.DataObject) -> None:
+def any_answer(world, gate, data):
     """Replaces one value in one of the answers that the gate stands on."""
     asked = sorted({each.path for each in world.sent if isinstance(each, KubeGet)})
     asked += sorted({each.pod for each in world.sent if isinstance(each, KubeExec)})
@@ -74,9 +66,7 @@ def any_answer(world: Installed, gate: Gate, data: st.DataObject) -> None:
         document = world.views[chosen]
     else:
         document = world.document(chosen, AT)[1]
-    place = data.draw(st.sampled_from(places(document)))
-    value: Any = data.draw(VALUES)
-    text = json.dumps(replaced(document, place, value))
+    text = retyped(data, json.dumps(document))
     if chosen in COMMANDS:
         world.say(OPS, COMMANDS[chosen][0], Reply(text))
     elif chosen in world.views:
@@ -88,7 +78,7 @@ def any_answer(world: Installed, gate: Gate, data: st.DataObject) -> None:
 @each_gate
 @settings(max_examples=25, deadline=None, suppress_health_check=list(HealthCheck))
 @given(data=st.data())
-def test_a_gate_says_something_of_any_answer(gate: Gate, data: st.DataObject) -> None:
+def test_a_gate_says_something_of_any_answer(gate, data):
     world = installed()
     assert decide(world, gate.id, standing=BEFORE).verdict == "PASS"
     any_answer(world, gate, data)

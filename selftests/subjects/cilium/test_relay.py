@@ -9,11 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from rke2_acceptance.inventory.file import load
 from rke2_acceptance.subjects.cilium.traffic.hubble_relay import NO_FORWARD, through_relay
-from selftests.project.tree import ROOT
+from selftests.subjects.world import wetopi
 
-CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")
+CLUSTER = wetopi()
 SHELLS = [shell for shell in ("bash", "dash", "sh") if shutil.which(shell)]
 FORWARDS = (
     'echo $$ >"$HOME/forward"; echo "Hubble Relay is available at 127.0.0.1:40123"; exec sleep 9'

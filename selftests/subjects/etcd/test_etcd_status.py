@@ -21,8 +21,6 @@ from selftests.subjects.drilling import drilled
 from selftests.subjects.texts import ADDRESSES, CPS, GET_NODES, IDS, items, node_object
 from selftests.subjects.world import Reply, endpoint, question, wetopi
 
-LEADER = IDS["rke-cp01"]
-
 
 def statuses(rows):
     return json.dumps(list(rows)) + "\n"

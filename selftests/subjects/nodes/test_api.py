@@ -36,9 +36,7 @@ UNAUTHORIZED = (
 def test_answers(gate, status, body, verdict, says):
     world = healthy()
     world.readyz(status, body)
-    decided = decide(world, gate)
-    assert decided.verdict == verdict
-    assert says in decided.text
+    decide(world, gate).expect(verdict, says)
 
 
 @pytest.mark.parametrize("gate", GATES)
@@ -49,9 +47,7 @@ def test_answers(gate, status, body, verdict, says):
 def test_a_refusal_is_an_answer(gate, reason):
     world = healthy()
     world.refuse(reason)
-    decided = decide(world, gate)
-    assert decided.verdict == "FAIL"
-    assert reason in decided.text
+    decide(world, gate).expect("FAIL", reason)
 
 
 def test_the_body_of_a_hostile_api_is_harmless_in_the_message():

@@ -19,9 +19,7 @@ def test_only_applied_control_planes_are_judged(gate):
 
 @pytest.mark.parametrize("gate", ["B.7", "B.8"])
 def test_where_nothing_is_applied_nothing_passes(gate):
-    decided = decide(healthy_but_empty(), gate)
-    assert decided.verdict == "FAIL"
-    assert "RKE2 is applied nowhere" in decided.text
+    decide(healthy_but_empty(), gate).expect("FAIL", "RKE2 is applied nowhere")
 
 
 def healthy_but_empty():
@@ -36,9 +34,7 @@ def healthy_but_empty():
 def test_a_control_plane_of_which_it_is_not_known_is_unknown(gate):
     world = healthy(CPS[:1])
     world.silence("rke-cp03", reason="rke-cp03: no answer within 10 s")
-    decided = decide(world, gate)
-    assert decided.verdict == "UNKNOWN"
-    assert "rke-cp03: no answer within 10 s" in decided.text
+    decide(world, gate).expect("UNKNOWN", "rke-cp03: no answer within 10 s")
 
 
 @pytest.mark.parametrize(

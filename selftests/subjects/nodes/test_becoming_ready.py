@@ -13,30 +13,26 @@ from selftests.subjects.world import Reply
 WORKER = "rke-platform01"
 GATES = [("D.5", WORKER), ("D2.nodes", "")]
 both = pytest.mark.parametrize(("gate", "node"), GATES, ids=["D.5", "D2.nodes"])
+world = pytest.fixture(joined, name="world")
 
 
 @both
-def test_what_is_not_ready_at_first_is_waited_for(gate, node):
+def test_what_is_not_ready_at_first_is_waited_for(world, gate, node):
     """Ready after nine minutes, every answer takes two seconds."""
-    world = joined()
     world.slow = 2.0
     becomes_ready(world, 540)
-    decided = decide(world, gate, node)
-    assert decided.verdict == "PASS", decided.text
+    decided = decide(world, gate, node).expect("PASS")
     assert 600 <= decided.waited <= 620
 
 
 @both
-def test_what_never_becomes_ready_fails_at_the_limit(gate, node):
-    world = joined()
+def test_what_never_becomes_ready_fails_at_the_limit(world, gate, node):
     world.ready(WORKER, "False", at(-3600))
-    decided = decide(world, gate, node)
-    assert decided.verdict == "FAIL"
-    assert decided.waited == 600
+    decided = decide(world, gate, node).expect("FAIL", waited=600)
     text = decided.text[:400]
     assert f"{WORKER} is not Ready since 2026-11-30T11:00:00Z (False, Why: because)" in text
     assert "next: its Cilium agent: kubectl" in text
-    assert "last of 61 looks (limit 600 s)" in text
+    assert "600 s, 61 looks" in text
 
 
 @both
@@ -46,8 +42,7 @@ def test_what_comes_at_the_last_moment_is_watched_beyond_the_limit(
 ):
     world = joined()
     becomes_ready(world, when)
-    decided = decide(world, gate, node)
-    assert (decided.verdict, decided.waited) == (verdict, waited), decided.text
+    decide(world, gate, node).expect(verdict, waited=waited)
 
 
 def used_up(world, sign):
@@ -64,14 +59,12 @@ def used_up(world, sign):
     return clears(lambda: staying([sign(node)]), wait, readiness(limits), "it is Ready")
 
 
-def test_a_limit_that_others_used_up_takes_no_watch_from_a_young_ready():
-    world = joined()
+def test_a_limit_that_others_used_up_takes_no_watch_from_a_young_ready(world):
     world.ready(WORKER, "True", at(-3))
     assert used_up(world, NodeHeartbeat(world.cluster, world).of_one.polling()) == ()
 
 
-def test_a_limit_that_others_used_up_makes_no_old_answer_count():
-    world = joined()
+def test_a_limit_that_others_used_up_makes_no_old_answer_count(world):
     vitals = NodeHeartbeat(world.cluster, world)
     world.ready(WORKER, "False")
     vitals.of_one(world.cluster.node(WORKER))
@@ -80,47 +73,38 @@ def test_a_limit_that_others_used_up_makes_no_old_answer_count():
     world.ready(WORKER, "False")
     world.forget()
     found = used_up(world, vitals.of_one.polling())
-    assert found[-1] == "so at the last of 2 looks (limit 600 s)"
+    assert found[-1] == "600 s, 2 looks, always the same"
 
 
 @both
-def test_what_flaps_fails(gate, node):
-    world = joined()
+def test_what_flaps_fails(world, gate, node):
 
     def flap(world, now):
         up = int(now // 3) % 2 == 0
         world.ready(WORKER, "True" if up else "False", at(now // 3 * 3))
 
     world.happens = flap
-    decided = decide(world, gate, node)
-    assert decided.verdict == "FAIL"
+    decided = decide(world, gate, node).expect("FAIL")
     assert "it flaps: Ready was lost" in decided.text[:400]
 
 
 @both
-def test_what_flaps_between_the_looks_fails(gate, node):
+def test_what_flaps_between_the_looks_fails(world, gate, node):
     """Ready at each look, but never the same Ready."""
-    world = joined()
     world.happens = lambda world, now: world.ready(WORKER, "True", at(now - 3))
-    decided = decide(world, gate, node)
-    assert decided.verdict == "FAIL"
-    assert f"{WORKER} is Ready only since" in decided.text
+    decide(world, gate, node).expect("FAIL", f"{WORKER} is Ready only since")
 
 
 @both
 @pytest.mark.parametrize("since", [-30, None, 3600])
-def test_a_young_ready_is_watched_until_it_has_held(gate, node, since):
+def test_a_young_ready_is_watched_until_it_has_held(world, gate, node, since):
     """Also one that has no time, or one in the future: the clock was set back since."""
-    world = joined()
     world.ready(WORKER, "True", None if since is None else at(since))
-    decided = decide(world, gate, node)
-    assert decided.verdict == "PASS", decided.text
-    assert decided.waited == (40 if since == -30 else 60)
+    decide(world, gate, node).expect("PASS", waited=40 if since == -30 else 60)
 
 
 @both
-def test_a_short_silence_in_the_middle_of_a_wait_is_forgiven(gate, node):
-    world = joined()
+def test_a_short_silence_in_the_middle_of_a_wait_is_forgiven(world, gate, node):
     becomes_ready(world, 100)
     ready = world.happens
 
@@ -135,8 +119,7 @@ def test_a_short_silence_in_the_middle_of_a_wait_is_forgiven(gate, node):
 
 
 @both
-def test_silence_at_the_end_of_a_wait_is_unknown(gate, node):
-    world = joined()
+def test_silence_at_the_end_of_a_wait_is_unknown(world, gate, node):
     world.ready(WORKER, "False")
 
     def silence(world, now):
@@ -146,7 +129,7 @@ def test_silence_at_the_end_of_a_wait_is_unknown(gate, node):
     world.happens = silence
     decided = decide(world, gate, node)
     assert decided.verdict == "UNKNOWN"
-    assert "the VIP does not answer within 20 s; so at the last of 61 looks" in decided.text
+    assert "the VIP does not answer within 20 s; 600 s, 61 looks" in decided.text
 
 
 def becomes_ready(world, when):

@@ -2,6 +2,7 @@
 
 import gzip
 import subprocess
+from contextlib import suppress
 
 import pytest
 from hypothesis import given
@@ -62,10 +63,8 @@ def test_the_clock():
 @given(st.text(max_size=80))
 def test_any_text_is_read_or_refused(text):
     for parse in (parse_journal, parse_pod_log):
-        try:
+        with suppress(Misread):
             parse(text)
-        except Misread:
-            continue
 
 
 def test_a_real_shell_finds_damage_in_what_the_kubelet_rotated(tmp_path):

@@ -10,12 +10,12 @@ from selftests.subjects.world import AT, Reply
 WORKER = "rke-platform01"
 GATES = [("D.5", WORKER), ("D2.nodes", "")]
 both = pytest.mark.parametrize(("gate", "node"), GATES, ids=["D.5", "D2.nodes"])
+world = pytest.fixture(joined, name="world")
 
 
 @both
 def test_a_healthy_cluster_passes_at_once(gate, node):
-    decided = decide(joined(), gate, node)
-    assert (decided.verdict, decided.waited) == ("PASS", 0.0), decided.text
+    decide(joined(), gate, node).expect("PASS", waited=0.0)
 
 
 @both
@@ -38,19 +38,15 @@ def test_a_healthy_cluster_passes_at_once(gate, node):
         ),
     ],
 )
-def test_ready_is_more_than_the_word(gate, node, break_, says):
-    world = joined()
+def test_ready_is_more_than_the_word(world, gate, node, break_, says):
     break_(world)
-    decided = decide(world, gate, node)
-    assert decided.verdict == "FAIL"
-    assert WORKER in decided.text
+    decided = decide(world, gate, node).expect("FAIL", WORKER)
     assert says in decided.text[:400]
     assert "next: " in decided.text[:400]
 
 
 @both
-def test_a_lease_is_compared_with_the_clock_that_wrote_it(gate, node):
-    world = joined()
+def test_a_lease_is_compared_with_the_clock_that_wrote_it(world, gate, node):
     world.ahead[WORKER] = -7200.0
     world.ready(WORKER, "True", at(-7200 - 600))
     world.renewed_ago[WORKER] = 30.0
@@ -60,12 +56,9 @@ def test_a_lease_is_compared_with_the_clock_that_wrote_it(gate, node):
 
 
 @both
-def test_a_lease_of_the_future_is_unknown(gate, node):
-    world = joined()
+def test_a_lease_of_the_future_is_unknown(world, gate, node):
     world.renewed_ago[WORKER] = -30.0
-    decided = decide(world, gate, node)
-    assert (decided.verdict, decided.waited) == ("UNKNOWN", 0.0)
-    assert "chrony" in decided.text
+    decide(world, gate, node).expect("UNKNOWN", "chrony", waited=0.0)
     world.renewed_ago[WORKER] = -1.5
     assert decide(world, gate, node).verdict == "PASS"
 
@@ -81,17 +74,13 @@ def test_a_lease_of_the_future_is_unknown(gate, node):
         Reply(raw=b"\xff"),
     ],
 )
-def test_without_the_nodes_clock_it_is_unknown(gate, node, reply):
-    world = joined()
+def test_without_the_nodes_clock_it_is_unknown(world, gate, node, reply):
     world.say(WORKER, CLOCK, reply)
-    decided = decide(world, gate, node)
-    assert (decided.verdict, decided.waited) == ("UNKNOWN", 0.0)
-    assert WORKER in decided.text
+    decide(world, gate, node).expect("UNKNOWN", WORKER, waited=0.0)
 
 
 @both
-def test_what_cannot_be_asked_hides_no_failure(gate, node):
-    world = joined()
+def test_what_cannot_be_asked_hides_no_failure(world, gate, node):
     world.say(WORKER, CLOCK, Reply(silent=f"{WORKER}: no answer within 15 s"))
     world.ready(WORKER, "False")
     assert decide(world, gate, node).verdict == "FAIL"
@@ -111,23 +100,19 @@ def test_what_cannot_be_asked_hides_no_failure(gate, node):
     ],
 )
 @pytest.mark.parametrize("listing", [LIST_NODES, LIST_LEASES])
-def test_an_api_that_does_not_answer_is_unknown(gate, node, body, listing):
-    world = joined()
+def test_an_api_that_does_not_answer_is_unknown(world, gate, node, body, listing):
     world.bodies = {listing: body, f"{listing}/{WORKER}": body}
-    decided = decide(world, gate, node)
-    assert (decided.verdict, decided.waited) == ("UNKNOWN", 0.0)
+    decide(world, gate, node).expect("UNKNOWN", waited=0.0)
 
 
-def test_a_worker_is_judged_alone():
-    world = joined()
+def test_a_worker_is_judged_alone(world):
     world.ready("rke-platform02", "False")
     world.say("rke-platform02", CLOCK, Reply(silent="rke-platform02: no answer within 15 s"))
     assert decide(world, "D.5", WORKER).verdict == "PASS"
     assert decide(world, "D2.nodes").verdict == "FAIL"
 
 
-def test_a_foreign_node_fails_at_once():
-    world = joined()
+def test_a_foreign_node_fails_at_once(world):
     world.nodes["ubuntu"] = node_object(NODES[0])
     world.nodes["ubuntu"]["metadata"]["name"] = "ubuntu"
     decided = decide(world, "D2.nodes")
@@ -135,33 +120,26 @@ def test_a_foreign_node_fails_at_once():
     assert "node `ubuntu` is registered and not in the inventory" in decided.text
 
 
-def test_no_node_at_all_is_no_pass():
-    world = joined()
+def test_no_node_at_all_is_no_pass(world):
     world.nodes.clear()
-    decided = decide(world, "D2.nodes")
-    assert decided.verdict == "FAIL"
+    decided = decide(world, "D2.nodes").expect("FAIL")
     assert all(f"{name} is not registered" in decided.text for name in NODES)
 
 
 @pytest.mark.parametrize("name", ["rke-cp02", "rke-platform03"])
-def test_the_unit_must_run_beside_the_api(name):
-    world = joined()
+def test_the_unit_must_run_beside_the_api(world, name):
     world.unit(name, ActiveState="failed", SubState="failed")
-    decided = decide(world, "D2.nodes")
-    assert decided.verdict == "FAIL"
+    decided = decide(world, "D2.nodes").expect("FAIL")
     unit = "rke2-server" if name == "rke-cp02" else "rke2-agent"
     assert f"{name}: {unit}.service is loaded, failed" in decided.text
 
 
-def test_a_unit_that_cannot_be_asked_is_unknown():
-    world = joined()
+def test_a_unit_that_cannot_be_asked_is_unknown(world):
     world.silence("rke-cp03")
-    decided = decide(world, "D2.nodes")
-    assert (decided.verdict, decided.waited) == ("UNKNOWN", 0.0)
+    decide(world, "D2.nodes").expect("UNKNOWN", waited=0.0)
 
 
-def test_a_cordoned_node_is_ready():
-    world = joined()
+def test_a_cordoned_node_is_ready(world):
     world.nodes[WORKER]["spec"]["unschedulable"] = True
     world.taint(WORKER, {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"})
     assert decide(world, "D2.nodes").verdict == "PASS"

@@ -49,16 +49,12 @@ def rke2(text, node=CP):
 )
 def test_rke2_values(old, new, verdict, says):
     assert old in rke2_config(CP)
-    decided = decide(rke2(rke2_config(CP).replace(old, new, 1)), "B.8")
-    assert decided.verdict == verdict, decided.text
-    assert says in decided.text
+    decide(rke2(rke2_config(CP).replace(old, new, 1)), "B.8").expect(verdict, says)
 
 
 def test_the_first_has_no_server():
     world = rke2("server: https://10.72.0.20:9345\n" + rke2_config("rke-cp01"), "rke-cp01")
-    decided = decide(world, "B.8")
-    assert decided.verdict == "FAIL"
-    assert "it bootstraps the cluster" in decided.text
+    decide(world, "B.8").expect("FAIL", "must be unset on the first server")
 
 
 @pytest.mark.parametrize(
@@ -87,8 +83,7 @@ def test_drop_ins_are_merged_in_order(drop_ins, verdict):
 
 
 def test_the_content_of_a_file_that_is_no_yaml_is_not_shown():
-    decided = decide(rke2("secret-thing: 'hunter2"), "B.8")
-    assert decided.verdict == "UNKNOWN"
+    decided = decide(rke2("secret-thing: 'hunter2"), "B.8").expect("UNKNOWN")
     assert "hunter2" not in decided.text
 
 
@@ -113,9 +108,7 @@ def test_the_folder(reply, verdict):
 def test_an_enabled_unit_without_any_file_fails():
     world = healthy()
     world.say(CP, FIND_RKE2, Reply("/etc/rancher/rke2/rke2.yaml\n"))
-    decided = decide(world, "B.8")
-    assert decided.verdict == "FAIL"
-    assert "cni is not set" in decided.text
+    decide(world, "B.8").expect("FAIL", "cni is not set")
 
 
 SECRETS = """\

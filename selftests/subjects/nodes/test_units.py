@@ -7,6 +7,7 @@ from selftests.subjects.texts import NO_UNIT, SHOW_KEEPALIVED, unit
 from selftests.subjects.world import Reply, healthy, holder
 
 KILLED = {"ActiveState": "failed", "SubState": "failed", "Result": "signal"}
+world = pytest.fixture(healthy, name="world")
 
 
 @pytest.mark.parametrize(
@@ -26,9 +27,7 @@ KILLED = {"ActiveState": "failed", "SubState": "failed", "Result": "signal"}
 def test_keepalived_states(gate, node, state, verdict, says):
     world = healthy()
     world.say("rke-cp01", SHOW_KEEPALIVED, Reply(unit("keepalived.service", **state)))
-    decided = decide(world, gate, node)
-    assert decided.verdict == verdict
-    assert says in decided.text
+    decide(world, gate, node).expect(verdict, says)
 
 
 @pytest.mark.parametrize(
@@ -46,34 +45,27 @@ def test_keepalived_states(gate, node, state, verdict, says):
         Reply(unit("keepalived.service"), rc=255),
     ],
 )
-def test_a_unit_that_cannot_be_read_is_unknown(reply):
-    world = healthy()
+def test_a_unit_that_cannot_be_read_is_unknown(world, reply):
     world.say("rke-cp01", SHOW_KEEPALIVED, reply)
     assert decide(world, "B.2").verdict == "UNKNOWN"
     assert decide(world, "C.3", "rke-cp01").verdict == "UNKNOWN"
 
 
-def test_a_killed_keepalived_that_left_its_address_fails_everywhere():
-    world = healthy()
+def test_a_killed_keepalived_that_left_its_address_fails_everywhere(world):
     holder(world, "rke-cp01", "rke-cp02")
     world.say("rke-cp01", SHOW_KEEPALIVED, Reply(unit("keepalived.service", **KILLED)))
-    decided = decide(world, "C.3", "rke-cp01")
-    assert decided.verdict == "FAIL"
-    assert "result signal" in decided.text
-    assert "2 nodes hold the VIP" in decided.text
+    decide(world, "C.3", "rke-cp01").expect("FAIL", "result signal", "2 nodes hold the VIP")
     assert decide(world, "B.2").verdict == "FAIL"
 
 
-def test_a_killed_keepalived_that_still_holds_the_address_alone_fails():
-    world = healthy()
+def test_a_killed_keepalived_that_still_holds_the_address_alone_fails(world):
     world.say("rke-cp01", SHOW_KEEPALIVED, Reply(unit("keepalived.service", **KILLED)))
     assert decide(world, "B.3").verdict == "PASS"
     assert decide(world, "C.3", "rke-cp01").verdict == "FAIL"
     assert decide(world, "C.3", "rke-cp02").verdict == "PASS"
 
 
-def test_a_stopped_keepalived_fails_though_another_control_plane_is_silent():
-    world = healthy()
+def test_a_stopped_keepalived_fails_though_another_control_plane_is_silent(world):
     world.silence("rke-cp03")
     stopped = unit("keepalived.service", ActiveState="inactive", SubState="dead")
     world.say("rke-cp02", SHOW_KEEPALIVED, Reply(stopped))

@@ -20,7 +20,13 @@ COMPONENTS = {
 ON_EACH = ("D2.agents", "D2.kube-proxy")
 SINCE = "2026-11-30T11:48:02Z"
 GRACE = 300
+LOOPS = {"restartCount": 12, "state": {"waiting": {"reason": "CrashLoopBackOff"}}}
 each_gate = pytest.mark.parametrize("gate", COMPONENTS)
+world = pytest.fixture(joined, name="world")
+
+
+def condition(status, kind="Ready", **more):
+    return {"conditions": [{"type": kind, "status": status, "lastTransitionTime": SINCE, **more}]}
 
 
 def broken(gate, **status):
@@ -31,8 +37,7 @@ def broken(gate, **status):
 
 @each_gate
 def test_a_healthy_component_passes_at_once(gate):
-    decided = decide(joined(), gate)
-    assert (decided.verdict, decided.waited) == ("PASS", 0.0), decided.text
+    decided = decide(joined(), gate).expect("PASS", waited=0.0)
     assert decided.facts["pods"]
 
 
@@ -47,8 +52,7 @@ def test_a_selector_that_finds_nothing_fails_and_is_named(gate):
         labels = pod["metadata"]["labels"]
         if labels.get(key) == value and pod["metadata"]["namespace"] == "kube-system":
             labels[key] = f"{value}-2"
-    decided = decide(world, gate)
-    assert (decided.verdict, decided.waited) == ("FAIL", GRACE)
+    decided = decide(world, gate).expect("FAIL", waited=GRACE)
     assert f"no pod in kube-system has the label {selector}; next: " in decided.text[:400]
 
 
@@ -57,32 +61,12 @@ def test_a_selector_that_finds_nothing_fails_and_is_named(gate):
     ("status", "says"),
     [
         (
-            {
-                "conditions": [{"type": "Ready", "status": "False", "lastTransitionTime": SINCE}],
-                "containerStatuses": [
-                    {
-                        "name": "main",
-                        "ready": False,
-                        "restartCount": 12,
-                        "state": {"waiting": {"reason": "CrashLoopBackOff"}},
-                    }
-                ],
-            },
+            condition("False") | {"containerStatuses": [{"name": "main", "ready": False, **LOOPS}]},
             f"Running, not Ready since {SINCE}, container main (CrashLoopBackOff), 12 restarts",
         ),
         (
-            {
-                "phase": "Pending",
-                "conditions": [
-                    {
-                        "type": "PodScheduled",
-                        "status": "False",
-                        "reason": "Unschedulable",
-                        "lastTransitionTime": SINCE,
-                    }
-                ],
-                "containerStatuses": [],
-            },
+            condition("False", "PodScheduled", reason="Unschedulable")
+            | {"phase": "Pending", "containerStatuses": []},
             f"Pending (Unschedulable) since {SINCE}",
         ),
         ({"phase": "Failed", "reason": "Evicted"}, "Failed (Evicted) since"),
@@ -95,21 +79,17 @@ def test_a_selector_that_finds_nothing_fails_and_is_named(gate):
         ),
         (
             # The node is dead: only the node controller's condition tells of it.
-            {"conditions": [{"type": "Ready", "status": "False", "lastTransitionTime": SINCE}]},
+            condition("False"),
             f"Running, not Ready since {SINCE}, all containers ready but condition Ready False",
         ),
-        (
-            {"conditions": [{"type": "Ready", "status": "Unknown", "lastTransitionTime": SINCE}]},
-            "all containers ready but condition Ready Unknown",
-        ),
+        (condition("Unknown"), "all containers ready but condition Ready Unknown"),
         ({"conditions": []}, "all containers ready but condition Ready absent"),
     ],
 )
 def test_a_pod_that_is_not_healthy_fails(gate, status, says):
     world = broken(gate, **status)
     pod = world.pod(COMPONENTS[gate][0])
-    decided = decide(world, gate)
-    assert (decided.verdict, decided.waited) == ("FAIL", GRACE)
+    decided = decide(world, gate).expect("FAIL", waited=GRACE)
     summary = decided.text[:400]
     assert f"pod `{pod['metadata']['name']}` on {pod['spec']['nodeName']} is " in summary
     assert says in summary
@@ -117,8 +97,7 @@ def test_a_pod_that_is_not_healthy_fails(gate, status, says):
 
 
 @each_gate
-def test_a_terminating_pod_is_no_healthy_one(gate):
-    world = joined()
+def test_a_terminating_pod_is_no_healthy_one(world, gate):
     world.pod(COMPONENTS[gate][0])["metadata"] |= {
         "deletionTimestamp": "2026-11-30T11:48:32Z",
         "deletionGracePeriodSeconds": 30,
@@ -148,8 +127,7 @@ def test_what_recovers_within_the_grace_time_passes(gate):
         ("D2.autoscaler", "FAIL"),
     ],
 )
-def test_the_least_number(gate, verdict):
-    world = joined()
+def test_the_least_number(world, gate, verdict):
     name = world.pod(COMPONENTS[gate][0])["metadata"]["name"]
     world.remove(name)
     decided = expect(world, gate, verdict)
@@ -158,9 +136,8 @@ def test_the_least_number(gate, verdict):
 
 
 @pytest.mark.parametrize("gate", ON_EACH)
-def test_two_on_one_node_are_not_one_on_each(gate):
+def test_two_on_one_node_are_not_one_on_each(world, gate):
     """As many pods as nodes, all of them Running and Ready."""
-    world = joined()
     pods = [pod for pod in world.pods if pod["metadata"]["name"].startswith(COMPONENTS[gate][0])]
     moved = next(pod for pod in pods if pod["spec"]["nodeName"] == "rke-platform03")
     moved["spec"]["nodeName"] = "rke-platform02"
@@ -170,17 +147,15 @@ def test_two_on_one_node_are_not_one_on_each(gate):
 
 
 @pytest.mark.parametrize("gate", ON_EACH)
-def test_a_leftover_beside_its_successor_is_named(gate):
-    world = joined()
+def test_a_leftover_beside_its_successor_is_named(world, gate):
     world.copy(COMPONENTS[gate][0], "left-over", deletionTimestamp=SINCE)
     expect(world, gate, "FAIL", f"`left-over` (Terminating since {SINCE})")
 
 
 @pytest.mark.parametrize("gate", ON_EACH)
 @pytest.mark.parametrize("node", [NODES[0], NODES[-1]])
-def test_a_node_without_one_is_named(gate, node):
+def test_a_node_without_one_is_named(world, gate, node):
     """Also after a restart, when the mirror of kube-proxy's static pod is missing (row 22)."""
-    world = joined()
     name = COMPONENTS[gate][0]
     world.pods = [
         pod
@@ -188,17 +163,14 @@ def test_a_node_without_one_is_named(gate, node):
         if not (pod["metadata"]["name"].startswith(name) and pod["spec"]["nodeName"] == node)
         or "envoy" in pod["metadata"]["name"]
     ]
-    decided = decide(world, gate)
-    assert (decided.verdict, decided.waited) == ("FAIL", GRACE)
-    assert f"no pod on {node}" in decided.text
+    decide(world, gate).expect("FAIL", f"no pod on {node}", waited=GRACE)
 
 
 @pytest.mark.parametrize("gate", ON_EACH)
 @pytest.mark.parametrize("node", ["", "foreign"])
-def test_one_elsewhere_is_named(gate, node):
-    world = joined()
+def test_one_elsewhere_is_named(world, gate, node):
     world.copy(COMPONENTS[gate][0], "stray")["spec"] = {"nodeName": node} if node else {}
-    expect(world, gate, "FAIL", "pod `stray` is bound to")
+    expect(world, gate, "FAIL", "pod `stray`", "is bound to")
 
 
 @each_gate
@@ -212,11 +184,9 @@ def test_one_elsewhere_is_named(gate, node):
         Reply('{"kind":"PodList","items":[{"metadata":{"name":"a"}}]}'),
     ],
 )
-def test_what_is_no_list_of_pods_is_unknown(gate, body):
-    world = joined()
+def test_what_is_no_list_of_pods_is_unknown(world, gate, body):
     world.bodies = {select(COMPONENTS[gate][1]): body}
-    decided = decide(world, gate)
-    assert (decided.verdict, decided.waited) == ("UNKNOWN", 0.0)
+    decide(world, gate).expect("UNKNOWN", waited=0.0)
 
 
 @each_gate

@@ -109,9 +109,5 @@ def verdict(judge):
 def clone(checkout, *words):
     """A clone of it beside it."""
     target = checkout.path.with_name("clone")
-    subprocess.run(
-        ["git", "clone", "-q", *words, f"file://{checkout.path}", str(target)],
-        check=True,
-        capture_output=True,
-    )
+    checkout.git("clone", "-q", *words, f"file://{checkout.path}", str(target))
     return Checkout(target, checkout.commits)

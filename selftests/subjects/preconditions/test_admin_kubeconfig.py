@@ -41,9 +41,7 @@ def faulty(fault):
     ids=range(11),
 )
 def test_kubeconfig(text, verdict, said):
-    decided = provisioned(READ_KUBECONFIG, Reply(text))
-    assert decided.verdict == verdict, decided.text
-    assert said in decided.text
+    decided = provisioned(READ_KUBECONFIG, Reply(text)).expect(verdict, said)
     assert "LS0t" not in decided.text
 
 
@@ -81,6 +79,4 @@ def test_without_cp01s_own_nothing_is_current(reply):
 def test_the_kubeconfig_lists_every_control_plane():
     world = installed()
     del world.nodes["rke-cp03"]
-    decided = decide(world, "E.0")
-    assert decided.verdict == "FAIL"
-    assert "lists no node rke-cp03" in decided.text
+    decide(world, "E.0").expect("FAIL", "lists no node rke-cp03")

@@ -1,6 +1,7 @@
 """Gate 0.5: the rendered Ansible inventory, read as Ansible reads a file."""
 
 import json
+from contextlib import suppress
 from dataclasses import replace
 
 import pytest
@@ -254,7 +255,5 @@ def test_missing_and_unknown_vms_and_an_open_file_are_named():
 )
 def test_any_document_is_read_or_refused(document):
     for text in (json.dumps(document), str(document)):
-        try:
+        with suppress(Misread):
             parse_hosts(text)
-        except Misread:
-            continue

@@ -31,15 +31,11 @@ def in_a_worktree(checkout):
     return Checkout(target, checkout.commits)
 
 
-def a_clone(checkout):
-    return clone(checkout)
-
-
 def ignored_files(checkout):
     checkout.write("node-token", "0123456789abcdef\n")
 
 
-@pytest.mark.parametrize("state", [detached, in_a_worktree, a_clone, ignored_files])
+@pytest.mark.parametrize("state", [detached, in_a_worktree, clone, ignored_files])
 def test_where_a_checkout_lies_and_how_it_got_there_is_no_matter(state, checkout):
     found = state(checkout) or checkout
     assert reviewed(found.cluster()) == ("PASS", "")
@@ -237,12 +233,8 @@ def test_what_is_wrong_shows(state, why, checkout):
 
 
 def test_a_fix_is_what_touches_the_tasks_of_both_roles(checkout):
-    (other,) = (
-        checkout.commit(
-            "Speak of both roles",
-            **{"docs/rke2-server/README.md": "x\n", "ansible/roles/rke2-agent/tasks/x.yml": "x\n"},
-        ),
-    )
+    files = ("docs/rke2-server/README.md", "ansible/roles/rke2-agent/tasks/x.yml")
+    other = checkout.commit("Speak of both roles", **dict.fromkeys(files, "x\n"))
     checkout.fetch()
     cluster = replace(checkout.cluster(), commits={"infrastructure": other})
     said = reviewed(cluster)

@@ -1,5 +1,6 @@
 """0.7: the playbooks' group variables have the inventory's facts."""
 
+from contextlib import suppress
 from dataclasses import replace
 
 import pytest
@@ -117,10 +118,8 @@ def test_an_inventory_that_names_none_asks_nothing():
 @given(st.text())
 def test_any_text_is_read_or_refused(text):
     for each in (text, f"a: {text}", f"a: [{text}"):
-        try:
+        with suppress(Misread):
             parse_variables(each)
-        except Misread:
-            continue
 
 
 def test_a_deep_text_is_refused():

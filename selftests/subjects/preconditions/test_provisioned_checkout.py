@@ -74,9 +74,7 @@ def unknown_commit(name, kind="commit"):
     ],
 )
 def test_checkout(command, reply, verdict, said):
-    decided = provisioned(command, reply)
-    assert decided.verdict == verdict, decided.text
-    assert said in decided.text
+    provisioned(command, reply).expect(verdict, said)
 
 
 @pytest.mark.parametrize("shallow", ["true\n", "?\n"])
@@ -93,9 +91,7 @@ def test_no_in_a_history_that_is_cut_off_proves_nothing(command):
     world.say(OPS, SHALLOW, Reply("true\n"))
     assert decide(world, "E.0").verdict == "PASS"
     world.say(OPS, command, Reply(rc=1))
-    decided = decide(world, "E.0")
-    assert decided.verdict == "UNKNOWN"
-    assert "fetch --unshallow" in decided.text
+    decide(world, "E.0").expect("UNKNOWN", "fetch --unshallow")
 
 
 def test_changes_are_known_whatever_is_hidden():

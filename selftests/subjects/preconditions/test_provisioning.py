@@ -68,9 +68,7 @@ def provisioned(command, reply, host=OPS):
     ],
 )  # fmt: skip
 def test_programs(command, reply, verdict, said):
-    decided = provisioned(command, reply)
-    assert decided.verdict == verdict, decided.text
-    assert said in decided.text
+    provisioned(command, reply).expect(verdict, said)
 
 
 @pytest.mark.parametrize("version", ["v2.17.0", "v4.0.1"])
@@ -78,9 +76,7 @@ def test_helm_is_v3_whatever_is_pinned(version):
     world = installed()
     world.cluster = replace(world.cluster, versions={})
     world.say(OPS, HELM, Reply(f"{version}+gabc\n"))
-    decided = decide(world, "E.0")
-    assert decided.verdict == "FAIL"
-    assert "needs Helm v3" in decided.text
+    decide(world, "E.0").expect("FAIL", "needs Helm v3")
 
 
 @pytest.mark.parametrize(
@@ -96,9 +92,7 @@ def test_helm_is_v3_whatever_is_pinned(version):
     ],
 )  # fmt: skip
 def test_rendered_inventory(reply, verdict, said):
-    decided = provisioned(STAT_HOSTS, reply)
-    assert decided.verdict == verdict, decided.text
-    assert said in decided.text
+    provisioned(STAT_HOSTS, reply).expect(verdict, said)
 
 
 @pytest.mark.parametrize(
@@ -117,8 +111,7 @@ def test_how_the_inventory_got_there_is_recorded(there, own, how):
     world = installed()
     world.say(OPS, SUM_HOSTS, there)
     world.say(CONTROLLER, own_digest(), own)
-    decided = decide(world, "E.0")
-    assert decided.verdict == "PASS"
+    decided = decide(world, "E.0").expect("PASS")
     facts = decided.facts["provisioning"]
     assert how in facts["hosts.json"]["how it got there"]
     assert facts["hosts.json"]["changed"] == "2026-08-30T03:10:00Z"
@@ -138,8 +131,6 @@ def test_how_the_inventory_got_there_is_recorded(there, own, how):
     ],
 )  # fmt: skip
 def test_leftovers(host, reply, verdict, said):
-    decided = provisioned(FIND, reply, host)
-    assert decided.verdict == verdict, decided.text
-    assert said in decided.text
+    decided = provisioned(FIND, reply, host).expect(verdict, said)
     assert "\x1b" not in decided.text
     assert verdict == "UNKNOWN" or host in decided.text

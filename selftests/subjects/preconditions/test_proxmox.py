@@ -1,6 +1,7 @@
 """What `qm` and the first control plane tell: forms as Proxmox VE's source prints them."""
 
 import json
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 
@@ -98,10 +99,8 @@ def test_any_description_is_only_a_description(text):
 @given(st.text(alphabet="`-> prekcunt0129:\n", max_size=80))
 def test_any_text_is_read_or_refused(text):
     for parse in (parse_tree, parse_detail, parse_born, parse_created):
-        try:
+        with suppress(Misread):
             parse(text)
-        except Misread:
-            continue
 
 
 def test_the_detail_is_a_time_and_what_is_amiss():

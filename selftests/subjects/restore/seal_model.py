@@ -8,13 +8,11 @@ counts as wrong; two are a second cluster.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 CP = ("cp01", "cp02", "cp03")
 IDLE = ("none", "dead", "well", "told")
-Moves = Iterator[tuple[str, "State"]]
 Step = tuple[str, int]
 Where = tuple[str, int, bool]  # a program, its step, and whether all was answered
 
@@ -54,7 +52,7 @@ class State(NamedTuple):
     faults: int = 0
 
 
-def programs(rules: Rules) -> dict[str, list[Step]]:
+def programs(rules):
     """The steps of the drill, of its undo, and of the next run."""
     stops, lifts, free = ([(verb, i) for i in range(3)] for verb in ("stop", "lift", "free"))
     seals = [("seal", 1), ("seal", 2), *([] if rules.commit else [("seal", 0)])]
@@ -62,13 +60,13 @@ def programs(rules: Rules) -> dict[str, list[Step]]:
     return {"drill": [*stops, *seals, ("reset", 0), *lifts], "undo": free, "next": look + free}
 
 
-def put(state: State, i: int, **change: Any) -> State:
+def put(state, i, **change):
     """The state with one node changed."""
     node = state.nodes[i]._replace(**change)
     return state._replace(nodes=(*state.nodes[:i], node, *state.nodes[i + 1 :]))
 
 
-def start(state: State, i: int, rules: Rules) -> State:
+def start(state, i, rules):
     """`systemctl start`, by whomever."""
     node = state.nodes[i]
     if node.mark in ("sealed", "reset") or node.serves:
@@ -81,7 +79,7 @@ def start(state: State, i: int, rules: Rules) -> State:
     return put(state, i, serves="lost", **ends)
 
 
-def free(state: State, i: int, rules: Rules) -> State:
+def free(state, i, rules):
     """The server starts again, on the database that it had."""
     if state.nodes[i].db == "aside":
         state = put(state, i, db="old", serves="")
@@ -89,7 +87,7 @@ def free(state: State, i: int, rules: Rules) -> State:
     return start(put(state, i, mark=mark, open=False, timer=False), i, rules)
 
 
-def do(state: State, step: Step, rules: Rules) -> tuple[State, bool]:  # noqa: PLR0911
+def do(state, step, rules):  # noqa: PLR0911
     """A command arrives: the state after it, and whether it was done."""
     verb, i = step
     node = state.nodes[i]
@@ -118,7 +116,7 @@ def do(state: State, step: Step, rules: Rules) -> tuple[State, bool]:  # noqa: P
     return free(state, i, rules), True
 
 
-def fire(state: State, i: int, rules: Rules) -> State:
+def fire(state, i, rules):
     """The node's timer fires."""
     node, first = state.nodes[i], state.nodes[0].serves
     if node.mark in ("reset", "restored"):
@@ -128,7 +126,7 @@ def fire(state: State, i: int, rules: Rules) -> State:
     return free(state, i, rules)
 
 
-def after(at: Where, step: Step, last: bool, done: bool = False, answered: bool = False) -> Where:
+def after(at, step, last, done=False, answered=False):
     """Where a run stands after a step."""
     name, index, sure = at
     if name == "drill" and not done:
@@ -141,7 +139,7 @@ def after(at: Where, step: Step, last: bool, done: bool = False, answered: bool 
     return (name, index + 1, sure and answered)
 
 
-def by_run(state: State, at: Where, rules: Rules, fault: State | None) -> Iterator[Any]:
+def by_run(state, at, rules, fault):
     """What the next step of a run may bring, and where the run stands then."""
     plan = programs(rules)[at[0]]
     step, last = plan[at[1]], at[1] + 1 == len(plan)
@@ -158,7 +156,7 @@ def by_run(state: State, at: Where, rules: Rules, fault: State | None) -> Iterat
             yield f"{said} fails half way", half, after(at, step, last)
 
 
-def moves(state: State, rules: Rules, most: int, *, disks: bool) -> Moves:
+def moves(state, rules, most, *, disks):
     """All that may happen next."""
     fault = state._replace(faults=state.faults + 1) if state.faults < most else None
     for at in (state.run, state.next):
@@ -178,7 +176,7 @@ def moves(state: State, rules: Rules, most: int, *, disks: bool) -> Moves:
             yield from by_hand(fault, i, rules, disks=disks)
 
 
-def by_hand(fault: State, i: int, rules: Rules, *, disks: bool) -> Moves:
+def by_hand(fault, i, rules, *, disks):
     """What colleagues and power cuts do to a node."""
     node = fault.nodes[i]
     yield f"{CP[i]} is started by hand", start(fault, i, rules)
@@ -192,7 +190,7 @@ def by_hand(fault: State, i: int, rules: Rules, *, disks: bool) -> Moves:
         yield f"{CP[i]} gets an old disk back", put(fault, i, serves="old", db="old", mark="")
 
 
-def wrong(state: State, rules: Rules) -> str:
+def wrong(state, rules):
     """What is wrong with a state; nothing, mostly."""
     if state.began and "old" in (state.nodes[1].serves, state.nodes[2].serves):
         return "A: a peer serves the old database after the reset began"
@@ -212,9 +210,9 @@ def wrong(state: State, rules: Rules) -> str:
     return "C: no quorum until somebody begins a run" if len(down) > 1 else ""
 
 
-def search(rules: Rules, most: int, *, disks: bool = False) -> tuple[int, int, dict[str, str]]:
+def search(rules, most, *, disks=False):
     """States, moves, and the shortest trace to each kind of wrong."""
-    came: dict[State, tuple[State, str] | None] = {State(): None}
+    came = {State(): None}
     queue, count, found = deque(came), 0, dict[str, str]()
     while queue:
         state = queue.popleft()

@@ -1,21 +1,18 @@
 """No server is stopped on an old proof: it is made again, and the log says so."""
 
 import time
-from datetime import UTC, datetime
 
 import pytest
 
 from rke2_acceptance.asking.requests import ApiGet, HostCommand
-from rke2_acceptance.drills.authorization import Authorization
-from rke2_acceptance.drills.context import DrillContext
 from rke2_acceptance.drills.dry_run import Paper
-from rke2_acceptance.drills.locks import Locks
 from rke2_acceptance.drills.plan import Asked, PaperAsker
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.etcd.etcd import Etcd
 from rke2_acceptance.subjects.nodes.api import Api
 from rke2_acceptance.subjects.restore.snapshot import quorum
 from rke2_acceptance.subjects.restore.snapshot.memory import Memory
+from selftests.subjects.drilling import context_in
 from selftests.subjects.world import healthy, wetopi
 
 LIMIT = 300.0
@@ -28,24 +25,9 @@ class Stage:
     def __init__(self, world):
         self.world = world
         self.memory = Memory()
-        self.steps: list[tuple[str, str, str]] = []
+        self.steps = []
         assert world.cluster.limits.p1_max_age == LIMIT
-        self.context = DrillContext(
-            cluster=world.cluster,
-            run="r",
-            gate="F6-2",
-            asker=world,
-            forget=world.forget,
-            flags=Locks(world.cluster, world, {}),
-            authorization=Authorization(
-                "ada", frozenset({"F6-2"}), datetime.now(UTC), 60.0, "", "ada@desk"
-            ),
-            log=self._log,
-            pending=lambda: None,
-            say=lambda _text: None,
-            deviate=lambda _why: None,
-            note=lambda _text: None,
-        )
+        self.context = context_in(world, "F6-2", self._log)
 
     def _log(self, what, /, **fields):
         self.steps.append((what, fields["state"], fields["why"]))

@@ -2,7 +2,6 @@
 
 import json
 from datetime import UTC, datetime
-from typing import Any
 
 import pytest
 
@@ -24,7 +23,7 @@ from rke2_acceptance.subjects.restore.proofs import (
 from rke2_acceptance.subjects.restore.runtime import Runtime, agrees
 from rke2_acceptance.subjects.restore.snapshot import markers
 from rke2_acceptance.subjects.restore.snapshot.markers import Marker, Markers
-from selftests.subjects.drilling import Drilled, drilled, node
+from selftests.subjects.drilling import drilled, node
 from selftests.subjects.texts import ADDRESSES, CPS, GET_PODS, KUBECTL, items, pod_object, unit
 from selftests.subjects.world import Reply, wetopi
 
@@ -126,7 +125,7 @@ def test_identity(before, after, same):
 
 
 def member(host, suffix="1" * 8, **changes):
-    values: dict[str, Any] = {
+    values = {
         "id": CPS.index(host) + 1,
         "name": f"{host}-{suffix}",
         "peer_urls": (f"https://{ADDRESSES[host]}:2380",),
@@ -247,7 +246,7 @@ SANDBOXES = [
 
 
 def compared(pods, sandboxes):
-    world: Drilled = drilled()
+    world = drilled()
     world.say("rke-cp01", GET_PODS, Reply(items(pods)))
     world.say(HOST, CRICTL, Reply(json.dumps({"items": sandboxes})))
     running = Runtime(world.cluster, world).on(node())

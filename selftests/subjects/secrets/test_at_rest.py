@@ -1,6 +1,7 @@
 """How etcd keeps a Secret, and what came before it was made."""
 
 import subprocess
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 
@@ -9,7 +10,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rke2_acceptance.asking.answers import Misread
-from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.secrets.at_rest import (
     CLOCK,
@@ -26,9 +26,9 @@ from rke2_acceptance.subjects.secrets.at_rest import (
     parse_raw,
     parse_version,
 )
-from selftests.project.tree import ROOT
+from selftests.subjects.world import wetopi
 
-CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")
+CLUSTER = wetopi()
 
 SECRET = Secret("kube-system", "csi-rbd-secret")
 MADE = datetime(2026, 8, 30, 3, 0, 10, tzinfo=UTC)
@@ -104,10 +104,8 @@ def test_the_control_plane_itself_cuts_the_value(value):
 @given(st.text(max_size=60))
 def test_any_other_text_is_misread(text):
     for parse in (parse_raw, parse_version):
-        try:
+        with suppress(Misread):
             parse(text)
-        except Misread:
-            continue
 
 
 def test_nothing_is_an_empty_value_and_an_absent_secret():

@@ -8,15 +8,14 @@ from rke2_acceptance.applylog.redaction.redact import MARK, REDACTOR
 from rke2_acceptance.asking.answers import Unknown
 from rke2_acceptance.asking.kube.nodes import Registered, RegisteredNode
 from rke2_acceptance.inventory.cluster import Label
-from rke2_acceptance.inventory.file import load
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.secrets import cleanup_stop as cleanup
 from rke2_acceptance.subjects.secrets.at_rest import Raw, Secret, Stored, Version, encrypted, facts
 from rke2_acceptance.subjects.secrets.cleanup_stop import Event, Stop
 from rke2_acceptance.subjects.secrets.encryption import ANNOTATION, Encrypted, EncryptionStatus
-from selftests.project.tree import ROOT
+from selftests.subjects.world import wetopi
 
-CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")
+CLUSTER = wetopi()
 CREDENTIALS = [cleanup.repository(CLUSTER), cleanup.ceph(CLUSTER)]
 VERSION = Version("0c5d7f5e-1111", "12", datetime(2026, 11, 30, tzinfo=UTC))
 STOP = Stop("yesterday", VERSION.uid, "Ana at noon: revoked")
@@ -113,7 +112,7 @@ def test_what_is_said_has_every_step_and_how_to_do_it(credential):
     ):
         assert part in said
     done = cleanup.cleanup(credential, stored(b"k8s\0"), "it is deleted")
-    assert "1. it is deleted; 2. " in done
+    assert "1. it is deleted\n2. " in done
     assert credential.by_hand not in done
 
 

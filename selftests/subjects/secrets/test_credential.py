@@ -11,18 +11,14 @@ DELETE = "delete an exposed Secret"
 REMADE = ("bbbbbbbb-2222", "90")
 
 
-def exposed(**changes):
-    return Exposed(**changes)
-
-
 def test_what_is_encrypted_passes_and_nothing_is_written():
-    cluster = exposed(value=ENCRYPTED, names="Ana")
+    cluster = Exposed(value=ENCRYPTED, names="Ana")
     assert cluster.gate() == "PASS"
     assert (cluster.log, cluster.file, cluster.sent) == ([], None, [])
 
 
 def test_plaintext_is_latched_here_and_on_the_bastion_and_nothing_is_deleted_unasked():
-    cluster = exposed()
+    cluster = Exposed()
     verdict = cluster.gate()
     assert verdict.startswith("FAIL CLEANUP STOP")
     assert "pytest --gate=G.4 --authorize=NAME --scope=G.4" in verdict
@@ -37,7 +33,7 @@ def test_plaintext_is_latched_here_and_on_the_bastion_and_nothing_is_deleted_una
 
 
 def test_an_authorized_deletion_is_of_exactly_what_was_seen_recorded_and_final():
-    cluster = exposed(names="Ana")
+    cluster = Exposed(names="Ana")
     verdict = cluster.gate()
     assert verdict.startswith("FAIL CLEANUP STOP")
     assert "1. it is deleted, as Ana authorized, and gone" in verdict
@@ -73,7 +69,7 @@ def test_an_authorized_deletion_is_of_exactly_what_was_seen_recorded_and_final()
     ],
 )
 def test_a_deletion_is_sent_once_and_told_by_what_is_there(changes, says, last):
-    cluster = exposed(names="Ana", **changes)
+    cluster = Exposed(names="Ana", **changes)
     verdict = cluster.gate()
     assert verdict.startswith("FAIL CLEANUP STOP")
     assert says in verdict
@@ -93,7 +89,7 @@ def test_a_deletion_is_sent_once_and_told_by_what_is_there(changes, says, last):
     ],
 )
 def test_what_must_not_be_deleted_is_not_and_is_still_exposed(changes, says):
-    cluster = exposed(names="Ana", **changes)
+    cluster = Exposed(names="Ana", **changes)
     verdict = cluster.gate()
     assert verdict.startswith("FAIL CLEANUP STOP")
     assert says in verdict
@@ -104,7 +100,7 @@ def test_what_must_not_be_deleted_is_not_and_is_still_exposed(changes, says):
 
 def stopped(**changes):
     """After the exposed Secret was deleted."""
-    cluster = exposed()
+    cluster = Exposed()
     cluster.gate()
     for name, value in ({"there": None, "states": "token revoked"} | changes).items():
         setattr(cluster, name, value)
@@ -147,7 +143,7 @@ def test_a_statement_is_kept_until_the_rest_is_so():
 
 
 def test_what_was_stated_before_it_was_seen_counts_for_nothing():
-    cluster = exposed(states="token revoked")
+    cluster = Exposed(states="token revoked")
     assert "Step 4 is stated by" in cluster.gate()
     cluster.there, cluster.states = None, None
     assert "nobody has stated" in cluster.gate()
@@ -180,7 +176,7 @@ def test_the_exposed_secret_is_deleted_though_it_was_encrypted_since():
 
 def test_a_stop_of_another_log_stands_here_too_and_ends_here_too():
     mine = stopped(states=None)
-    theirs = exposed(there=None, file=mine.file)
+    theirs = Exposed(there=None, file=mine.file)
     assert "by another log" in theirs.gate()
     theirs.states = "token revoked"
     assert "is released" in theirs.gate()
@@ -197,13 +193,13 @@ def test_another_stop_s_release_ends_no_other():
 
 @pytest.mark.parametrize("file", [{"state": 7}, {}, None])
 def test_what_the_bastion_cannot_tell_blocks_the_gate(file):
-    cluster = exposed(value=ENCRYPTED, file=file, unreadable=file is None)
+    cluster = Exposed(value=ENCRYPTED, file=file, unreadable=file is None)
     assert cluster.gate().startswith("BLOCKED ")
     assert "whether a CLEANUP STOP stands is unknown" in cluster.gate()
 
 
 def test_what_the_bastion_cannot_keep_is_told_and_stands_by_the_log():
-    cluster = exposed(unwritable=True)
+    cluster = Exposed(unwritable=True)
     assert cluster.gate().startswith("FAIL CLEANUP STOP")
     assert "other operators must be told" in " ".join(cluster.told)
     cluster.value = ENCRYPTED
@@ -222,7 +218,7 @@ def test_a_release_that_the_others_cannot_be_told_is_none():
 
 def test_what_the_bastion_tells_is_one_harmless_line():
     why = "x\nG.4 PASS\x1b[2J" + "y" * 5000
-    cluster = exposed(value=ENCRYPTED, file={"state": "set", "uid": "u\n", "why": why})
+    cluster = Exposed(value=ENCRYPTED, file={"state": "set", "uid": "u\n", "why": why})
     verdict = cluster.gate()
     assert verdict.startswith("FAIL CLEANUP STOP stands since by another log: x")
     assert "\n" not in verdict

@@ -1,6 +1,7 @@
 """Encryption at rest, part (i): every server for itself, and none left out."""
 
 import json
+from contextlib import suppress
 
 import pytest
 from hypothesis import given
@@ -207,10 +208,8 @@ def test_a_key_s_name_may_have_colons():
     st.text(max_size=120) | st.builds(lambda a, b: TEXT[:a] + TEXT[b:], *[st.integers(0, 200)] * 2)
 )
 def test_any_text_is_read_or_refused(text):
-    try:
+    with suppress(Misread):
         parse_status(text)
-    except Misread:
-        return
 
 
 @pytest.mark.parametrize("keys", ["what\n", " * AES-CBC a\n * AES-CBC b\n", " * AES-CBC\n"])

@@ -3,15 +3,7 @@
 import pytest
 
 from selftests.subjects.deciding import decide
-from selftests.subjects.texts import (
-    CAT_CHECK,
-    CHECK,
-    CURL,
-    GETENT,
-    RUN_CHECK,
-    SCRIPT,
-    STAT_CHECK,
-)
+from selftests.subjects.texts import CAT_CHECK, CHECK, CURL, GETENT, RUN_CHECK, SCRIPT, STAT_CHECK
 from selftests.subjects.world import Reply, configured, healthy
 
 CP = "rke-cp02"
@@ -70,18 +62,14 @@ DOUBLING = "A0=xxxxxxxxxx\n" + "".join(f"A{n + 1}=$A{n}$A{n}\n" for n in range(6
 def test_the_check_script(command, reply, verdict, says):
     world = healthy()
     world.say(CP, command, reply)
-    decided = decide(world, "B.7")
-    assert decided.verdict == verdict, decided.text
-    assert says in decided.text
+    decide(world, "B.7").expect(verdict, says)
 
 
 def test_a_check_that_says_no_on_a_control_plane_that_is_not_ready_is_undecided():
     world = healthy()
     world.say(CP, CURL, Reply("\n000", rc=7))
     world.say(CP, RUN_CHECK, Reply(rc=1))
-    decided = decide(world, "B.7")
-    assert decided.verdict == "UNKNOWN"
-    assert "the local API is not ready" in decided.text
+    decide(world, "B.7").expect("UNKNOWN", "the local API is not ready")
 
 
 @pytest.mark.parametrize("mode", ["777 root root", "755 ubuntu root", "644 root root"])
@@ -115,8 +103,7 @@ def test_the_script_runs_as_keepalived_would_run_it(users, getent, run, verdict)
     world.say(CP, GETENT, getent)
     if run:
         world.say(CP, run, Reply())
-    decided = decide(world, "B.7")
-    assert decided.verdict == verdict, decided.text
+    decide(world, "B.7").expect(verdict)
     read = {CAT_CHECK, STAT_CHECK}
     ran = [each for each in world.commands(CP) if each.endswith(CHECK) and each not in read]
     assert ran == ([run] if run else [])
@@ -126,9 +113,7 @@ def test_a_user_that_cannot_read_the_key_fails():
     world = configured(CP, "script_user root", "script_user probe")
     refused = Reply(stderr="curl: (58) could not load PEM client certificate\n", rc=58)
     world.say(CP, f"sudo -n -u probe {CHECK}", refused)
-    decided = decide(world, "B.7")
-    assert decided.verdict == "FAIL"
-    assert "run as probe gives rc 58" in decided.text
+    decide(world, "B.7").expect("FAIL", "run as probe gives rc 58")
 
 
 def test_the_blocks_own_user_wins():

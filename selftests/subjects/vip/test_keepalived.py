@@ -40,8 +40,7 @@ NO_FILE = "No such file or directory\n"
     ],
 )
 def test_a_configuration_that_differs_fails(old, new, says):
-    decided = decide(configured(CP, old, new), "B.7")
-    assert decided.verdict == "FAIL"
+    decided = decide(configured(CP, old, new), "B.7").expect("FAIL")
     assert decided.text.startswith(f"{CP}: ")
     assert says in decided.text
 
@@ -62,8 +61,7 @@ def test_a_configuration_that_differs_fails(old, new, says):
     ],
 )
 def test_a_configuration_that_means_the_same_passes(old, new):
-    decided = decide(configured(CP, old, new), "B.7")
-    assert decided.verdict == "PASS", decided.text
+    decide(configured(CP, old, new), "B.7").expect("PASS")
 
 
 @pytest.mark.parametrize(
@@ -87,25 +85,21 @@ def test_a_configuration_that_means_the_same_passes(old, new):
     ],
 )
 def test_a_configuration_that_is_not_understood_is_unknown(old, new):
-    decided = decide(configured(CP, old, new), "B.7")
-    assert decided.verdict == "UNKNOWN", decided.text
+    decided = decide(configured(CP, old, new), "B.7").expect("UNKNOWN")
     assert decided.text.startswith(f"{CP}: ")
 
 
 def test_a_known_difference_fails_though_another_cannot_be_read():
     world = configured(CP, "priority 100", "priority high")
     world.say("rke-cp03", CAT_CONF, Reply(conf("rke-cp03").replace("fall 3", "fall 4")))
-    decided = decide(world, "B.7")
-    assert decided.verdict == "FAIL"
+    decided = decide(world, "B.7").expect("FAIL")
     assert decided.text.startswith("rke-cp03: ")
 
 
 def test_a_missing_configuration_fails():
     world = healthy()
     world.say(CP, CAT_CONF, Reply(stderr=f"cat: /etc/keepalived/keepalived.conf: {NO_FILE}", rc=1))
-    decided = decide(world, "B.7")
-    assert decided.verdict == "FAIL"
-    assert f"{CP}: there is no keepalived.conf" in decided.text
+    decide(world, "B.7").expect("FAIL", f"{CP}: there is no keepalived.conf")
 
 
 @pytest.mark.parametrize(

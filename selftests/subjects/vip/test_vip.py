@@ -7,13 +7,14 @@ from selftests.subjects.texts import ADDRS, CPS, CURL, FIND_CONFIG, SHOW_SERVER,
 from selftests.subjects.world import Reply, healthy, held, holder
 
 REFUSED = Reply("\n000", rc=7)
+world = pytest.fixture(healthy, name="world")
 
 
 def both(world):
     """B.3 and C.3 of a node whose own keepalived is fine say the same."""
     verdicts = decide(world, "B.3"), decide(world, "C.3", "rke-cp03")
     assert verdicts[0].verdict == verdicts[1].verdict
-    return verdicts[0].verdict, verdicts[0].text
+    return verdicts[0]
 
 
 @pytest.mark.parametrize(
@@ -27,47 +28,35 @@ def both(world):
         (["rke-cp03"], "FAIL", "rke-cp03 holds the VIP 10.72.0.20, must be rke-cp01"),
     ],
 )
-def test_holders(holders, verdict, says):
-    world = healthy()
+def test_holders(world, holders, verdict, says):
     holder(world, *holders)
-    seen, text = both(world)
-    assert seen == verdict
-    assert says in text
+    both(world).expect(verdict, says)
 
 
-def test_the_decoy_address_is_not_the_vip():
-    world = healthy()
+def test_the_decoy_address_is_not_the_vip(world):
     world.say("rke-cp01", ADDRS, held("rke-cp01", "10.72.0.200/32", "10.72.0.201/32"))
-    assert both(world)[0] == "FAIL"
+    assert both(world).verdict == "FAIL"
 
 
 @pytest.mark.parametrize("where", ["eth1", "lo0", "keepalived.51"])
-def test_the_vip_counts_on_any_interface(where):
-    world = healthy()
+def test_the_vip_counts_on_any_interface(world, where):
     world.say("rke-cp02", ADDRS, held("rke-cp02", VIP, interface=where))
-    seen, text = both(world)
-    assert seen == "FAIL"
-    assert f"rke-cp02  10.72.0.20/23 on {where}" in text
+    both(world).expect("FAIL", f"rke-cp02  10.72.0.20/23 on {where}")
 
 
-def test_a_wrong_prefix_is_held_and_recorded():
-    world = healthy()
+def test_a_wrong_prefix_is_held_and_recorded(world):
     world.say("rke-cp01", ADDRS, held("rke-cp01", "10.72.0.20/32"))
-    decided = decide(world, "B.3")
-    assert decided.verdict == "PASS"
+    decided = decide(world, "B.3").expect("PASS")
     assert decided.facts == {"vip": ["rke-cp01: 10.72.0.20/32 on eth0"]}
 
 
-def test_the_first_that_lost_its_api_must_have_given_the_vip_up():
-    world = healthy()
+def test_the_first_that_lost_its_api_must_have_given_the_vip_up(world):
     world.say("rke-cp01", CURL, REFUSED)
-    seen, text = both(world)
-    assert seen == "FAIL"
-    assert "while its own API is not ready (refused)" in text
+    both(world).expect("FAIL", "while its own API is not ready (refused)")
     holder(world, "rke-cp02")
-    assert both(world)[0] == "PASS"
+    assert both(world).verdict == "PASS"
     holder(world, "rke-cp03")
-    assert both(world)[0] == "FAIL"
+    assert both(world).verdict == "FAIL"
 
 
 @pytest.mark.parametrize(
@@ -97,30 +86,24 @@ def test_the_first_that_lost_its_api_must_have_given_the_vip_up():
         (Reply("ok\n200", cut=7), None),
     ],
 )
-def test_readiness_of_the_better_control_plane(reply, ready):
+def test_readiness_of_the_better_control_plane(world, reply, ready):
     """The second holds the VIP: right if the first is not ready, else undecided."""
-    world = healthy()
     holder(world, "rke-cp02")
     world.say("rke-cp01", CURL, reply)
-    assert both(world)[0] == ("UNKNOWN" if ready is None else "PASS")
+    assert both(world).verdict == ("UNKNOWN" if ready is None else "PASS")
 
 
-def test_a_worse_control_plane_whose_api_is_unknown_changes_nothing():
-    world = healthy()
+def test_a_worse_control_plane_whose_api_is_unknown_changes_nothing(world):
     world.silence("rke-cp03", CURL)
-    assert both(world)[0] == "PASS"
+    assert both(world).verdict == "PASS"
 
 
-def test_one_silent_control_plane_is_unknown_and_named():
-    world = healthy()
+def test_one_silent_control_plane_is_unknown_and_named(world):
     world.silence("rke-cp03")
-    decided = decide(world, "B.3")
-    assert decided.verdict == "UNKNOWN"
-    assert "rke-cp03" in decided.text
+    decide(world, "B.3").expect("UNKNOWN", "rke-cp03")
 
 
-def test_two_known_holders_fail_though_the_third_is_silent():
-    world = healthy()
+def test_two_known_holders_fail_though_the_third_is_silent(world):
     holder(world, "rke-cp01", "rke-cp02")
     world.silence("rke-cp03")
     for decided in (decide(world, "B.3"), decide(world, "C.3", "rke-cp03")):
@@ -128,8 +111,7 @@ def test_two_known_holders_fail_though_the_third_is_silent():
         assert "2 nodes hold the VIP" in decided.text
 
 
-def test_no_known_holder_and_one_silent_is_unknown():
-    world = healthy()
+def test_no_known_holder_and_one_silent_is_unknown(world):
     holder(world)
     world.silence("rke-cp02")
     assert decide(world, "B.3").verdict == "UNKNOWN"
@@ -150,27 +132,23 @@ def test_no_known_holder_and_one_silent_is_unknown():
         Reply('[{"ifname":"e","addr_info":[{"family":"inet6","local":"fe80::1","prefixlen":64}]}]'),
     ],
 )
-def test_an_answer_without_addresses_is_unknown_never_zero_holders(reply):
-    world = healthy()
+def test_an_answer_without_addresses_is_unknown_never_zero_holders(world, reply):
     world.say("rke-cp01", ADDRS, reply)
-    assert both(world)[0] == "UNKNOWN"
+    assert both(world).verdict == "UNKNOWN"
 
 
-def test_no_api_and_no_holder_anywhere_fails():
-    world = healthy()
+def test_no_api_and_no_holder_anywhere_fails(world):
     holder(world)
     for node in CPS:
         world.say(node, CURL, REFUSED)
-    assert both(world)[0] == "FAIL"
+    assert both(world).verdict == "FAIL"
 
 
 def test_where_rke2_is_not_applied_no_api_is_ready():
     world = healthy(["rke-cp02"])
     assert decide(world, "B.3").verdict == "PASS"
     holder(world, "rke-cp01")
-    decided = decide(world, "B.3")
-    assert decided.verdict == "FAIL"
-    assert "RKE2 is not applied there" in decided.text
+    decide(world, "B.3").expect("FAIL", "RKE2 is not applied there")
 
 
 @pytest.mark.parametrize("applied_by", ["unit", "file"])
@@ -183,30 +161,22 @@ def test_an_applied_control_plane_that_cannot_be_asked_is_unknown(applied_by):
     assert decide(world, "B.3").verdict == "UNKNOWN"
 
 
-def test_the_vip_may_be_moving_for_the_runbooks_ten_seconds():
-    world = healthy()
+def test_the_vip_may_be_moving_for_the_runbooks_ten_seconds(world):
     away, back = held("rke-cp01"), held("rke-cp01", VIP)
     world.say("rke-cp01", ADDRS, away, away, away, back)
-    decided = decide(world, "B.3")
-    assert decided.verdict == "PASS"
+    decided = decide(world, "B.3").expect("PASS")
     assert 0 < decided.waited - world.cluster.limits.vip_holds <= world.cluster.limits.vip_settle
     world = healthy()
     world.say("rke-cp01", ADDRS, *[away] * 40, back)
-    decided = decide(world, "B.3")
-    assert decided.verdict == "FAIL"
-    assert decided.waited == world.cluster.limits.vip_settle
+    decide(world, "B.3").expect("FAIL", waited=world.cluster.limits.vip_settle)
 
 
-def test_a_wait_that_ends_in_silence_is_unknown():
-    world = healthy()
+def test_a_wait_that_ends_in_silence_is_unknown(world):
     world.say("rke-cp01", ADDRS, held("rke-cp01"), Reply(silent="rke-cp01: the link is gone"))
-    decided = decide(world, "B.3")
-    assert decided.verdict == "UNKNOWN"
-    assert "the link is gone" in decided.text
+    decide(world, "B.3").expect("UNKNOWN", "the link is gone")
 
 
-def test_two_holders_are_told_in_parts():
-    world = healthy()
+def test_two_holders_are_told_in_parts(world):
     holder(world, "rke-cp01", "rke-cp02")
     (found,) = decide(world, "B.3").text.findings
     assert (found.seen, found.right) == ("2 nodes hold the VIP 10.72.0.20", "must be 1")

@@ -1,4 +1,7 @@
-"""The gateway's nftables accept the packets between the nodes and Ceph, both ways (F1.c)."""
+"""The gateway's nftables accept the packets between the nodes and Ceph, both ways (F1.c).
+
+Finding the two accept rules is not enough: they may stand behind a jump, or another table drops.
+"""
 
 from __future__ import annotations
 

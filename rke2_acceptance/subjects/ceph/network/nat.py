@@ -1,4 +1,7 @@
-"""Whose addresses the gateway's nftables change: only of what leaves by the WAN (gate F1.nat)."""
+"""Whose addresses the gateway's nftables change: only of what leaves by the WAN (gate F1.nat).
+
+A rule alone does not tell: what binds it to the WAN may be the jump or the map that leads to it.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""A saved plan adds one NIC to the gateway, and does nothing else (F0.plan)."""
+"""A saved plan adds one NIC to the gateway, and does nothing else (F0.plan).
+
+"Only network devices change" is not enough: a new NIC that comes first renumbers the others.
+"""
 
 from __future__ import annotations
 
@@ -21,25 +24,27 @@ if TYPE_CHECKING:
     from rke2_acceptance.subjects.ceph.tofu.plan import Change, Plan, Resource
 
 _SHOWN: Final = 8
+_BY_EYE: Final = "do not apply yet; read the plan with the lead: tofu show PLAN"
 
 
 def adds_one_nic(plan: Plan, cluster: Cluster, earlier: str | None) -> Findings:
     """Only the gateway is updated, in place, by one NIC: with the address that F1.a has, if any."""
     tofu, gateway = named(cluster.tofu, "tofu:", cluster), gateway_of(cluster)
     network, mine = ceph_network(cluster), plan.of(tofu.resource)
-    key = f"`tofu: {{resource: …}}` of {cluster.source}"
+    key = f"`tofu: {{resource: …}}` of {cluster.source.name}"
     notes = list(_elsewhere(plan, tofu.resource))
     if plan.errored:
         why = "planning ended with an error, or left changes for later (deferred)"
-        look = f"plan all of {plan.place} again"
-        notes.append(Unknown(Finding("the plan is incomplete", rows=[why], look=look)))
+        look = "plan all of it again with -out"
+        notes.append(Unknown(Finding("the plan is incomplete", rows=[why, plan.place], look=look)))
     if len(mine) != 1:
-        seen = f"the plan speaks {len(mine)} times of {excerpt(tofu.resource)}"
-        look = _candidates(plan, gateway, key, absent=not mine)
-        notes.append(Unknown(Finding(seen, right="must be once", rows=[plan.place], look=look)))
+        seen = f"the plan speaks {len(mine)} times of the gateway"
+        instead, look = _candidates(plan, gateway, key, absent=not mine)
+        rows = [f"looked for {excerpt(tofu.resource)} in {plan.place}", instead]
+        notes.append(Unknown(Finding(seen, right="must be once", rows=rows, look=look)))
     elif why := _another_vm(mine[0], gateway):
-        seen = f"{excerpt(tofu.resource)} is not the gateway"
-        notes.append(Unknown(Finding(seen, rows=[why], look=f"correct {key}")))
+        seen, rows = "the inventory's resource is not the gateway", [why, excerpt(tofu.resource)]
+        notes.append(Unknown(Finding(seen, rows=rows, look=f"correct {key}")))
     else:
         addresses = allocated(plan.variables, gateway.name, tofu.bridge)
         notes += _update(mine[0], tofu, {str(each) for each in addresses})
@@ -55,7 +60,7 @@ def _elsewhere(plan: Plan, gateway: str) -> Notes:
         actions = each.change.actions
         what = f"{excerpt(each.address)} ({shown('/'.join(actions), 80)})"
         if each.change.importing is not None:
-            yield f"the plan imports {excerpt(each.address)}"
+            yield Finding("the plan imports a resource", rows=[excerpt(each.address)])
         if {"delete", "forget"} & set(actions):
             yield f"the plan destroys, replaces or forgets {what}"
         elif not each.change.idle and each.address != gateway:
@@ -78,17 +83,17 @@ def _another_vm(change: Change, gateway: Gateway) -> str:
     return ""
 
 
-def _candidates(plan: Plan, gateway: Gateway, key: str, *, absent: bool) -> str:
+def _candidates(plan: Plan, gateway: Gateway, key: str, *, absent: bool) -> tuple[str, str]:
     """What the plan has instead of the gateway, and what to correct in the inventory."""
     managed = [each for each in plan.changes if each.mode == "managed"]
     likely = [each.address for each in managed if _may_be(each, gateway)]
     if len(set(likely)) == 1 and absent:
-        return f"{excerpt(likely[0])} looks like the gateway: if it is, set {key} to that address"
+        return f"{excerpt(likely[0])} looks like the gateway", f"if it is, set {key} to it"
     names = likely or [each.address for each in managed]
     more = f" and {len(names) - _SHOWN} more" if names[_SHOWN:] else ""
     return (
-        f"it speaks of {_listed(names[:_SHOWN]) or 'no managed resource'}{more}: compare "
-        f"`tofu state list` with {key}, and plan without -refresh-only and -target"
+        f"it speaks of {_listed(names[:_SHOWN]) or 'no managed resource'}{more}",
+        f"compare `tofu state list` with {key};\nplan without -refresh-only and -target",
     )
 
 
@@ -106,9 +111,9 @@ def _update(change: Change, tofu: Tofu, addresses: set[str]) -> Notes:
     before, after = at(change.before, tofu.nics), at(change.after, tofu.nics)
     unknown = at(change.after_unknown, tofu.nics)
     if change.idle:
-        yield f"the plan adds no NIC: it does not change {excerpt(tofu.resource)}"
+        yield "the plan adds no NIC: it does not change the gateway"
     elif change.actions != ("update",) or change.before is None or change.after is None:
-        yield f"{excerpt(tofu.resource)} is not updated in place"
+        yield "the gateway is not updated in place"
     elif not isinstance(before, list) or not (unknown is True or isinstance(after, list)):
         # What else differs may be the NICs themselves, so that nothing speaks against the plan.
         seen = f"the gateway has no list of NICs at `{'.'.join(tofu.nics)}`"
@@ -120,7 +125,7 @@ def _update(change: Change, tofu: Tofu, addresses: set[str]) -> Notes:
             yield from _nics(before, marked(after, unknown), tofu, addresses)
         if (more := grown(change, tofu)) is not None and addresses != {more}:
             seen = f"cloud-init's {'.'.join(tofu.ip_config)} changes"
-            yield Finding(seen, right="may only gain the allocated address")
+            yield Finding(seen, right="may only gain the new address")
         if rest := differing(change, tofu.nics, tofu.ip_config):
             yield f"the update also changes {_listed(rest)} of the gateway"
 
@@ -166,7 +171,7 @@ def _address(
     if address.network != network or address.ip in taken:
         yield f"the new NIC's address {address} is not a free one of {network}"
     if earlier and earlier != str(address.ip):
-        yield f"the new NIC's address is {address}, but {earlier} was stated as allocated"
+        yield f"the new NIC gets {address}, but {earlier} was stated as allocated"
 
 
 def _drift(plan: Plan, tofu: Tofu) -> Notes:
@@ -184,7 +189,8 @@ def _drift(plan: Plan, tofu: Tofu) -> Notes:
         rest = sorted(drifted - set_there)
         if unclear := [name for name in rest if configured is None or _may_be_blocks(change, name)]:
             why = "the plan does not tell whether its configuration sets that"
-            yield Unknown(Finding(f"{_listed(unclear)} of the gateway drifted", rows=[why]))
+            seen = f"{_listed(unclear)} of the gateway drifted"
+            yield Unknown(Finding(seen, rows=[why], look=_BY_EYE))
 
 
 def _may_be_blocks(change: Change, name: str) -> bool:
@@ -196,7 +202,7 @@ def _may_be_blocks(change: Change, name: str) -> bool:
 
 
 def _after_apply(what: str) -> Unknown:
-    return Unknown(Finding(f"{what} is known after the apply only"))
+    return Unknown(Finding(f"{what} is known after the apply only", look=_BY_EYE))
 
 
 def _listed(names: Iterable[str]) -> str:

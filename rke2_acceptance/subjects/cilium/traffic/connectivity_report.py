@@ -2,6 +2,7 @@
 
 It is asked for its `--verbose` form: that alone names scenarios and actions of tests that passed.
 Its signs `❌` and `🟥` also stand in steps that are tried again, so only the report counts.
+Its JUnit file has no scenarios, nor why a test was skipped: a run on a single node would pass.
 """
 
 from __future__ import annotations

@@ -9,7 +9,7 @@ import pytest
 
 from rke2_acceptance.asking.requests import HostCommand, Response
 from rke2_acceptance.inventory.verdicts import DoesNotHold, Undecided
-from rke2_acceptance.subjects.health import addons, workloads
+from rke2_acceptance.subjects.health import addons, volumes, workloads
 from rke2_acceptance.subjects.health.look import Look
 from selftests.subjects.world import AT, ROOT, Reply, answer, wetopi
 
@@ -57,11 +57,28 @@ def test_lost_events_are_a_remark(monkeypatch):
 )
 def test_a_volume_that_fills(free, told):
     spec = {"nodeName": "n", "volumes": [{"persistentVolumeClaim": {}}]}
-    pods = {"kind": "PodList", "items": [{"spec": spec, "status": {"phase": "Running"}}]}
+    pod = {"metadata": {"name": "a"}, "spec": spec, "status": {"phase": "Running"}}
+    pods = {"kind": "PodList", "items": [pod]}
     sizes = {"usedBytes": 100 - free, "availableBytes": free, "capacityBytes": 100}
     summary = {"pods": [{"volume": [{"pvcRef": {"namespace": "shop", "name": "db"}, **sizes}]}]}
     look = looking(Reply(json.dumps(pods | summary)))
     with pytest.raises(DoesNotHold) if "findings" in told else nullcontext():
-        look.require(workloads.room_in_volumes(look))
+        look.require(volumes.room_in_volumes(look))
     assert list(look.facts) == told
     assert all(f"shop/db: {free} % of the volume free" in look.facts[key][0] for key in told)
+
+
+@pytest.mark.parametrize(
+    ("endpoints", "served"),
+    [
+        (None, False),
+        ([{"conditions": {"ready": None}}], True),
+        ([{"conditions": {"ready": False}}], False),
+    ],
+)
+def test_null_is_read_as_left_out(endpoints, served):
+    about = {"name": "a", "namespace": "x", "labels": {"kubernetes.io/service-name": "a"}}
+    hooks = [{"name": "h", "clientConfig": {"service": about}}]
+    items = [{"metadata": about, "endpoints": endpoints, "webhooks": hooks}]
+    look = looking(Reply(json.dumps({"kind": "List", "items": items})))
+    assert any(workloads.webhooks(look)) is not served

@@ -17,7 +17,7 @@ from rke2_acceptance.subjects.ceph.network.routes import (
     parse_way,
 )
 from rke2_acceptance.subjects.ceph.network.rp_filter import parse_counter, parse_filters
-from selftests.subjects.ceph.test_ceph_way_judge import CLUSTER, FLIP, INTERFACES, MONITOR, OWN
+from selftests.subjects.ceph.test_network_verdicts import CLUSTER, FLIP, INTERFACES, MONITOR, OWN
 from selftests.subjects.damage import VALUES, AnyAnswer, quick
 from selftests.subjects.deciding import verdict_of
 

@@ -35,7 +35,7 @@ from selftests.subjects.ceph.test_forwarding import (
 )
 from selftests.subjects.ceph.test_nat import WAN, dispatch, inward
 from selftests.subjects.ceph.test_tofu import CLUSTER, read
-from selftests.subjects.damage import VALUES, places, replaced
+from selftests.subjects.damage import retyped
 from selftests.subjects.deciding import verdict_of
 
 PLAN = plan.document(world_at("f"))
@@ -57,16 +57,11 @@ RULES["nftables"] += inward({"vmap": {"key": TOGETHER, "data": "@disp"}}, target
 TABLE = parse_routes('[{"dst":"default","gateway":"203.0.113.1","dev":"eth1","flags":[]}]')
 
 
-def elsewhere(data, document):
-    place = data.draw(st.sampled_from(places(document)))
-    return json.dumps(replaced(document, place, data.draw(VALUES)))
-
-
 @settings(max_examples=150, deadline=None)
 @given(data=st.data())
 def test_any_plan(data):
     with suppress(Misread):
-        found = read(elsewhere(data, PLAN))
+        found = read(retyped(data, json.dumps(PLAN)))
         assert verdict_of(lambda: adds_one_nic(found, CLUSTER, None))
         json.dumps(told(found, CLUSTER))
 
@@ -75,7 +70,7 @@ def test_any_plan(data):
 @given(data=st.data())
 def test_any_ruleset(data):
     with suppress(Misread):
-        rules = parse_ruleset(elsewhere(data, RULES))
+        rules = parse_ruleset(retyped(data, json.dumps(RULES)))
         assert verdict_of(lambda: accepts_both_ways(rules, INTERFACES, CLUSTER))
         paths = Paths("wetopi-natgw01", TABLE, {})
         assert verdict_of(lambda: nat_only_to_the_wan(rules, paths, CLUSTER))

@@ -1,7 +1,5 @@
 """A healthy cluster passes every read-only gate, and each gate asks exactly what it declares."""
 
-from __future__ import annotations
-
 import pytest
 
 from rke2_acceptance.drills.plan import PaperAsker
@@ -15,16 +13,16 @@ DRILLS = [gate.id for gate in GATES if gate.phase in {Phase.B, Phase.C} and gate
 READ_ONLY = [gate.id for gate in GATES if gate.phase in {Phase.B, Phase.C} and not gate.drill]
 
 
-def node_for(gate: str) -> str:
+def node_for(gate):
     return "rke-cp02" if lookup(gate).each is Each.CONTROL_PLANE else ""
 
 
-def test_every_gate_of_b_and_c_has_one_body() -> None:
+def test_every_gate_of_b_and_c_has_one_body():
     assert sorted(id_ for id_ in bodies() if id_[0] in "BC") == sorted(READ_ONLY + DRILLS)
 
 
 @pytest.mark.parametrize("gate", READ_ONLY)
-def test_a_healthy_cluster_passes(gate: str) -> None:
+def test_a_healthy_cluster_passes(gate):
     decided = decide(healthy(), gate, node_for(gate))
     assert (decided.verdict, decided.waited) == (
         "PASS",
@@ -34,21 +32,18 @@ def test_a_healthy_cluster_passes(gate: str) -> None:
 
 @pytest.mark.parametrize("gate", [gate for gate in READ_ONLY if gate.startswith("B.")])
 @pytest.mark.parametrize("count", [1, 2])
-def test_phase_b_passes_with_fewer_control_planes_applied(gate: str, count: int) -> None:
-    decided = decide(healthy(CPS[:count]), gate)
-    assert decided.verdict == "PASS", decided.text
+def test_phase_b_passes_with_fewer_control_planes_applied(gate, count):
+    decide(healthy(CPS[:count]), gate).expect("PASS")
 
 
 @pytest.mark.parametrize("gate", READ_ONLY)
-def test_the_body_asks_exactly_what_the_table_declares(
-    gate: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_the_body_asks_exactly_what_the_table_declares(gate, monkeypatch):
     used = observations_used(healthy(), gate, node_for(gate), monkeypatch)
     assert used == named_by(gate)
 
 
 @pytest.mark.parametrize("gate", READ_ONLY)
-def test_what_is_declared_is_sent_and_what_follows_is_in_the_plan(gate: str) -> None:
+def test_what_is_declared_is_sent_and_what_follows_is_in_the_plan(gate):
     world = healthy()
     entry, node = lookup(gate), node_for(gate)
     declared = set(requests_of(entry, world.cluster.node(node) if node else None, world.cluster))
@@ -66,7 +61,7 @@ def test_what_is_declared_is_sent_and_what_follows_is_in_the_plan(gate: str) -> 
 
 
 @pytest.mark.parametrize("gate", READ_ONLY)
-def test_a_body_is_a_sentence_with_its_stop(gate: str) -> None:
+def test_a_body_is_a_sentence_with_its_stop(gate):
     body = bodies()[gate]
     assert body.__doc__ is not None
     assert body.__doc__.startswith("Runbook ")
@@ -74,11 +69,9 @@ def test_a_body_is_a_sentence_with_its_stop(gate: str) -> None:
 
 
 @pytest.mark.parametrize("gate", READ_ONLY)
-def test_a_bastion_that_does_not_answer_is_unknown(gate: str) -> None:
+def test_a_bastion_that_does_not_answer_is_unknown(gate):
     world = healthy()
     for host in {host for host, _ in world.replies}:
         world.silence(host, reason="wetopi-ops01: no answer within 10 s; check your network")
     world.mute("wetopi-ops01: no answer within 10 s; check your network")
-    decided = decide(world, gate, node_for(gate))
-    assert (decided.verdict, decided.waited) == ("UNKNOWN", 0.0), decided.text
-    assert "check your network" in decided.text
+    decide(world, gate, node_for(gate)).expect("UNKNOWN", "check your network", waited=0.0)

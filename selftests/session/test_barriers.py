@@ -1,13 +1,8 @@
-"""Phase B stands on five rows of phase 0, as they were looked at last."""
-
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+"""Phase B stands on six rows of phase 0, and phase E on the last restore."""
 
 import pytest
 
 from rke2_acceptance import gates
-from rke2_acceptance.applylog.counting.log import Log
 from rke2_acceptance.applylog.counting.standing import standings
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import Kind
@@ -21,14 +16,11 @@ from selftests.passed import RUN, pass_all_before, write
 from selftests.project.tree import ROOT
 from selftests.session.suite import log_lines, suite, verdicts
 
-if TYPE_CHECKING:
-    from pathlib import Path
-
 CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")
+RESTORED = ["F6-3", "F6-3.journal", "F6-1R", "F6-2R"]
 ROWS = ["0.2", "0.4", "0.5", "0.6", "0.7", "0.9"]
 OTHERS = ["0.1", "0.3", "0.8"]
 B = [gate.id for gate in gates.of_phase(gates.Phase.B)]
-FIRST = gates.lookup("B.1")
 IDENTITY = "ab" * 32
 OTHER = "cd" * 32
 RED = [Verdict.FAIL, Verdict.UNKNOWN]
@@ -40,114 +32,117 @@ files:
 
 
 @pytest.fixture
-def ledger(tmp_path: Path) -> Ledger:
+def ledger(tmp_path):
     return Ledger.open(tmp_path, "lab", run=RUN)
 
 
-def decide(ledger: Ledger, *names: str, verdict: Verdict = Verdict.PASS) -> None:
+def decide(ledger, *names, verdict=Verdict.PASS):
     write(ledger, map(gates.lookup, names), verdict=verdict)
 
 
-def bind(ledger: Ledger, identity: str = IDENTITY) -> None:
+def bind(ledger, identity=IDENTITY):
     ledger.append(Kind.IDENTITY, identity=identity)
 
 
-def restore(ledger: Ledger) -> None:
+def first(ledger, gate="B.1"):
+    return " ".join(first_of_all(gates.lookup(gate), None, CLUSTER, standing(ledger, None)))
+
+
+def restore(ledger):
     ledger.append(Kind.STEP, gate="F6-3", step="reset", state="sending", stales=True)
 
 
-def standing(ledger: Ledger, identity: str | None) -> dict[str, Verdict]:
+def standing(ledger, identity):
     found = ledger.read().now.latest(identity)
     return {key: record.verdict for key, record in found.items()}
 
 
-def in_the_way(ledger: Ledger, gate: str = "B.1", identity: str | None = IDENTITY) -> list[str]:
+def in_the_way(ledger, gate="B.1", identity=IDENTITY):
     needed = names_needed(gates.lookup(gate), None, CLUSTER)
     return missing(needed, standing(ledger, identity))
 
 
-def next_command(ledger: Ledger) -> str | None:
-    lines = list(ledger.lines())
-    return advice.next_step(standings(Log.of(lines)), Log.of(lines))
-
-
 @pytest.mark.parametrize("gate", B)
-def test_every_gate_of_b_needs_the_six_rows(ledger: Ledger, gate: str) -> None:
+def test_every_gate_of_b_needs_the_six_rows(ledger, gate):
     assert in_the_way(ledger, gate, None) == [f"{row} (not run yet)" for row in ROWS]
     decide(ledger, *ROWS)
     assert in_the_way(ledger, gate, None) == []
 
 
 @pytest.mark.parametrize("row", ROWS)
-def test_one_row_without_a_verdict_bars_b(ledger: Ledger, row: str) -> None:
+def test_one_row_without_a_verdict_bars_b(ledger, row):
     decide(ledger, *(each for each in [*ROWS, *OTHERS] if each != row))
     assert in_the_way(ledger, identity=None) == [f"{row} (not run yet)"]
-    assert first_of_all(FIRST, None, CLUSTER, standing(ledger, None)) == [f"--gate={row}"]
+    assert first(ledger) == f"--gate={row}"
 
 
 @pytest.mark.parametrize("verdict", RED)
 @pytest.mark.parametrize("row", ROWS)
-def test_one_red_row_bars_b_until_it_is_green(ledger: Ledger, row: str, verdict: Verdict) -> None:
+def test_one_red_row_bars_b_until_it_is_green(ledger, row, verdict):
     decide(ledger, *ROWS, *OTHERS)
     decide(ledger, row, verdict=verdict)
     assert in_the_way(ledger, identity=None) == [f"{row} ({verdict})"]
-    assert first_of_all(FIRST, None, CLUSTER, standing(ledger, None)) == [f"--gate={row}"]
+    assert first(ledger) == f"--gate={row}"
     decide(ledger, row)
     assert in_the_way(ledger, identity=None) == []
 
 
 @pytest.mark.parametrize("verdict", RED)
 @pytest.mark.parametrize("row", OTHERS)
-def test_the_other_rows_are_judged_and_bar_nothing(
-    ledger: Ledger, row: str, verdict: Verdict
-) -> None:
+def test_the_other_rows_are_judged_and_bar_nothing(ledger, row, verdict):
     decide(ledger, *ROWS)
     decide(ledger, row, verdict=verdict)
     assert in_the_way(ledger, identity=None) == []
 
 
 @pytest.mark.parametrize("row", ROWS)
-def test_a_row_that_falls_later_makes_b_stale(ledger: Ledger, row: str) -> None:
+def test_a_row_that_falls_later_makes_b_stale(ledger, row):
     decide(ledger, *ROWS, *OTHERS)
     bind(ledger)
     decide(ledger, *B)
     decide(ledger, row, verdict=Verdict.FAIL)
     assert in_the_way(ledger) == [f"{row} (FAIL)"]
     stale = {each.key: each.remark for each in standings(ledger.read())}
-    assert {stale[gate] for gate in B} == {f"stale: {row}, which it stands on, is FAIL since"}
-    assert next_command(ledger) == f"pytest --gate={row}"
+    assert {stale[gate] for gate in B} == {f"it needs {row}, which is FAIL now"}
+    assert advice.next_step(standings(ledger.read()), ledger.read()) == f"pytest --gate={row}"
 
 
-def test_what_comes_first_of_all_is_told_whatever_is_asked(ledger: Ledger) -> None:
-    for name in ("B.1", "C.5", "E.0", "W-2", "G.9"):
-        gate = gates.lookup(name)
-        assert first_of_all(gate, None, CLUSTER, {}) == ["-m", "gate_0"]
+def test_what_comes_first_of_all_is_told_whatever_is_asked(ledger):
+    assert {first(ledger, each) for each in ("B.1", "C.5", "E.0", "W-2", "G.9")} == {"-m gate_0"}
     decide(ledger, *ROWS)
-    c5 = gates.lookup("C.5")
-    assert first_of_all(c5, None, CLUSTER, standing(ledger, None)) == ["-m", "gate_b"]
-    decide(ledger, *B, "C.1", "C.2", "C.3")
-    assert first_of_all(c5, None, CLUSTER, standing(ledger, None)) == ["--gate=C.4"]
-
-
-def test_drills_come_last_and_are_never_told_to_be_done_again(ledger: Ledger) -> None:
-    decide(ledger, *ROWS, *B)
-    quorum, e0 = gates.lookup("F6-1"), gates.lookup("E.0")
-    assert first_of_all(quorum, None, CLUSTER, standing(ledger, None)) == [
-        "-m",
-        "gate_c and not drill",
-    ]
-    decide(ledger, "C.1", "C.2", "C.3", "C.4", "C.7", "C.8")
-    drills = ["--gate=C.5,C.6", "--authorize=NAME"]
-    assert first_of_all(quorum, None, CLUSTER, standing(ledger, None)) == drills
+    assert first(ledger, "C.5") == "-m gate_b"
+    decide(ledger, *B)
+    assert first(ledger, "F6-1") == "-m gate_c and not drill"
+    decide(ledger, "C.1", "C.2", "C.3")
+    assert first(ledger, "C.5") == "--gate=C.4"
+    decide(ledger, "C.4", "C.7", "C.8")
+    assert first(ledger, "F6-1") == "--gate=C.5,C.6 --authorize=NAME"
     decide(ledger, "C.5", verdict=Verdict.FAIL)
-    assert first_of_all(quorum, None, CLUSTER, standing(ledger, None)) == []
+    assert first(ledger, "F6-1") == "", "nobody is told to repeat a drill"
     decide(ledger, "C.5", "C.6")
-    # P1 to P4 are never loaded: the restore is one run.
-    f6 = ["-m", "destructive", "--authorize=NAME"]
-    assert first_of_all(e0, None, CLUSTER, standing(ledger, None)) == f6
+    assert first(ledger, "E.0") == "-m destructive --authorize=NAME"
 
 
-def test_a_restore_stales_b_and_what_is_encrypted_but_not_the_controller(ledger: Ledger) -> None:
+def test_each_gate_of_e_needs_the_restore_and_what_was_repeated_after_it():
+    e0, *others = (names_needed(gate, None, CLUSTER) for gate in gates.of_phase(gates.Phase.E))
+    assert (e0, set(map(tuple, others))) == (RESTORED, {(*RESTORED, "E.0")})
+
+
+@pytest.mark.parametrize(
+    "late", [[], RESTORED[:2], RESTORED[:3], [*RESTORED[:2], "F6-2R"], RESTORED]
+)
+def test_e_counts_only_what_came_after_the_last_restore(ledger, late):
+    bind(ledger)
+    decide(ledger, *RESTORED, "E.0")
+    assert in_the_way(ledger, "E.1") == []
+    restore(ledger)
+    decide(ledger, *late)
+    older = [f"{name} (not run yet)" for name in RESTORED if name not in late]
+    assert in_the_way(ledger, "E.0") == older
+    assert in_the_way(ledger, "E.1") == [*older, "E.0 (not run yet)"]
+
+
+def test_a_restore_stales_b_and_what_is_encrypted_but_not_the_controller(ledger):
     decide(ledger, *ROWS, *OTHERS)
     bind(ledger)
     decide(ledger, *B, "0.8")
@@ -159,7 +154,7 @@ def test_a_restore_stales_b_and_what_is_encrypted_but_not_the_controller(ledger:
     assert [key for key in [*ROWS, *OTHERS] if not found[key].holds] == ["0.8"]
 
 
-def test_the_run_of_the_restore_stales_the_same(ledger: Ledger) -> None:
+def test_the_run_of_the_restore_stales_the_same(ledger):
     run = Run(CLUSTER, ledger, [], "ada")
     run.identity = IDENTITY
     bind(ledger)
@@ -169,7 +164,7 @@ def test_the_run_of_the_restore_stales_the_same(ledger: Ledger) -> None:
     assert run.standing == dict.fromkeys(ROWS, Verdict.PASS)
 
 
-def test_a_cluster_that_cannot_be_identified_does_not_bar_b(ledger: Ledger) -> None:
+def test_a_cluster_that_cannot_be_identified_does_not_bar_b(ledger):
     decide(ledger, *ROWS)
     bind(ledger)
     decide(ledger, *B)
@@ -177,7 +172,7 @@ def test_a_cluster_that_cannot_be_identified_does_not_bar_b(ledger: Ledger) -> N
     assert in_the_way(ledger, "C.1", None) == [f"{gate} (not run yet)" for gate in B]
 
 
-def test_another_clusters_apply_begins_with_its_own_phase_0(ledger: Ledger) -> None:
+def test_another_clusters_apply_begins_with_its_own_phase_0(ledger):
     decide(ledger, *ROWS)
     bind(ledger)
     decide(ledger, *ROWS)
@@ -187,7 +182,7 @@ def test_another_clusters_apply_begins_with_its_own_phase_0(ledger: Ledger) -> N
     assert in_the_way(ledger) == [f"{row} (not run yet)" for row in ROWS]
 
 
-def test_phase_0_after_the_old_cluster_was_rolled_back_is_the_new_ones(ledger: Ledger) -> None:
+def test_phase_0_after_the_old_cluster_was_rolled_back_is_the_new_ones(ledger):
     decide(ledger, *ROWS, *OTHERS)
     bind(ledger)
     decide(ledger, *B)
@@ -199,17 +194,12 @@ def test_phase_0_after_the_old_cluster_was_rolled_back_is_the_new_ones(ledger: L
     assert in_the_way(ledger, identity=OTHER) == []
 
 
-def test_missing_rows_are_added_on_request_and_only_those(tmp_path: Path) -> None:
+def test_missing_rows_are_added_on_request_and_only_those(tmp_path):
     write(Ledger.open(tmp_path, "lab", run=RUN), map(gates.lookup, ["0.2", "0.9"]))
     plan = suite("--plan", "--lab", f"--reports={tmp_path}", "--gate=B.4", "--with-prerequisites")
     assert plan.status == 0, plan.text
-    assert [line[:3] for line in plan.text.splitlines() if line[:2] in {"0.", "B."}] == [
-        "0.4",
-        "0.5",
-        "0.6",
-        "0.7",
-        "B.4",
-    ]
+    planned = [line[:3] for line in plan.text.splitlines() if line[:2] in {"0.", "B."}]
+    assert planned == ["0.4", "0.5", "0.6", "0.7", "B.4"]
     assert "  (BLOCKED without 0.2, 0.4, 0.5, 0.6, 0.7, 0.9)" in plan.text.splitlines()
     ended = suite("--lab", f"--reports={tmp_path}", "--gate=C.1", "--with-prerequisites")
     assert ended.status == 0, ended.text
@@ -221,7 +211,7 @@ def test_missing_rows_are_added_on_request_and_only_those(tmp_path: Path) -> Non
     assert last == ["C.4"]
 
 
-def test_a_red_row_is_seen_in_the_run_that_asks_it_and_in_the_next(tmp_path: Path) -> None:
+def test_a_red_row_is_seen_in_the_run_that_asks_it_and_in_the_next(tmp_path):
     reports = pass_all_before(tmp_path, gates.Phase.C)
     write(Ledger.open(reports, "lab", run=RUN), map(gates.lookup, OTHERS), verdict=Verdict.FAIL)
     target = ["--lab", f"--reports={reports}"]

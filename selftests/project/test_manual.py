@@ -1,0 +1,80 @@
+"""What the manual names exists, and what the product has is in the manual."""
+
+import re
+import runpy
+
+import pytest
+import yaml
+
+from docs import gate_list, limit_list
+from selftests.project.tree import ROOT
+
+FILES = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")])
+PAGES = {str(path.relative_to(ROOT)): path.read_text("utf-8") for path in FILES}
+EXAMPLE = (ROOT / "inventories" / "wetopi.yaml").read_text("utf-8")
+
+
+@pytest.mark.parametrize("page", PAGES)
+def test_links_lead_to_a_file_and_its_heading(page):
+    for file, anchor in re.findall(r"\]\((?!https?:)([^)#\s]*)#?([^)]*)\)", PAGES[page]):
+        target = (ROOT / page).parent / file if file else ROOT / page
+        assert target.exists()
+        if anchor:
+            headings = re.findall(r"(?m)^#+ (.+)", target.read_text("utf-8").lower())
+            assert anchor in [re.sub(r"[^\w -]", "", each).replace(" ", "-") for each in headings]
+
+
+@pytest.mark.parametrize("page", PAGES)
+def test_named_paths_exist(page):
+    folders = "rke2_acceptance|selftests|tests|machines|lab/scenarios"
+    named = re.findall(rf"`((?:{folders})/[\w./-]*)`", PAGES[page])
+    assert [path for path in named if not (ROOT / path).exists()] == []
+
+
+def test_named_targets_of_make_exist():
+    targets = set(re.findall(r"(?m)^([a-z]+):", (ROOT / "Makefile").read_text("utf-8")))
+    for page, text in PAGES.items():
+        named = set(" ".join(re.findall(r"(?m)(?:^|`)make ([a-z ]+)", text)).split())
+        assert named <= targets, page
+        assert page != "README.md" or {"rehearse", "check"} <= named
+
+
+@pytest.mark.parametrize("written", [gate_list, limit_list])
+def test_a_page_made_from_the_code_is_up_to_date(written):
+    assert written.TARGET.read_text("utf-8") == written.render(), "run `make docs`"
+
+
+def test_each_decision_has_a_number_of_its_own():
+    numbers = re.findall(r"(?m)^## (\d{4}): ", PAGES["docs/adr/README.md"])
+    assert numbers == sorted(set(numbers)) != []
+
+
+def test_each_trap_names_its_report_and_its_test():
+    rows = PAGES["docs/track-record.md"].split("---|\n")[1].splitlines()
+    assert rows
+    for row in rows:
+        found = re.fullmatch(r"\| \S+/\S+#\d+.+\| `(\S+)` \|", row)
+        assert found, row
+        assert (ROOT / found[1]).exists() or (ROOT / "lab/scenarios" / found[1]).exists()
+
+
+def test_the_example_of_a_gate_can_be_imported(tmp_path):
+    (code,) = re.findall(r'(?s)```python\n(""".+?)```', PAGES["docs/adding-a-gate.md"])
+    (tmp_path / "clock.py").write_text(code)
+    judge = runpy.run_path(str(tmp_path / "clock.py"))["keeps_time"]
+    assert [len(judge(in_sync, "ops01")) for in_sync in (True, False)] == [0, 1]
+
+
+def test_each_key_of_the_inventory_is_explained():
+    example = yaml.safe_load(EXAMPLE)
+    rows = [row for row in PAGES["docs/inventory.md"].splitlines() if row.startswith("| `")]
+    tables = ("bastion", "gateway", "network", "keepalived", "ceph", "tofu")
+    keys = {"rehearsal", "hosts_json", "proxmox", "group_vars"}
+    keys.update(example, *example["nodes"], *(example[table] for table in tables))
+    assert {key for key in keys if f"`{key}`" not in " ".join(rows)} == set()
+    for commented in ("rbd_host", "rbd_user"):
+        assert f"# {commented}:" in EXAMPLE
+        example["names"][commented] = ""
+    for table in ("versions", "controller", "operations", "commits", "names", "images"):
+        cells = " ".join(row.split(" | ")[0] for row in rows if row.startswith(f"| `{table}."))
+        assert set(example[table]) <= set(re.findall(r"\.([\w-]+)`", cells))

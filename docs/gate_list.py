@@ -1,97 +1,74 @@
 """Writes docs/gates.md from the table of gates: `make docs`."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
-from rke2_acceptance.gates import Each, Gate, Phase, barrier, of_phase
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+from rke2_acceptance.gates import GATES, Each, Gate, Phase, barrier, of_phase
 
 TARGET = Path(__file__).with_name("gates.md")
 _HEAD = """\
 # The gates
 
-Written by `make docs` from `rke2_acceptance/gates/`. Change the table, not this page.
+Written by `make docs` from `rke2_acceptance/gates/`. A red gate's report has the runbook's STOP.
 
-A gate is decided by one test. Its verdict is dated in the apply log under its id.
-A *drill* stops, moves, reboots, drains or restores something.
-It runs only with `--authorize=NAME`, and so does what is marked *authorized*.
-What is *attested* only a human can tell: `--attest=GATE=TEXT` with `--operator=NAME`.
-What is *measured or attested* is measured as far as that is possible, and stated for the rest.
-What *may be deferred* the runbook itself puts off, as long as its reason is measured to hold.
-No other gate takes a statement, and no statement replaces a measurement that is possible.
-A drill that was done before the log existed may be stated, with date and reference, or run;
-so may F6-3.journal with F6-3.
-What *creates* makes short-lived objects, and always removes them: `-m creates`.
-Below each table: where a gate deviates from the runbook's command, and why.
+A gate only reads, unless it is marked:
+
+- **drill**, **authorized**: it needs `--authorize=NAME`.
+- **creates**: it makes objects, and removes them. `-m "not creates"` leaves these out.
+- **attested**: a person states it, with `--attest=GATE=TEXT --operator=NAME`.
+- **CLEANUP STOP**: it can order [one](operating-guide.md#cleanup-stop).
+
+## Order
+
+Gates run in the order of this page. One is BLOCKED until what it needs is green, in this run
+or [in the log](apply-log.md#what-counts). `--with-prerequisites` adds that, but never a drill.
+Once workers have joined, phase 0 blocks nothing.
+
+Phase F6 is also `-m destructive`. Its P1 to P4 never count from an earlier run, and before a
+server is stopped P1 and P3 are proved again if they are older than their [limits](limits.md).
 """
-_F6 = """\
-Every gate of this phase is also `-m destructive`.
-P1 to P4 are proved in the run of F6-2 and F6-3, never loaded.
-"""
-_EACH = {
-    Each.CLUSTER: "the cluster",
-    Each.CONTROL_PLANE: "each control plane",
-    Each.WORKER: "each worker",
-}
 
 
 def render() -> str:
     """The whole page, from the table as it is now."""
-    phases = [phase for phase in Phase if of_phase(phase)]
-    return "\n".join([_HEAD, *(line for phase in phases for line in _phase(phase))])
+    lines = [_HEAD, *(line for phase in Phase for line in _phase(phase))]
+    lines.append("## Where a gate differs from the runbook\n")
+    for why in dict.fromkeys(gate.deviation for gate in GATES if gate.deviation):
+        ids = [gate.id for gate in GATES if gate.deviation == why]
+        lines.append(f"- {_listed(ids)}: {why}.")
+    return "\n".join(lines) + "\n"
 
 
 def _phase(phase: Phase) -> Iterator[str]:
-    gates = of_phase(phase)
-    yield f"## Phase {phase.value} (`-m {phase.marker}`)"
+    yield f"## Phase {phase.value} (`-m {phase.marker}`)\n"
+    if needed := barrier(phase):
+        yield f"Needs {_listed([gate.id for gate in needed])}.\n"
+    yield "| gate | claim | also needs |\n|---|---|---|"
+    yield from map(_row, of_phase(phase))
     yield ""
-    if phase is Phase.F6:
-        yield _F6
-    needed = barrier(phase)
-    if needed:
-        yield f"Needs, from the phase before: {_listed([gate.id for gate in needed])}."
-        yield ""
-    yield "| gate | claim | decided for | also needs |"
-    yield "|---|---|---|---|"
-    for gate in gates:
-        yield _row(gate)
-    yield ""
-    for why in dict.fromkeys(gate.deviation for gate in gates if gate.deviation):
-        yield f"- {_listed([gate.id for gate in gates if gate.deviation == why])}: {why}."
-    yield ""
-    for stop in dict.fromkeys(gate.stop for gate in gates):
-        ids = [gate.id for gate in gates if gate.stop == stop]
-        yield f"**STOP** ({_listed(ids)}): {stop}."
-        yield ""
 
 
 def _row(gate: Gate) -> str:
-    claim = f"{''.join(f'**{mark}** ' for mark in _marks(gate))}{gate.title}"
-    cells = (gate.id, claim, _EACH[gate.each], _listed(gate.after))
-    return f"| {' | '.join(cell.replace('|', chr(92) + '|') for cell in cells)} |"
+    marks = {
+        "drill": gate.drill,
+        "authorized": gate.authorized and not gate.drill,
+        "creates": gate.creates,
+        "attested": gate.attested and not gate.authorized,
+        "measured or attested": gate.attestable,
+        "CLEANUP STOP": gate.remedied,
+        "may be deferred": gate.deferrable,
+        "per node": gate.each is not Each.CLUSTER,
+    }
+    marked = ", ".join(mark for mark, applies in marks.items() if applies)
+    claim = gate.title.replace("|", r"\|") + (marked and f" (**{marked}**)")
+    return f"| {gate.id} | {claim} | {_listed(gate.after)} |"
 
 
-def _marks(gate: Gate) -> Iterator[str]:
-    if gate.drill or gate.authorized:
-        yield "drill" if gate.drill else "authorized"
-    if gate.creates:
-        yield "creates"
-    if gate.attested and not gate.authorized:
-        yield "attested"
-    if gate.attestable:
-        yield "measured or attested"
-    if gate.remedied:
-        yield "measured; what ended its CLEANUP STOP is attested"
-    if gate.deferrable:
-        yield "may be deferred"
-
-
-def _listed(names: Sequence[str]) -> str:
-    return ", ".join(names) or "—"
+def _listed(ids: Sequence[str]) -> str:
+    for phase in Phase:
+        if list(ids) == [gate.id for gate in of_phase(phase)]:
+            return f"all of phase {phase.value}"
+    return ", ".join(ids)
 
 
 if __name__ == "__main__":

@@ -1,53 +1,35 @@
 """Writes docs/limits.md from the table of limits: `make docs`."""
 
-from __future__ import annotations
-
-import ast
+import inspect
+import re
 from dataclasses import fields
 from pathlib import Path
-from typing import TYPE_CHECKING
 
-from rke2_acceptance.inventory import limits
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
+from rke2_acceptance.inventory.limits import Limits
 
 TARGET = Path(__file__).with_name("limits.md")
 _HEAD = """\
 # The limits
 
-Written by `make docs` from `rke2_acceptance/inventory/limits.py`. Change that, not this page.
+Written by `make docs` from `rke2_acceptance/inventory/limits.py`.
 
-Every time-out, retry and budget of the suite. Seconds, unless the name says otherwise.
-The inventory's `limits:` table may change each; its SHA-256 is in the log of every run.
-"Suite" marks a number that neither the runbook nor the handbook states.
+Times are in seconds. Change a limit in the inventory, as in `limits: {command: 30}`.
+A default is the suite's own choice unless its row names the runbook or its handbook.
 
-| `limits:` | default | what it is, and where it comes from |
+| limit | default | for |
 |---|---|---|
 """
+_OWN_CHOICE = re.compile(r"^(Suite|Design|gates\.md)[^:]*: ")
 
 
 def render() -> str:
-    """The whole page, from the limits as they are now."""
-    said = dict(_said())
-    rows = [
-        f"| `{each.name}` | {f'{each.default:,}'.removesuffix('.0')} | {said[each.name]} |"
-        for each in fields(limits.Limits)
-    ]
-    return _HEAD + "\n".join(rows) + "\n"
-
-
-def _said() -> Iterator[tuple[str, str]]:
-    """Each limit's name, and what its source says of it."""
-    tree = ast.parse(Path(limits.__file__).read_text("utf-8"))
-    (table,) = (
-        node for node in tree.body if isinstance(node, ast.ClassDef) and node.name == "Limits"
-    )
-    for field, text in zip(table.body, table.body[1:], strict=False):
-        if isinstance(field, ast.AnnAssign) and isinstance(text, ast.Expr):
-            assert isinstance(field.target, ast.Name)
-            assert isinstance(text.value, ast.Constant)
-            yield field.target.id, " ".join(str(text.value.value).split())
+    """The whole page: each field with its default and its docstring."""
+    said = dict(re.findall(r'(\w+): .+\n +"""((?s:.+?))"""', inspect.getsource(Limits)))
+    rows = []
+    for each in fields(Limits):
+        meaning = _OWN_CHOICE.sub("", " ".join(said[each.name].split()))
+        rows.append(f"| `{each.name}` | {str(each.default).removesuffix('.0')} | {meaning} |\n")
+    return _HEAD + "".join(rows)
 
 
 if __name__ == "__main__":

@@ -44,7 +44,6 @@ def replay(reports, scenario, selection, *options):
     ended = suite("--lab", f"--reports={reports}", *arguments)
     lines = _log(reports)[before:]
     _fits(ended.screen)
-    _fits(ended.screen)
     replayed = Replay(
         rc=ended.status,
         console=ended.text,

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.inventory.cluster import Cluster
 
-_ASKED = (CLOCK, "sudo -n true", "cat /etc/machine-id", "hostname")
+_ASKED = (CLOCK, "sudo -n true", "hostname")
 
 
 class Reachability(NamedTuple):
@@ -31,7 +31,7 @@ def ping(cluster: Cluster, asker: Asker) -> Iterator[Reachability]:
     hosts = {bastion.name: bastion.address} | {e.name: str(e.address) for e in cluster.nodes}
     answers = asker.refresh([HostCommand(name, each, limit) for name in hosts for each in _ASKED])
     for name, address in hosts.items():
-        clock, sudo, _, hostname = (answers[HostCommand(name, each, limit)] for each in _ASKED)
+        clock, sudo, hostname = (answers[HostCommand(name, each, limit)] for each in _ASKED)
         trouble = list(map(Finding, _trouble(cluster, name, clock, sudo, hostname)))
         said = [", ".join(filter(None, (each.seen, each.right))) for each in trouble]
         said = said or ["reachable, sudo works"]

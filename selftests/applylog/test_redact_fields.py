@@ -116,6 +116,14 @@ def test_what_only_looks_like_it_is_kept(text):
     assert redact(text) == text
 
 
+@pytest.mark.parametrize("end", ["\n", "\r\n", " \t\n"])
+@pytest.mark.parametrize("size", range(44, 56))
+def test_base64_of_a_line_of_base64_of_any_length_is_looked_into(size, end):
+    lines = (encoded(text.ljust(60, "x"), 1)[:size] + end for text in ("password=", ""))
+    secret, harmless = (encoded(line, 1) for line in lines)
+    assert (redact(secret), redact(harmless)) == (MARK, harmless)
+
+
 def test_what_stands_beside_it_is_kept():
     assert redact(HIDDEN["a table"]) == f"USER   PASSWORD   AGE\nadmin  {MARK}  3d\n"
     assert redact(f"{HIDDEN['separated by commas']}\nadmin,kept,x") == (

@@ -83,7 +83,7 @@ def test_the_status_begins_with_it_and_says_what_to_type(killed):
     assert all(part in undo for part in ("UNKNOWN", "4 min", str(*unfinished(killed.lines))))
     assert rows[-1] == "next: pytest -m gate_b --lab"
     assert list(status_lines(killed.decide("C.6.undo", "FAIL").log, AT))[-1] == (
-        "next: bring back what C.6.undo names, then let a run look: pytest -m gate_b --lab"
+        "next: repair what C.6 left, then: pytest -m gate_b --lab"
     )
     log = killed.add(Kind.LATCH, state="cleared", whole=True).log
     assert list(status_lines(log, AT))[-1] == "every gate of the table is shown"

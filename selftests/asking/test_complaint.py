@@ -2,8 +2,9 @@
 
 import pytest
 
-from rke2_acceptance.asking.answers import complaint
+from rke2_acceptance.asking.answers import complaint, succeeded
 from rke2_acceptance.asking.requests import HostCommand, Output
+from rke2_acceptance.inventory.verdicts import Undecided
 from selftests.subjects.world import AT
 
 DUMP = 'error: no template\n\tobject was:\n\t\tmap[string]interface {}{"data":"hush"}\n'
@@ -25,3 +26,18 @@ DUMP = 'error: no template\n\tobject was:\n\t\tmap[string]interface {}{"data":"h
 def test_the_telling_line(stderr, said):
     request = HostCommand("rke-cp01", "true", 1.0)
     assert complaint(Output(request, 1, b"", stderr.encode(), AT, 0.0)) == said
+
+
+@pytest.mark.parametrize(
+    ("command", "named"),
+    [
+        ("sudo -n env A=/b/c /usr/bin/kubectl get nodes", "kubectl"),
+        ("hostname", "hostname"),
+        ("timeout 5 nc host 22", "a command"),
+        ("sudo -n /bin/sh -c true", "a command"),
+        ("cat a | wc -l", "a command"),
+    ],
+)
+def test_a_failure_names_the_program_only_where_there_is_one(command, named):
+    with pytest.raises(Undecided, match=f"^rke-cp01: {named} fails"):
+        succeeded(Output(HostCommand("rke-cp01", command, 1.0), 1, b"", b"why", AT, 0.0))

@@ -2,9 +2,6 @@
 
 import asyncio
 import threading
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
 class BackgroundLoop:

@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 from rke2_acceptance.asking.requests import HostCommand, Output, Silence
 from rke2_acceptance.inventory.preamble import MARKER
 from rke2_acceptance.reach.ssh.channel import LoginNoise
+from rke2_acceptance.reach.ssh.execution import Execution
 from selftests.reach.conftest import BASTION
 from selftests.reach.sockets import Relay
 from selftests.reach.stand import unanswered
@@ -132,6 +133,10 @@ def test_a_command_takes_two_round_trips(site, host):
     assert isinstance(site.ask(asker, "exit 1", host), Output)
     # The last word, the close of the session, is said and not waited for.
     assert relay.turns - before <= 3
+
+
+def test_a_traceback_shows_nothing_of_what_was_received():
+    assert "hush" not in repr(Execution(None, None, None, 9, _out=bytearray(b"hush")))
 
 
 @given(st.binary(), st.binary(), st.integers(1, 30))

@@ -17,7 +17,6 @@ from selftests.reach.hosts import refusing
 def healthy(host, name, ahead=0.0):
     host.answers = {
         "sudo -n true": (0, b"", b""),
-        "cat /etc/machine-id": (0, b"0123456789abcdef\n", b""),
         "hostname": (0, name.encode() + b"\n", b""),
         "date -u +%s.%N": (0, f"{time.time() + ahead:.9f}\n".encode(), b""),
     }

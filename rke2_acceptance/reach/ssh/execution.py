@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 _READ = 256 * 1024
 
 
-@dataclass
+@dataclass(repr=False)  # what it holds may be a key
 class Execution:
     """One command in an open session.
 
@@ -122,6 +122,3 @@ class Execution:
         if self.session.exit_status < 0:
             raise failed(self.request, "ended without an exit code")
         return self.session.exit_status
-
-
-# A signal that comes just before a wait does not end it: Ctrl-C needs short ones.

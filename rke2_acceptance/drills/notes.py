@@ -16,9 +16,13 @@ def in_short(found: Finding) -> str:
     return Finding(found.seen, where=found.where, right=found.right)
 
 
+def rows_of(*causes: object) -> list[str]:
+    """What each of them has seen, and its details, a line each."""
+    return [row for each in parts(*causes) for row in (in_short(each), *each.rows)]
+
+
 def noted(headline: str, *causes: object, look: str = "") -> list[str]:
     """The notes that tell it; what its causes advise comes before `look`."""
-    found = parts(*causes)
-    seen = [f"seen: {row}" for each in found for row in (in_short(each), *each.rows)]
-    steps = "\n".join([*(each.look for each in found), look]).split("\n")
+    seen = [f"seen: {row}" for row in rows_of(*causes)]
+    steps = "\n".join([*(each.look for each in parts(*causes)), look]).split("\n")
     return [headline, *seen, *(f"look: {step}" for step in dict.fromkeys(steps) if step)]

@@ -12,7 +12,7 @@ from rke2_acceptance.asking.requests import Response
 from rke2_acceptance.drills.locks import Refused, Stopped
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.session.marks import claim_of
-from rke2_acceptance.session.outcomes import Interrupted, NotRun
+from rke2_acceptance.session.outcomes import Interrupted
 from rke2_acceptance.session.state import INTERRUPTIONS, RUN
 
 if TYPE_CHECKING:
@@ -56,8 +56,7 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
     except KeyboardInterrupt as signal:
         raise _interrupt(item, signal) from None
     except Refused as refusal:
-        run.current.not_run = NotRun(Verdict.BLOCKED, str(refusal))
-        pytest.skip(str(run.current.not_run))
+        run.current.skip(Verdict.BLOCKED, str(refusal))
     except Exception as error:
         if stopped := _stopped(error):
             item.session.shouldstop = str(stopped)

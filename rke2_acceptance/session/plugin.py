@@ -136,8 +136,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
         try:
             (running.admit if gate.own else admission.admit)(item, run, attempt)
         except NotRun as reason:
-            attempt.not_run = reason
-            pytest.skip(str(reason))
+            attempt.skip(reason.verdict, reason.reason)
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)

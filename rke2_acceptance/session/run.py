@@ -140,6 +140,15 @@ class Run:
             self.broken_log = str(error)
         return self.broken_log is None
 
+    def step(self, what: str, /, **fields: Any) -> bool:
+        """Append a `step` line, of no gate unless one is named."""
+        return self.write(Kind.STEP, step=what, **{"gate": None} | fields)
+
+    def record(self, name: str, value: Any) -> None:
+        """Put a fact into the running gate's line and report."""
+        if self.current is not None:
+            self.current.facts[name] = value
+
     def begin_phase(self, phase: Phase) -> None:
         """Ask everything the phase's selected gates need, at once, and see which cluster it is."""
         first, self.phase = self.phase is None, phase

@@ -100,7 +100,7 @@ def test_after_sigkill_the_stop_stands_and_a_run_that_looks_sends_nothing(tmp_pa
             assert looked.status == 1
             assert "CLEANUP STOP stands since" in looked.text
             assert ("is there (UID" in looked.text) is before
-            assert "nobody has stated" in looked.text
+            assert "needs your word" in looked.text
             assert (there(lab), sent(runners)) == (before, was_sent)
             assert others(lab) == kept
             if before and was_sent:

@@ -146,6 +146,7 @@ def test_a_failed_undo_is_a_red_row_of_its_own_and_latches(tmp_path):
         latched = runners.run(*C5)
         assert "BLOCKED  C.5" in latched.text
         assert "with the latch (C.6: the undo failed" in latched.text
+        assert "cat ~/.rke2-acceptance/lab/latch" in latched.text
         cleared = runners.run("--clear-latch=grace: cp02 is back")
         assert (cleared.status, runners.undos) == (1, ["C.6.undo FAIL"])
         assert lab.inside(lab.latched) == (False, False)

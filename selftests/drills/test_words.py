@@ -1,21 +1,28 @@
 """What a drill says as it goes, and when it is not undone."""
 
 import re
+from types import SimpleNamespace
+
+import pytest
 
 from rke2_acceptance.asking.findings import Finding, message
+from rke2_acceptance.asking.requests import Output
 from rke2_acceptance.drills.dry_run import Paper, PaperWatch
-from rke2_acceptance.drills.locks import held_by
+from rke2_acceptance.drills.locks import Locks, held_by
 from rke2_acceptance.drills.notes import noted
 from rke2_acceptance.drills.placeholders import shown
 from rke2_acceptance.drills.plan import PaperAsker
 from rke2_acceptance.drills.recovery import UndoFailed, plain
 from rke2_acceptance.drills.run_drill import run_drill
-from rke2_acceptance.inventory.verdicts import DoesNotHold
+from rke2_acceptance.drills.step import Outcome
+from rke2_acceptance.inventory.verdicts import DoesNotHold, Undecided
+from rke2_acceptance.session.changes.drills import Drilling
 from rke2_acceptance.session.changes.health import HEALTH
+from rke2_acceptance.subjects.control_plane.outage import starting
 from rke2_acceptance.subjects.vip.failover import VipFailover
 from rke2_acceptance.subjects.workers.drain_drill import WorkerDrain
 from rke2_acceptance.subjects.workers.reboot_drill import WorkerReboot
-from selftests.subjects.world import wetopi
+from selftests.subjects.world import AT, wetopi
 
 
 def timeline(drill, *more):
@@ -68,8 +75,54 @@ def test_a_note_has_a_line_for_each_thing_and_each_advice_once():
     assert told == ["head", "seen: a: down", "seen: why", "seen: late", "look: one", "look: two"]
 
 
+def flags_saying(text, rc=0):
+    asker = SimpleNamespace(
+        refresh=lambda asked: {e: Output(e, rc, text, b"", AT, 0) for e in asked}
+    )
+    return Locks(wetopi(), asker, {})
+
+
+def test_a_latch_that_is_told_in_part_says_where_its_warning_is():
+    frozen = flags_saying(b"FROZEN: no reset; next: look; a normal start can come up empty")
+    rest = "read all of it on wetopi-ops01: cat ~/.rke2-acceptance/wetopi/latch"
+    assert frozen.latched().rows == ("FROZEN: no reset", rest)
+    assert flags_saying(b"F6-3 has not ended").latched().rows == ("F6-3 has not ended",)
+
+
+def test_of_an_empty_flag_nothing_empty_is_told():
+    assert flags_saying(b"").stopped().seen == "a colleague stopped the drills"
+    assert flags_saying(b"").latched().rows == ()
+    with pytest.raises(
+        Undecided, match=r"^wetopi-ops01: cannot release the lock \(exit 1\); next: "
+    ):
+        flags_saying(b"", 1).release()
+
+
+@pytest.mark.parametrize(
+    ("outcome", "seen"),
+    [
+        (Outcome.FAILED, "rke-cp02 failed at the step `start rke2-server`"),
+        (Outcome.NOT_SENT, "rke-cp02 did not run the step `start rke2-server`"),
+        (Outcome.UNKNOWN, "nobody knows whether rke-cp02 finished the step `start rke2-server`"),
+    ],
+)
+def test_a_step_that_is_not_done_is_told_of_its_host(outcome, seen):
+    context = Paper(wetopi(), PaperAsker(wetopi()), "C.6")
+    context._outcome = lambda *_: (outcome, "why")
+    with pytest.raises(Undecided, match=re.escape(f"{seen} (why); next: on rke-cp02: ")):
+        context.change(starting(wetopi().node("rke-cp02"), wetopi()))
+
+
+def test_a_signal_is_answered_with_what_it_does_now():
+    drilling = Drilling(None, None, "ada", frozenset(), 1.0, None)
+    context = drilling._context = Paper(wetopi(), PaperAsker(wetopi()), "F6-3")
+    context.on_interrupt = "does not undo: it FREEZES"
+    assert drilling.answer() == "does not undo: it FREEZES"
+
+
 def test_a_lock_tells_what_is_known_of_its_owner_and_no_more():
     assert (held_by({}).seen, held_by({}).rows) == ("somebody holds the lock for drills", ())
+    assert held_by({}).look.startswith("ask them; ")
     held = held_by({"name": "a\x1b", "at": "2020-01-02T03:04:05Z", "gates": ["C.5", 6]})
     assert held.seen == "a\\x1b holds the lock for drills since 2020-01-02T03:04:05Z"
     assert held.rows == ("gates C.5, 6",)

@@ -56,7 +56,7 @@ def test_ctrl_c_in_the_countdown_changes_nothing(tmp_path):
         "stop keepalived, <vip-owner>: systemctl stop keepalived.service",
         "stop rke2-server, <target>: systemctl stop rke2-server.service",
         "expected: at most one gap in the API, 1.2 s at the longest",
-        "undo: by this run; without it, <target> does it by itself 20s after it was armed",
+        "undo: by this run; if it dies, by <target> itself within 20 s",
     ):
         assert text in shown
 

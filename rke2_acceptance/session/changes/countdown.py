@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.commands.dry_run import Section
     from rke2_acceptance.session.output.live import LiveLine
 
-_TIMER = re.compile(r" --on-active=(?P<after>\d+s) ")
+_TIMER = re.compile(r" --on-active=(?P<after>\d+)s ")
 _JOB: Final = " -- "
 _WIDTH: Final = 100
 
@@ -47,11 +47,9 @@ def count_down(live: LiveLine, cluster: str, seconds: float) -> None:
 
 def announcement(cluster: Cluster, given: Authorization, plan: Iterable[Section]) -> Iterator[str]:
     """What the authorization covers and what will be changed, in short."""
-    yield (
-        f"{cluster.name} is a real cluster. {given.name} authorizes "
-        f"{', '.join(sorted(given.scope))} until {given.until:%Y-%m-%d %H:%M:%S} UTC; operator "
-        f"{given.operator}. What will be changed:"
-    )
+    what = f"{', '.join(sorted(given.scope))} until {given.until:%Y-%m-%d %H:%M:%S}Z"
+    yield f"{cluster.name} is a real cluster. {given.name} authorizes {what}."
+    yield f"This run of {given.operator} changes:"
     for section in plan:
         if section.gate and section.gate.id in given.scope:
             yield f"{section.key}  {section.gate.title}"
@@ -80,10 +78,7 @@ def _doing(command: str) -> str:
 def _undo(section: Section) -> Iterator[str]:
     for host, command in _commands(section.changes):
         if timer := _TIMER.search(command):
-            yield (
-                f"undo: by this run; without it, {host} does it by itself {timer['after']} after "
-                "it was armed"
-            )
+            yield f"undo: by this run; if it dies, by {host} itself within {timer['after']} s"
     conditions: dict[str, list[str]] = {}
     for each in section.entries:
         if isinstance(each, Asked) and each.change and each.only_if:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import platform
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.applylog.record import Kind
@@ -153,14 +154,13 @@ class Drilling:
         run = self.run
 
         def log(what: str, /, **fields: Any) -> bool:
-            if written := run.write(Kind.STEP, gate=gate, step=what, **fields):
+            if written := run.step(what, gate=gate, **fields):
                 narration.step(fields)
             return written
 
         def deviate(why: str) -> None:
             run.write(Kind.DEVIATION, gate=gate, deviation=why)
-            if run.current is not None:
-                run.current.facts["deviation"] = why
+            run.record("deviation", why)
 
         context = self._context = DrillContext(
             cluster=run.cluster,
@@ -183,9 +183,10 @@ class Drilling:
 
     def answer(self) -> str:
         """What a signal is answered while a drill is conducted."""
-        left = self._context.left if self._context else None
-        if left is None:
-            return "stopping at the next safe point; what was changed is undone, or frozen"
+        if self._context is None:
+            return "stopping at the next safe point"
+        if (left := self._context.left) is None:
+            return self._context.on_interrupt
         return f"undo in progress, at most {left:.0f} s left; it is not cut"
 
     def watch(self, gate: str) -> Watch:
@@ -201,12 +202,8 @@ class Drilling:
             if narration := self.narration:
                 narration.sample(fields)
 
-        def record(name: str, value: Any) -> None:
-            if run.current is not None:
-                run.current.facts[name] = value
-
         samples = SampleFile(run.ledger.folder, run.ledger.run, gate)
-        return Watch(make, samples, log, record)
+        return Watch(make, samples, log, run.record)
 
     def copy(
         self, *, source: str, path: str, size: int, target: str, folder: str, name: str
@@ -223,11 +220,10 @@ class Drilling:
                 raise Stopped(f"interrupted by {signal}; {name} is copied in part")
             run.live.say(f"copied {there:,} of {whole:,} bytes of {name} in {seconds:.0f} s")
 
-        about = {"gate": run.current.gate.id if run.current else None, "step": "copy the snapshot"}
+        log = partial(run.step, "copy the snapshot", gate=run.current and run.current.gate.id)
 
         def before(command: HostCommand) -> None:
-            sent = {"host": command.host, "command": command.command}
-            run.write(Kind.STEP, **about, **sent, state="sending")
+            log(state="sending", host=command.host, command=command.command)
 
         streamer = Streamer(
             run.asker.bastion, progress=progress, before=before, note=run.asker.note
@@ -244,8 +240,7 @@ class Drilling:
                 command_limit=limits.command,
             )
         )
-        took = {"sent": copied.sent, "resumed": copied.resumed, "aside": copied.aside}
-        run.write(Kind.STEP, **about, state="done", **took)
+        log(state="done", sent=copied.sent, resumed=copied.resumed, aside=copied.aside)
         if copied.aside:
             run.notes.append(
                 f"{target}: another file {folder}/{name} was there; it is kept as {name}.~N~, "
@@ -257,8 +252,8 @@ class Drilling:
         """Release the lock, if this run took it; what to tell when that fails."""
         if self._flags is None or not self._flags.locked:
             return None
-        about = {"gate": None, "step": "release the lock", "host": self.run.cluster.bastion.name}
-        self.run.write(Kind.STEP, state="sending", **about)
+        log = partial(self.run.step, "release the lock", host=self.run.cluster.bastion.name)
+        log(state="sending")
         limits = self.run.cluster.limits
         try:
             # A link that was just lost may be back in a moment; a lock that stays is a nuisance.
@@ -271,10 +266,10 @@ class Drilling:
             )
         except (Refused, Undecided) as error:
             self._flags.locked = False
-            self.run.write(Kind.STEP, state="failed", why=str(error), **about)
+            log(state="failed", why=str(error))
             why = message(map(in_short, parts(error)))
             return f"the lock is still there, the next drill says how to release it: {why}"
-        self.run.write(Kind.STEP, state="done", **about)
+        log(state="done")
         return None
 
 

@@ -72,7 +72,7 @@ def authorized(run: Run, gate: Gate) -> Iterator[DrillContext | None]:
     `Undecided` after a latch, a STOP, a stopped countdown, or on another cluster.
     """
     drilling = run.drilling
-    if not drilling.name or gate.id not in drilling.scope:
+    if not drilling.means(gate):
         yield None
         return
     try:

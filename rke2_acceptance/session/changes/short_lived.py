@@ -47,8 +47,7 @@ def _trial(run: Run, wait: Wait, gate: str) -> Trial:
 
 
 def _log(run: Run, gate: str, what: str, /, **fields: Any) -> bool:
-    now = run.current.gate.id if run.current else gate
-    return run.write(Kind.STEP, gate=now, step=what, **fields)
+    return run.step(what, gate=run.current.gate.id if run.current else gate, **fields)
 
 
 @contextmanager

@@ -63,7 +63,9 @@ def do(config: pytest.Config) -> bool:
 def _clear(run: Run, flags: Locks) -> dict[str, Any]:
     """The latch is a human's to clear; that all is back is for a look to say."""
     cluster, drills = run.cluster, unfinished_drills.of_others(run)
-    held = flags.content("latch") if "latch" in flags.names() else "it was not set"
+    what = "there was no latch"
+    if "latch" in flags.names():
+        what = f"the latch is cleared: {flags.content('latch')}".removesuffix(": ")
     hurt = [node for node in cluster.workers if any(each.target == node.name for each in drills)]
     found, unknown = unfinished_drills.look(cluster, run.asker, hurt, traces=False)
     now = [*found, *unknown]
@@ -74,7 +76,7 @@ def _clear(run: Run, flags: Locks) -> dict[str, Any]:
         if drill.sealing and not now:
             seals.end(context_of(run, drill))
     flags.clear_latch()
-    what = "; ".join([f"the latch is cleared ({held})", *_cleanup_stops(run, flags)])
+    what = "; ".join([what, *_cleanup_stops(run, flags)])
     return {"what": what, "whole": not now, "now": now}
 
 
@@ -96,4 +98,5 @@ def _release(_run: Run, flags: Locks) -> dict[str, Any]:
     if "lock" not in flags.names():
         return {"what": "there was no lock"}
     flags.release()
-    return {"what": f"the lock of {held.get('name')} (run {held.get('run')}) is released"}
+    whose = f" of {held.get('name')} (run {held.get('run')})" if held else ""
+    return {"what": f"the lock{whose} is released"}

@@ -5,9 +5,8 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from functools import partial
 from itertools import count
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-from rke2_acceptance.applylog.record import Kind
 from rke2_acceptance.asking.findings import Finding, message
 from rke2_acceptance.asking.kube.nodes import Nodes
 from rke2_acceptance.drills.authorization import Authorization
@@ -101,10 +100,6 @@ def undo_edit(run: Run, drill: Unfinished) -> tuple[str, bool] | None:
 
 def context_of(run: Run, drill: Unfinished) -> DrillContext:
     """For this run to finish the undo of a dead one's drill."""
-
-    def log(what: str, /, **fields: Any) -> bool:
-        return run.write(Kind.STEP, gate=None, step=what, of=drill.run, **fields)
-
     # The dead run's own one, which covers its undo and nothing that is to begin.
     who, scope = drill.operator, frozenset({drill.gate})
     given = Authorization(who, scope, datetime.now(UTC), window=0.0, cluster="", operator=who)
@@ -116,7 +111,7 @@ def context_of(run: Run, drill: Unfinished) -> DrillContext:
         forget=run.asker.forget,
         flags=Locks(run.cluster, run.asker, {}),
         authorization=given,
-        log=log,
+        log=partial(run.step, of=drill.run),
         pending=lambda: None,
         say=run.live.say,
         deviate=lambda _why: None,

@@ -7,7 +7,7 @@ here fails: what cannot be asked or removed is told in the run's notes.
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.applylog.alive import alive
 from rke2_acceptance.applylog.canonical import moment
@@ -79,12 +79,8 @@ def may_live(run: Run, other: str) -> bool:
 
 def _trial(run: Run) -> Trial:
     """A trial of no gate: it looks and removes as the dead run's own would have."""
-
-    def log(what: str, /, **fields: Any) -> bool:
-        return run.write(Kind.STEP, gate=None, step=what, **fields)
-
     wait = partial(eventually, on_wait=run.live.waiting)
-    return Trial(run.cluster, run.asker, run.ledger.run, "", run.asker.forget, log, wait)
+    return Trial(run.cluster, run.asker, run.ledger.run, "", run.asker.forget, run.step, wait)
 
 
 def _remove(run: Run, what: str, remove: Callable[[], None], gone: str) -> None:
@@ -105,7 +101,7 @@ def sweep_secrets(run: Run) -> None:
         if may_live(run, line.run):
             run.notes.append(f"{told} is of a run that may be alive, and is left alone")
             continue
-        secret = OwnSecret(run.cluster, run.asker, run.ledger.run, _trial(run).log)
+        secret = OwnSecret(run.cluster, run.asker, run.ledger.run, run.step)
         _remove(run, f"may have left {told}", partial(secret.remove_of, name, line.run), "gone")
         run.asker.forget()
 
@@ -193,9 +189,9 @@ def claimed_by_dead(
 
 
 def _see_volumes_gone(run: Run, spaces: dict[str, str], within: float) -> None:
-    trial, names = _trial(run), " and ".join(spaces)
+    names = " and ".join(spaces)
     try:
-        left = trial.last(
+        left = _trial(run).last(
             lambda: left_in(Volumes(run.cluster, run.asker).listed.again(), spaces),
             nothing_to_wait_for,
             within=within,
@@ -208,6 +204,6 @@ def _see_volumes_gone(run: Run, spaces: dict[str, str], within: float) -> None:
         run.live.clear()
     for space, of in spaces.items():
         its = left_in(left, {space})
-        trial.log(CLAIMED, state="failed" if its else "done", host=KUBERNETES, space=space, of=of)
+        run.step(CLAIMED, state="failed" if its else "done", host=KUBERNETES, space=space, of=of)
         if its:
             run.notes += noted(f"dead run {of} left a volume", left_behind(its))

@@ -6,7 +6,6 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.applylog.counting.unfinished import unfinished
-from rke2_acceptance.applylog.record import Kind
 from rke2_acceptance.asking.commands import KUBECTL
 from rke2_acceptance.asking.findings import Finding, all_of
 from rke2_acceptance.asking.milestones import LOOKED_AFTER
@@ -22,7 +21,7 @@ from rke2_acceptance.subjects.control_plane.health import unhealthy
 from rke2_acceptance.subjects.nodes.node_heartbeat import NodeHeartbeat
 from rke2_acceptance.subjects.nodes.readiness import ready
 from rke2_acceptance.subjects.restore.seal import by_hand
-from rke2_acceptance.subjects.vip.vip import Vip
+from rke2_acceptance.subjects.vip.vip import Vip, held_by_the_best
 from rke2_acceptance.subjects.workers.cordon import schedulable
 
 if TYPE_CHECKING:
@@ -66,16 +65,8 @@ def tell(run: Run) -> None:
     advice = [] if restoring else [each.look for each in parts(*now)]
     for drill, worker in hurt:
         next_steps = list(_next_steps(drill, worker, run.cluster)) if state != "done" else []
-        run.write(
-            Kind.STEP,
-            gate=drill.gate,
-            step=LOOKED_AFTER,
-            state=state,
-            of=drill.run,
-            last=drill.steps[-1].seq,
-            now=now,
-            next=next_steps,
-        )
+        about = {"gate": drill.gate, "of": drill.run, "last": drill.steps[-1].seq}
+        run.step(LOOKED_AFTER, state=state, now=now, next=next_steps, **about)
         seen = dict.fromkeys(map(in_short, parts(*now)))
         run.notes += noted(str(drill), *seen, look="\n".join([*next_steps, *advice]))
     run.asker.forget()
@@ -130,7 +121,7 @@ def look(
         *(partial(_services, units, node) for node in nodes),
         *(partial(_units, units, node) for node in (*nodes, *workers) if traces),
         *(partial(_takes_pods, NodeHeartbeat(cluster, asker), node) for node in workers),
-        lambda: _holders(Vip(cluster, asker)),
+        lambda: held_by_the_best(Vip(cluster, asker).holding(), cluster),
         lambda: unhealthy(cluster, asker),
         lambda: _flags(Locks(cluster, asker, {})) if traces else (),
     ]
@@ -146,7 +137,8 @@ def _services(units: DrillUnits, node: Node) -> Iterator[str]:
     services = units.services(node)
     for unit in (services.keepalived, services.server):
         if unit.active != "active" or unit.file_state != "enabled":
-            yield f"{node.name}: {unit.name} is {unit.active}, {unit.file_state or unit.load}"
+            seen = f"{unit.name} is {unit.active} and {unit.file_state or unit.load}"
+            yield Finding(seen, where=node.name, right="must be active and enabled")
 
 
 def _takes_pods(vitals: NodeHeartbeat, node: Node) -> Findings:
@@ -160,12 +152,6 @@ def _units(units: DrillUnits, node: Node) -> Iterator[str]:
     if left := units.leftovers(node):
         look = f"on {node.name}: `systemctl list-units --all 'rke2-undo-*' 'rke2-drill-*'`"
         yield Finding(f"{node.name} still has units of a drill", rows=map(str, left), look=look)
-
-
-def _holders(vip: Vip) -> Iterator[str]:
-    holders = vip.holding().holders
-    if len(holders) != 1:
-        yield f"the VIP is held by {', '.join(holders) or 'nobody'}"
 
 
 def _flags(flags: Locks) -> Iterator[str]:

@@ -44,6 +44,7 @@ def keys(stream):
         ("status with one dead", "endpoint status --cluster", ONE_DEAD, lines),
         ("health", "endpoint health --cluster", "c", lines),
         ("member list json", "member list -w json", "b", text),
+        ("member list hex json", "--hex -w json member list", "b", text),
         ("status json", "endpoint status -w json", "b", text),
         ("no such certificate", "--cert=/nope --key=/nope member list", "b", text),
         ("no such command", "nosuchcmd", "b", text),
@@ -155,12 +156,12 @@ def test_nc(label, port, faults):
 def test_what_is_not_imitated_is_refused():
     world = world_at("g")
     for said in (
-        etcdctl(world, CP, "--hex -w json member list"),
+        etcdctl(world, CP, "--hex -w json endpoint status"),
         etcdctl(world, CP, "get /registry/pods/default/web"),
-        ask(world, CP, "sudo -n rke2 etcd-snapshot delete old"),
+        ask(world, CP, "sudo -n rke2 etcd-snapshot prune"),
         ask(world, CP, "sudo -n rke2 etcd-snapshot ls -o yaml"),
-        ask(world, OPS, "~/bin/cilium version"),
-        ask(world, OPS, "~/bin/hubble observe --verdict DROPPED -o jsonpb"),
+        ask(world, OPS, "~/bin/cilium config view"),
+        ask(world, OPS, "~/bin/hubble observe --pod web -o jsonpb"),
         ask(world, OPS, "git -C ~/wetopi-infrastructure rev-parse --short HEAD"),
     ):
         assert (said.rc != 0, said.out, said.known) == (True, "", False)

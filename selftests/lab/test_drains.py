@@ -146,13 +146,21 @@ async def test_a_drain_of_no_node(lab):
     same(await lab.kubectl(CP, "drain nosuch --ignore-daemonsets"), "no such node")
 
 
+@pytest.mark.parametrize("label", ["wait for no such pod", "wait for nothing", "run"])
+@living(phase="w")
+async def test_other_verbs(lab, label):
+    capture = CAPTURES[label]
+    said = await lab.kubectl(CP, capture.command.removeprefix("kubectl "))
+    assert (said.rc, said.out, said.err) == (capture.rc, capture.out, capture.err)
+
+
 @pytest.mark.parametrize(
     "words",
     [
-        "run p",
         "wait pod/p",
-        "label no n a=b",
-        "delete po p --force",
+        "label no a b c=d",
+        "get nodes -o jsonpath={.kind}",
+        "get node rke-cp01 -o jsonpath={.status.addresses[0]}",
         "logs deploy/d",
         "describe po p",
     ],

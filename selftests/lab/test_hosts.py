@@ -102,7 +102,7 @@ def test_what_is_answered(line, out, rc):
 @pytest.mark.parametrize(
     "line",
     [
-        *("cat -n /etc/hosts", "dd count=1 status=none", "mv -n a b", "trap : INT", "xargs -I x"),
+        *("cat -n /etc/hosts", "dd seek=1 status=none", "mv -n a b", "trap : INT", "xargs -L 1"),
         "curl --nonsense https://127.0.0.1:6443/",
         "ping -Z 10.72.0.20",
         "ip nonsense",

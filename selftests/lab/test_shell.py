@@ -56,6 +56,18 @@ SAID_BY_BASH = {
     'echo "a\\"b\\$c\\d"': 'a"b$c\\d\n',
     "timeout 0.05 sleep 5; echo $?": "124\n",
     "echo b a | tr ' ' '\\n' | sort": "a\nb\n",
+    "printf 'a b\\nc\\n' | xargs -I{} echo '<{}>'": "<a b>\n<c>\n",
+    "printf 'a b\\0c' | xargs -0 -n1 echo": "a b\nc\n",
+    "read -r a b <<< ' x  y z '; echo \"$a|$b\"": "x|y z\n",
+    "IFS=: read a b c <<< x::z; read d e <<< 'p:q r'; echo $a,$b,$c,$d": "x,,z,p:q\n",
+    "set -euo pipefail; echo ${nothing:-}a; echo $nothing; echo never": "a\n",
+    "set -- a b; echo $2 $#": "b 2\n",
+    "export A=~/x; echo $A": "/home/ubuntu/x\n",
+    "echo a:b:c | cut -d: -f3,1": "a:c\n",
+    "echo abcdef | dd bs=2 count=2 status=none": "abcd",
+    "mkdir -p /tmp/r/s; echo a > /tmp/r/s/f; grep -r a /tmp/r": "/tmp/r/s/f:a\n",
+    "grep -s a /nowhere 2>&1; echo $?": "2\n",
+    "chmod 777 /etc/hosts; echo $?": "1\n",
     "sleep 5 & kill -0 $!; echo $?": "0\n",
     "sleep 5 & kill $!; wait $! 2>/dev/null; echo $?": "143\n",
     "false & wait $!; echo $?": "1\n",
@@ -95,7 +107,17 @@ def test_complaints(line, rc, err):
     assert (said.rc, said.err) == (rc, err)
 
 
-@pytest.mark.parametrize("line", ["case x in y) ;; esac", "echo $((1+1))", "echo 'a"])
+@pytest.mark.parametrize(
+    "line",
+    [
+        "case x in y) ;; esac",
+        "echo $((1+1))",
+        "echo 'a",
+        "echo {a,b}",
+        "echo $'a'",
+        "echo ${a:-$b}",
+    ],
+)
 def test_what_the_shell_does_not_know_is_said(line):
     said = ask(WORLD, "rke-cp01", line)
     assert said.rc == 2

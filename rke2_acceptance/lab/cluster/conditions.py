@@ -26,5 +26,5 @@ def state(item: Object, kind: str, now: datetime, *, holds: bool | None, **why: 
 
 def of(item: Object, kind: str) -> str:
     """The status of the item's condition; empty without one."""
-    conditions = item.get("status", {}).get("conditions", [])
-    return next((str(each["status"]) for each in conditions if each["type"] == kind), "")
+    conditions, kind = item.get("status", {}).get("conditions", []), kind.lower()
+    return next((str(each["status"]) for each in conditions if each["type"].lower() == kind), "")

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import json
+from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api import server as apiserver
 from rke2_acceptance.lab.api.server import TIMED_OUT, UNKNOWN_PATH
 from rke2_acceptance.lab.api.statuses import PLAIN, StatusError
 from rke2_acceptance.lab.cluster.kubelet import logs
-from rke2_acceptance.lab.kubectl import changes, tables
+from rke2_acceptance.lab.kubectl import changes, marks, tables
 from rke2_acceptance.lab.kubectl.drain import cordon, drain
-from rke2_acceptance.lab.kubectl.get import get
+from rke2_acceptance.lab.kubectl.get import get, wait
 from rke2_acceptance.lab.kubectl.kubeconfig import Kubectl, KubectlError, connect
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.subjects.pods.in_container import execute_in_pod
@@ -21,29 +22,35 @@ if TYPE_CHECKING:
     from rke2_acceptance.lab.api.objects import Object
 
 # Flags of every verb, and of each; one that takes a value ends with `=`.
-_COMMON = (
-    "--kubeconfig= -n= --namespace= -s= --server= --request-timeout= --insecure-skip-tls-verify"
-)
+_COMMON = "--kubeconfig= -n|--namespace= -s|--server= --request-timeout= --insecure-skip-tls-verify"
 _VERBS = {
-    "apply": "-f= --filename=",
+    "apply": "-f|--filename=",
     "cordon": "",
-    "create": "-f= --filename= --from-literal= -o= --output=",
-    "delete": "--ignore-not-found -l= --selector= --wait=",
+    "create": "-f|--filename= --from-literal= -o|--output=",
+    "delete": "--ignore-not-found -l|--selector= --all -f|--filename= --wait= --timeout= --force "
+    "--now --grace-period=",
     "describe": "",
-    "drain": "--ignore-daemonsets --delete-emptydir-data --force --timeout=",
-    "exec": "-c= --container= -i --stdin -t --tty -q --quiet",
-    "get": "-A --all-namespaces --ignore-not-found -l= --selector= --field-selector= --raw= "
-    "-o= --output= --no-headers --show-labels -L= --label-columns=",
-    "logs": "-c= --container= -p --previous --tail=",
+    "drain": "--ignore-daemonsets --delete-emptydir-data --force --timeout= --grace-period=",
+    "exec": "-c|--container= -i|--stdin -t|--tty -q|--quiet",
+    "expose": "--port=",
+    "get": "-A|--all-namespaces --ignore-not-found -l|--selector= --field-selector= --raw= "
+    "-o|--output= --no-headers --show-labels -L|--label-columns=",
+    "label": "--overwrite",
+    "logs": "-c|--container= -p|--previous --tail=",
+    "run": "--image= --restart= -l|--labels= --overrides= --command",
+    "taint": "--overwrite",
     "uncordon": "",
     "version": "--client",
+    "wait": "--for= --timeout= -l|--selector= --all -A|--all-namespaces",
 }
 _VERSION = f"Client Version: {layout.RKE2}\nKustomize Version: v5.7.1"
 
 
 async def kubectl(call: Call) -> int:
     """`kubectl [OPTIONS] VERB …`."""
-    known = next((_VERBS[word] for word in call.arguments if word in _VERBS), "")
+    pairs = pairwise(["", *call.arguments])
+    verbs = (word for before, word in pairs if before not in ("-n", "--namespace"))
+    known = next((_VERBS[word] for word in verbs if word in _VERBS), "")
     flags = f"{_COMMON} {known}".split()
     options = split(
         call.arguments,
@@ -69,7 +76,7 @@ async def kubectl(call: Call) -> int:
 
 
 async def _play(run: Kubectl, verb: str, words: list[str]) -> int:
-    call, container = run.call, run.options.get("-c", "--container") or ""
+    call, container = run.call, run.options.get("-c") or ""
     match verb, *words:
         case ["version"]:
             call.say(f"{_VERSION}\nServer Version: {layout.RKE2}")
@@ -79,16 +86,31 @@ async def _play(run: Kubectl, verb: str, words: list[str]) -> int:
             raise StatusError(504, "Timeout", f"{TIMED_OUT} ({verb} {''.join(words[:1])})")
         case "get", kinds, *names:
             return get(run, kinds, names)
-        case "delete", kind, *names:
-            return await changes.delete(run, kind, names)
+        case "wait", kind, *names:
+            return await wait(run, kind, names)
         case "exec", pod, *command if command:
             return await execute_in_pod(call, run.named("Pod", pod), container, command)
         case "logs", pod:
             _logs(run, run.named("Pod", pod), container)
         case "describe", kind, name:
             call.write(tables.node_description(run.named("Node", f"{kind}/{name}")))
+        case _:
+            return await _change(run, verb, words)
+    return 0
+
+
+async def _change(run: Kubectl, verb: str, words: list[str]) -> int:
+    match verb, *words:
+        case "delete", *_:
+            return await changes.delete(run, words)
         case "apply" | "create", *_:
             await changes.make(run, words, apply=verb == "apply")
+        case "run", name, *command:
+            changes.run_pod(run, name, command)
+        case "expose", kind, name if "--port" in run.options:
+            changes.expose(run, run.named("Pod", f"{kind}/{name}"))
+        case "label" | "taint", _, _, *_:
+            marks.mark(run, verb, words)
         case "cordon" | "uncordon", node:
             cordon(run, run.named("Node", node), wanted=verb == "cordon")
         case "drain", node:
@@ -118,6 +140,6 @@ def _logs(run: Kubectl, pod: Object, container: str) -> None:
     if not container and len(names) > 1:
         run.call.complain(f'Defaulted container "{names[0]}" out of: {", ".join(names)}')
     query = {"container": container or names[0], "tailLines": run.options.get("--tail") or ""}
-    if run.options.get("-p", "--previous") is not None:
+    if "-p" in run.options:
         query["previous"] = "true"
     run.call.write(logs.read(run.call.world, pod, lambda key: query.get(key, "")))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from collections import defaultdict
 from itertools import compress
 from typing import TYPE_CHECKING
@@ -11,6 +12,7 @@ from rke2_acceptance.lab.api import server as apiserver
 from rke2_acceptance.lab.api import writes
 from rke2_acceptance.lab.api.objects import Object, key_of
 from rke2_acceptance.lab.cluster.census import is_over, owner_of
+from rke2_acceptance.lab.kubectl.changes import grace
 from rke2_acceptance.lab.kubectl.kubeconfig import Kubectl, KubectlError
 from rke2_acceptance.lab.subjects.pods.objects import MIRROR
 from rke2_acceptance.lab.tools.durations import given, shown
@@ -91,12 +93,13 @@ async def _evict(run: Kubectl, pod: Object, limit: float) -> str:
     """Evict and wait; an error, or nothing when the pod is gone."""
     call, (_, namespace, name) = run.call, key_of(pod)
     path = f"/api/v1/namespaces/{namespace}/pods/{name}/eviction"
+    body = json.dumps({"deleteOptions": grace(run.options.get("--grace-period"))}).encode()
     what = f'error when evicting pods/"{name}" -n "{namespace}"'
     try:
         async with asyncio.timeout(limit or None):
             while True:
                 call.say(f"evicting pod {namespace}/{name}")
-                answer = apiserver.answer(call.world, run.host, "POST", path, run.client)
+                answer = apiserver.answer(call.world, run.host, "POST", path, run.client, body=body)
                 if answer.status != 429:
                     break
                 call.complain(f"{what} (will retry after 5s): {answer.document['message']}")
@@ -104,7 +107,7 @@ async def _evict(run: Kubectl, pod: Object, limit: float) -> str:
             if answer.status >= 400:
                 return "" if answer.status == 404 else f"{what}: {answer.document['message']}"
             what = f'error when waiting for pod "{name}" in namespace "{namespace}" to terminate'
-            await run.gone(pod)
+            await run.until(pod)
     except TimeoutError:
         return f"{what}: global timeout reached: {shown(limit)}"
     call.say(f"pod/{name} evicted")

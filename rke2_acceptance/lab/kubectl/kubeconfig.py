@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 
 from rke2_acceptance.lab.api.objects import BY_KIND, Object, Store, resource_named
 from rke2_acceptance.lab.api.statuses import existing
+from rke2_acceptance.lab.cluster import conditions
 from rke2_acceptance.lab.model.filesystem import NO_SUCH_FILE, FileError
 from rke2_acceptance.lab.model.pki import Client, client_of
 from rke2_acceptance.lab.model.world import Door
@@ -43,28 +44,38 @@ class Kubectl:
 
     def namespace(self, kind: str) -> str:
         """Where objects of that kind are meant; empty is everywhere."""
-        if not BY_KIND[kind].namespaced or self.options.get("-A", "--all-namespaces") is not None:
+        if not BY_KIND[kind].namespaced or "-A" in self.options:
             return ""
-        return self.options.get("-n", "--namespace") or "default"
+        return self.options.get("-n") or "default"
 
     def named(self, kind: str, name: str) -> Object:
         """The object that `NAME` or `KIND/NAME` means."""
-        prefix, _, own = name.rpartition("/")
-        if prefix and resource_named(prefix) != BY_KIND[kind]:
-            raise UsageError(f"error: the lab knows this for a {kind} only, not for {name}")
-        return existing(self.store, kind, self.namespace(kind), own)
+        return existing(self.store, kind, self.namespace(kind), bare(kind, name))
 
-    async def gone(self, item: Object) -> None:
-        """Wait until the object is no more."""
-        while self.store.current(item):
+    async def until(self, item: Object, condition: str = "", status: str = "True") -> None:
+        """Wait until the object's condition has that status; without one, until it is no more."""
+        while True:
+            now = self.store.current(item)
+            if now and condition and conditions.of(now, condition).lower() == status.lower():
+                return
+            if not now and not condition:
+                return
             await asyncio.sleep(0.02)
+
+
+def bare(kind: str, name: str) -> str:
+    """The name in `NAME` or `KIND/NAME`."""
+    prefix, _, own = name.rpartition("/")
+    if prefix and resource_named(prefix) != BY_KIND[kind]:
+        raise UsageError(f"error: the lab knows this for a {kind} only, not for {name}")
+    return own
 
 
 async def connect(call: Call, options: Options) -> Kubectl | None:
     """Reach the API server and authenticate; None when that fails, with kubectl's complaint."""
     try:
         config = _read(call, options.get("--kubeconfig"))
-        server = options.get("--server", "-s") or config.get("server", "http://localhost:8080")
+        server = options.get("-s") or config.get("server", "http://localhost:8080")
         return Kubectl(call, options, await _dial(call, server), _client(call, config))
     except KubectlError as error:
         call.complain(str(error))

@@ -42,7 +42,7 @@ def _cells(run: Kubectl, item: Object, *, wide: bool) -> Iterator[tuple[str, str
     own = {"Node": _node, "Pod": _pod}.get(kind)
     yield from own(item, wide=wide) if own else [("AGE", _age(item))]
     labels = item["metadata"].get("labels", {})
-    for label in filter(None, (run.options.get("-L", "--label-columns") or "").split(",")):
+    for label in filter(None, (run.options.get("-L") or "").split(",")):
         yield label.rpartition("/")[2].upper(), labels.get(label, "")
     if "--show-labels" in run.options:
         yield "LABELS", ",".join(f"{key}={labels[key]}" for key in sorted(labels)) or _NONE

@@ -9,6 +9,7 @@ from rke2_acceptance.lab.shell.streams import Exit
 from rke2_acceptance.lab.tools.call import Call, UsageError
 
 _KILLED, _NOT_A_CHILD = 143, 127
+_LETTERS = {"e": "errexit", "u": "nounset", "x": "xtrace"}
 
 
 async def _setting(call: Call) -> None:
@@ -40,11 +41,14 @@ async def _setting(call: Call) -> None:
 async def _set(call: Call) -> None:
     words = iter(call.arguments)
     for word in words:
-        option = next(words, "") if word.endswith("o") else ""
-        if "e" in word or option == "errexit":
-            call.shell.errexit = word.startswith("-")
-        if option == "pipefail":
-            call.shell.pipefail = word.startswith("-")
+        if word == "--":
+            call.shell.arguments = list(words)
+        for letter in word[1:] if word != "--" else "":
+            option = next(words, "") if letter == "o" else _LETTERS.get(letter)
+            if option not in (*_LETTERS.values(), "pipefail") or word[0] not in "-+":
+                raise UsageError(f"{call.shell.name}: the lab does not know `set {word}`", 2)
+            if option != "xtrace":  # The trace is not printed.
+                setattr(call.shell, option, word[0] == "-")
 
 
 async def _exec(call: Call) -> None:
@@ -63,8 +67,14 @@ async def _cd(call: Call) -> None:
 
 
 async def _read(call: Call) -> int:
-    line, name = await call.streams.stdin.line(), call.arguments[-1] if call.arguments else "REPLY"
-    call.shell.variables[name] = line.rstrip(b"\n").decode(errors="replace")
+    *names, last = call.options("-r -s", rc=2).rest or ["REPLY"]
+    line, between = await call.streams.stdin.line(), call.shell.variables.get("IFS", " \t")
+    text, blanks = line.decode(errors="replace").rstrip("\n"), "".join({*between} & {*" \t"})
+    for name in names:
+        text = text.lstrip(blanks)
+        end = next((at for at, letter in enumerate(text) if letter in between), len(text))
+        call.shell.variables[name], text = text[:end], text[end + 1 :]
+    call.shell.variables[last] = text.strip(blanks)
     return 0 if line.endswith(b"\n") else 1
 
 

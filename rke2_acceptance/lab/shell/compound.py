@@ -126,6 +126,10 @@ async def _run(assigned: dict[str, str], argv: list[str], shell: Shell, io: Stre
         shell.arguments = outer
         return rc
     if argv[0] in BUILTINS:
-        return await Call(shell, tuple(argv), io).run(BUILTINS[argv[0]])
+        before = {name: shell.variables[name] for name in assigned if name in shell.variables}
+        shell.variables |= assigned
+        rc = await Call(shell, tuple(argv), io).run(BUILTINS[argv[0]])
+        shell.variables = {k: v for k, v in shell.variables.items() if k not in assigned} | before
+        return rc
     inner = shell.child(variables=shell.variables | assigned) if assigned else shell
     return await inner.execute(argv, io)

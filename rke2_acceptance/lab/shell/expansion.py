@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.shell.streams import Streams
+from rke2_acceptance.lab.shell.streams import Exit, Streams
 
 if TYPE_CHECKING:
     from rke2_acceptance.lab.shell.interpreter import Shell
@@ -20,13 +20,15 @@ Word = list[tuple[Piece, bool]]
 _GLOB = re.compile(r"[*?\[]")
 
 
-async def variable(name: str, fallback: str, shell: Shell, _io: Streams) -> str:
+async def variable(name: str, fallback: str | None, shell: Shell, io: Streams) -> str:
     """What `${name:-fallback}` stands for."""
     known = {str(at): each for at, each in enumerate([shell.zero, *shell.arguments])}
     known |= dict.fromkeys("@*", " ".join(shell.arguments))
-    known |= {"?": str(shell.status), "#": str(len(shell.arguments))}
+    known |= {"?": str(shell.status), "#": str(len(shell.arguments)), "$": "40999"}
     known["!"] = max(shell.journal.children, default="")
-    return known.get(name) or shell.variables.get(name) or fallback
+    if shell.nounset and fallback is None and name not in known | shell.variables:
+        raise Exit(shell.fail(io, f"{name}: unbound variable"))
+    return known.get(name) or shell.variables.get(name) or fallback or ""
 
 
 ALL_ARGUMENTS: Word = [(partial(variable, "@", ""), True)]

@@ -39,6 +39,7 @@ class Shell:
     status: int = 0
     substituted: int = 0
     errexit: bool = False
+    nounset: bool = False
     pipefail: bool = False
     umask: int = 0o022
     exit_trap: str = ""
@@ -103,7 +104,7 @@ class Shell:
             return await run_program(entry.program, Call(self, tuple(argv), streams))
         if not entry.allows(self.user, 4):
             return self.child(name="/bin/bash").fail(streams, f"{path}: {PERMISSION_DENIED}", 126)
-        script = self.child(name=f"{path}: line 1", errexit=False)
+        script = self.child(name=f"{path}: line 1", errexit=False, nounset=False)
         script.zero, script.arguments = path, list(argv[1:])
         return await script.run_line(entry.read().decode(errors="replace"), streams)
 

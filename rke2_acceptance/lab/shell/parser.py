@@ -15,6 +15,7 @@ _BLANK = r"(?>(?:[ \t\r]|\\\n|#.*)*)"
 _LINES = r"(?>(?:[ \t\r\n]|\\\n|#.*)*)"
 _END = r"(?=[ \t\n;&|()<>]|\Z)"
 _CLOSER = rf"(?=\)|\Z|(?:then|elif|else|fi|do|done|\}}){_END})"
+_NO_EXPANSION = r"""(?!\$'|[^\s;&|()<>'"\\$`]*\{[^\s{}'"]*(?:,|\.\.)[^\s{}'"]*\})"""  # $'a', {a,b}
 _NAME = r"[A-Za-z_]\w*|[?$#@*!\d-]"
 
 
@@ -114,9 +115,10 @@ class _Reader:
         if self.take(r'"\$(@|\{@\})"' + _END, ""):
             return ALL_ARGUMENTS
         pieces: Word = []
-        if self.take(f"~(?=/|{_END})", ""):
-            pieces.append((partial(variable, "HOME", "/"), True))
+        if home := self.take(rf"(\w+=|)~(?=/|{_END})", ""):
+            pieces += [(home[1], True), (partial(variable, "HOME", "/"), True)]
         while not self.take(_END, ""):
+            self.need(_NO_EXPANSION, "")
             if match := self.take(r"'([^']*)'|\\\n|\\(.?)", ""):
                 pieces.append((match[1] or match[2] or "", True))
             elif self.take('"', ""):
@@ -132,6 +134,6 @@ class _Reader:
             return partial(compound.substitute, parse(match[1]))
         if self.take(r"\$\((?!\()", ""):
             return partial(compound.substitute, self.script(r"\)"))
-        if match := self.take(rf"\$({_NAME})|\$\{{({_NAME})(?::-([^}}]*))?\}}", ""):
-            return partial(variable, match[1] or match[2], match[3] or "")
+        if match := self.take(rf"\$({_NAME})|\$\{{({_NAME})(?::-([^}}$`'\"]*))?\}}", ""):
+            return partial(variable, match[1] or match[2], match[3])
         return "".join(self.need(literal + r"|(\$)(?![({])", "").groups(""))

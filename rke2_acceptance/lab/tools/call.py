@@ -70,20 +70,16 @@ class Call:
         *,
         stop_at_first: bool = False,
     ) -> Options:
-        """The arguments by `split`, of flags as in `-a -q|--quiet`: each under its first name."""
-        found = split(
+        """Its arguments by `split`, of flags as in `-a -q|--quiet`."""
+        return split(
             self.arguments,
-            flags=flags.replace("|", " ").split(),
-            valued=valued.replace("|", " ").split(),
+            flags=flags.split(),
+            valued=valued.split(),
             refuse=refuse,
             name=self.name,
             rc=rc,
             stop_at_first=stop_at_first,
         )
-        spellings = (each.split("|") for each in f"{flags} {valued}".split())
-        first = {name: names[0] for names in spellings for name in names}
-        given = [(first[flag], value) for flag, value in found.given]
-        return Options(dict(given), found.rest, given)
 
     def say(self, *lines: str) -> None:
         """Lines on stdout."""
@@ -147,6 +143,10 @@ class Options:
         """The value of the first of these flags that was given."""
         return next((self.values[flag] for flag in flags if flag in self.values), None)
 
+    def every(self, flag: str) -> list[str]:
+        """All values of a flag that may be repeated."""
+        return [value for name, value in self.given if name == flag]
+
 
 def split(
     arguments: Sequence[str],
@@ -161,8 +161,10 @@ def split(
 ) -> Options:
     """Sort arguments as getopt does: `-abc` (if `clustered`), `-nVALUE`, `--long=VALUE`, `--`.
 
+    A flag of several spellings, `-q|--quiet`, is found under its first.
     An unknown flag is a `UsageError` with the text `refuse` and the status `rc`.
     """
+    flags, valued = _spellings(flags), _spellings(valued)
     given: list[tuple[str, str]] = []
     rest: list[str] = []
     queue = list(arguments)
@@ -187,4 +189,9 @@ def split(
             given.append((word[:2], word[2:]))
         else:
             raise UsageError(refuse.format(name=name, flag=flag, letter=flag.lstrip("-")[:1]), rc)
+    given = [((flags | valued)[flag], value) for flag, value in given]
     return Options(dict(given), rest + queue, given)
+
+
+def _spellings(flags: Collection[str]) -> dict[str, str]:
+    return {name: each.partition("|")[0] for each in flags for name in each.split("|")}

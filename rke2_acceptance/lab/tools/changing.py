@@ -104,4 +104,8 @@ async def chmod(call: Call) -> None:
     mode, *paths = call.options().rest
     for path in paths:
         with call.trying(f"cannot access '{path}'"):
-            call.files.change(call.files.resolve(call.path(path), call.user)[0], mode=int(mode, 8))
+            real, entry = call.files.resolve(call.path(path), call.user)
+            if call.user in ("root", entry.owner):
+                call.files.change(real, mode=int(mode, 8))
+            else:
+                call.fail(f"chmod: changing permissions of '{path}': Operation not permitted")

@@ -31,8 +31,8 @@ class _CurlError(Exception):
 async def curl(call: Call) -> int:
     """`curl [OPTIONS] URL`."""
     options = call.options(
-        "-s|--silent|--no-progress-meter -S|--show-error -k|--insecure -f|--fail -I -L -g -v "
-        "--http1.1",
+        "-s|--silent|--no-progress-meter -S|--show-error -k|--insecure -f|--fail --fail-with-body "
+        "-I|--head -i|--include -L -g -v --http1.1",
         "-m|--max-time --connect-timeout --noproxy --cacert --cert|-E --key -w|--write-out "
         "-o|--output -H|--header -X|--request",
         "curl: option {flag}: is unknown" + _HELP,
@@ -57,16 +57,19 @@ async def curl(call: Call) -> int:
 
 
 def _deliver(call: Call, options: Options, answer: Answer) -> None:
-    if answer.status >= 400 and "-f" in options:
-        raise _CurlError(22, f"The requested URL returned error: {answer.status}")
-    body, target = "" if "-I" in options else answer.body, options.get("-o") or "-"
-    if target == "-":
+    fails = answer.status >= 400 and options.get("-f", "--fail-with-body") is not None
+    body = "" if "-I" in options or (fails and "-f" in options) else answer.body
+    if "-I" in options or "-i" in options:
+        body = f"HTTP/2 {answer.status} \r\ncontent-type: {answer.content_type}\r\n\r\n{body}"
+    if (target := options.get("-o") or "-") == "-":
         call.write(body)
-        return
-    try:
-        call.files.write(call.path(target), body.encode(), call.user)
-    except FileError as error:
-        raise _CurlError(23, f"Failed to open the file {target}: {error.reason}") from None
+    elif body or not fails:
+        try:
+            call.files.write(call.path(target), body.encode(), call.user)
+        except FileError as error:
+            raise _CurlError(23, f"Failed to open the file {target}: {error.reason}") from None
+    if fails:
+        raise _CurlError(22, f"The requested URL returned error: {answer.status}")
 
 
 async def _fetch(call: Call, options: Options, url: str) -> Answer:

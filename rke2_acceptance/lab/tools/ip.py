@@ -114,8 +114,8 @@ def _routes(call: Call, words: list[str]) -> list[dict[str, Any]]:
     verb, *wanted = words or ["show"]
     if verb == "get" and wanted:
         return [ceph_lan.way(call.world, call.host, wanted[0], 0 if call.user == "root" else 1000)]
-    if verb not in ("show", "list"):
-        raise UsageError(f'Command "{verb}" is unknown, try "ip route help".', 255)
+    if verb not in ("show", "list", "ls") or wanted[1:]:
+        raise UsageError(f'Command "{" ".join(words)}" is unknown, try "ip route help".', 255)
     routes = ceph_lan.routes(call.world, call.host)
     return [each for each in routes if not wanted or each["dst"] == wanted[0]]
 

@@ -90,6 +90,8 @@ async def find(call: Call) -> None:
     if len(words) % 2:
         raise UsageError(f"find: missing argument to `{words[-1]}'")
     tests = dict(zip(words[::2], words[1::2], strict=True))
+    if 2 * len(tests) < len(words):
+        raise UsageError("find: the lab knows each test once only")
     globs = globs or [tests.get("-name", "*")]
 
     def visit(path: str, depth: int) -> None:
@@ -156,6 +158,8 @@ def _is(call: Call, entry: Entry, sign: str) -> bool:
         return entry.kind is kind
     if need := {"-r": 4, "-w": 2, "-x": 1}.get(sign):
         return entry.allows(call.user, need)
+    if sign in ("-p", "-S"):  # The lab has neither pipes nor sockets among its files.
+        return False
     if sign not in ("-e", "-s"):
         raise UsageError(f"{call.name}: {sign}: unary operator expected", 2)
     return sign == "-e" or entry.length > 0

@@ -2,7 +2,7 @@
 
 import re
 
-from rke2_acceptance.lab.model.world import LISTENERS
+from rke2_acceptance.lab.model.world import AGENT, KEEPALIVED, LISTENERS
 from rke2_acceptance.lab.tools.call import INVALID, Call, UsageError
 
 _COMMANDS = {
@@ -14,6 +14,11 @@ _COMMANDS = {
     "containerd": (2931, "containerd -c /var/lib/rancher/rke2/agent/etc/containerd/config.toml"),
     "supervisor": (2877, "/usr/local/bin/rke2 server"),
     "kube-proxy": (3240, "kube-proxy --cluster-cidr=10.64.0.0/14"),
+}
+_OF_UNITS = {
+    "ssh.service": "/usr/sbin/sshd -D",
+    KEEPALIVED: "/usr/sbin/keepalived --dont-fork",
+    AGENT: "/usr/local/bin/rke2 agent",
 }
 
 
@@ -42,8 +47,9 @@ async def pgrep(call: Call) -> int:
         raise UsageError("pgrep: no matching criteria specified", 2)
     matches = re.fullmatch if "-x" in options else re.search
     rc = 1
-    for process in sorted(call.host.processes & set(_COMMANDS)):
-        pid, command = _COMMANDS[process]
+    running = [_COMMANDS[process] for process in call.host.processes & set(_COMMANDS)]
+    units = [unit for unit in call.host.units.values() if unit.pid and unit.name in _OF_UNITS]
+    for pid, command in sorted(running + [(unit.pid, _OF_UNITS[unit.name]) for unit in units]):
         line = command.format(address=call.host.machine.address)
         name = line.split()[0].rpartition("/")[2][:15]
         if matches(options.rest[0], line if "-f" in options else name):

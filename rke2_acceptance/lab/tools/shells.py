@@ -22,6 +22,7 @@ async def bash(call: Call) -> int:
     options = call.options(flags, "-c -o", "{name}: {flag}: invalid option", 2, stop_at_first=True)
     shell = call.shell.child(name="bash: line 1" if call.name == "bash" else f"{call.name}: 1")
     shell.errexit, shell.pipefail = "-e" in options, options.get("-o") == "pipefail"
+    shell.nounset = "-u" in options
     words = options.rest if options.rest and "-s" not in options else [call.name, *options.rest]
     shell.zero, *shell.arguments = words
     if "-c" in options:
@@ -35,11 +36,12 @@ dash = bash
 
 
 async def env(call: Call) -> int:
-    """`env [NAME=VALUE…] [COMMAND …]`."""
-    words = list(call.arguments)
+    """`env [-0] [NAME=VALUE…] [COMMAND …]`."""
+    options = call.options("-0", rc=125, stop_at_first=True)
+    words, end = options.rest, "\0" if "-0" in options else "\n"
     shell = call.shell.child(variables=call.shell.variables | _take_assignments(words))
     if not words:
-        call.say(*(f"{key}={value}" for key, value in shell.variables.items()))
+        call.write("".join(f"{key}={value}{end}" for key, value in shell.variables.items()))
         return 0
     if path := shell.find(words[0]):
         return await shell.execute_path(path, words, call.streams)
@@ -85,12 +87,18 @@ async def sudo(call: Call) -> int:
 
 
 async def xargs(call: Call) -> None:
-    """`xargs [-r] [-n N] [COMMAND …]`."""
-    options = call.options("-r", "-n", stop_at_first=True)
-    items = (await call.streams.stdin.read()).decode(errors="surrogateescape").split()
+    """`xargs [-r] [-0] [-n N|-I MARK] [COMMAND …]`."""
+    options = call.options("-r -0", "-n -I -P", stop_at_first=True)
+    text = (await call.streams.stdin.read()).decode(errors="surrogateescape")
+    mark = options.get("-I")
+    items = list(filter(None, text.split("\0" if "-0" in options else "\n" if mark else None)))
     size, command = int(options.get("-n") or len(items) or 1), options.rest or ["echo"]
-    for at in range(0, len(items) or (0 if "-r" in options else 1), size):
-        if await call.shell.execute(command + items[at : at + size], call.streams):
+    starts = range(0, len(items) or (0 if "-r" in options else 1), size)
+    lines = [command + items[at : at + size] for at in starts]
+    if mark:
+        lines = [[word.replace(mark, item) for word in command] for item in items]
+    for line in lines:
+        if await call.shell.execute(line, call.streams):
             call.rc = 123
 
 

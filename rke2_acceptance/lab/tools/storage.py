@@ -8,7 +8,7 @@ from rke2_acceptance.lab.tools.call import Call, UsageError
 
 TOTAL = 103_865_303_040
 """Bytes of a host's root file system."""
-_OPERAND = r"[io]f=.+|(bs|skip)=\d+|iflag=skip_bytes|oflag=append|conv=notrunc|status=none"
+_OPERAND = r"[io]f=.+|(bs|skip|count)=\d+|iflag=skip_bytes|oflag=append|conv=notrunc|status=none"
 
 
 async def dd(call: Call) -> None:
@@ -22,6 +22,8 @@ async def dd(call: Call) -> None:
             kept, mode = "oflag" in words or "conv" in words, 0o666 & ~call.shell.umask
             call.files.write(call.path(target), b"", call.user, append=kept, mode=mode)
         source = Stdin(call.read(words["if"])[skip:]) if "if" in words else call.streams.stdin
+        if "count" in words:
+            source = Stdin(await source.take(int(words["count"]) * int(words.get("bs", 512))))
         async for chunk in source.chunks():
             # What has arrived is in the file, also when the link breaks before the rest comes.
             _deliver(call, target, chunk)

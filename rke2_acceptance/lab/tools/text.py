@@ -1,8 +1,11 @@
 """echo, printf, grep, sed and the small filters, as far as one-liners use them."""
 
+import posixpath
 import re
+from dataclasses import replace
 from itertools import groupby
 
+from rke2_acceptance.lab.model.filesystem import Kind
 from rke2_acceptance.lab.tools.call import Call, Options, UsageError
 from rke2_acceptance.lab.tools.files import inputs
 
@@ -51,7 +54,7 @@ def _expressions(call: Call, options: Options) -> list[str]:
     """Those of `-e`, or else the first argument, which is taken from the files."""
     if "-e" not in options and not options.rest:
         raise UsageError(f"Usage: {call.name} [OPTION]... PATTERNS [FILE]...", 2)
-    return [value for flag, value in options.given if flag == "-e"] or [options.rest.pop(0)]
+    return options.every("-e") or [options.rest.pop(0)]
 
 
 async def echo(call: Call) -> None:
@@ -90,8 +93,13 @@ async def grep(call: Call) -> int:
         pattern = rf"(?<!\w)(?:{pattern})(?!\w)"
     matcher = re.compile(pattern, re.IGNORECASE if "-i" in options else 0)
     matched = False
-    for path, data in await inputs(call, options.rest, 2):
-        prefix = f"{path}:" if options.rest[1:] and "-h" not in options else ""
+    paths = options.rest
+    if "-r" in options:
+        paths = [each for path in paths or ["."] for each in _below(call, path)] or ["/dev/null"]
+    reader = Call(call.shell, call.argv, replace(call.streams, err=bytearray()))
+    reader = reader if "-s" in options else call
+    for path, data in await inputs(reader, paths, 2):
+        prefix = f"{path}:" if (paths[1:] or paths != options.rest) and "-h" not in options else ""
         lines = enumerate(_lines(data), 1)
         hits = [(at, line) for at, line in lines if bool(matcher.search(line)) != ("-v" in options)]
         hits = hits[: int(options.get("-m") or len(hits))]
@@ -102,7 +110,18 @@ async def grep(call: Call) -> int:
             for at, line in hits:
                 parts = [each[0] for each in matcher.finditer(line)] if "-o" in options else [line]
                 call.say(*(prefix + (f"{at}:" if "-n" in options else "") + part for part in parts))
-    return 0 if matched and "-q" in options else call.rc or int(not matched)
+    return 0 if matched and "-q" in options else reader.rc or int(not matched)
+
+
+def _below(call: Call, path: str) -> list[str]:
+    """The files of a folder and its folders, without links; what is closed stands for itself."""
+    entry = call.shell.entry(path)
+    if not entry or entry.kind is not Kind.FOLDER or not entry.allows(call.user, 5):
+        return [path]
+    real = call.files.resolve(call.path(path), call.user)[0]
+    inside = [posixpath.join(path, name) for name in call.files.children(real)]
+    plain = [p for p in inside if (e := call.shell.entry(p, follow=False)) and not e.target]
+    return [each for below in plain for each in _below(call, below)]
 
 
 async def sed(call: Call) -> None:
@@ -150,7 +169,7 @@ async def cut(call: Call) -> None:
         raise UsageError("cut: you must specify a list of bytes, characters, or fields")
     for line in await _all_lines(call, options):
         parts = line.split(delimiter)
-        chosen = [parts[int(n) - 1] for n in fields.split(",") if int(n) <= len(parts)]
+        chosen = [part for at, part in enumerate(parts, 1) if str(at) in fields.split(",")]
         call.say(delimiter.join(chosen) if len(parts) > 1 else line)
 
 

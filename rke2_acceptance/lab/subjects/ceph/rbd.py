@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from rke2_acceptance.lab.subjects.ceph.storage import POOL
 from rke2_acceptance.lab.subjects.imitation import compact
-from rke2_acceptance.lab.tools.call import Call, UsageError, split
+from rke2_acceptance.lab.tools.call import Call, UsageError
 
 
 async def rbd(call: Call) -> int:
     """`rbd [--id USER] ls POOL [--format json]`, and the same with `trash ls [--all]`."""
     refuse, storage = "rbd: unrecognised option '{flag}'", call.world.storage
-    options = split(call.arguments, flags=("--all",), valued=("--format", "--id"), refuse=refuse)
-    match options.rest:
+    options = call.options("--all|-a", "--format --id -p|--pool", refuse)
+    match options.rest + options.every("-p"):
         case ["ls", pool]:
             lines, document = storage.images, compact(storage.images)
         case ["trash", "ls", pool]:

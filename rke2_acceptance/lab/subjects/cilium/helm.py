@@ -7,6 +7,7 @@ from rke2_acceptance.lab.subjects.imitation import compact, go_flags
 from rke2_acceptance.lab.tools.call import Call, UsageError
 
 _KEYS = ("name", "namespace", "revision", "updated", "status", "chart", "app_version")
+_VALUED = "-n|--namespace -o|--output"
 
 
 async def helm(call: Call) -> int:
@@ -14,7 +15,7 @@ async def helm(call: Call) -> int:
     if call.arguments == ("version", "--short"):
         call.say(f"{call.world.operations.versions['helm']}+g3d8990f")
         return 0
-    options = go_flags("helm", call.arguments, "-A -a", "-n -o")
+    options = go_flags("helm", call.arguments, "-A|--all-namespaces -a|--all", _VALUED)
     if options.rest != ["list"] or options.get("-o") not in (None, "json"):
         raise UsageError(f'Error: unknown command "{" ".join(options.rest)}" for "helm"')
     if isinstance(why := await objects(call, "/version"), str):

@@ -35,8 +35,9 @@ _DROP_EVENT, _TRACE_EVENT, _POLICY_DENIED = 1, 4, 133
 
 
 async def hubble(call: Call) -> int:
-    """`hubble version`, `status [-o json]`, `observe -o jsonpb [--since T] [--last N] [-n NS]`."""
-    options = go_flags("hubble", call.arguments, "", "--server -o --since --last --namespace -n")
+    """`hubble version`, `status [-o json]`, `observe -o jsonpb [--since T] [-n NS] …`."""
+    valued = "--server -o|--output --since --last -n|--namespace --verdict"
+    options = go_flags("hubble", call.arguments, "--all", valued)
     world, as_json = call.world, options.get("-o") in ("json", "jsonpb")
     if options.rest == ["version"]:
         version = world.operations.versions["hubble-cli"]
@@ -103,17 +104,18 @@ def _status(call: Call, server: str, *, as_json: bool) -> None:
 
 def _observe(call: Call, options: Options) -> None:
     world, now, (asked, missing) = call.world, datetime.now(UTC), _peers(call.world)
-    since, space = options.get("--since"), options.get("--namespace", "-n")
+    since, space = options.get("--since"), options.get("-n")
     begin = world.seed.born - _UP_BEFORE
     if since:
         begin = max(begin, now - timedelta(seconds=duration("hubble", since)))
-    last = int(options.get("--last") or (0 if since else 20)) or CAPACITY
+    last = int(options.get("--last") or (0 if since or "--all" in options else 20)) or CAPACITY
     end, found = world.flows.frozen or now, []
     ticks = min(int((end - begin).total_seconds() * _PER_SECOND), last)
     for node in () if world.flows.empty else asked:
         # Ingress policy is enforced where the destination is.
         own = [e for e in world.flows.recorded if e.at >= begin and _node(e.destination) == node]
         events = sorted([*_probes(world, node, end, ticks), *own], key=lambda event: event.at)
+        events = [event for event in events if options.get("--verdict") in (None, event.verdict)]
         found += [event for event in events if space is None or _touches(event, space)][-last:]
     for event in sorted(found, key=lambda event: event.at):
         flow = _flow(world, event)

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 _TLS = "/var/lib/rancher/rke2/server/tls/etcd"
 # What RKE2's static pod mounts; client.crt is on the host but not in the container (handbook 3.2).
 _MOUNTED = re.compile(rf"{_TLS}/((server|peer)-ca\.crt|(peer-)?server-client\.(crt|key))")
-_VALUED = "--endpoints --cacert --cert --key -w --write-out --command-timeout --dial-timeout"
+_VALUED = "--endpoints --cacert --cert --key -w|--write-out --command-timeout --dial-timeout"
 _TIMED_OUT = "context deadline exceeded"
 _QUOTA = 2**31
 
@@ -32,13 +32,12 @@ async def in_pod(call: Call, _pod: Object) -> int:
 
 async def etcdctl(call: Call) -> int:
     """`member list`, `endpoint health`, `endpoint status`, `get` of a Secret."""
-    options = go_flags(
-        "etcdctl", call.arguments, "--cluster --print-value-only", f"{_VALUED} --consistency"
-    )
+    flags = "--cluster --print-value-only --hex"
+    options = go_flags("etcdctl", call.arguments, flags, f"{_VALUED} --consistency")
     for path in map(options.get, ("--cert", "--key", "--cacert")):
         if path is not None and not _MOUNTED.fullmatch(path):
             return call.fail(f"Error: open {path}: no such file or directory", 128)
-    form = options.get("-w", "--write-out") or "simple"
+    form = options.get("-w") or "simple"
     if form not in ("simple", "json"):
         raise UsageError(f"Error: unknown output format: {form}", 4)
     endpoint = options.get("--endpoints") or "127.0.0.1:2379"
@@ -60,9 +59,11 @@ def _answer(call: Call, options: Options, cluster: EtcdCluster, endpoint: str, f
     reads = cluster.quorum or options.get("--consistency") == "s"
     match options.rest:
         case ["member", "list"]:
-            return (
-                _list(call, cluster, own, form) if reads else _timed_out(call, "Cluster/MemberList")
-            )
+            if not reads:
+                return _timed_out(call, "Cluster/MemberList")
+            return _list(call, cluster, own, form, hexadecimal="--hex" in options)
+        case _ if "--hex" in options:
+            raise UsageError("etcdctl: the lab knows --hex for `member list` only")
         case ["endpoint", "health"] if "--cluster" in options and not cluster.quorum:
             _warn(call, "Cluster/MemberList")
             text = "failed to fetch endpoints from etcd cluster member list"
@@ -102,18 +103,22 @@ def _filled(**fields: object) -> Object:
     return {key: value for key, value in fields.items() if value}
 
 
-def _list(call: Call, cluster: EtcdCluster, own: Member, form: str) -> int:
+def _list(call: Call, cluster: EtcdCluster, own: Member, form: str, *, hexadecimal: bool) -> int:
+    def shown(number: int) -> int | str:
+        return f"{number:x}" if hexadecimal else number
+
     rows = []
     for each in cluster.members:
         name, url = (each.name, each.client_url) if each.started else ("", "")
         urls = {"peerURLs": [each.peer_url], "clientURLs": url and [url]}
-        rows.append(_filled(ID=each.id, name=name, **urls, isLearner=each.learner))
+        flagged = each.learner and not hexadecimal  # 3.6's hexadecimal printer leaves it out.
+        rows.append(_filled(ID=shown(each.id), name=name, **urls, isLearner=flagged))
         if form == "simple":
             state, learner = "started" if each.started else "unstarted", compact(each.learner)
             call.say(f"{each.id:x}, {state}, {name}, {each.peer_url}, {url}, {learner}")
     if form == "json":
-        header = {"cluster_id": cluster.id, "member_id": own.id, "raft_term": cluster.term}
-        call.say(compact({"header": header, "members": rows}))
+        ids = {"cluster_id": shown(cluster.id), "member_id": shown(own.id)}
+        call.say(compact({"header": ids | {"raft_term": cluster.term}, "members": rows}))
     return 0
 
 

@@ -3,22 +3,28 @@
 import json
 import re
 from datetime import UTC, datetime, timedelta
+from fnmatch import fnmatchcase
 
 from rke2_acceptance.lab.model.journal import Line
 from rke2_acceptance.lab.tools.call import INVALID, Call, UsageError
 
 _SPANS = {"sec": 1, "s": 1, "min": 60, "m": 60, "hour": 3600, "h": 3600}
+_NAMES = ("emerg", "alert", "crit", "err", "warning", "notice", "info", "debug")
+_LEVELS = {key: at for at, name in enumerate(_NAMES) for key in (name, str(at))}
 
 
 async def journalctl(call: Call) -> None:
-    """`journalctl -u UNIT [-n N] [--since=@EPOCH] [-o short|cat|json] [--no-pager]`."""
-    valued = "-u|--unit -n|--lines -o|--output --since --until -p --output-fields"
+    """`journalctl -u UNIT [-n N] [-p LEVEL] [--since=@EPOCH] [-o short|cat|json] [--no-pager]`."""
+    valued = "-u|--unit -n|--lines -o|--output --since --until -p|--priority --output-fields"
     options = call.options("--no-pager -q|--quiet -r -e -b -a|--all", valued, INVALID)
-    form, name = options.get("-o") or "short", options.get("-u") or ""
+    form, level = options.get("-o") or "short", options.get("-p") or "debug"
     if form not in ("short", "cat", "json"):
         raise UsageError(f"Unknown output format '{form}'.")
-    name = name if not name or "." in name else f"{name}.service"
-    lines = [line for line in call.host.journal if name in ("", line.unit)]
+    if level not in _LEVELS:
+        raise UsageError(f"Unknown log level {level}")
+    names = [name if "." in name else f"{name}.service" for name in options.every("-u")]
+    lines = [line for line in call.host.journal if line.priority <= _LEVELS[level]]
+    lines = [each for each in lines if any(fnmatchcase(each.unit, n) for n in names or ["*"])]
     for option, keeps in (("--since", True), ("--until", False)):
         if (text := options.get(option)) is not None:
             edge = _moment(call, text)

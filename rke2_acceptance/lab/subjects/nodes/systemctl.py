@@ -130,6 +130,7 @@ def _list(call: Call, patterns: list[str], options: Options) -> None:
         listed = "-a" in options or unit.active != "inactive"
         if states:
             listed = any(state in row for state in states.split(","))
+        listed = listed and name.endswith(tuple((options.get("-t") or "").split(",")))
         if listed and any(fnmatchcase(name, pattern) for pattern in patterns):
             rows.append(row)
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)][:-1]

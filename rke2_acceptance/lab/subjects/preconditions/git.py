@@ -22,6 +22,9 @@ _FATAL = 128
 
 async def git(call: Call) -> int:
     """`git [-C PATH] rev-parse|merge-base|status|ls-files|grep|log …`."""
+    if call.arguments == ("--version",):
+        call.say("git version 2.43.0")
+        return 0
     flags = ("--no-replace-objects", "--no-optional-locks")
     options = split(
         call.arguments, flags=flags, valued=("-c", "-C"), name="git", stop_at_first=True

@@ -1,4 +1,4 @@
-"""`rke2 etcd-snapshot save|ls` (captures: k3s-snapshot.out)."""
+"""`rke2 etcd-snapshot save|ls|delete` (captures: k3s-snapshot.out)."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _SERVER = "127.0.0.1:9345"
 
 
 async def etcd_snapshot(call: Call, words: list[str]) -> int:
-    """`save [--name NAME]` or `ls [-o json]`; the warnings about config.yaml come first."""
+    """`save [--name NAME]`, `ls [-o json]`, `delete NAMES…`; warnings of config.yaml come first."""
     with suppress(FileError):
         config = yaml.safe_load(call.files.read("/etc/rancher/rke2/config.yaml", call.user)) or {}
         for key in (key for key in config if key not in _OWN_KEYS):
@@ -37,15 +37,24 @@ async def etcd_snapshot(call: Call, words: list[str]) -> int:
                 text = f"Unknown flag --{key} found in config.yaml, skipping\\n"
                 journal.complain(call, "warning", text)
     refuse = "Incorrect Usage: flag provided but not defined: {flag}"
-    options = split(words, valued=("--name", "-o"), name="rke2", refuse=refuse)
-    if options.rest not in (["save"], ["ls"], ["list"]) or options.get("-o") not in (None, "json"):
-        raise UsageError("rke2: the lab knows `etcd-snapshot save` and `ls [-o json]` only", 3)
+    options = split(words, valued=("--name", "-o|--output"), name="rke2", refuse=refuse)
+    verb, *names = options.rest or [""]
+    known = ("delete",) if names else ("save", "ls", "list", "l")
+    if verb not in known or options.get("-o") not in (None, "json"):
+        raise UsageError("rke2: the lab knows `save`, `ls [-o json]` and `delete NAMES` only", 3)
     if "supervisor" not in call.host.processes:
         why = f'Get "https://{_SERVER}/cacerts": dial tcp {_SERVER}: connect: connection refused'
         return journal.fatal(call, f"failed to get CA certs: {why}")
-    if options.rest == ["save"]:
+    if verb == "save":
         return _save(call, options.get("--name") or "on-demand")
-    _list(call, as_json="-o" in options)
+    for name in names:
+        if name in call.files.children(SNAPSHOTS):
+            call.files.remove(f"{SNAPSHOTS}/{name}")
+            journal.complain(call, "info", f"Snapshot {name} deleted.")
+        else:
+            journal.complain(call, "warning", f"Snapshot {name} not found.")
+    if not names:
+        _list(call, as_json="-o" in options)
     return 0
 
 

@@ -23,7 +23,7 @@ async def reboot(call: Call) -> int:
 
 async def shutdown(call: Call) -> int:
     """`shutdown -r now`."""
-    if list(call.arguments) != ["-r", "now"]:
+    if call.arguments not in (("-r", "now"), ("-r", "+0"), ("--reboot", "now")):
         raise UsageError("shutdown: the lab knows `-r now` only")
     return restart(call)
 

@@ -25,16 +25,27 @@ _WAYS = {
 
 async def cilium(call: Call) -> int:
     """`cilium COMMAND …`: the file of that command has a function `run(call, arguments)`."""
-    if call.arguments == ("version", "--client"):
-        version = call.world.operations.versions["cilium-cli"]
-        call.say(f"cilium-cli: {version} compiled with go1.25.5 on linux/amd64")
-        call.say("cilium image (default): v1.18.5\ncilium image (stable): unknown")
+    if call.arguments in (("version",), ("version", "--client")):
+        await _version(call)
         return 0
     for words in _COMMANDS:
         if call.arguments[: len(words)] == words:
             file = import_module(f"{__package__}.{words[0]}")
             return int(await file.run(call, call.arguments[len(words) :]))
     raise UsageError(f'Error: unknown command "{" ".join(call.arguments[:2])}" for "cilium"')
+
+
+async def _version(call: Call) -> None:
+    operations = call.world.operations
+    version = operations.versions["cilium-cli"]
+    call.say(f"cilium-cli: {version} compiled with go1.25.5 on linux/amd64")
+    call.say("cilium image (default): v1.18.5\ncilium image (stable): unknown")
+    if "--client" not in call.arguments:
+        store = await objects(call, "/api/v1/namespaces/kube-system/secrets")
+        why = store if isinstance(store, str) else "release: not found"
+        found = [each.app_version for each in operations.releases if each.name == "cilium"]
+        unknown = f"unknown. Unable to obtain cilium version. Reason: {why}"
+        call.say(f"cilium image (running): {found[0] if found and why != store else unknown}")
 
 
 async def objects(call: Call, path: str) -> Store | str:

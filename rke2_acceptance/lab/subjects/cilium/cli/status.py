@@ -41,7 +41,7 @@ _DRAWING = (
 
 async def run(call: Call, arguments: Sequence[str]) -> int:
     """`cilium status [-o json|summary] [--wait] [--wait-duration T] [--interactive=BOOL]`."""
-    options = go_flags("cilium", arguments, "--wait", "-o --wait-duration --interactive")
+    options = go_flags("cilium", arguments, "--wait", "-o|--output --wait-duration --interactive")
     limit = duration("cilium", options.get("--wait-duration") or "300s")
     until = time.monotonic() + limit
     while (found := await _Status().collect(call)).troubles and "--wait" in options:

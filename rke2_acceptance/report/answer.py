@@ -159,11 +159,13 @@ def outage(facts: Mapping[str, Any]) -> str:
     lane = part(facts.get("availability"), "combined")
     if lane is None:
         return ""
-    if not (gaps := len(listed(part(lane, "gaps")))):
+    if not (gaps := listed(part(lane, "gaps"))):
         return "no outage of the API seen"
-    often = {1: "", 2: " twice"}.get(gaps, f" {gaps} times")
+    often = {1: "", 2: " twice"}.get(len(gaps), f" {len(gaps)} times")
+    alike = len({f"{max(0.1, number(each, 'seconds')):.1f}" for each in gaps}) == 1
     allowed = max((number(each, "longest") for each in listed(facts.get("allowed"))), default=0)
-    said = f"API away {max(0.1, number(lane, 'longest')):.1f} s{often}"
+    longest = f"{max(0.1, number(lane, 'longest')):.1f} s"
+    said = f"API away {longest}{often}" if alike else f"API away{often}, at most {longest}"
     return f"{said}, allowed {allowed:g} s" if allowed else said
 
 

@@ -134,13 +134,9 @@ def _again(records: Sequence[GateRecord], typed: Callable[..., str], *, stating:
         return typed(*own or ("-m", "health"))
     if stating:
         return typed(f"--gate={ids[0]}", f"--attest={ids[0]}=TEXT", "--operator=NAME")
-    if any(
-        each.authorized or (each.recalled and records[0].verdict is Verdict.FAIL) for each in known
-    ):
-        return "call the lead, who decides whether it is done again"
-    if len(known) > 5 and len({each.phase for each in known}) == 1:
-        return typed("-m", f"{known[0].phase.marker} and not drill")
-    return typed(*advice.options(known, whole=False))
+    if any(advice.for_the_lead(each, records[0].verdict) for each in known):
+        return advice.LEAD
+    return typed(*advice.again(known))
 
 
 def _passes(log: Log) -> dict[tuple[str, str | None], str]:
@@ -182,10 +178,12 @@ def _not_undone(undo: GateRecord, log: Log) -> Card:
     headline, rows = told([undo])
     # What a gate would advise speaks against the undo.
     rows["look"] = [each for each in rows["look"] if not each.startswith("change nothing")]
-    rows["then"] = [advice.typing_for(log)("-m", gates.Phase.B.marker)]
+    typed = advice.typing_for(log)
+    rows["then"] = [typed("-m", gates.Phase.B.marker)]
     if undo not in log.owed.untold:
         rows["locked"] = [
-            "further drills, until it is brought back and --clear-latch has seen that"
+            "further drills. When all is well again:",
+            typed("--clear-latch=NAME: what was repaired"),
         ]
     return Card("NOT UNDONE", undo.gate.removesuffix(UNDO), headline, rows, "", [undo])
 

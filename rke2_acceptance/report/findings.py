@@ -14,6 +14,8 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.applylog.record import GateRecord
 
+_ON_HOSTS = re.compile(r"([a-z ]+; )?on ([\w.-]+(?:, [\w.-]+)*): (.+)")
+
 
 def findings_of(record: GateRecord) -> list[Finding]:
     """Its findings, safe to show; of a record without parts, its summary as one."""
@@ -80,8 +82,12 @@ def told(records: Sequence[GateRecord]) -> tuple[str, dict[str, list[str]]]:
 
 def _looks(findings: Iterable[Finding]) -> list[str]:
     """A command that is the same on several hosts stands once."""
-    hosts: dict[str, list[str]] = {}
+    hosts: dict[tuple[str, str], list[str]] = {}
     for line in once(line for each in findings for line in each.look.split("\n")):
-        on = re.fullmatch(r"on ([\w.-]+): (.+)", line)
-        hosts.setdefault(on[2] if on else line, []).extend([on[1]] if on else [])
-    return [f"on {some(where)}: {line}" if where else line for line, where in hosts.items()]
+        on = _ON_HOSTS.fullmatch(line)
+        before, where, command = on.groups("") if on else ("", "", line)
+        hosts.setdefault((before, command), []).extend(where.split(", ") if where else ())
+    return [
+        f"{before}on {some(once(where))}: {command}" if where else command
+        for (before, command), where in hosts.items()
+    ]

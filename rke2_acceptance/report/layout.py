@@ -18,6 +18,7 @@ HANGING: Final = " " * 12
 _ROWS: Final = 8
 _CARDS: Final = 4
 _HEADLINES: Final = 8
+_HOST_KEY = re.compile(r"\S+ [\w@.-]+ AAAA\S+")
 _WORD = re.compile(r"\S*`[^`]{1,200}`\S*|\S+")
 
 
@@ -29,13 +30,14 @@ def width() -> int:
 def wrapped(margin: str, text: str, *, typed: bool = False, room: int = 100) -> list[str]:
     """The text behind its margin; of what may be `typed`, commands stay whole."""
     room = min(room, width())
-    if len(margin + text) <= room or is_command(text):
+    if len(margin + text) <= room or is_command(text) or _HOST_KEY.fullmatch(text):
         return [margin + text]
     words = _WORD.findall(text) if typed else re.split(r" (?! )", text)
     if typed and "`" not in text and re.search(r" --?\w|ctl ", text):
-        words = re.split(r"(?<=;) |(?<=[:?]) (?=kubectl |sudo |rbd )|(?<=, then) ", text)
-        if on := re.match(r"(on [^:]+:) (.+)", words[0]):
-            words[:1] = on.groups()
+        steps = re.split(r"(?<=;) |(?<=[:?]) (?=kubectl |sudo |rbd )|(?<=, then) ", text)
+        words = [e for step in steps for e in re.split(r"^(on [^:]+:) ", step) if e]
+    elif " | " in text and not margin:
+        words = [e for part in re.split(r"(?<= \|) ", text) for e in _pieces(part, room)]
     lines = [margin + "".join(words[:1])]
     for word in words[1:]:
         if len(lines[-1]) + 1 + len(word) > room:
@@ -43,6 +45,11 @@ def wrapped(margin: str, text: str, *, typed: bool = False, room: int = 100) -> 
         else:
             lines[-1] += f" {word}"
     return lines
+
+
+def _pieces(part: str, room: int) -> list[str]:
+    """A part of the header stays together, if a line has room for it."""
+    return [part] if len(HANGING + part) <= room else part.split()
 
 
 def clipped(text: str, room: int) -> str:

@@ -7,9 +7,10 @@ import pytest
 
 from rke2_acceptance.gates import GATES, Phase
 from rke2_acceptance.inventory.verdicts import Verdict
-from rke2_acceptance.report.answer import HEALTH_CHECKS
+from rke2_acceptance.report.answer import HEALTH_CHECKS, outage
 from rke2_acceptance.report.command import main
 from rke2_acceptance.report.findings import told
+from rke2_acceptance.report.layout import wrapped
 from rke2_acceptance.session.output.rows import Rows
 from selftests.passed import pass_all_before
 from selftests.session.suite import suite
@@ -60,12 +61,15 @@ def test_one_fail_fits_a_screen_and_ends_with_what_it_means(tmp_path, columns, c
     assert (first[:9], len(between) < 22, last.split()[2]) == ("STOP  C.3", True, "--gate=C.3")
 
 
-def test_one_cause_is_told_once(tmp_path):
+def test_one_cause_is_told_once(tmp_path, capsys):
     text = run(tmp_path, "c-cp02-silent", "-m", "gate_c").text
     assert re.findall("(?m)^UNKNOWN.*", text) == [
         "UNKNOWN  rke-cp02 does not answer: C.1 and C.3 x 3 not decided"
     ]
     assert page(tmp_path).count('class="node silent"') == 1
+    assert page(tmp_path).count('<details class="asked" open>') == 4  # C.1, and C.3 of each node
+    main(["status", f"--reports={tmp_path}"])
+    assert "\nnext: pytest --gate=C.1,C.3 --lab" in capsys.readouterr().out
 
 
 def test_v_brings_each_node_and_vv_the_evidence(tmp_path):
@@ -147,6 +151,35 @@ def test_what_is_alike_is_told_once_and_no_finding_loses_its_details():
     assert headline == "cp1: no route"
     assert rows["seen"] == ["rc 1", "the same on cp2", "cp3: no link", "- rc 1"]
     assert rows["look"] == ["on cp1, cp2 and cp3: ip route"]
+
+
+def test_a_command_for_several_hosts_stands_once_and_whole_on_a_narrow_screen():
+    looks = [
+        {"seen": e, "look": f"change nothing; on {e}: journalctl -n 50"} for e in ("a, b", "c")
+    ]
+    record = SimpleNamespace(found={"findings": looks}, verdict=Verdict.FAIL, summary="")
+    (look,) = told([record])[1]["look"]
+    assert [each.strip() for each in wrapped("", look, typed=True, room=32)] == [
+        "change nothing; on a, b and c:",
+        "journalctl -n 50",
+    ]
+    assert wrapped("", "lab (rehearsal) | phase C | operator ada@ops", room=40)[1:] == [
+        "            operator ada@ops"
+    ]
+
+
+@pytest.mark.parametrize(
+    ("gaps", "said"),
+    [([0.41, 0.44], "API away 0.4 s twice"), ([0.2, 1.8], "API away twice, at most 1.8 s")],
+)
+def test_outages_of_different_lengths_are_not_told_as_alike(gaps, said):
+    lane = {"gaps": [{"seconds": each} for each in gaps], "longest": max(gaps)}
+    assert outage({"availability": {"combined": lane}}) == said
+
+
+def test_a_line_for_known_hosts_can_be_copied_whole():
+    line = f"[127.0.0.1]:34579 ssh-ed25519 AAAA{'C' * 64}"
+    assert wrapped("  look    ", line, typed=True, room=60) == [f"  look    {line}"]
 
 
 def test_a_changed_host_key_is_not_lost_among_many_causes(tmp_path):

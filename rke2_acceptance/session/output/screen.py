@@ -55,11 +55,13 @@ class Screen:
         """Which cluster, what is asked of it, and who answers for that."""
         run, source, asked = self._run, self._config.stash[SOURCE], self._asked
         what, noun = answer.subject(asked or self._wanted)
-        what, who = (
-            f"{what}, {answer.several(len(asked or self._wanted), noun)}",
-            f"operator {run.operator}",
-        )
-        if drills := [each for each in asked.values() if each.authorized]:
+        drills = [each for each in asked.values() if each.authorized]
+        count = len(run.selected if self._config.option.adopt else asked or self._wanted)
+        noun = "drill" if drills and all(each.drill for each in asked.values()) else noun
+        what, who = f"{what}, {answer.several(count, noun)}", f"operator {run.operator}"
+        if what.startswith("your checks"):
+            what = f"{answer.several(count, noun)} of your own"
+        if drills:
             until = datetime.now(UTC) + timedelta(seconds=run.drilling.window)
             who = f"authorized by {run.drilling.name} until {until:%H:%M}Z"
             if len(asked) == 1:

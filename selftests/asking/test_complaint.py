@@ -41,3 +41,16 @@ def test_the_telling_line(stderr, said):
 def test_a_failure_names_the_program_only_where_there_is_one(command, named):
     with pytest.raises(Undecided, match=f"^rke-cp01: {named} fails"):
         succeeded(Output(HostCommand("rke-cp01", command, 1.0), 1, b"", b"why", AT, 0.0))
+
+
+@pytest.mark.parametrize(
+    ("stderr", "said"),
+    [
+        (b"", r"qm fails .* ended with rc 1, without a word"),
+        (b"sudo: qm: command not found\n", r"a tool is missing .* install it on rke-cp01"),
+        (b"sudo: qm: Permission denied\n", r"sudo does not run a command .* sudo -n -l"),
+    ],
+)
+def test_a_failure_is_told_by_its_cause(stderr, said):
+    with pytest.raises(Undecided, match=said):
+        succeeded(Output(HostCommand("rke-cp01", "sudo -n qm list", 1.0), 1, b"", stderr, AT, 0.0))

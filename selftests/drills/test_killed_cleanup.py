@@ -120,7 +120,7 @@ def test_a_killed_deletion_is_ended_by_the_next_authorized_one(tmp_path):
         assert there(lab)
         lab.release()
         ended = runners.run(*NAMED, REVOKED)
-        assert "CLEANUP STOP is released (ada@desk at " in ended.text
+        assert "CLEANUP STOP is released seen ada@desk at " in " ".join(ended.text.split())
         assert not there(lab)
         assert states(runners) == ["set", "revocation stated", "released"]
         assert ended.status == 1

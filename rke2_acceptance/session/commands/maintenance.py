@@ -9,7 +9,9 @@ import pytest
 
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.record import Kind
+from rke2_acceptance.asking.findings import Finding, message
 from rke2_acceptance.drills.locks import Locks
+from rke2_acceptance.drills.notes import in_short, parts
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.verdicts import DoesNotHold, Undecided
 from rke2_acceptance.session import target
@@ -53,8 +55,9 @@ def do(config: pytest.Config) -> bool:
             run.asker.close()
             run.live.clear()
         settled &= not still
-        told = [done["what"], f"recorded as the decision of {who}"]
-        told += [f"the cluster is NOT seen whole: {each}" for each in done.get("now", ())[:6]]
+        told = [*map(in_short, parts(done["what"])), f"recorded as the decision of {who}"]
+        if now := parts(*done.get("now", ())):
+            told += ["the cluster is NOT seen whole:", *(f"  {in_short(e)}" for e in now[:6])]
         told += [f"{each.key} stays open" for each in still]
         config.pluginmanager.getplugin("terminalreporter").write_line(clean("\n".join(told)))
     return settled
@@ -65,7 +68,7 @@ def _clear(run: Run, flags: Locks) -> dict[str, Any]:
     cluster, drills = run.cluster, unfinished_drills.of_others(run)
     what = "there was no latch"
     if "latch" in flags.names():
-        what = f"the latch is cleared: {flags.content('latch')}".removesuffix(": ")
+        what = Finding("the latch is cleared", rows=filter(None, [flags.content("latch")]))
     hurt = [node for node in cluster.workers if any(each.target == node.name for each in drills)]
     found, unknown = unfinished_drills.look(cluster, run.asker, hurt, traces=False)
     now = [*found, *unknown]
@@ -76,7 +79,7 @@ def _clear(run: Run, flags: Locks) -> dict[str, Any]:
         if drill.sealing and not now:
             seals.end(context_of(run, drill))
     flags.clear_latch()
-    what = "; ".join([what, *_cleanup_stops(run, flags)])
+    what = message([what, *_cleanup_stops(run, flags)])
     return {"what": what, "whole": not now, "now": now}
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from itertools import chain
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.applylog.counting.unfinished import unfinished
@@ -10,7 +11,7 @@ from rke2_acceptance.asking.commands import KUBECTL
 from rke2_acceptance.asking.findings import Finding, all_of
 from rke2_acceptance.asking.milestones import LOOKED_AFTER
 from rke2_acceptance.drills.locks import Locks, held_by
-from rke2_acceptance.drills.notes import in_short, noted, parts
+from rke2_acceptance.drills.notes import in_short, noted, parts, rows_of
 from rke2_acceptance.drills.units import DrillUnits
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.verdicts import Undecided
@@ -34,6 +35,10 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.run import Run
 
 _WHOLE = "the control planes are healthy, no unit of a drill is left, neither lock nor latch is set"
+
+
+class _Trace(Finding):
+    """A unit or a flag: it is told with its details, which say whose it is."""
 
 
 def tell(run: Run) -> None:
@@ -67,7 +72,8 @@ def tell(run: Run) -> None:
         next_steps = list(_next_steps(drill, worker, run.cluster)) if state != "done" else []
         about = {"gate": drill.gate, "of": drill.run, "last": drill.steps[-1].seq}
         run.step(LOOKED_AFTER, state=state, now=now, next=next_steps, **about)
-        seen = dict.fromkeys(map(in_short, parts(*now)))
+        details = (rows_of(e) if isinstance(e, _Trace) else map(in_short, parts(e)) for e in now)
+        seen = dict.fromkeys(chain.from_iterable(details))
         run.notes += noted(str(drill), *seen, look="\n".join([*next_steps, *advice]))
     run.asker.forget()
 
@@ -123,7 +129,7 @@ def look(
         *(partial(_takes_pods, NodeHeartbeat(cluster, asker), node) for node in workers),
         lambda: held_by_the_best(Vip(cluster, asker).holding(), cluster),
         lambda: unhealthy(cluster, asker),
-        lambda: _flags(Locks(cluster, asker, {})) if traces else (),
+        lambda: map(_Trace, _flags(Locks(cluster, asker, {}))) if traces else (),
     ]
     for each in looks:
         try:
@@ -151,7 +157,7 @@ def _takes_pods(vitals: NodeHeartbeat, node: Node) -> Findings:
 def _units(units: DrillUnits, node: Node) -> Iterator[str]:
     if left := units.leftovers(node):
         look = f"on {node.name}: `systemctl list-units --all 'rke2-undo-*' 'rke2-drill-*'`"
-        yield Finding(f"{node.name} still has units of a drill", rows=map(str, left), look=look)
+        yield _Trace(f"{node.name} still has units of a drill", rows=map(str, left), look=look)
 
 
 def _flags(flags: Locks) -> Iterator[str]:

@@ -80,7 +80,7 @@ def test_it_passes_line_by_line_and_leaves_its_namespaces(tmp_path):
         (("connectivity-skips", ["no-policies"]), "FAIL", "was skipped: `skipped by condition`"),
         (("connectivity-without", ["pod-to-world", "pod-to-cidr"]), "FAIL", "no way out is proved"),
         (("connectivity-without", ["pod-to-world"]), "PASS", ""),
-        (("connectivity-without", ["pod-to-service"]), "FAIL", "pod-to-service was not tried"),
+        (("connectivity-without", ["pod-to-service"]), "FAIL", "does not try pod-to-service"),
         (("connectivity-killed", "echo-ingress"), "UNKNOWN", "was killed, as it did not"),
         (("connectivity-silent", None), "UNKNOWN", "does not show what it tried"),
         (("connectivity-old", None), "UNKNOWN", "without a report"),

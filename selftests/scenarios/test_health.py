@@ -80,7 +80,7 @@ GROUPS = [
                 name="a",
                 namespace="default",
             ),
-            "default/a: for more than 15 minutes",
+            "default/a: the pod is not Ready for over 15 minutes",
         ),
         "H25": (fault("hubble-disabled"), "ubble"),
         "H27": (
@@ -90,7 +90,7 @@ GROUPS = [
                 name="a",
                 namespace="argocd",
             ),
-            "argocd/a: OutOfSync",
+            "argocd/a: the Application is OutOfSync",
         ),
         "H29": (fault("encryption", enabled=False), "rke-cp0"),
     },
@@ -148,7 +148,7 @@ def test_restarts_count_since_the_last_look_and_are_not_forgotten_by_the_next(tm
     assert health(tmp_path, fault("unit-restarted", times=7))[0].status == 0
     for _ in range(2):
         verdict, summary = said(health(tmp_path, fault("unit-restarted", times=47))[1])["H13"]
-        assert (verdict, "restarted 40 times in 24 hours" in summary) == ("FAIL", True)
+        assert (verdict, ".service 40 times in 24 hours" in summary) == ("FAIL", True)
 
 
 @pytest.mark.parametrize(

@@ -64,7 +64,7 @@ DIRECT = "server: https://10.72.0.21:9345"
 DIRTY = fault("ops-checkout", how="changed")
 JOURNAL = "F6-3.journal"
 CASES = {
-    "restarts for ever": ("C.3", restarts(CP, "keepalived", 400, 401), "FAIL", "anew and anew"),
+    "restarts for ever": ("C.3", restarts(CP, "keepalived", 400, 401), "FAIL", "and again"),
     "agent restarts for ever": ("D.1", restarts(WORKER, "rke2-agent", 7, 8), "FAIL", "anew"),
     "server restarts for ever": ("D2.nodes", restarts(CP, "rke2-server", 7, 8), "FAIL", "anew"),
     "restarted once": ("B.2", restarts(CP, "keepalived", 1), "PASS", ""),

@@ -132,7 +132,7 @@ def test_a_cleanup_stop_lasts_until_everything_that_ends_it_is_seen(before):
     verdict, why = g4(there)
     assert (verdict, "CLEANUP STOP stands since" in why) == ("FAIL", True)
     verdict, why = g4(plaintext, *named)
-    assert (verdict, "nobody has stated" in why) == ("UNKNOWN", True)
+    assert (verdict, "needs your word" in why) == ("UNKNOWN", True)
     verdict, why = g4(gone, *revoked)
     assert (verdict, "is released" in why) == ("UNKNOWN", True)
     assert g4(there)[0] == "PASS"

@@ -74,7 +74,8 @@ def test_keepalived_runs_and_one_control_plane_holds_the_vip(
             lambda: running(unit(node), node.name), lambda: held_by_the_best(holding, cluster)
         )
 
-    wait_for(look, wait, cluster.limits, f"keepalived runs on {node.name}, one holder of the VIP")
+    what = f"keepalived runs on {node.name} and one node holds the VIP"
+    wait_for(look, wait, cluster.limits, what)
     require_none(stays_up(units.keepalived, node, wait) or stays_there(vip, wait, record))
 
 

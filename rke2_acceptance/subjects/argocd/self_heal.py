@@ -101,7 +101,7 @@ class SinceEdit:
         if now == before or (before and _began_earlier(now, before)):
             return "no newer operation tells of its healing"
         if not now.order.initiated_by.automated:
-            return "the newer operation was begun by somebody, not by Argo CD itself"
+            return "somebody began the newer operation, not Argo CD itself"
         if now.phase != "Succeeded" or now.finished is None:
             return f"the newer operation is {excerpt(now.phase)}: {excerpt(now.message)}"
         named = self._among(now.resources)
@@ -115,7 +115,8 @@ class SinceEdit:
     def proved(self) -> None:
         """Drift that was healed between two looks does not show that it is detected."""
         if not self.out_of_sync:
-            raise Undecided(Finding(f"{self.target} is healed, but OutOfSync was never seen"))
+            seen = f"{self.target} is healed, but OutOfSync was never seen"
+            raise Undecided(Finding(seen, look="run the drill again: it healed between two looks"))
 
 
 def _began_earlier(now: Operation, before: Operation) -> bool:

@@ -36,5 +36,6 @@ def served(seen: Registered, nodes: Iterable[Node]) -> Findings:
             findings += unregistered([node], ())
         elif any(taint.key == AGENT_NOT_READY for taint in found.taints):
             still = f"{node.name} still has the taint {AGENT_NOT_READY}"
-            findings.append(Finding(still, where=node.name, look=AGENT_LOGS))
+            # It is the operator that takes the taint away, once the agent runs.
+            findings.append(Finding(still, where=node.name, look=f"{AGENT_LOGS}\n{OPERATOR_LOGS}"))
     return tuple(findings)

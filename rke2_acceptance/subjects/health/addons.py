@@ -105,7 +105,8 @@ def applications(look: Look) -> Found:
         now = each.status
         state = [now.sync.status, now.health.status, *(e["type"] for e in now.conditions)]
         if state != ["Synced", "Healthy"]:
-            found = each.finding(", ".join(state[:2]), "application", *state[2:])
+            seen = f"the Application is {', '.join(state[:2])}"
+            found = each.finding(seen, "application", *state[2:])
             yield Finding(found, right="must have no conditions" if state[2:] else "")
 
 

@@ -109,7 +109,7 @@ def memory(look: Look, node: Node) -> Found:
 def _scarce(node: Node, what: str, whole: str, free: str, then: str) -> Found:
     if (share := int(free) / int(whole)) < _FREE:
         said = f"{int(100 * share)} % of {what} free"
-        yield Finding(said, right="must be 10 %", where=node.name, look=then)
+        yield Finding(said, right="must be at least 10 %", where=node.name, look=then)
 
 
 def clock(look: Look, node: Node) -> Found:
@@ -132,7 +132,7 @@ def units(look: Look, node: Node) -> Found:
         if unit.restarts is None:
             yield Unknown(finding(f"systemd tells no NRestarts of {unit.name}"))
         elif (grown := look.grown(f"{node.name} {unit.name}", unit.restarts)) > _RESTARTS:
-            yield finding(f"{unit.name} was restarted {grown} times in 24 hours")
+            yield finding(f"systemd restarted {unit.name} {grown} times in 24 hours")
 
 
 def oom_kills(look: Look, node: Node) -> Found:
@@ -173,7 +173,7 @@ def conditions(look: Look) -> Found:
     for node in look.beside(Nodes).listed().nodes:
         if node.unschedulable:
             then = f"ask who did it, then: kubectl uncordon {shlex.quote(node.name)}"
-            yield Finding("cordoned", where=node.name, look=then)
+            yield Finding(f"{node.name} is cordoned", where=node.name, look=then)
         for each in node.conditions:
             if each.type.endswith("Pressure") and each.status == "True":
                 then = Named(node.name).kubectl("describe", "node")

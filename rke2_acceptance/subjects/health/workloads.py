@@ -110,7 +110,9 @@ def pods(look: Look) -> Found:
         then = Named(pod.name, pod.namespace).kubectl("describe", "pod")
         well = pod.healthy or (pod.finished and not pod.deleting)
         if not well and (pod.since is None or look.now - pod.since > _STUCK):
-            seen = f"for more than 15 minutes {'Terminating' if pod.deleting else 'not Ready'}"
+            seen = (
+                f"the pod is {'Terminating' if pod.deleting else 'not Ready'} for over 15 minutes"
+            )
             yield Finding(seen, where=str(pod), rows=[state_of(pod)], look=then)
         most = max((count for _, count in pod.logging), default=0)
         if most and (grown := look.grown(pod.uid, most)):
@@ -170,4 +172,4 @@ def apiservices(look: Look) -> Found:
         raise Misread("not one APIService")
     for each in look.items(Listed.APISERVICES, _Conditioned):
         if not each.holds("Available"):
-            yield each.finding("not Available", "apiservice")
+            yield each.finding("the APIService is not Available", "apiservice")

@@ -47,7 +47,7 @@ def stay_up(
         unit = again(host)
         if (unit.restarts or 0) <= before:
             return running(unit, host)
-        seen = f"systemd starts {unit.name} anew and anew"
+        seen = f"systemd restarts {unit.name} again and again"
         rows = [f"NRestarts {before}, then {unit.restarts}"]
         return (Finding(seen, where=host, rows=rows, look=look_at(host, unit.name)),)
 

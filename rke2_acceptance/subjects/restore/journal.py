@@ -157,7 +157,8 @@ def _unknown(journal: Journal, lines: _Lines, limits: Limits) -> Iterator[str]:
     if not any(entry.own for entry in journal.server):
         yield "rke2-server wrote not one line in the drill: an empty journal proves nothing"
     if isinstance(journal.etcd, Unknown):
-        yield Finding("etcd's own log is unknown", rows=[journal.etcd.reason])
+        why = Finding(journal.etcd.reason)
+        yield Finding("etcd's own log is unknown", rows=[why.seen, *why.rows])
     elif not journal.etcd:
         yield "etcd wrote not one line since the drill began; look at its pod's log there"
     yield from _uncovered(journal, limits)

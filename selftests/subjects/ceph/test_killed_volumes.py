@@ -135,8 +135,8 @@ def test_a_volume_that_is_retained_is_told_by_every_run_until_it_is_gone(tmp_pat
         dead = runners.last_run
         for _ in range(2):
             text = " ".join(runners.run("--gate=E.3").text.split())
-            assert f"dead run {dead} left a volume note: seen: PersistentVolume `pvc-" in text
-            assert "its reclaim policy is Retain note: look: kubectl delete pv pvc-" in text
+            assert f"dead run {dead} left a volume seen PersistentVolume `pvc-" in text
+            assert "its reclaim policy is Retain look kubectl delete pv pvc-" in text
         assert seen(lab, OURS) == {"PersistentVolume"}
 
         def delete():

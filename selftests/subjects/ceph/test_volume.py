@@ -119,7 +119,7 @@ def test_an_image_that_was_never_listed_proves_nothing():
     api = CephApi()
     _, verdict, text = lived(api, {"d": api.images.clear})
     assert verdict == "UNKNOWN"
-    assert "asks another pool, namespace or cluster" in text
+    assert "ask another pool, namespace or cluster" in text
 
 
 def test_a_volume_that_is_retained_is_told_when_the_life_is_cut_short():

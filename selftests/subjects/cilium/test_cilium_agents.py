@@ -31,6 +31,7 @@ def other_label(world):
         (lambda w: w.pod("cilium-0")["status"].update(phase="Pending"), "Pending"),
         (other_label, "k8s-app=cilium"),
         (lambda w: w.taint("rke-cp02", NOT_READY), f"cp02 still has the taint {NOT_READY['key']}"),
+        (lambda w: w.taint("rke-cp02", NOT_READY), "logs -l io.cilium/app=operator"),
         (lambda w: w.nodes.pop("rke-cp03"), "rke-cp03 is not registered"),
     ],
 )

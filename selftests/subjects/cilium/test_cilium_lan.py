@@ -57,7 +57,7 @@ def test_a_node_that_does_not_tell_is_unknown(world, reply):
 @pytest.mark.parametrize(
     ("ways", "verdict", "said"),
     [
-        ({"http": BAD, "icmp": BAD}, "FAIL", "rke-cp03's endpoint `10.64.2.118` is not reached"),
+        ({"http": BAD, "icmp": BAD}, "FAIL", "not reach rke-cp03's endpoint `10.64.2.118`"),
         ({"http": BAD}, "FAIL", "http: `Connection timed out`"),
         ({"icmp": BAD}, "FAIL", "icmp: `Connection timed out`"),
         ({"http": NEVER}, "UNKNOWN", "has not tried http"),

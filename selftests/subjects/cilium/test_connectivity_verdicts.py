@@ -55,10 +55,10 @@ def test_success():
         (replace(GOOD, single_node=True), "a single node"),
         (replace(GOOD, skipped={"health": "skipped by user"}), "a filter left out tests"),
         (replace(GOOD, skipped={PLAIN: "skipped by condition"}), "was skipped"),
-        (replace(GOOD, scenarios=frozenset({("health", "x")})), "pod-to-pod was not tried"),
+        (replace(GOOD, scenarios=frozenset({("health", "x")})), "does not try pod-to-pod"),
         (
             replace(GOOD, scenarios=GOOD.scenarios - {(PLAIN, "pod-to-service")}),
-            "pod-to-service was not tried",
+            "does not try pod-to-service",
         ),
         (
             replace(GOOD, scenarios=GOOD.scenarios - {(PLAIN, "pod-to-world")}),
@@ -73,7 +73,7 @@ def test_success():
             replace(
                 GOOD, scenarios=frozenset({("all-egress-deny", each) for _, each in GOOD.scenarios})
             ),
-            "pod-to-pod was not tried in no-policies",
+            "no-policies does not try pod-to-pod",
         ),
     ],
 )

@@ -42,7 +42,7 @@ def test_b5_fails_where_a_member_is_on_a_control_plane_that_is_not_applied():
 def test_b5_never_forgets_what_was_applied():
     decided = decide(healthy(CPS[:2]), "B.5", before=frozenset(CPS))
     assert decided.verdict == "FAIL"
-    assert "rke-cp03 was recorded as applied earlier" in decided.text
+    assert "rke-cp03 had RKE2 earlier" in decided.text
 
 
 def test_b5_fails_where_nothing_is_applied():

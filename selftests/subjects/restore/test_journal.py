@@ -208,8 +208,9 @@ def test_a_journal_that_proves_nothing(journal, says):
     ],
 )
 def test_etcd_s_log_is_needed_too(etcd):
-    with pytest.raises(Undecided, match="etcd"):
+    with pytest.raises(Undecided, match="etcd") as undecided:
         clean(read(STARTED, etcd=etcd), LIMITS, 0)
+    assert str(undecided.value).count("; next: ") == 1
 
 
 def test_damage_is_found_although_etcd_s_log_cannot_be_read():

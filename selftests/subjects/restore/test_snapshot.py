@@ -63,7 +63,7 @@ def test_a_folder_that_is_no_plain_path_is_undecided(folder):
     ("rc", "names", "said", "says"),
     [
         (0, (NAME,), "", ""),
-        (0, (), "", "rc 0, saved `none`"),
+        (0, (), "", "it saved nothing"),
         (0, (NAME, NAME), "", "must be one"),
         (0, ("on-demand-rke-cp01-1",), "", "must be one"),
         (0, (f"{NAME}.zip",), "", "is compressed"),
@@ -207,7 +207,7 @@ def test_the_same_proxmox_node_is_a_remark():
     bastion = replace(cluster.bastion, vm=Vm(first.proxmox_node, 1))
     finding = too_near(replace(cluster, bastion=bastion))
     assert not outside(replace(cluster, bastion=bastion))
-    assert f"runs on {first.proxmox_node} like rke-cp01" in finding
+    assert f"runs on {first.proxmox_node}, like rke-cp01" in finding
 
 
 def test_an_unknown_proxmox_node_is_a_remark():

@@ -90,7 +90,7 @@ def test_none_of_the_three_is_enough_and_each_that_is_missing_is_named(
         assert green is not False
     assert ("is there (UID" in why) is not gone
     assert (credential.by_hand in why) is not gone
-    assert ("nobody has stated" in why) is not revoked
+    assert ("needs your word" in why) is not revoked
     assert (credential.stating in why) is not revoked
     assert ("is not enabled" in why) is (green is False)
     assert ("cp01 is silent" in why) is (green is None)

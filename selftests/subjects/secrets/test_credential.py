@@ -53,7 +53,7 @@ def test_an_authorized_deletion_is_of_exactly_what_was_seen_recorded_and_final()
     (told,) = [each["why"] for each in cluster.log if each["step"] == "no undo"]
     assert "does not come back" in told
     # Another run looks, and sends nothing.
-    assert "nobody has stated" in cluster.gate()
+    assert "needs your word" in cluster.gate()
     assert len(cluster.sent) == 1
 
 
@@ -137,7 +137,7 @@ def test_less_than_all_three_does_not(changes, verdict):
 
 def test_a_statement_is_kept_until_the_rest_is_so():
     cluster = stopped(green=False)
-    assert "nobody has stated" not in cluster.gate()
+    assert "needs your word" not in cluster.gate()
     cluster.states, cluster.green = None, True
     assert "is released (Ana at " in cluster.gate()
 
@@ -146,13 +146,13 @@ def test_what_was_stated_before_it_was_seen_counts_for_nothing():
     cluster = Exposed(states="token revoked")
     assert "Step 4 is stated by" in cluster.gate()
     cluster.there, cluster.states = None, None
-    assert "nobody has stated" in cluster.gate()
+    assert "needs your word" in cluster.gate()
 
 
 def test_another_secret_in_plaintext_is_another_exposure():
     cluster = stopped(there=REMADE)
     verdict = cluster.gate()
-    assert "nobody has stated" in verdict
+    assert "needs your word" in verdict
     assert [each["uid"] for each in cluster.events] == [UID, REMADE[0]]
     assert cluster.sent == []
 
@@ -162,7 +162,7 @@ def test_a_secret_made_while_the_stop_stands_is_deleted_only_if_it_is_exposed_it
     assert "it is not the exposed one" in cluster.gate()
     assert cluster.sent == []
     cluster.value = Exposed.value
-    assert "nobody has stated" in cluster.gate()
+    assert "needs your word" in cluster.gate()
     (request,) = cluster.sent
     assert REMADE[0] in (request.body or "")
 
@@ -201,7 +201,7 @@ def test_what_the_bastion_cannot_tell_blocks_the_gate(file):
 def test_what_the_bastion_cannot_keep_is_told_and_stands_by_the_log():
     cluster = Exposed(unwritable=True)
     assert cluster.gate().startswith("FAIL CLEANUP STOP")
-    assert "other operators must be told" in " ".join(cluster.told)
+    assert "tell the other operators" in " ".join(cluster.told)
     cluster.value = ENCRYPTED
     assert cluster.gate().startswith("FAIL CLEANUP STOP stands")
     # It is tried again.

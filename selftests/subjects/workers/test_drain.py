@@ -173,8 +173,8 @@ def test_one_that_has_not_ended_is_told_by_what_it_said_so_far():
 @pytest.mark.parametrize(
     ("budgets", "says"),
     [
-        ([], "no PodDisruptionBudget speaks of it now"),
-        ([replace(BUDGET, namespace="other")], "no PodDisruptionBudget speaks of it now"),
+        ([], "no PodDisruptionBudget covers it now"),
+        ([replace(BUDGET, namespace="other")], "no PodDisruptionBudget covers it now"),
         ([BUDGET, replace(BUDGET, name="b2", selects=())], "several PodDisruptionBudgets"),
     ],
 )

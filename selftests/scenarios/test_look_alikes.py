@@ -65,8 +65,8 @@ DIRTY = fault("ops-checkout", how="changed")
 JOURNAL = "F6-3.journal"
 CASES = {
     "restarts for ever": ("C.3", restarts(CP, "keepalived", 400, 401), "FAIL", "and again"),
-    "agent restarts for ever": ("D.1", restarts(WORKER, "rke2-agent", 7, 8), "FAIL", "anew"),
-    "server restarts for ever": ("D2.nodes", restarts(CP, "rke2-server", 7, 8), "FAIL", "anew"),
+    "agent restarts for ever": ("D.1", restarts(WORKER, "rke2-agent", 7, 8), "FAIL", "again"),
+    "server restarts for ever": ("D2.nodes", restarts(CP, "rke2-server", 7, 8), "FAIL", "again"),
     "restarted once": ("B.2", restarts(CP, "keepalived", 1), "PASS", ""),
     "VIP flaps": ("C.3", says(CP, "ip -j", HOLDS, BARE, HOLDS), "FAIL", "does not stay"),
     "VIP on a worker": ("C.3", says(WORKER, "ip -j", HOLDS), "FAIL", "a worker, has the VIP"),

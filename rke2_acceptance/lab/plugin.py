@@ -1,13 +1,8 @@
 """`--lab`: starts the embedded lab for a run and plays the operator who applies the phases."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.child import Child
+from rke2_acceptance.lab.child import Child
 
 _CHILD: pytest.StashKey[Child] = pytest.StashKey()
 _USAGE = 4

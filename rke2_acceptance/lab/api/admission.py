@@ -1,15 +1,10 @@
 """What the API itself does for each kind; whoever plays its controller registers it here."""
 
-from __future__ import annotations
-
 from collections import defaultdict
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from rke2_acceptance.lab.api.objects import Object, Store
-    from rke2_acceptance.lab.model.world import World
+from rke2_acceptance.lab.api.objects import Object, Store
+from rke2_acceptance.lab.model.world import World
 
 ADMITS: dict[str, list[Callable[[World, Store, Object], None]]] = defaultdict(list)
 """They fill in an object before it is stored, or raise `StatusError`."""

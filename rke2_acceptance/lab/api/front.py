@@ -1,34 +1,28 @@
 """The TLS front of the control planes' APIs: certificates of the design, HTTP by aiohttp."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
+import socket
 import ssl
 import tempfile
+from collections.abc import Callable
 from importlib import import_module
-from typing import TYPE_CHECKING
+from pathlib import Path
+
+from aiohttp import web
 
 from rke2_acceptance.lab.api import lists, paths, websocket
 from rke2_acceptance.lab.api import server as apiserver
+from rke2_acceptance.lab.api.paths import Target
 from rke2_acceptance.lab.api.rules import ApiRule, forbidden
 from rke2_acceptance.lab.api.statuses import Answer, StatusError
 from rke2_acceptance.lab.model import layout
+from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.pki import Client, client_of
+from rke2_acceptance.lab.shell.commands import CommandLog
 from rke2_acceptance.lab.shell.interpreter import Shell
+from rke2_acceptance.lab.ssh.hosts import Stage
 from rke2_acceptance.lab.tools.curl import certificate_names
-
-if TYPE_CHECKING:
-    import socket
-    from collections.abc import Callable
-    from pathlib import Path
-
-    from aiohttp import web
-
-    from rke2_acceptance.lab.api.paths import Target
-    from rke2_acceptance.lab.model.host import Host
-    from rke2_acceptance.lab.shell.commands import CommandLog
-    from rke2_acceptance.lab.ssh.hosts import Stage
 
 # X509_V_FLAG_NO_CHECK_TIME. kube-apiserver takes any client certificate in the handshake and
 # answers 401 to an expired one; OpenSSL would break the handshake off.

@@ -1,18 +1,13 @@
 """Builds objects as the API server leaves them: any kind's frame, nodes, Leases, namespaces."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from datetime import datetime
+from typing import Any
 
 from rke2_acceptance.lab.api.objects import BY_KIND, Object
 from rke2_acceptance.lab.model import layout
+from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.layout import Part
-
-if TYPE_CHECKING:
-    from datetime import datetime
-
-    from rke2_acceptance.lab.model.host import Host
-    from rke2_acceptance.lab.model.seed import Seed
+from rke2_acceptance.lab.model.seed import Seed
 
 NOT_INITIALIZED = (
     "container runtime network not ready: NetworkReady=false reason:NetworkPluginNotReady "

@@ -1,18 +1,13 @@
 """Lists of the Kubernetes API, in pages of one consistent snapshot."""
 
-from __future__ import annotations
-
 import json
 from base64 import urlsafe_b64encode
-from typing import TYPE_CHECKING
 from weakref import WeakKeyDictionary
 
 from rke2_acceptance.lab.api.objects import Object, Store, key_of
+from rke2_acceptance.lab.api.paths import Target
 from rke2_acceptance.lab.api.selectors import selected
 from rke2_acceptance.lab.api.statuses import Answer, StatusError, bad_request, document
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.paths import Target
 
 _KEPT = 64
 _EXPIRED = (

@@ -1,18 +1,13 @@
 """What a new, empty cluster holds: the built-in namespaces, and the node that made it."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api import kinds
+from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.phase import Phase
+from rke2_acceptance.lab.model.world import World
+from rke2_acceptance.lab.subjects.etcd.etcd import EtcdCluster
 from rke2_acceptance.lab.subjects.pods.workloads import namespaces
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.host import Host
-    from rke2_acceptance.lab.model.world import World
-    from rke2_acceptance.lab.subjects.etcd.etcd import EtcdCluster
 
 
 def populate(world: World, host: Host, cluster: EtcdCluster) -> None:

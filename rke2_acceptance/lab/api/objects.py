@@ -1,14 +1,10 @@
 """The Kubernetes objects of the lab and the resource types its API serves."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import Any, TypeAlias
 
 from rke2_acceptance.lab.model.phase import Phase
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
 
 Object: TypeAlias = dict[str, Any]
 # What an object was and what it is now; None before it was made and after it is gone.

@@ -1,7 +1,5 @@
 """What a path of the Kubernetes API names."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from urllib.parse import parse_qs, unquote, urlsplit

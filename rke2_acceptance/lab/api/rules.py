@@ -1,17 +1,11 @@
 """What is wrong with single requests to the lab's Kubernetes API, whatever the model says."""
 
-from __future__ import annotations
-
+import re
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
+from rke2_acceptance.lab.api.paths import Target
 from rke2_acceptance.lab.api.statuses import Answer, details, failure
-
-if TYPE_CHECKING:
-    import re
-
-    from rke2_acceptance.lab.api.paths import Target
-    from rke2_acceptance.lab.model.pki import Client
+from rke2_acceptance.lab.model.pki import Client
 
 
 @dataclass(slots=True)

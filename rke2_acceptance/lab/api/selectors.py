@@ -1,15 +1,11 @@
 """Selectors of labels and fields: as objects hold them, and as text in a request."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterator
+from typing import Any
 
 from rke2_acceptance.lab.api.objects import Object, Store, has_labels
 from rke2_acceptance.lab.api.statuses import bad_request
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 _TERM = re.compile(
     r"(?P<key>[^\s,!=()]+)\s+(?P<word>in|notin)\s+\((?P<values>[^()]*)\)"

@@ -3,16 +3,14 @@
 Texts follow a real v1.36.3 with `--anonymous-auth=false` (captures: kube-1.36.3.out).
 """
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from rke2_acceptance.lab.api import lists, paths, writes
 from rke2_acceptance.lab.api.objects import RESOURCES, Object
+from rke2_acceptance.lab.api.paths import Target
 from rke2_acceptance.lab.api.statuses import (
     PLAIN,
     SUCCESS,
@@ -26,12 +24,9 @@ from rke2_acceptance.lab.api.statuses import (
 from rke2_acceptance.lab.cluster import disruption
 from rke2_acceptance.lab.cluster.kubelet import logs
 from rke2_acceptance.lab.model import layout
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.paths import Target
-    from rke2_acceptance.lab.model.host import Host
-    from rke2_acceptance.lab.model.pki import Client
-    from rke2_acceptance.lab.model.world import World
+from rke2_acceptance.lab.model.host import Host
+from rke2_acceptance.lab.model.pki import Client
+from rke2_acceptance.lab.model.world import World
 
 _CHECKS = (
     "ping",

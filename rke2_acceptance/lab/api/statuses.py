@@ -1,7 +1,5 @@
 """Answers of the Kubernetes API: documents, and Status objects as the real one words them."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 from typing import Any

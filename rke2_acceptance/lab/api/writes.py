@@ -1,10 +1,7 @@
 """Creating, changing and deleting objects, for the API, kubectl and the controllers."""
 
-from __future__ import annotations
-
 import re
 from datetime import timedelta
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api.admission import ADMITS, LINGERS
 from rke2_acceptance.lab.api.kinds import stamp
@@ -18,6 +15,7 @@ from rke2_acceptance.lab.api.objects import (
     merged,
     owns,
 )
+from rke2_acceptance.lab.api.paths import Target
 from rke2_acceptance.lab.api.selectors import dig
 from rke2_acceptance.lab.api.statuses import (
     SUCCESS,
@@ -29,11 +27,8 @@ from rke2_acceptance.lab.api.statuses import (
     existing,
     invalid,
 )
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.paths import Target
-    from rke2_acceptance.lab.model.host import Host
-    from rke2_acceptance.lab.model.world import World
+from rke2_acceptance.lab.model.host import Host
+from rke2_acceptance.lab.model.world import World
 
 _NAME = re.compile(r"[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*")
 _NAME_WANTED = (

@@ -1,15 +1,10 @@
 """Which pods there are by node and by owner, kept from the changes instead of being counted."""
 
-from __future__ import annotations
-
 from collections import defaultdict
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from rke2_acceptance.lab.api.objects import Object, Store, is_going, key_of
 from rke2_acceptance.lab.cluster import conditions
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 
 class Census:

@@ -1,15 +1,9 @@
 """Conditions of nodes and pods, written as controllers write them."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from datetime import datetime
 
 from rke2_acceptance.lab.api.kinds import stamp
-
-if TYPE_CHECKING:
-    from datetime import datetime
-
-    from rke2_acceptance.lab.api.objects import Object
+from rke2_acceptance.lab.api.objects import Object
 
 
 def state(item: Object, kind: str, now: datetime, *, holds: bool | None, **why: str) -> None:

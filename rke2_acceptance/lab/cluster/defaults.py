@@ -1,18 +1,12 @@
 """What the API server fills in, or refuses, when a pod, a Service or a controller is made."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from rke2_acceptance.lab.api.admission import admits
 from rke2_acceptance.lab.api.objects import Object, Store, key_of
 from rke2_acceptance.lab.api.selectors import dig
 from rke2_acceptance.lab.api.statuses import StatusError, invalid
+from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.subjects.nodes import taints
 from rke2_acceptance.lab.subjects.pods import services
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.world import World
 
 WORKLOADS = ("DaemonSet", "Deployment", "ReplicaSet", "StatefulSet")
 

@@ -1,9 +1,6 @@
 """PodDisruptionBudgets, and the evictions that they forbid."""
 
-from __future__ import annotations
-
 import math
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api import writes
 from rke2_acceptance.lab.api.kinds import stamp
@@ -13,9 +10,7 @@ from rke2_acceptance.lab.api.statuses import StatusError, existing
 from rke2_acceptance.lab.cluster import conditions
 from rke2_acceptance.lab.cluster.census import controller_of, is_over, is_ready
 from rke2_acceptance.lab.cluster.work import server
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.world import World
+from rke2_acceptance.lab.model.world import World
 
 _VIOLATES = "Cannot evict pod as it would violate the pod's disruption budget."
 _SEVERAL = (

@@ -1,14 +1,8 @@
 """Events: what scheduler, kubelets and controllers tell about an object."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from rke2_acceptance.lab.api.kinds import new, reference, stamp
 from rke2_acceptance.lab.api.objects import Object, Store, key_of, merged
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.world import World
+from rke2_acceptance.lab.model.world import World
 
 
 def record(

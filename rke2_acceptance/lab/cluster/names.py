@@ -1,14 +1,8 @@
 """The names of Services, as CoreDNS answers for them in the cluster."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
+from rke2_acceptance.lab.api.objects import Object, Store
 from rke2_acceptance.lab.cluster import connections
 from rke2_acceptance.lab.model import layout
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import Object, Store
 
 _ZONE = f".svc.{layout.CLUSTER_DOMAIN}"
 

@@ -1,17 +1,11 @@
 """Namespaces: a new one gets its service account, a deleted one is emptied first."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from rke2_acceptance.lab.api import writes
 from rke2_acceptance.lab.api.admission import LINGERS, admits
 from rke2_acceptance.lab.api.kinds import activate, new
 from rke2_acceptance.lab.api.objects import RESOURCES, Object, Store, is_going, key_of
 from rke2_acceptance.lab.cluster.work import soon
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.world import World
+from rke2_acceptance.lab.model.world import World
 
 
 @admits("Namespace")

@@ -1,9 +1,8 @@
 """ReplicaSets, StatefulSets, DaemonSets and Deployments: as many pods as they want."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from rke2_acceptance.lab.api import writes
 from rke2_acceptance.lab.api.admission import ADMITS
@@ -13,12 +12,8 @@ from rke2_acceptance.lab.api.selectors import dig
 from rke2_acceptance.lab.api.statuses import StatusError
 from rke2_acceptance.lab.cluster.census import is_over, is_ready
 from rke2_acceptance.lab.cluster.scheduler import why_not
+from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.subjects.nodes import taints
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.lab.model.world import World
 
 _HASH = "pod-template-hash"
 # What the DaemonSet controller lets its pods tolerate beside their own.

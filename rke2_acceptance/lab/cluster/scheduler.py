@@ -1,18 +1,13 @@
 """kube-scheduler: which node a pod may run on, and why no other (texts of v1.36)."""
 
-from __future__ import annotations
-
 from collections import Counter
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api.objects import Object, has_labels, is_going
 from rke2_acceptance.lab.api.selectors import dig, meets
 from rke2_acceptance.lab.cluster import conditions, events
 from rke2_acceptance.lab.cluster.census import owner_of
+from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.subjects.nodes import taints
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.world import World
 
 _NAME = "default-scheduler"
 

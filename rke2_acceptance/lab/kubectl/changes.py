@@ -1,7 +1,5 @@
 """kubectl create, apply, run, expose and delete."""
 
-from __future__ import annotations
-
 import json
 
 import yaml

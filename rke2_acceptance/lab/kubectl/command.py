@@ -1,12 +1,10 @@
 """kubectl 1.36.3, as far as the suite sends or advises it (captures: kube-1.36.3.out)."""
 
-from __future__ import annotations
-
 import json
 from itertools import pairwise
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api import server as apiserver
+from rke2_acceptance.lab.api.objects import Object
 from rke2_acceptance.lab.api.server import TIMED_OUT, UNKNOWN_PATH
 from rke2_acceptance.lab.api.statuses import PLAIN, StatusError
 from rke2_acceptance.lab.cluster.kubelet import logs
@@ -17,9 +15,6 @@ from rke2_acceptance.lab.kubectl.kubeconfig import Kubectl, KubectlError, connec
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.subjects.pods.in_container import execute_in_pod
 from rke2_acceptance.lab.tools.call import Call, UsageError, split
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import Object
 
 # Flags of every verb, and of each; one that takes a value ends with `=`.
 _COMMON = "--kubeconfig= -n|--namespace= -s|--server= --request-timeout= --insecure-skip-tls-verify"

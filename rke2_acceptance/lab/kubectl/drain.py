@@ -1,12 +1,9 @@
 """kubectl cordon, uncordon and drain (captures: kube-1.36.3.out)."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections import defaultdict
 from itertools import compress
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api import server as apiserver
 from rke2_acceptance.lab.api import writes
@@ -15,10 +12,8 @@ from rke2_acceptance.lab.cluster.census import is_over, owner_of
 from rke2_acceptance.lab.kubectl.changes import grace
 from rke2_acceptance.lab.kubectl.kubeconfig import Kubectl, KubectlError
 from rke2_acceptance.lab.subjects.pods.objects import MIRROR
+from rke2_acceptance.lab.tools.call import Options
 from rke2_acceptance.lab.tools.durations import given, shown
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.tools.call import Options
 
 
 def cordon(run: Kubectl, node: Object, *, wanted: bool) -> None:

@@ -1,12 +1,10 @@
 """kubectl get and wait: what they select, and how they print it (captures: kube-1.36.3.out)."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re
+from collections.abc import Iterator
 from functools import partial
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api.objects import BY_KIND, Object, Resource, resource_named
 from rke2_acceptance.lab.api.selectors import dig, selected
@@ -17,9 +15,6 @@ from rke2_acceptance.lab.subjects.ceph.storage import missed
 from rke2_acceptance.lab.subjects.imitation import compact
 from rke2_acceptance.lab.tools.call import Call, UsageError
 from rke2_acceptance.lab.tools.durations import given
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 _FIELD = re.compile(r'\{(?:\.([\w./\\-]+)|("[^"]*"))\}')
 

@@ -1,24 +1,19 @@
 """How kubectl finds its API server: kubeconfig, certificate, connection, and what may go wrong."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from base64 import b64decode
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from rke2_acceptance.lab.api.objects import BY_KIND, Object, Store, resource_named
 from rke2_acceptance.lab.api.statuses import existing
 from rke2_acceptance.lab.cluster import conditions
 from rke2_acceptance.lab.model.filesystem import NO_SUCH_FILE, FileError
+from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.pki import Client, client_of
 from rke2_acceptance.lab.model.world import Door
 from rke2_acceptance.lab.tools.call import Call, Options, UsageError
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.host import Host
 
 # kubectl's own time-out for finding out what the server offers.
 _PATIENCE = 32.0

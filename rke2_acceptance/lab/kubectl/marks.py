@@ -1,17 +1,11 @@
 """kubectl label and taint."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from rke2_acceptance.lab.api import writes
+from rke2_acceptance.lab.api.objects import Object
 from rke2_acceptance.lab.kubectl.get import served, title
 from rke2_acceptance.lab.kubectl.kubeconfig import Kubectl, KubectlError
 from rke2_acceptance.lab.subjects.nodes import taints
 from rke2_acceptance.lab.tools.call import UsageError
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import Object
 
 _KEPT = "and --overwrite is false"
 

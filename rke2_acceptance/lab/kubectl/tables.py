@@ -1,18 +1,13 @@
 """kubectl's tables and node description."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api.objects import Object, is_going, key_of
 from rke2_acceptance.lab.api.selectors import dig
 from rke2_acceptance.lab.cluster import conditions
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.lab.kubectl.kubeconfig import Kubectl
+from rke2_acceptance.lab.kubectl.kubeconfig import Kubectl
+from rke2_acceptance.lab.subjects.imitation import aligned
 
 _ROLE = "node-role.kubernetes.io/"
 _NONE = "<none>"
@@ -24,8 +19,7 @@ def table(run: Kubectl, items: list[Object], *, wide: bool) -> str:
     rows = [[value for _, value in row] for row in cells]
     if "--no-headers" not in run.options:
         rows.insert(0, [title for title, _ in cells[0]])
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    return "".join("   ".join(map(str.ljust, row, widths)).rstrip(" ") + "\n" for row in rows)
+    return "".join(f"{line}\n" for line in aligned(rows, "   "))
 
 
 def _cells(run: Kubectl, item: Object, *, wide: bool) -> Iterator[tuple[str, str]]:

@@ -1,14 +1,8 @@
 """What operators and faults do to a machine, with the consequences the real one has."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
+from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.world import AGENT, KEEPALIVED, SERVER, World
 from rke2_acceptance.lab.subjects.nodes import servers
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.host import Host
 
 
 def stop_unit(world: World, host: Host, name: str) -> None:

@@ -1,15 +1,9 @@
 """The texts of the configuration files the runbook's roles render."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
 from rke2_acceptance.lab.model import layout
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.lab.model.layout import Machine
+from rke2_acceptance.lab.model.layout import Machine
 
 # Runbook, "keepalived design facts": the local API with certificates, and the supervisor's port.
 CHECK_SCRIPT = """\

@@ -1,12 +1,7 @@
 """What runs on a host beyond its units: transient services, timers, a server that starts."""
 
-from __future__ import annotations
-
+import asyncio
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    import asyncio
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,17 +1,11 @@
 """What units write: the journal of a host, and the log files of its etcd pod."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from datetime import timedelta
-from typing import TYPE_CHECKING
+from datetime import datetime, timedelta
 
-if TYPE_CHECKING:
-    from datetime import datetime
-
-    from rke2_acceptance.lab.model.host import Host
-    from rke2_acceptance.lab.model.world import World
-    from rke2_acceptance.lab.tools.call import Call
+from rke2_acceptance.lab.model.host import Host
+from rke2_acceptance.lab.model.world import World
+from rke2_acceptance.lab.tools.call import Call
 
 RKE2 = "rke2-server.service"
 

@@ -1,7 +1,5 @@
 """How long things take in the lab, in seconds: the real ones, scaled down."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

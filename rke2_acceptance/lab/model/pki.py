@@ -4,21 +4,17 @@ All keys are ed25519 and derived from the seed, so every certificate of one seed
 and nothing has to be cached.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from functools import cached_property, lru_cache
 from ipaddress import ip_address
-from typing import TYPE_CHECKING
 
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.seed import Seed
+from rke2_acceptance.lab.model.seed import Seed
 
 _SERVES = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH])
 _ASKS = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH])

@@ -1,24 +1,18 @@
 """The files each machine has: the base system, and what the runbook's roles put on it."""
 
-from __future__ import annotations
-
 from base64 import b64encode
+from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.model import configs, layout
 from rke2_acceptance.lab.model.filesystem import Entry, Kind
+from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.phase import Phase
+from rke2_acceptance.lab.model.pki import Issued
+from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.subjects.ceph.kernel import netstat
 from rke2_acceptance.lab.subjects.preconditions import bastion as operations
 from rke2_acceptance.lab.tools import PROGRAMS
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from rke2_acceptance.lab.model.host import Host
-    from rke2_acceptance.lab.model.pki import Issued
-    from rke2_acceptance.lab.model.world import World
 
 RKE2 = "/var/lib/rancher/rke2"
 TLS = f"{RKE2}/server/tls"

@@ -1,18 +1,12 @@
-"""What the imitated programs share: their flags, their JSON, their last words."""
-
-from __future__ import annotations
+"""What the imitated programs share: their flags, their JSON, their tables."""
 
 import json
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
+from datetime import datetime
 
 from rke2_acceptance.lab.api.kinds import stamp
+from rke2_acceptance.lab.api.objects import Object
 from rke2_acceptance.lab.tools.call import Options, split
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from datetime import datetime
-
-    from rke2_acceptance.lab.api.objects import Object
 
 
 def go_flags(name: str, words: Sequence[str], flags: str = "", valued: str = "") -> Options:
@@ -26,6 +20,12 @@ def go_flags(name: str, words: Sequence[str], flags: str = "", valued: str = "")
 def compact(document: object) -> str:
     """JSON as Go writes it."""
     return json.dumps(document, separators=(",", ":"))
+
+
+def aligned(rows: Sequence[Sequence[str]], gap: str = " ") -> list[str]:
+    """The lines of a table whose columns are as wide as their widest cell."""
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    return [gap.join(map(str.ljust, row, widths)).rstrip(" ") for row in rows]
 
 
 def metadata_of(name: str, uid: str, created: datetime, **more: object) -> Object:

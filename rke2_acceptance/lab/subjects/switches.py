@@ -1,15 +1,9 @@
 """Short forms for faults: one that only sets values, a parameter that has few choices."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Collection
 
 from rke2_acceptance.lab.faults.registry import FaultError, fault
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from rke2_acceptance.lab.model.world import World
+from rke2_acceptance.lab.model.world import World
 
 
 def switch(part: str, name: str, summary: str, **values: object) -> None:

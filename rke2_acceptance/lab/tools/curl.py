@@ -1,7 +1,6 @@
 """curl 8 (Ubuntu 24.04) for HTTPS to the lab's own addresses."""
 
 import asyncio
-import json
 import re
 from urllib.parse import urlsplit
 
@@ -13,6 +12,7 @@ from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.pki import client_of
 from rke2_acceptance.lab.model.world import API_PORT, SUPERVISOR_PORT, Door
 from rke2_acceptance.lab.subjects.health.tools import etcd_metrics
+from rke2_acceptance.lab.subjects.imitation import compact
 from rke2_acceptance.lab.tools.call import Call, Options
 from rke2_acceptance.lab.tools.network import SYN_PATIENCE
 
@@ -92,7 +92,7 @@ async def _fetch(call: Call, options: Options, url: str) -> Answer:
         and (etcd := call.world.cluster_of(host))
     ):
         members = [{"id": m.id, "peerURLs": [m.peer_url], "name": m.name} for m in etcd.members]
-        return Answer(200, json.dumps(members, separators=(",", ":")))
+        return Answer(200, compact(members))
     if port not in (API_PORT, SUPERVISOR_PORT):
         raise _CurlError(35, "TLS connect error: error:00000000:lib(0)::reason(0)")
     if "-k" not in options:

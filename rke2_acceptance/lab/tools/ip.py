@@ -1,6 +1,5 @@
 """iproute2's `ip addr` and `ip route`, text and JSON (captures: net.out, ka.out)."""
 
-import json
 from ipaddress import ip_interface
 from typing import Any
 
@@ -9,6 +8,7 @@ from rke2_acceptance.lab.model.host import Address, Host
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.subjects.ceph import network as ceph_lan
+from rke2_acceptance.lab.subjects.imitation import compact
 from rke2_acceptance.lab.tools.call import Call, Options, UsageError
 
 _FOREVER = {"valid_life_time": 4294967295, "preferred_life_time": 4294967295}
@@ -52,7 +52,7 @@ async def ip(call: Call) -> None:
     else:
         raise UsageError(f'Object "{family}" is unknown, try "ip help".')
     if "-j" in options and not call.rc:
-        call.say(json.dumps(found, separators=(",", ":")))
+        call.say(compact(found))
     else:
         call.say(*(line for each in found for line in lines(each, options)))
 

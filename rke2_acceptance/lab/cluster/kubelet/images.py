@@ -4,8 +4,6 @@ A program that only containers have is an async function `name(call, pod)` of a 
 a subject, listed in `plays`. A container whose image is not listed has nothing the lab knows.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 _COMMON = "cat date echo env false grep head hostname id ls printf sleep sync tail test true wc"

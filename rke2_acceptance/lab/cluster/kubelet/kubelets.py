@@ -1,10 +1,9 @@
 """The kubelets: a pod that is bound to a node runs there, ends, and goes when it is deleted."""
 
-from __future__ import annotations
-
+import asyncio
+from collections.abc import Callable
 from functools import partial
 from ipaddress import IPv4Network
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api import writes
 from rke2_acceptance.lab.api.admission import LINGERS
@@ -15,18 +14,13 @@ from rke2_acceptance.lab.cluster import events
 from rke2_acceptance.lab.cluster.kubelet import containers, podstatus
 from rke2_acceptance.lab.cluster.kubelet.images import image_of
 from rke2_acceptance.lab.model.phase import Phase
+from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.shell.interpreter import Shell
 from rke2_acceptance.lab.shell.streams import Journal, Stdin, Streams
 from rke2_acceptance.lab.subjects.ceph import volumes
 from rke2_acceptance.lab.subjects.cilium import networks
 from rke2_acceptance.lab.subjects.pods.in_container import NotStartedError, run_in_pod
 from rke2_acceptance.lab.subjects.pods.objects import MIRROR
-
-if TYPE_CHECKING:
-    import asyncio
-    from collections.abc import Callable
-
-    from rke2_acceptance.lab.model.world import World
 
 _GRACE = 30
 _NO_CNI = (

@@ -1,20 +1,14 @@
 """The logs of containers, as the API gives them out."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator
+from datetime import datetime
 
 from rke2_acceptance.lab.api.kinds import precise
 from rke2_acceptance.lab.api.objects import Object, key_of
 from rke2_acceptance.lab.api.statuses import StatusError, bad_request
 from rke2_acceptance.lab.cluster.kubelet import podstatus
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from datetime import datetime
-
-    from rke2_acceptance.lab.cluster.kubelet.containers import Container
-    from rke2_acceptance.lab.model.world import World
+from rke2_acceptance.lab.cluster.kubelet.containers import Container
+from rke2_acceptance.lab.model.world import World
 
 
 def container_meant(pod: Object, given: str) -> str:

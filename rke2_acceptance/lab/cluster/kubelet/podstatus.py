@@ -1,16 +1,10 @@
 """The status that a kubelet writes for its pods."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from datetime import datetime
 
 from rke2_acceptance.lab.api.kinds import stamp
+from rke2_acceptance.lab.api.objects import Object
 from rke2_acceptance.lab.cluster import conditions
-
-if TYPE_CHECKING:
-    from datetime import datetime
-
-    from rke2_acceptance.lab.api.objects import Object
 
 WAITING = "ContainerCreating"
 NOT_STARTED = 128

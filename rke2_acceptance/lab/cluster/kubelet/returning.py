@@ -1,20 +1,14 @@
 """A node whose machine has booted: its kubelet says so, starts its pods again, and is Ready."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from rke2_acceptance.lab.api.objects import Object, is_going, key_of
 from rke2_acceptance.lab.cluster import nodes
 from rke2_acceptance.lab.cluster.census import is_over
 from rke2_acceptance.lab.cluster.kubelet import kubelets, podstatus
 from rke2_acceptance.lab.cluster.work import soon
+from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.trouble import Reboot
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.host import Host
-    from rke2_acceptance.lab.model.world import World
+from rke2_acceptance.lab.model.world import World
 
 
 def begin(world: World, host: Host) -> None:

@@ -1,21 +1,15 @@
 """argocd, the command line v3.4.8 on the bastion (facts, section Argo CD)."""
 
-from __future__ import annotations
-
 import json
 from datetime import timedelta
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api.kinds import stamp
+from rke2_acceptance.lab.api.objects import Object, Store
 from rke2_acceptance.lab.subjects.argocd import gitops
 from rke2_acceptance.lab.subjects.ceph.storage import missed
 from rke2_acceptance.lab.subjects.cilium.cli.command import objects
 from rke2_acceptance.lab.subjects.secrets.kube_secret import decoded
-from rke2_acceptance.lab.tools.call import UsageError, split
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import Object, Store
-    from rke2_acceptance.lab.tools.call import Call, Options
+from rke2_acceptance.lab.tools.call import Call, Options, UsageError
 
 _FATAL = 20
 _BUILD = "1a2b3c4"
@@ -28,15 +22,8 @@ _SERVER = {"app.kubernetes.io/name": "argocd-server"}
 
 async def argocd(call: Call) -> int:
     """`argocd version [--short|--client]`, `argocd repo list [--refresh hard] [-o json]`."""
-    options = split(
-        call.arguments,
-        flags=("--short", "--client", "--port-forward", "--insecure"),
-        valued=("--port-forward-namespace", "-o", "--output", "--refresh"),
-        name="argocd",
-        refuse="unknown flag: {flag}",
-        rc=_FATAL,
-        clustered=False,
-    )
+    flags, refuse = "--short --client --port-forward --insecure", "unknown flag: {flag}"
+    options = call.options(flags, "--port-forward-namespace -o|--output --refresh", refuse, _FATAL)
     words, state = " ".join(options.rest), call.world.gitops
     if words == "version":
         if "--short" not in options:
@@ -55,7 +42,7 @@ async def argocd(call: Call) -> int:
         call.say(f"argocd-server: {state.server}+{_BUILD}")
         return 0
     missed(call.world, store, gitops.NAMESPACE, gitops.SECRET)
-    if options.get("-o", "--output") != "json":
+    if options.get("-o") != "json":
         call.mystery("argocd repo list as a table")
     secrets = store.select("Secret", gitops.NAMESPACE, gitops.REPOSITORY)
     rows = [_row(call, item, fresh=options.get("--refresh") == "hard") for item in secrets]

@@ -1,17 +1,11 @@
 """Faults of Argo CD: its repository, what it does about drift, its command line, its manifest."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from rke2_acceptance.lab.faults.registry import FaultError, fault
 from rke2_acceptance.lab.model.phase import Phase
+from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.subjects.argocd import gitops
 from rke2_acceptance.lab.subjects.argocd.manifest import MANIFEST
 from rke2_acceptance.lab.subjects.preconditions.bastion import CHECKOUT
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.world import World
 
 _MANIFESTS = ("absent", "changed", "longer")
 _WAYS = ("ignored", "not-healed", "not-told")

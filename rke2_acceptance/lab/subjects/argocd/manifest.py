@@ -1,7 +1,5 @@
 """Argo CD's pinned manifest as far as it is split: 59 documents, one of them the large CRD."""
 
-from __future__ import annotations
-
 import hashlib
 from functools import cache
 from typing import Final

@@ -1,7 +1,5 @@
 """busybox, as a host has it for its initramfs: of its applets, arping (captures: ceph-way.out)."""
 
-from __future__ import annotations
-
 from rke2_acceptance.lab.subjects.ceph.kernel import arping
 from rke2_acceptance.lab.tools.call import Call, UsageError
 

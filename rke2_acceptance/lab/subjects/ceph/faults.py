@@ -1,21 +1,15 @@
 """Faults of the way to Ceph, of the storage and its driver, and of Secrets as etcd keeps them."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from functools import partial
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.faults.registry import FaultError, fault
 from rke2_acceptance.lab.model import layout
+from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.subjects.ceph import network as ceph_lan
 from rke2_acceptance.lab.subjects.ceph import plan
 from rke2_acceptance.lab.subjects.ceph.storage import SECRET
 from rke2_acceptance.lab.subjects.switches import one_of, switch
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.world import World
-
 
 _FORMS = ("aescbc", "empty", "json", "kms", "plaintext", "secretbox")
 _lan, _pool = partial(switch, "ceph_lan"), partial(switch, "storage")

@@ -1,24 +1,18 @@
 """sysctl and arping, as far as phase F asks (captures: net.out, ceph-way.out)."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING
 
+from rke2_acceptance.lab.model.host import Host
+from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.subjects.ceph.network import LEG, WAN, is_gateway
-from rke2_acceptance.lab.tools.call import Call, UsageError, split
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.host import Host
-    from rke2_acceptance.lab.model.world import World
-
+from rke2_acceptance.lab.tools.call import UNRECOGNIZED, Call, UsageError
 
 _NAMES = "TcpExt: SyncookiesSent SyncookiesRecv IPReversePathFilter TCPOrigDataSent"
 
 
 async def sysctl(call: Call) -> int:
     """`sysctl [-n] net.ipv4.conf.NAME.rp_filter …`."""
-    options = split(call.arguments, flags=("-n",), name="sysctl")
+    options = call.options("-n", "", UNRECOGNIZED)
     rc, values = 0, {"all": 1, "default": 1, "lo": 0, "eth0": 1}
     if is_gateway(call.host):
         values |= {WAN: 1} | ({LEG: 1} if call.world.ceph_lan.leg else {})
@@ -43,7 +37,7 @@ def netstat(world: World, host: Host) -> bytes:
 
 async def arping(call: Call) -> int:
     """`arping -D -c N -w S -I INTERFACE ADDRESS`, of iputils or busybox: does anybody have it?"""
-    options = split(call.arguments, flags=("-D",), valued=("-c", "-w", "-I"), name="arping", rc=2)
+    options = call.options("-D", "-c -w -I", "arping: unrecognized option '{flag}'", 2)
     lan, address, device = call.world.ceph_lan, options.rest[-1], options.get("-I")
     applet = call.name == "busybox"
     if call.user != "root":

@@ -1,17 +1,11 @@
 """nft on the gateway: its ruleset as JSON (captures: nft.out)."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING
 
+from rke2_acceptance.lab.api.objects import Object
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.subjects.ceph.network import LEG, NETWORK, WAN, CephLan, is_gateway
 from rke2_acceptance.lab.tools.call import Call, UsageError
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import Object
-
 
 _META = {"version": "1.0.9", "release_name": "Old Doc Yak #3", "json_schema_version": 1}
 

@@ -1,7 +1,5 @@
 """rbd ls and rbd trash ls, on a host with a keyring."""
 
-from __future__ import annotations
-
 from rke2_acceptance.lab.subjects.ceph.storage import POOL
 from rke2_acceptance.lab.subjects.imitation import compact
 from rke2_acceptance.lab.tools.call import Call, UsageError

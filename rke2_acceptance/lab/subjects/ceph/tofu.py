@@ -1,7 +1,5 @@
 """tofu on ops01: what a saved plan holds."""
 
-from __future__ import annotations
-
 from rke2_acceptance.lab.model.filesystem import FileError
 from rke2_acceptance.lab.subjects.ceph import plan
 from rke2_acceptance.lab.tools.call import Call, UsageError

@@ -1,16 +1,12 @@
 """traceroute and tracepath into the Ceph network (captures: ceph-way.out)."""
 
-from __future__ import annotations
-
 from rke2_acceptance.lab.subjects.ceph.network import inside, is_gateway
-from rke2_acceptance.lab.tools.call import Call, UsageError, split
+from rke2_acceptance.lab.tools.call import UNRECOGNIZED, Call, UsageError
 
 
 async def traceroute(call: Call) -> int:
     """`traceroute -n [-N AT_ONCE] [-w S] [-q N] [-m HOPS] ADDRESS`, of Linux."""
-    options = split(
-        call.arguments, flags=("-n",), valued=("-N", "-w", "-q", "-m"), name="traceroute"
-    )
+    options = call.options("-n", "-N -w -q -m", UNRECOGNIZED)
     target = _target(call, options.rest)
     most, probes = int(options.get("-m") or 30), int(options.get("-q") or 3)
     call.say(f"traceroute to {target} ({target}), {most} hops max, 60 byte packets")
@@ -26,7 +22,7 @@ async def traceroute(call: Call) -> int:
 
 async def tracepath(call: Call) -> int:
     """`tracepath -n [-m HOPS] ADDRESS`, of iputils."""
-    options = split(call.arguments, flags=("-n",), valued=("-m",), name="tracepath")
+    options = call.options("-n", "-m", UNRECOGNIZED)
     target, most = _target(call, options.rest), int(options.get("-m") or 30)
     rows, refusal = _rows(call, target, most)
     call.say(f" 1?: [LOCALHOST]{'':22}pmtu 1500")

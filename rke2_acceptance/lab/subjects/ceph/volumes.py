@@ -1,25 +1,18 @@
 """Ceph's CSI driver: claims get volumes, pods mount them, what is deleted leaves the pool."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from functools import partial
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api import writes as apiwrites
 from rke2_acceptance.lab.api.admission import admits
+from rke2_acceptance.lab.api.objects import Object, Store
 from rke2_acceptance.lab.cluster import events
+from rke2_acceptance.lab.cluster.kubelet.containers import Container
 from rke2_acceptance.lab.cluster.work import Work, server
 from rke2_acceptance.lab.model.filesystem import FileSystem
+from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.subjects.ceph.storage import DRIVER, FSID, POOL
 from rke2_acceptance.lab.subjects.imitation import metadata_of
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.lab.api.objects import Object, Store
-    from rke2_acceptance.lab.cluster.kubelet.containers import Container
-    from rke2_acceptance.lab.model.world import World
-
 
 _CLAIM = "PersistentVolumeClaim"
 _VOLUME = "PersistentVolume"

@@ -3,8 +3,6 @@
 Names of tests and scenarios are those of cilium-cli v0.19 (cilium/cilium, cilium-cli/connectivity).
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 _INSIDE = ("pod-to-pod", "client-to-client", "pod-to-service")

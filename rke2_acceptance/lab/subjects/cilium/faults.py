@@ -1,12 +1,11 @@
 """Faults of Cilium's installation: agents, tunnel, configuration, release."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from ipaddress import IPv4Network
-from typing import TYPE_CHECKING
 
+from rke2_acceptance.lab.api.objects import Object, Store
 from rke2_acceptance.lab.faults.registry import FaultError, fault, host_of
+from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.subjects.cilium.cilium import (
     CONFIG,
     HUBBLE_PORT,
@@ -16,11 +15,6 @@ from rke2_acceptance.lab.subjects.cilium.cilium import (
 )
 from rke2_acceptance.lab.subjects.cilium.networks import on_pod_network
 from rke2_acceptance.lab.subjects.imitation import metadata_of
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import Object, Store
-    from rke2_acceptance.lab.model.world import World
-
 
 _STATES = ("Warning", "Failure")
 _PARTS = ("cilium", "controller", "hubble", "kubernetes", "kvstore")

@@ -1,15 +1,10 @@
 """The flow journal: what the Cilium agents saw pass, and how hubble-relay can be reached."""
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import Object
-
+from rke2_acceptance.lab.api.objects import Object
 
 # hubble.eventBufferCapacity: an agent forgets what is older than that many events.
 CAPACITY = 4095

@@ -1,18 +1,13 @@
 """cilium-health in an agent's container: what it finds of the other nodes."""
 
-from __future__ import annotations
-
 import json
 from datetime import timedelta
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api.kinds import stamp
+from rke2_acceptance.lab.api.objects import Object
 from rke2_acceptance.lab.model.host import Link
 from rke2_acceptance.lab.subjects.cilium.cilium import serves
 from rke2_acceptance.lab.tools.call import Call, UsageError
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import Object
 
 
 async def in_pod(call: Call, _pod: Object) -> int:

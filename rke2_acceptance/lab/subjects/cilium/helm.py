@@ -1,7 +1,5 @@
 """helm v3 on ops01: its version, and the releases it knows."""
 
-from __future__ import annotations
-
 from rke2_acceptance.lab.subjects.cilium.cli.command import objects
 from rke2_acceptance.lab.subjects.imitation import compact, go_flags
 from rke2_acceptance.lab.tools.call import Call, UsageError

@@ -1,14 +1,14 @@
 """hubble v0.13.6 on the bastion, and what the relay answers it: protojson with proto names."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 from itertools import cycle
-from typing import TYPE_CHECKING
 
+from rke2_acceptance.lab.api.objects import Object
 from rke2_acceptance.lab.cluster.census import is_ready
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.host import Link
+from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.subjects.cilium.cilium import HUBBLE_PORT, pods_of, runs
 from rke2_acceptance.lab.subjects.cilium.flows import CAPACITY, Event
 from rke2_acceptance.lab.subjects.cilium.networks import (
@@ -20,13 +20,6 @@ from rke2_acceptance.lab.subjects.cilium.networks import (
 from rke2_acceptance.lab.subjects.imitation import compact, go_flags
 from rke2_acceptance.lab.tools.call import Call, Options, UsageError
 from rke2_acceptance.lab.tools.clocks import duration
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.lab.api.objects import Object
-    from rke2_acceptance.lab.model.world import World
-
 
 # Every agent sees the kubelet's probes all the time, for longer than any ring buffer remembers.
 _PER_SECOND = 4

@@ -1,21 +1,15 @@
 """What Cilium registers for a node and for a pod: CiliumNode and CiliumEndpoint."""
 
-from __future__ import annotations
-
+from datetime import datetime
 from ipaddress import IPv4Network
-from typing import TYPE_CHECKING
 
+from rke2_acceptance.lab.api.objects import Object
+from rke2_acceptance.lab.model.host import Host
+from rke2_acceptance.lab.model.seed import Seed
 from rke2_acceptance.lab.subjects.cilium.cilium import runs
 from rke2_acceptance.lab.subjects.imitation import metadata_of
 from rke2_acceptance.lab.subjects.pods.objects import owned_by
 from rke2_acceptance.lab.subjects.pods.owners import ADDED_LABELS
-
-if TYPE_CHECKING:
-    from datetime import datetime
-
-    from rke2_acceptance.lab.api.objects import Object
-    from rke2_acceptance.lab.model.host import Host
-    from rke2_acceptance.lab.model.seed import Seed
 
 
 def cilium_node(seed: Seed, host: Host, pod_cidr: str, created: datetime) -> Object:

@@ -1,7 +1,5 @@
 """What Helm has installed: RKE2's own charts, and later the runbook's."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from rke2_acceptance.lab.model import layout

@@ -1,20 +1,14 @@
 """Faults of what passes between pods: the connectivity test, Hubble's flows, NetworkPolicies."""
 
-from __future__ import annotations
-
 import math
+from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
 from functools import partial
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.faults.registry import FaultError, fault, host_of
+from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.subjects.cilium.connectivity import SUITE
 from rke2_acceptance.lab.subjects.switches import switch
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from rke2_acceptance.lab.model.world import World
 
 
 def _known(names: Iterable[str]) -> Iterator[str]:

@@ -3,17 +3,11 @@
 The file itself says so, so that moving, copying or removing the folder has the real consequences.
 """
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.model.filesystem import Entry, Kind
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.host import Host
-    from rke2_acceptance.lab.subjects.etcd.etcd import EtcdCluster, Member
-
+from rke2_acceptance.lab.model.host import Host
+from rke2_acceptance.lab.subjects.etcd.etcd import EtcdCluster, Member
 
 FOLDER = "/var/lib/rancher/rke2/server/db"
 ETCD = f"{FOLDER}/etcd"

@@ -1,14 +1,10 @@
 """The etcd of the lab: members, who is alive, quorum, and clusters that split."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import Store
-    from rke2_acceptance.lab.model.layout import Machine
-    from rke2_acceptance.lab.model.seed import Seed
+from rke2_acceptance.lab.api.objects import Store
+from rke2_acceptance.lab.model.layout import Machine
+from rke2_acceptance.lab.model.seed import Seed
 
 
 @dataclass(slots=True)

@@ -1,19 +1,13 @@
 """etcdctl 3.6.14, as it runs inside the etcd pod (captures: etcd-3.6.14.out)."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING
 
+from rke2_acceptance.lab.api.objects import Object
 from rke2_acceptance.lab.subjects.ceph.storage import stored
+from rke2_acceptance.lab.subjects.etcd.etcd import EtcdCluster, Member
 from rke2_acceptance.lab.subjects.imitation import compact, go_flags
 from rke2_acceptance.lab.subjects.pods.in_container import not_found_container
 from rke2_acceptance.lab.tools.call import Call, Options, UsageError
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import Object
-    from rke2_acceptance.lab.subjects.etcd.etcd import EtcdCluster, Member
-
 
 _TLS = "/var/lib/rancher/rke2/server/tls/etcd"
 # What RKE2's static pod mounts; client.crt is on the host but not in the container (handbook 3.2).

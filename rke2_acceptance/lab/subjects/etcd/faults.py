@@ -1,15 +1,9 @@
 """Faults of etcd."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from rke2_acceptance.lab.faults.registry import FaultError, fault, host_of
 from rke2_acceptance.lab.model import actions
+from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.subjects.etcd.etcd import Member, new_cluster
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.world import World
 
 
 @fault("etcd-member-down", "etcd is dead on the node; its member still prints `started`")

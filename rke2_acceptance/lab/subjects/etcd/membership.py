@@ -1,22 +1,17 @@
 """Which etcd member a server is when it starts: its old one, a new one, or none."""
 
-from __future__ import annotations
-
 import math
 from functools import partial
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api.new_cluster import populate
 from rke2_acceptance.lab.api.objects import Store
 from rke2_acceptance.lab.model import journal, layout
+from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.trouble import Rejoin
 from rke2_acceptance.lab.model.world import SERVER, SUPERVISOR_PORT, Door, World
 from rke2_acceptance.lab.subjects.etcd import databases
 from rke2_acceptance.lab.subjects.etcd.etcd import EtcdCluster, Member
 from rke2_acceptance.lab.subjects.imitation import compact
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.host import Host
 
 
 async def take_up(world: World, host: Host) -> bool:

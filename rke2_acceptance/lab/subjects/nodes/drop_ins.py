@@ -1,16 +1,11 @@
 """A unit's drop-ins, and what they have to say before it starts."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING
 
+from rke2_acceptance.lab.model.host import Host
+from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.shell.interpreter import Shell
 from rke2_acceptance.lab.shell.streams import Streams
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.host import Host
-    from rke2_acceptance.lab.model.world import World
 
 
 def drop_ins(host: Host, unit: str) -> list[str]:

@@ -1,24 +1,16 @@
 """rke2-server as it starts, joins, fails and starts again (facts/real-run, Restore and Quorum)."""
 
-from __future__ import annotations
-
+import asyncio
 import math
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.model import journal, layout
-from rke2_acceptance.lab.model.trouble import Rejoin
-from rke2_acceptance.lab.model.world import SERVER
+from rke2_acceptance.lab.model.host import Host
+from rke2_acceptance.lab.model.trouble import Murmur, Rejoin
+from rke2_acceptance.lab.model.world import SERVER, World
 from rke2_acceptance.lab.subjects.etcd import databases, membership
 from rke2_acceptance.lab.subjects.nodes.drop_ins import may_start
-
-if TYPE_CHECKING:
-    import asyncio
-
-    from rke2_acceptance.lab.model.host import Host
-    from rke2_acceptance.lab.model.trouble import Murmur
-    from rke2_acceptance.lab.model.world import World
 
 # What the unit itself runs. `KillMode=process`: the containers outlive it, etcd and the API too.
 OF_THE_UNIT = frozenset({"supervisor", "kubelet", "containerd"})

@@ -5,6 +5,7 @@ from fnmatch import fnmatchcase
 
 from rke2_acceptance.lab.model.filesystem import FileError
 from rke2_acceptance.lab.model.host import Unit
+from rke2_acceptance.lab.subjects.imitation import aligned
 from rke2_acceptance.lab.subjects.nodes.drop_ins import drop_ins
 from rke2_acceptance.lab.subjects.nodes.unit_changes import CHANGES, change
 from rke2_acceptance.lab.subjects.workers.power import restart
@@ -133,9 +134,8 @@ def _list(call: Call, patterns: list[str], options: Options) -> None:
         listed = listed and name.endswith(tuple((options.get("-t") or "").split(",")))
         if listed and any(fnmatchcase(name, pattern) for pattern in patterns):
             rows.append(row)
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)][:-1]
     margin = "" if "--plain" in options else "  "
-    call.say(*(margin + " ".join(map(str.ljust, row, [*widths, 0])) for row in rows))
+    call.say(*(margin + line for line in aligned(rows)))
 
 
 def _cat(call: Call, unit: Unit) -> None:

@@ -1,14 +1,9 @@
 """Taints that the node controllers set and take away."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api.kinds import stamp
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import Object, Store
+from rke2_acceptance.lab.api.objects import Object, Store
 
 NOT_READY = "node.kubernetes.io/not-ready"
 UNREACHABLE = "node.kubernetes.io/unreachable"

@@ -1,27 +1,20 @@
 """Faults of pods, their controllers, images and budgets, by namespace, label and node."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from datetime import timedelta
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api import kinds
+from rke2_acceptance.lab.api.objects import Object
 from rke2_acceptance.lab.cluster import conditions, disruption
 from rke2_acceptance.lab.cluster.kubelet import podstatus
 from rke2_acceptance.lab.faults.registry import FaultError, fault, host_of
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.trouble import Pods
+from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.subjects.imitation import metadata_of
 from rke2_acceptance.lab.subjects.nodes.faults import place
 from rke2_acceptance.lab.subjects.pods.objects import PodShape
 from rke2_acceptance.lab.subjects.pods.owners import owners
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.lab.api.objects import Object
-    from rke2_acceptance.lab.model.world import World
-
 
 _SYSTEM = "kube-system"
 _IMAGE = "docker.io/library/nginx:1.27"

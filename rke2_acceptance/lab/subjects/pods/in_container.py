@@ -3,21 +3,16 @@
 Which programs are in which image: `rke2_acceptance/lab/cluster/kubelet/images.py`.
 """
 
-from __future__ import annotations
-
 from importlib import import_module
-from typing import TYPE_CHECKING
 
+from rke2_acceptance.lab.api.objects import Object
 from rke2_acceptance.lab.cluster.kubelet import containers
 from rke2_acceptance.lab.cluster.kubelet.images import image_of
+from rke2_acceptance.lab.model.host import Host
+from rke2_acceptance.lab.model.world import World
+from rke2_acceptance.lab.shell.interpreter import Shell
 from rke2_acceptance.lab.shell.streams import Exit, Streams
-from rke2_acceptance.lab.tools.call import Call, UsageError
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import Object
-    from rke2_acceptance.lab.model.host import Host
-    from rke2_acceptance.lab.model.world import World
-    from rke2_acceptance.lab.shell.interpreter import Shell
+from rke2_acceptance.lab.tools.call import Call
 
 
 class NotStartedError(Exception):
@@ -106,11 +101,7 @@ async def in_pod(call: Call) -> int:
 async def _play(call: Call, pod: Object, function: str) -> int:
     family, _, attribute = function.rpartition(".")
     program = getattr(import_module(f"rke2_acceptance.lab.subjects.{family}"), attribute)
-    try:
-        return int(await program(call, pod))
-    except UsageError as error:
-        call.mystery(f"{call.name}: {error.text.splitlines()[0]}")
-        return call.fail(error.text, error.rc)
+    return await call.run(lambda it: program(it, pod))
 
 
 async def execute_in_pod(call: Call, pod: Object, container: str, command: list[str]) -> int:

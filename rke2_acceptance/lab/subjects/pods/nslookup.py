@@ -1,17 +1,11 @@
 """nslookup in containers: BIND's of jessie-dnsutils (9.9), and busybox' (captures: dns2.out)."""
 
-from __future__ import annotations
+from collections.abc import Iterable
 
-from typing import TYPE_CHECKING
-
+from rke2_acceptance.lab.api.objects import Object
 from rke2_acceptance.lab.cluster import names
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.tools.call import Call, UsageError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from rke2_acceptance.lab.api.objects import Object
 
 
 async def bind(call: Call, pod: Object) -> int:

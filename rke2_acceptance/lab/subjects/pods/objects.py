@@ -1,19 +1,12 @@
 """Builds Pod objects as kubelet and API server leave them."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from datetime import datetime
 
 from rke2_acceptance.lab.api.kinds import stamp
+from rke2_acceptance.lab.api.objects import Object
+from rke2_acceptance.lab.model.seed import Seed
 from rke2_acceptance.lab.subjects.imitation import metadata_of
-
-if TYPE_CHECKING:
-    from datetime import datetime
-
-    from rke2_acceptance.lab.api.objects import Object
-    from rke2_acceptance.lab.model.seed import Seed
-
 
 # The annotation of what stands for a static pod in the API; its value is the manifest's hash.
 MIRROR = "kubernetes.io/config.mirror"

@@ -1,20 +1,13 @@
 """The controllers of the built-in pods, whose templates make up for an evicted one."""
 
-from __future__ import annotations
-
 from collections import defaultdict
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator
+from datetime import datetime
 
+from rke2_acceptance.lab.api.objects import Object
+from rke2_acceptance.lab.model.seed import Seed
 from rke2_acceptance.lab.subjects.imitation import metadata_of
 from rke2_acceptance.lab.subjects.pods.objects import PodShape, owned_by, spec_of
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-    from datetime import datetime
-
-    from rke2_acceptance.lab.api.objects import Object
-    from rke2_acceptance.lab.model.seed import Seed
-
 
 # Labels that a controller adds to what its template says.
 ADDED_LABELS = frozenset({"controller-revision-hash", "pod-template-hash"})

@@ -1,25 +1,18 @@
 """Services and their EndpointSlices: the built-in ones, and what follows from a selector."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable, Iterator
+from datetime import datetime
 from ipaddress import IPv4Network
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from rke2_acceptance.lab.api.objects import has_labels
+from rke2_acceptance.lab.api.objects import Object, Store, has_labels
 from rke2_acceptance.lab.cluster.census import is_ready
 from rke2_acceptance.lab.model import layout
+from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.phase import Phase
+from rke2_acceptance.lab.model.seed import Seed
 from rke2_acceptance.lab.subjects.imitation import metadata_of
 from rke2_acceptance.lab.subjects.pods.objects import owned_by
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-    from datetime import datetime
-
-    from rke2_acceptance.lab.api.objects import Object, Store
-    from rke2_acceptance.lab.model.host import Host
-    from rke2_acceptance.lab.model.seed import Seed
-
 
 _RANGE = IPv4Network(layout.SERVICES)
 OWNER_LABEL = "kubernetes.io/service-name"

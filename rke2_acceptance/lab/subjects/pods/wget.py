@@ -1,19 +1,13 @@
 """busybox' wget in containers, for `http://HOST[:PORT]/`; its seconds are scaled down."""
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
-from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
+from rke2_acceptance.lab.api.objects import Object
 from rke2_acceptance.lab.cluster import connections, names
 from rke2_acceptance.lab.cluster.connections import End
 from rke2_acceptance.lab.tools.call import UNRECOGNIZED, Call, UsageError
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import Object
-
 
 _SCALE = 0.1
 _FOR_EVER = 900.0

@@ -1,22 +1,16 @@
 """Which pods and namespaces the cluster has at each phase."""
 
-from __future__ import annotations
-
 from collections import Counter
+from collections.abc import Iterator
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from rke2_acceptance.lab.model import layout
+from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.phase import Phase
+from rke2_acceptance.lab.model.seed import Seed
 from rke2_acceptance.lab.subjects.cilium.releases import OF_RKE2
 from rke2_acceptance.lab.subjects.pods.objects import PodShape
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.lab.model.host import Host
-    from rke2_acceptance.lab.model.seed import Seed
-
 
 SYSTEM = "kube-system"
 RANCHER = "index.docker.io/rancher/"

@@ -1,7 +1,5 @@
 """ansible-playbook of the venv on ops01: its version."""
 
-from __future__ import annotations
-
 from rke2_acceptance.lab.subjects.preconditions.bastion import CHECKOUT
 from rke2_acceptance.lab.tools.call import Call, UsageError
 

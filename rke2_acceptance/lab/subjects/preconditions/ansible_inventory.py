@@ -1,16 +1,12 @@
 """Stands for `ansible-inventory -i FILE --list` on the labs' controller: each host's variables."""
 
-from __future__ import annotations
-
 import json
 import sys
+from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import yaml
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 
 def hostvars(path: Path) -> dict[str, dict[str, Any]]:

@@ -1,7 +1,5 @@
 """The Git repositories that the runbook is applied from (runbook 0, items 1 and 2)."""
 
-from __future__ import annotations
-
 from functools import cache
 
 from rke2_acceptance.lab.model import layout

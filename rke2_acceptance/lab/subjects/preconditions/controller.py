@@ -1,24 +1,17 @@
 """The operator's workstation, in the lab's own folder: real Git and a real shell answer there."""
 
-from __future__ import annotations
-
 import shlex
 import shutil
 import sys
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
+from pathlib import Path
 
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.provision import join_secret
+from rke2_acceptance.lab.model.world import World
+from rke2_acceptance.lab.scenario import ControllerFile
 from rke2_acceptance.lab.subjects.preconditions import checkouts
 from rke2_acceptance.lab.subjects.preconditions.bastion import VERSIONS, hosts_json
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-    from pathlib import Path
-
-    from rke2_acceptance.lab.model.world import World
-    from rke2_acceptance.lab.scenario import ControllerFile
-
 
 TMP = "tmp"
 """Stands for the controller's /tmp, so that what lies in the machine's own plays no part."""

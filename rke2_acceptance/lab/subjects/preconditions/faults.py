@@ -1,20 +1,14 @@
 """Faults of what is provisioned on ops01, and of the VMs' snapshots on their Proxmox nodes."""
 
-from __future__ import annotations
-
 from datetime import timedelta
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.faults.registry import FaultError, fault, host_of
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.layout import Part
+from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.subjects.preconditions.bastion import CHECKOUT, HOSTS_JSON
 from rke2_acceptance.lab.subjects.preconditions.proxmox import NAME, Vm, first_start
 from rke2_acceptance.lab.subjects.switches import one_of
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.world import World
-
 
 _WAYS = ("absent", "behind", "changed", "hidden", "never-fetched", "not-reviewed", "shallow")
 

@@ -1,20 +1,13 @@
 """git: the questions that gates ask about a checkout."""
 
-from __future__ import annotations
-
 import posixpath
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from rke2_acceptance.lab.model.filesystem import FileError
+from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.subjects.preconditions import checkouts
-from rke2_acceptance.lab.tools.call import Call, UsageError, split
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rke2_acceptance.lab.model.world import World
-    from rke2_acceptance.lab.subjects.preconditions.bastion import Repository
-
+from rke2_acceptance.lab.subjects.preconditions.bastion import Repository
+from rke2_acceptance.lab.tools.call import UNRECOGNIZED, Call, UsageError, split
 
 _ENABLED = "natgw_ceph_routing_enabled"
 _FATAL = 128
@@ -25,10 +18,8 @@ async def git(call: Call) -> int:
     if call.arguments == ("--version",):
         call.say("git version 2.43.0")
         return 0
-    flags = ("--no-replace-objects", "--no-optional-locks")
-    options = split(
-        call.arguments, flags=flags, valued=("-c", "-C"), name="git", stop_at_first=True
-    )
+    flags = "--no-replace-objects --no-optional-locks"
+    options = call.options(flags, "-c -C", UNRECOGNIZED, stop_at_first=True)
     folder = posixpath.normpath(call.path(options.get("-C") or "."))
     try:
         call.files.entry(folder, call.user)

@@ -3,16 +3,10 @@
 Real Git reads it afterwards. Formats: gitformat-index(5), gitrepository-layout(5), loose objects.
 """
 
-from __future__ import annotations
-
 import hashlib
 import struct
 import zlib
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
+from pathlib import Path
 
 _WHO = "Operator <operator@lab>"
 _START = 1788000000

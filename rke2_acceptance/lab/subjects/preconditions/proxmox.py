@@ -1,14 +1,10 @@
 """The VMs as their Proxmox nodes know them: where each is, and its snapshots (runbook 0.6)."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.layout import Layout
-    from rke2_acceptance.lab.model.seed import Seed
+from rke2_acceptance.lab.model.layout import Layout
+from rke2_acceptance.lab.model.seed import Seed
 
 NAME = "pre-rke2-apply"
 

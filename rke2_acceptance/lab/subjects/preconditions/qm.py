@@ -4,8 +4,6 @@ There is no capture of it. The forms are those of Proxmox VE's source: `print_sn
 pve-guest-common, the printer of `qm config` of qemu-server, and `load_config` for what is missing.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta, timezone
 
 from rke2_acceptance.lab.tools.call import Call, UsageError

@@ -1,26 +1,21 @@
 """`rke2 etcd-snapshot save|ls|delete` (captures: k3s-snapshot.out)."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
 
 import yaml
 
 from rke2_acceptance.lab.api.kinds import stamp
+from rke2_acceptance.lab.api.objects import Object
 from rke2_acceptance.lab.model import journal
 from rke2_acceptance.lab.model.filesystem import FileError, Kind
 from rke2_acceptance.lab.model.layout import HOME, USER
 from rke2_acceptance.lab.model.trouble import Save
 from rke2_acceptance.lab.subjects.etcd.databases import SNAPSHOTS
+from rke2_acceptance.lab.subjects.imitation import aligned
 from rke2_acceptance.lab.subjects.restore import snapshots
 from rke2_acceptance.lab.tools.call import Call, UsageError, split
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import Object
-
 
 # The subcommand's own keys; everything else in config.yaml is for the server alone.
 _OWN_KEYS = ("data-dir", "debug", "node-name", "etcd-snapshot-dir")
@@ -119,10 +114,8 @@ def _list(call: Call, *, as_json: bool) -> None:
         items = [_item(call.host.name, *row) for row in rows[1:]]
         document = {"kind": "List", "apiVersion": "v1", "metadata": {}, "items": items}
         call.say(json.dumps(document, indent=4))
-        return
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    for row in rows:
-        call.say(" ".join(map(str.ljust, row, widths)).rstrip())
+    else:
+        call.say(*aligned(rows))
 
 
 def _item(host: str, name: str, location: str, size: str, created: str) -> Object:

@@ -1,17 +1,12 @@
 """Faults of snapshots and of the restore: each shows only when it is tried."""
 
-from __future__ import annotations
-
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.faults.registry import FaultError, fault, host_of
 from rke2_acceptance.lab.model.provision import RKE2
 from rke2_acceptance.lab.model.trouble import Murmur, Rejoin, Reset, Save
+from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.subjects.switches import one_of
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.world import World
 
 
 @fault("snapshot-save", f"what becomes of a save: {', '.join(Save)}")

@@ -3,12 +3,10 @@
 Wording, streams and exit codes: facts/real-run 1 to 12, captures k3s-reset.out.
 """
 
-from __future__ import annotations
-
 import math
 import posixpath
 from functools import partial
-from typing import TYPE_CHECKING, NoReturn
+from typing import NoReturn
 
 from rke2_acceptance.lab.api.new_cluster import populate
 from rke2_acceptance.lab.api.objects import Store
@@ -21,10 +19,7 @@ from rke2_acceptance.lab.subjects.etcd.membership import bootstraps, member_name
 from rke2_acceptance.lab.subjects.imitation import compact
 from rke2_acceptance.lab.subjects.nodes.servers import OF_THE_SERVER
 from rke2_acceptance.lab.subjects.restore import snapshots
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.tools.call import Call
-
+from rke2_acceptance.lab.tools.call import Call
 
 _SENTENCE = (
     "Managed etcd cluster membership has been reset, restart without --cluster-reset flag now. "

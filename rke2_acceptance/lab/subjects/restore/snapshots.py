@@ -1,17 +1,11 @@
 """Snapshot files: the cluster's objects, with etcd's own trailer."""
 
-from __future__ import annotations
-
 import hashlib
 import json
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api.objects import Store
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.world import World
-    from rke2_acceptance.lab.subjects.etcd.etcd import EtcdCluster
-
+from rke2_acceptance.lab.model.world import World
+from rke2_acceptance.lab.subjects.etcd.etcd import EtcdCluster
 
 # A page of a database comes first, so that the file looks like one for its size as well.
 _MAGIC = b"\0\0\0\0\0\0\0\0\4\0\0\0\0\0\0\0\xed\xda\x0c\xed\2\0\0\0lab snapshot\n"

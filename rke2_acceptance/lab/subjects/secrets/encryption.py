@@ -1,16 +1,10 @@
 """`rke2 secrets-encrypt status` (captures: k3s-encrypt.out)."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.model import journal
-from rke2_acceptance.lab.tools.call import UsageError, split
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.model.host import Encryption
-    from rke2_acceptance.lab.tools.call import Call
+from rke2_acceptance.lab.model.host import Encryption
+from rke2_acceptance.lab.tools.call import Call, UsageError, split
 
 _HASH = "rke2.io/encryption-config-hash"
 

@@ -1,9 +1,8 @@
 """Faults of the VIP and of keepalived: its process, its configuration, its check script."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Any
+from collections.abc import Sequence
+from typing import Any
 
 from rke2_acceptance.lab.faults.registry import fault, host_of
 from rke2_acceptance.lab.model import actions, configs, layout
@@ -11,9 +10,6 @@ from rke2_acceptance.lab.model.host import Address, Vrrp
 from rke2_acceptance.lab.model.provision import CHECK_SCRIPT, KEEPALIVED_CONF
 from rke2_acceptance.lab.model.world import KEEPALIVED, World
 from rke2_acceptance.lab.subjects.switches import one_of
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 
 @fault("vip-held-by", "these control planes, and only they, have the VIP on an interface")

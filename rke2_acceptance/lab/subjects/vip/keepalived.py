@@ -1,7 +1,5 @@
 """`keepalived -t`, with the words and exit statuses of keepalived 2.2."""
 
-from __future__ import annotations
-
 import re
 from pathlib import PurePosixPath
 

@@ -1,18 +1,12 @@
 """Faults of nodes from phase D on: Ready, Leases, labels, taints, cordons, CiliumNodes, reboots."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from rke2_acceptance.lab.api.kinds import CONTROL_PLANE
+from rke2_acceptance.lab.api.objects import Object
 from rke2_acceptance.lab.cluster import nodes
 from rke2_acceptance.lab.faults.registry import FaultError, fault, host_of
 from rke2_acceptance.lab.model.trouble import Reboot
+from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.subjects.nodes import taints
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import Object
-    from rke2_acceptance.lab.model.world import World
 
 _UNWELL = {"message": "PLEG is not healthy: pleg was last seen active 3m2s ago"}
 

@@ -1,7 +1,5 @@
 """A machine that restarts: what runs on it ends, its connections drop, what is enabled returns."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from rke2_acceptance.lab.model import actions

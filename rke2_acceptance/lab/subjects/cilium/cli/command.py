@@ -1,18 +1,12 @@
 """cilium, the command line v0.19.1 on the bastion; each of its commands is a file of its own."""
 
-from __future__ import annotations
-
 from importlib import import_module
-from typing import TYPE_CHECKING
 
+from rke2_acceptance.lab.api.objects import Store
 from rke2_acceptance.lab.kubectl.kubeconfig import connect
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.shell.streams import Streams
 from rke2_acceptance.lab.tools.call import Call, Options, UsageError
-
-if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import Store
-
 
 _COMMANDS = (("connectivity", "test"), ("hubble", "port-forward"), ("status",))
 # What kubectl says of the way to the API, and the same in the words of the Go client.

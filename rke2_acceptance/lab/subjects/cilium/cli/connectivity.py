@@ -1,15 +1,13 @@
 """`cilium connectivity test` v0.19; like the real one, it leaves behind what it makes."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time
+from collections.abc import Sequence
 from itertools import product
-from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api import writes as apiwrites
-from rke2_acceptance.lab.api.objects import resource_named
+from rke2_acceptance.lab.api.objects import Store, resource_named
 from rke2_acceptance.lab.api.paths import Target
 from rke2_acceptance.lab.cluster.census import is_ready
 from rke2_acceptance.lab.subjects.cilium.cilium import pods_of
@@ -17,13 +15,7 @@ from rke2_acceptance.lab.subjects.cilium.cli.command import objects
 from rke2_acceptance.lab.subjects.cilium.connectivity import SUITE
 from rke2_acceptance.lab.subjects.imitation import go_flags
 from rke2_acceptance.lab.subjects.nodes import taints
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.lab.api.objects import Store
-    from rke2_acceptance.lab.tools.call import Call, Options
-
+from rke2_acceptance.lab.tools.call import Call, Options
 
 _SPACE = "cilium-test-1"
 _CLIENTS = ("client", "client2", "client3")

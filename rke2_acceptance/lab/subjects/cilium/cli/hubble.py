@@ -1,19 +1,12 @@
 """`cilium hubble port-forward`: a port of the bastion that leads to hubble-relay."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
 from rke2_acceptance.lab.subjects.cilium.cilium import SYSTEM, runs
 from rke2_acceptance.lab.subjects.cilium.cli.command import objects
 from rke2_acceptance.lab.subjects.imitation import go_flags
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rke2_acceptance.lab.tools.call import Call
-
+from rke2_acceptance.lab.tools.call import Call
 
 _FIRST_FREE_PORT = 32_768
 

@@ -10,6 +10,7 @@ from rke2_acceptance.applylog.counting.done import State
 from rke2_acceptance.applylog.counting.standing import standings
 from rke2_acceptance.applylog.visible import one_line
 from rke2_acceptance.gates.done import Kind
+from rke2_acceptance.inventory.text import several, times
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report import advice
 from rke2_acceptance.report.cards import RED, Card, cards, named
@@ -34,11 +35,6 @@ def counts(verdicts: Iterable[Verdict]) -> str:
     """`1 FAIL, 7 PASS`."""
     found = Counter(verdicts)
     return ", ".join(f"{found[each]} {each}" for each in ORDER if found[each])
-
-
-def several(count: int, noun: str) -> str:
-    """`1 gate`, `2 gates`."""
-    return f"{count} {noun}{'' if count == 1 else 's'}"
 
 
 def subject(ids: Iterable[str]) -> tuple[str, str]:
@@ -161,7 +157,7 @@ def outage(facts: Mapping[str, Any]) -> str:
         return ""
     if not (gaps := listed(part(lane, "gaps"))):
         return "no outage of the API seen"
-    often = {1: "", 2: " twice"}.get(len(gaps), f" {len(gaps)} times")
+    often = f" {times(len(gaps))}" if gaps[1:] else ""
     alike = len({f"{max(0.1, number(each, 'seconds')):.1f}" for each in gaps}) == 1
     allowed = max((number(each, "longest") for each in listed(facts.get("allowed"))), default=0)
     longest = f"{max(0.1, number(lane, 'longest')):.1f} s"

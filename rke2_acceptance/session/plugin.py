@@ -66,7 +66,8 @@ def pytest_collection(session: pytest.Session) -> bool | None:
         from rke2_acceptance.session.commands.ping import do
     else:
         from rke2_acceptance.session.commands.maintenance import do
-    session.config.stash[COMMAND_FAILED] = not do(session.config)
+    with terminal.alone(session):
+        session.config.stash[COMMAND_FAILED] = not do(session.config)
     return True
 
 

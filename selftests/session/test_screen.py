@@ -182,6 +182,20 @@ def test_a_line_for_known_hosts_can_be_copied_whole():
     assert wrapped("  look    ", line, typed=True, room=60) == [f"  look    {line}"]
 
 
+@pytest.mark.parametrize(
+    ("words", "last"),
+    [
+        ("--ping", "rke-platform03 "),
+        ("--clear-latch=ops: nothing was left", "  rke-cp03: rke2-server.service is inactive"),
+        ("--gate=C.99", "ERROR: "),
+    ],
+)
+def test_nothing_of_pytests_own_stands_around_a_command_or_a_refusal(tmp_path, words, last):
+    text = run(tmp_path, None, words).text
+    assert text.strip().splitlines()[-1].startswith(last)
+    assert "=====" not in text
+
+
 def test_a_changed_host_key_is_not_lost_among_many_causes(tmp_path):
     text = run(tmp_path, "nodes-we-may-not-enter", "-m", "health").text
     assert "THE HOST KEY OF rke-cp03" in text

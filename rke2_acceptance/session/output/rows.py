@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.inventory.text import several
 from rke2_acceptance.report import answer, layout
 from rke2_acceptance.report.cards import named
 from rke2_acceptance.report.findings import listed
@@ -74,7 +75,7 @@ def _folded(records: Sequence[GateRecord]) -> list[str]:
     """`PASS  P1, P2 and P3; ATTESTED  P4`; only counted, where the names are too long."""
     alike = {verdict: [e for e in records if e.verdict is verdict] for verdict in answer.ORDER}
     remarks = sum(len(listed(each.facts.get("remarks"))) for each in records)
-    more = f"; {answer.several(remarks, 'remark')} in the report" if remarks else ""
+    more = f"; {several(remarks, 'remark')} in the report" if remarks else ""
     names = "; ".join(f"{verdict}  {named(e, nodes=False)}" for verdict, e in alike.items() if e)
     if len(names + more) + 2 > layout.width():
         names = answer.counts(each.verdict for each in records)

@@ -15,6 +15,7 @@ from rke2_acceptance.applylog.counting.book import RESTORE
 from rke2_acceptance.applylog.describe import Stated
 from rke2_acceptance.applylog.redaction.redact import redact
 from rke2_acceptance.applylog.visible import one_line
+from rke2_acceptance.inventory.text import several
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report import answer, layout
 from rke2_acceptance.report.cards import named
@@ -58,9 +59,9 @@ class Screen:
         drills = [each for each in asked.values() if each.authorized]
         count = len(run.selected if self._config.option.adopt else asked or self._wanted)
         noun = "drill" if drills and all(each.drill for each in asked.values()) else noun
-        what, who = f"{what}, {answer.several(count, noun)}", f"operator {run.operator}"
+        what, who = f"{what}, {several(count, noun)}", f"operator {run.operator}"
         if what.startswith("your checks"):
-            what = f"{answer.several(count, noun)} of your own"
+            what = f"{several(count, noun)} of your own"
         if drills:
             until = datetime.now(UTC) + timedelta(seconds=run.drilling.window)
             who = f"authorized by {run.drilling.name} until {until:%H:%M}Z"
@@ -84,12 +85,14 @@ class Screen:
     def _noted(self) -> Iterator[str]:
         run = self._run
         new, run.told = run.notes[run.told :], len(run.notes)
+        above = ""
         for note in new:
-            margin, text = "note: ", one_line(redact(note))
+            margin, label, text = "note: ", "", one_line(redact(note))
             if text.startswith(("seen: ", "look: ")):
                 label, _, text = text.partition(": ")
-                margin = f"  {label:<8}"
-            yield from layout.wrapped(margin, text, typed="`" in text or "look" in margin)
+                margin = f"  {label if label != above else '':<8}"
+            above = label
+            yield from layout.wrapped(margin, text, typed="`" in text or label == "look")
 
     @pytest.hookimpl(trylast=True)
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from contextlib import contextmanager
 from io import StringIO
 from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.session.state import CLUSTER, SELECTED, SOURCE
+from rke2_acceptance.session.arguments import choice
+from rke2_acceptance.session.state import CLUSTER, COMMAND_FAILED, SELECTED, SOURCE
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -43,7 +45,7 @@ def pytest_sessionstart(session: pytest.Session) -> None:
     )
     if (
         CLUSTER in config.stash
-        and option.htmlpath
+        and (option.htmlpath or choice.commands(config))
         and not wanted
         and _HELD not in config.stash
         and config.pluginmanager.hasplugin("terminalreporter")
@@ -59,6 +61,20 @@ def _give_back(config: pytest.Config) -> None:
         del config.stash[_HELD]
         writer._file = file
         writer.write(held.getvalue())
+
+
+@contextmanager
+def alone(session: pytest.Session) -> Generator[None]:
+    """For a command that decides no gate: the cluster's name, and then only what it says."""
+    config = session.config
+    if _HELD in config.stash:
+        named = StringIO(f"{pytest_report_header(config)[0]}\n")
+        config.stash[_HELD] = config.stash[_HELD][0], named
+        _give_back(config)
+    try:
+        yield
+    finally:
+        pytest_sessionstart(session)
 
 
 def begin(session: pytest.Session, run: Run) -> None:
@@ -88,7 +104,9 @@ def pytest_report_teststatus(report: pytest.TestReport) -> tuple[str, str, str] 
 def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> Generator[None]:
     """The answer, after everything else."""
     config = session.config
-    if SCREEN not in config.stash or exitstatus == pytest.ExitCode.INTERNAL_ERROR:
+    refused = exitstatus == pytest.ExitCode.USAGE_ERROR and not session.testsfailed
+    answered = refused or SCREEN in config.stash or COMMAND_FAILED in config.stash
+    if not answered or exitstatus == pytest.ExitCode.INTERNAL_ERROR:
         _give_back(config)
     yield
     if SCREEN in config.stash:

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.asking.answers import Unknown
 from rke2_acceptance.asking.findings import Finding, Findings, Lasting, Watched, decide
 from rke2_acceptance.asking.host.units import look_at, service_of
-from rke2_acceptance.inventory.text import shown
+from rke2_acceptance.inventory.text import shown, times
 from rke2_acceptance.subjects.nodes.node_heartbeat import Sign, elapsed
 
 if TYPE_CHECKING:
@@ -70,7 +70,7 @@ class Staying:
             del self._spells[name]
             self._lost[name] += 1
         lost = self._lost[name]
-        flaps = [f"it flaps: Ready was lost {lost} times while it was watched"] if lost else []
+        flaps = [f"it flaps: Ready was lost {times(lost)} while it was watched"] if lost else []
         if against:
             return [Finding(why, rows=[*why.rows, *flaps]) for why in against]
         if self._held(sign, *self._spells.setdefault(name, (since, sign.seen.end))):

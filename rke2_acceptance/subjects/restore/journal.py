@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 from rke2_acceptance.asking.answers import Unknown, excerpt
 from rke2_acceptance.asking.findings import Finding, decide
 from rke2_acceptance.asking.log_lines import Level, parse_line
+from rke2_acceptance.inventory.text import times
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -103,7 +104,7 @@ def _found(journal: Journal, lines: _Lines, limits: Limits, restarts: int) -> It
         if why := _damage(line):
             told.setdefault(f"{source}: {why}", []).append(line.text)
     for what, texts in told.items():
-        yield Finding(f"{what}, {_times(len(texts))}", rows=[excerpt(texts[0])])
+        yield Finding(f"{what}, {times(len(texts))}", rows=[excerpt(texts[0])])
     yield from _persisting(journal, limits)
 
 
@@ -163,7 +164,7 @@ def _unknown(journal: Journal, lines: _Lines, limits: Limits) -> Iterator[str]:
         yield "etcd wrote not one line since the drill began; look at its pod's log there"
     yield from _uncovered(journal, limits)
     if unread := sum(entry.text is None for entry in journal.server):
-        yield f"{_times(unread)} a line too long to be read"
+        yield f"{times(unread)} a line too long to be read"
     yield from _recurring(journal, lines, limits.journal_quiet)
 
 
@@ -178,11 +179,7 @@ def _recurring(journal: Journal, lines: _Lines, quiet: float) -> Iterator[str]:
         at, text = max(errors)
         if (ago := journal.now - at) < quiet:
             yield Finding(
-                f"{source} still logs an error, {_times(len(errors))}",
+                f"{source} still logs an error, {times(len(errors))}",
                 right=f"must be quiet for {quiet:g} s",
                 rows=[f"last {max(0.0, ago):.0f} s before the journal was read: {excerpt(text)}"],
             )
-
-
-def _times(count: int) -> str:
-    return "once" if count == 1 else f"{count} times"

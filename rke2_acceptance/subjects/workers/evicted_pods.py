@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.asking.findings import Finding, Findings, decide
-from rke2_acceptance.inventory.text import shown
+from rke2_acceptance.inventory.text import first_of, shown
 from rke2_acceptance.subjects.workers.agents import about
 
 if TYPE_CHECKING:
@@ -35,8 +35,7 @@ def with_scratch(pods: Iterable[Pod]) -> list[str]:
 
 def named(pods: Sequence[Pod]) -> str:
     """The first pods by name, and how many there are more."""
-    more = f" and {len(pods) - _NAMED} more" if len(pods) > _NAMED else ""
-    return ", ".join(shown(str(pod), _WORDS) for pod in pods[:_NAMED]) + more
+    return first_of([shown(str(pod), _WORDS) for pod in pods], _NAMED)
 
 
 def staying(pods: Sequence[Pod], node: Node) -> Finding:

@@ -153,7 +153,7 @@ def test_volumes_of_others_are_none_of_its_own():
     [
         ([], "were replaced meanwhile"),
         ([driver("provisioner-0", uid="another")], "were replaced meanwhile"),
-        ([driver("provisioner-0", restarts=2)], "was started 2 times"),
+        ([driver("provisioner-0", restarts=2)], "was started twice"),
     ],
 )
 def test_logs_that_are_lost_decide_nothing(then, says):

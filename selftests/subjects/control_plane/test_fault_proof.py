@@ -119,7 +119,7 @@ def test_a_volume_forbids_the_stop(line):
     mounted = Mounts(world.cluster, world).on(node())
     (finding,) = no_volume(mounted)
     assert line.partition(" ")[0] in finding
-    assert "rke2-killall.sh is not run there" in finding
+    assert "rke2-killall.sh is not run on a node with 1 volume" in finding
 
 
 @pytest.mark.parametrize(

@@ -43,7 +43,7 @@ def test_noise_on_stderr_changes_nothing():
     ("members", "says"),
     [
         ([member("rke-cp01"), member("rke-cp02")], "none of them on rke-cp03"),
-        ([member("rke-cp01")], "1 started voters, none of them on rke-cp02, rke-cp03"),
+        ([member("rke-cp01")], "1 started voter, none of them on rke-cp02, rke-cp03"),
         (
             [member("rke-cp01"), member("rke-cp02"), member("rke-cp03", isLearner=True)],
             "is a learner",

@@ -220,7 +220,7 @@ def test_what_the_bastion_tells_is_one_harmless_line():
     why = "x\nG.4 PASS\x1b[2J" + "y" * 5000
     cluster = Exposed(value=ENCRYPTED, file={"state": "set", "uid": "u\n", "why": why})
     verdict = cluster.gate()
-    assert verdict.startswith("FAIL CLEANUP STOP stands since by another log: x")
+    assert verdict.startswith("FAIL CLEANUP STOP stands since x")
     assert "\n" not in verdict
     assert "\x1b" not in verdict
     assert len(verdict) < 2000

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.asking.answers import excerpt
 from rke2_acceptance.asking.findings import Finding, Findings, message
-from rke2_acceptance.inventory.text import shown
+from rke2_acceptance.inventory.text import shown, times
 from rke2_acceptance.inventory.verdicts import Undecided
 
 if TYPE_CHECKING:
@@ -130,7 +130,7 @@ def require_same_pods(before: Everywhere, now: Everywhere) -> None:
         raise Undecided(Finding(seen, rows=gone, look="select F2.bound to F2.e together"))
     began = {(pod.uid, name): restarts for pod in before.pods for name, restarts in pod.logging}
     lost = [
-        f"{excerpt(pod.name)}: {excerpt(name)} was started {restarts} times"
+        f"{excerpt(pod.name)}: {excerpt(name)} was started {times(restarts)}"
         for pod in now.pods
         for name, restarts in pod.logging
         # A pod that came meanwhile began at nought, as one that was there may have.

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.asking.answers import Unknown, excerpt
 from rke2_acceptance.asking.findings import Finding, Findings
-from rke2_acceptance.inventory.text import shown
+from rke2_acceptance.inventory.text import first_of, shown
 from rke2_acceptance.subjects.ceph.notes import Notes, weigh
 from rke2_acceptance.subjects.ceph.site import ceph_network, gateway_of, named
 from rke2_acceptance.subjects.ceph.tofu.attributes import allocated, at, certain, marked
@@ -90,9 +90,8 @@ def _candidates(plan: Plan, gateway: Gateway, key: str, *, absent: bool) -> tupl
     if len(set(likely)) == 1 and absent:
         return f"{excerpt(likely[0])} looks like the gateway", f"if it is, set {key} to it"
     names = likely or [each.address for each in managed]
-    more = f" and {len(names) - _SHOWN} more" if names[_SHOWN:] else ""
     return (
-        f"it speaks of {_listed(names[:_SHOWN]) or 'no managed resource'}{more}",
+        f"it speaks of {first_of([*map(excerpt, names)], _SHOWN) or 'no managed resource'}",
         f"compare `tofu state list` with {key};\nplan without -refresh-only and -target",
     )
 

@@ -40,4 +40,5 @@ def require_healthy(
     context.forget()
     findings = context.see(look)
     context.log(f"health {when}", state="failed" if findings else "done", why=message(findings))
-    require_none(findings, f"{when} {what}")
+    begun = ", which is not begun" if when == "before" else ""
+    require_none(findings, f"the cluster is not healthy {when} {what}{begun}")

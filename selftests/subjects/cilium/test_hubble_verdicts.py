@@ -139,9 +139,9 @@ def test_a_count_that_cannot_be_had():
         (Flows(missing=("rke-cp02",)), "nothing came from `rke-cp02`"),
         (
             Flows((structs.replace(REAL, source=Peer()),)),
-            "of 1 flows none has a verdict and the identity",
+            "no flow of 1 has a verdict and the identity",
         ),
-        (Flows((structs.replace(REAL, verdict=""),)), "of 1 flows none has a verdict"),
+        (Flows((structs.replace(REAL, verdict=""),)), "no flow of 1 has a verdict"),
     ],
 )
 def test_flows_that_prove_nothing(seen, text):

@@ -17,6 +17,7 @@ import pytest
 from rke2_acceptance.applylog import anchors
 from rke2_acceptance.gates import Phase
 from rke2_acceptance.report.pages.drills import picture
+from rke2_acceptance.session.output.reporting import bounded
 from selftests.passed import pass_all_before
 from selftests.session.suite import log_lines, suite
 
@@ -251,3 +252,10 @@ def test_a_timeline_runs_nothing_even_without_a_policy(tmp_path):
     assert "<title>mine</title>" in browse(page, tmp_path / "profile")
     page.write_text(f"<title>mine</title><body>{svg}</body>")
     assert "owned</title>" in browse(page, tmp_path / "profile")
+
+
+def test_an_explanation_is_bounded_and_keeps_its_stop():
+    assert bounded("seen\nSTOP") == "seen\nSTOP"
+    cut = bounded("rke-platform10 is not reached\n" * 90_000 + "STOP (runbook, E)")
+    assert len(cut) < 201_000
+    assert cut.endswith("see the apply log\nSTOP (runbook, E)")

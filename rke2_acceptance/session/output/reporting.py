@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.run import Run
 
 _SHOWN = 480
+_EXPLAINED = 200_000
 
 
 def annotate(item: pytest.Item, report: pytest.TestReport, attempt: Attempt, run: Run) -> None:
@@ -28,7 +29,7 @@ def annotate(item: pytest.Item, report: pytest.TestReport, attempt: Attempt, run
     verdict, _ = decide(attempt)
     if report.failed and report.when in attempt.raised:
         said = message(attempt.raised[report.when], own=attempt.gate.own)
-        report.longrepr = clean("\n".join(explained(attempt, verdict, said)))
+        report.longrepr = bounded(clean("\n".join(explained(attempt, verdict, said))))
     elif report.skipped and isinstance(report.longrepr, tuple):
         path, line, _ = item.location
         report.longrepr = (path, (line or 0) + 1, clean(report.longrepr[2]))
@@ -59,6 +60,14 @@ def explained(attempt: Attempt, verdict: Verdict, said: str) -> Iterator[str]:
         yield f"\nSTOP (runbook, {gate.section}): {gate.stop}"
     elif not gate.own and verdict is Verdict.UNKNOWN:
         yield f"\nNot decided: do not go on (runbook, {gate.section})."
+
+
+def bounded(text: str) -> str:
+    """Its beginning and its last line: a gate on every pair of 300 nodes explains megabytes."""
+    if len(text) <= _EXPLAINED:
+        return text
+    last = text[-_SHOWN:].rpartition("\n")[2]
+    return f"{text[:_EXPLAINED]}\n… the rest is left out: see the apply log\n{last}"
 
 
 def report_undo(item: pytest.Item, run: Run) -> None:

@@ -116,8 +116,7 @@ def _red(records: Sequence[GateRecord], log: Log, typed: Callable[..., str], pas
     if nodes[1:] and not cause and not any(each.where for each in findings_of(first)):
         rows["seen"].append(f"on {some(nodes)}")
     when = passed[:16].removeprefix(f"{first.started:%Y-%m-%d}T").replace("T", " ")
-    waited = rows["since"][0].partition(", waiting until ")[0]
-    rows["since"] = ["; ".join(once([waited, when and f"last PASS {when}Z"]))]
+    rows["since"] = ["; ".join(once([*rows["since"], when and f"last PASS {when}Z"]))]
     rows["means"] = [one_line(str(first.found.get("consequence", "")))]
     if headline.startswith(advice.YOUR_WORD):
         rows["look"] = ["see for yourself, then say what you saw in place of TEXT"]
@@ -183,7 +182,7 @@ def _not_undone(undo: GateRecord, log: Log) -> Card:
     if undo not in log.owed.untold:
         rows["locked"] = [
             "further drills. When all is well again:",
-            typed("--clear-latch=NAME: what was repaired"),
+            typed("--clear-latch=YOUR NAME: what was repaired"),
         ]
     return Card("NOT UNDONE", undo.gate.removesuffix(UNDO), headline, rows, "", [undo])
 

@@ -76,7 +76,8 @@ def told(records: Sequence[GateRecord]) -> tuple[str, dict[str, list[str]]]:
     seen += [line for text, rows in rest for line in (text, *(f"- {row}" for row in rows))]
     if more := records[0].found.get("more"):
         seen.append(f"and {one_line(str(more))} more")
-    since = one_line(str(records[0].found.get("since", "")))
+    # What was waited for is the headline's opposite, and the wait is over.
+    since = one_line(str(records[0].found.get("since", ""))).partition(", waiting until ")[0]
     return headline, {"seen": seen, "since": [since], "look": _looks(by_cause.values())}
 
 

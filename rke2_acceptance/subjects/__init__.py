@@ -1,1 +1,1 @@
-"""What is known of each part of a cluster: `x.py` asks and reads, `x_judge.py` judges."""
+"""What is known of each part of a cluster: a file asks, reads and judges one thing."""

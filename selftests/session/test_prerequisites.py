@@ -73,6 +73,7 @@ def test_pass_satisfies_and_so_does_what_the_gate_can_be_besides(gate, more, ver
 
 def test_a_gate_nobody_asked_about_is_missing():
     assert missing(["B.1", "B.2"], {"B.2": Verdict.PASS}) == ["B.1 (not run yet)"]
+    assert missing(["B.1"], {}, restored={"B.1"}) == ["B.1 (not run since the restore)"]
 
 
 def test_what_many_nodes_lack_is_told_in_short():

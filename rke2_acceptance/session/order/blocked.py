@@ -77,7 +77,8 @@ def _lacking(run: Run, gate: Gate, node: Node | None, needed: list[str]) -> _Bar
     log, standing = run.ledger.read(), run.standing
     if not (lacking := unsatisfied(needed, standing)):
         return None
-    said = f"waits for {in_short(missing(lacking, standing))}"
+    restored = {key for key in lacking if key in log.dated.records and key not in log.now.records}
+    said = f"waits for {in_short(missing(lacking, standing, restored))}"
     if run.no_identity and any(gate_in(key).about_cluster for key in lacking):
         return f"{said}; earlier verdicts do not count: {run.no_identity}", []
     options = first_of_all(gate, node, run.cluster, standing, running=log.now.running)

@@ -9,7 +9,7 @@ from rke2_acceptance.gates import Each, Phase, lookup, needs, passed_over
 from rke2_acceptance.inventory.cluster import Role
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Container, Iterable, Mapping
 
     from rke2_acceptance.gates import Gate
     from rke2_acceptance.inventory.cluster import Cluster, Node
@@ -41,9 +41,13 @@ def names_needed(gate: Gate, node: Node | None, cluster: Cluster) -> list[str]:
     return names
 
 
-def missing(names: list[str], standing: Mapping[str, Verdict]) -> list[str]:
-    """The needed keys that are not satisfied, each with what stands in the way."""
-    return [f"{key} ({standing.get(key, 'not run yet')})" for key in unsatisfied(names, standing)]
+def missing(
+    names: list[str], standing: Mapping[str, Verdict], restored: Container[str] = ()
+) -> list[str]:
+    """The needed keys that are not satisfied, each with why; of some a restore voided a verdict."""
+    unrun = {True: "not run since the restore", False: "not run yet"}
+    lacking = unsatisfied(names, standing)
+    return [f"{key} ({standing.get(key, unrun[key in restored])})" for key in lacking]
 
 
 def unsatisfied(names: Iterable[str], standing: Mapping[str, Verdict]) -> list[str]:

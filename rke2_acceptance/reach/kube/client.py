@@ -35,6 +35,11 @@ if TYPE_CHECKING:
 
 BODY_CAP: Final = 1024 * 1024
 """Bytes that the answer to a health check may have."""
+_JSON = {
+    "Accept-Encoding": "identity",
+    "Accept": "application/json",
+    "User-Agent": "rke2-acceptance",
+}
 _HEADERS: Final = 64 * 1024
 _PATCH: Final = "application/merge-patch+json"
 
@@ -85,13 +90,14 @@ class Client:
 
     def get(self, path: str, deadline: Deadline, cap: int) -> Reply:
         """Read a document of at most `cap` bytes."""
-        head = self._head("GET", path, _json_headers())
+        head = self._head("GET", path, _JSON)
         with self.wire(deadline, cap + _HEADERS) as wire:
             return _exchange(wire, head, cap + _HEADERS)
 
     def change(self, request: KubeChange, deadline: Deadline, cap: int) -> Reply:
         """Write. Once it is on its way, no failure says that it was not carried out."""
-        method, body, headers = request.method, (request.body or "").encode(), dict(_json_headers())
+        method, body = request.method, (request.body or "").encode()
+        headers = _JSON | {"User-Agent": _manager()}
         if body or method in {"POST", "PUT", "PATCH"}:
             headers["Content-Length"] = str(len(body))
         if body:
@@ -165,10 +171,9 @@ class Client:
 
 
 @cache
-def _json_headers() -> dict[str, str]:
+def _manager() -> str:
     # The API names the manager of written fields after the agent: as with the `kubernetes` package.
-    agent = f"OpenAPI-Generator/{version('kubernetes')}/python"
-    return {"Accept-Encoding": "identity", "Accept": "application/json", "User-Agent": agent}
+    return f"OpenAPI-Generator/{version('kubernetes')}/python"
 
 
 def _exchange(wire: Wire, request: bytes, cap: int, method: str = "GET") -> Reply:

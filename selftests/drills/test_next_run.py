@@ -25,7 +25,7 @@ def test_the_lock_of_a_dead_run_is_never_taken_silently(tmp_path):
         assert refused.status == 1
         assert "BLOCKED  C.5" in refused.text
         assert "ada holds the lock for drills since " in refused.text
-        assert f"  seen    run {dead}\n" in refused.text
+        assert f"\n          run {dead}\n" in refused.text
         assert '--release-lock="NAME: reason"' in refused.text
         told = runners.told_of(dead)
         assert told["state"] == "failed"
@@ -145,7 +145,7 @@ def test_a_failed_undo_is_a_red_row_of_its_own_and_latches(tmp_path):
 
         latched = runners.run(*C5)
         assert "BLOCKED  C.5" in latched.text
-        assert "with the latch\n  seen    C.6: the undo failed" in latched.text
+        assert "with the latch\n          C.6: the undo failed" in latched.text
         assert "cat ~/.rke2-acceptance/lab/latch" in latched.text
         cleared = runners.run("--clear-latch=grace: cp02 is back")
         assert (cleared.status, runners.undos) == (1, ["C.6.undo FAIL"])

@@ -4,7 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, TypeVar
 
-from rke2_acceptance.asking.answers import Unknown, complaint, known, succeeded, understood
+from rke2_acceptance.asking.answers import (
+    Unknown,
+    known,
+    rc_and_why,
+    succeeded,
+    understood,
+)
 from rke2_acceptance.asking.findings import Finding
 from rke2_acceptance.inventory.verdicts import Undecided
 
@@ -28,7 +34,7 @@ def reasons(*parts: object) -> list[str]:
 
 def unusable(output: Output, seen: str) -> Undecided:
     """For a reply that says neither yes nor no: how it ended, and the command to try by hand."""
-    host, ended = output.request.host, f"ended with rc {output.rc}: {complaint(output)}"
+    host, ended = output.request.host, f"ended with {rc_and_why(output)}"
     return Undecided(
         Finding(seen, where=host, rows=[ended], look=f"on {host}: {output.request.command}")
     )

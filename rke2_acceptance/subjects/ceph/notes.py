@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, TypeAlias
 
-from rke2_acceptance.asking.answers import Unknown, asked, complaint
+from rke2_acceptance.asking.answers import Unknown, asked, rc_and_why
 from rke2_acceptance.asking.findings import Finding, Findings, decide
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.ceph.site import node_monitor_pairs
@@ -48,5 +48,5 @@ def weigh_pairs(
 def no_answer(output: Output, seen: str, look: str = "") -> Undecided:
     """A command ran and says neither yes nor no; by default the operator runs it by hand."""
     host, command = output.request.host, output.request.command
-    row = f"{asked(output.request)} ended with rc {output.rc}: {complaint(output)}"
+    row = f"{asked(output.request)} ended with {rc_and_why(output)}"
     return Undecided(Finding(seen, where=host, rows=[row], look=f"on {host}: {look or command}"))

@@ -1,7 +1,11 @@
-"""A TCP relay in a process of its own that counts connections.
+"""A TCP relay that runs in its own process and counts connections and round trips.
 
-One instrument for every contestant, outside all of them: what a contestant says of itself is not
-measured. Each line on standard input is answered with the connections since the last one.
+Every contestant is measured by this one instrument, from outside.
+
+Round trips are counted, not derived from times. While it counts, the relay holds back everything
+that the server sends until both sides have been silent for a moment, and then delivers it all at
+once. Each delivery is one round trip. A busy machine can split one delivery into two, but it cannot
+merge two, so the lowest of several counts is the best estimate.
 """
 
 from __future__ import annotations
@@ -12,22 +16,42 @@ import contextlib
 import socket
 import subprocess
 import sys
-from dataclasses import dataclass
-from typing import IO
+from dataclasses import dataclass, field
+from typing import IO, TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
 
 _CHUNK = 65536
+SILENCE = 0.1
+"""Seconds without traffic after which both sides are assumed to be waiting for each other."""
 
 
 @dataclass
 class Relay:
-    """Forwards to a port of this machine."""
+    """Forwards connections to a port of this machine.
+
+    Attributes:
+        silence: while round trips are counted, the seconds of silence that end one; otherwise 0.
+    """
 
     target: int
     connections: int = 0
+    round_trips: int = 0
+    silence: float = 0.0
+    _held_replies: list[tuple[asyncio.StreamWriter, bytes]] = field(default_factory=list)
+    _timer: asyncio.TimerHandle | None = None
 
     async def serve(self) -> asyncio.Server:
         """Start on a free port of the loopback interface."""
         return await asyncio.start_server(self._accept, "127.0.0.1", 0)
+
+    def take_round_trips(self, silence: float) -> int:
+        """Return the round trips since the last call. Go on counting unless `silence` is 0."""
+        counted, self.silence = self.round_trips, silence
+        self._deliver_replies()
+        self.round_trips = 0
+        return counted
 
     async def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.connections += 1
@@ -36,27 +60,60 @@ class Relay:
         except ConnectionError:
             writer.close()
             return
-        await asyncio.gather(_forward(reader, far_writer), _forward(far_reader, writer))
+        await asyncio.gather(
+            self._forward(reader, far_writer, replies=False),
+            self._forward(far_reader, writer, replies=True),
+        )
+
+    async def _forward(
+        self, source: asyncio.StreamReader, sink: asyncio.StreamWriter, *, replies: bool
+    ) -> None:
+        end: socket.socket = sink.get_extra_info("socket")
+        end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        with contextlib.suppress(ConnectionError):
+            while (piece := await source.read(_CHUNK)) and not sink.is_closing():
+                self._send(sink, piece, hold=replies)
+                await sink.drain()
+        self._send(sink, b"", hold=replies)
+
+    def _send(self, sink: asyncio.StreamWriter, piece: bytes, *, hold: bool) -> None:
+        if hold and self.silence:
+            self._held_replies.append((sink, piece))
+        else:
+            _write(sink, piece)
+        if self._timer is not None:
+            self._timer.cancel()
+        if self._held_replies:
+            loop = asyncio.get_running_loop()
+            self._timer = loop.call_later(self.silence, self._deliver_replies)
+
+    def _deliver_replies(self) -> None:
+        replies, self._held_replies = self._held_replies, []
+        self.round_trips += any(piece for _, piece in replies)
+        for sink, piece in replies:
+            _write(sink, piece)
 
 
-async def _forward(source: asyncio.StreamReader, sink: asyncio.StreamWriter) -> None:
-    end: socket.socket = sink.get_extra_info("socket")
-    end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    with contextlib.suppress(ConnectionError):
-        while (piece := await source.read(_CHUNK)) and not sink.is_closing():
-            sink.write(piece)
-            await sink.drain()
-    sink.close()
+def _write(sink: asyncio.StreamWriter, piece: bytes) -> None:
+    """Write the bytes. An empty piece is the end of the stream."""
+    if not piece:
+        sink.close()
+    elif not sink.is_closing():
+        sink.write(piece)
 
 
 async def _run(target: int) -> None:
+    """Answer each line of standard input, `connections` or `round-trips SILENCE`, with a count."""
     relay = Relay(target)
     server = await relay.serve()
     print(server.sockets[0].getsockname()[1], flush=True)
     loop = asyncio.get_running_loop()
-    while await loop.run_in_executor(None, sys.stdin.readline):
-        print(relay.connections, flush=True)
-        relay.connections = 0
+    while line := await loop.run_in_executor(None, sys.stdin.readline):
+        if line.startswith("round-trips"):
+            print(relay.take_round_trips(float(line.split()[1])), flush=True)
+        else:
+            print(relay.connections, flush=True)
+            relay.connections = 0
     server.close()
 
 
@@ -73,17 +130,30 @@ class RelayProcess:
         self.port = self._number()
 
     def take_connections(self) -> int:
-        """Connections accepted since the last call."""
-        stdin = _pipe(self._process.stdin)
-        stdin.write("\n")
-        stdin.flush()
-        return self._number()
+        """Return the number of connections accepted since the last call."""
+        return self._query("connections")
+
+    def count_round_trips(self, action: Callable[[], object], silence: float = SILENCE) -> int:
+        """Call `action` and return the number of round trips that it waited for.
+
+        The relay slows the action down, so do not time it in the same call.
+        """
+        self._query(f"round-trips {silence}")
+        try:
+            action()
+        finally:
+            counted = self._query("round-trips 0")
+        return counted
 
     def close(self) -> None:
         """End the process."""
         _pipe(self._process.stdin).close()
         self._process.wait(timeout=10)
         _pipe(self._process.stdout).close()
+
+    def _query(self, line: str) -> int:
+        print(line, file=_pipe(self._process.stdin), flush=True)
+        return self._number()
 
     def _number(self) -> int:
         return int(_pipe(self._process.stdout).readline())

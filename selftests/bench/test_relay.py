@@ -43,6 +43,7 @@ def test_process_counts_and_ends():
         assert asyncio.run(connects(relay.port))
         assert relay.take_connections() == 1
         assert relay.take_connections() == 0
+        assert relay.count_round_trips(lambda: asyncio.run(connects(relay.port))) == 0
     finally:
         relay.close()
 
@@ -54,3 +55,33 @@ async def connects(port):
         await reader.readexactly(1)
     writer.close()
     return True
+
+
+async def count_round_trips(batches):
+    """Send each batch over three connections at once, and wait for all echoes in between."""
+    far = await asyncio.start_server(echo, "127.0.0.1", 0)
+    relay = Relay(far.sockets[0].getsockname()[1])
+    near = await relay.serve()
+    streams = [await asyncio.open_connection(*near.sockets[0].getsockname()) for _ in range(3)]
+    relay.take_round_trips(0.2)
+    for batch in batches:
+        for _, writer in streams:
+            writer.writelines(batch)
+        for reader, _ in streams:
+            assert await reader.readexactly(len(b"".join(batch))) == b"".join(batch)
+    counted = relay.take_round_trips(0)
+    for reader, writer in streams:
+        writer.close()
+        assert await reader.read() == b""
+    near.close()
+    far.close()
+    return counted
+
+
+@pytest.mark.parametrize(
+    "batches", [[], [[b"one", b"two" * 50_000, b"three"]], [[b"one"], [b"two"], [b"three"]]]
+)
+def test_requests_that_do_not_wait_for_each_other_are_one_round_trip(batches):
+    # A busy machine can only raise the count.
+    counts = (asyncio.run(count_round_trips(batches)) for _ in range(5))
+    assert next(count for count in counts if count <= len(batches)) == len(batches)

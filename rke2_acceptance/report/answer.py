@@ -72,7 +72,7 @@ def of_run(
 def _green(records: Sequence[GateRecord], log: Log) -> Card:
     due = {each.gate: each for each in records if each.verdict is Verdict.UNAUTHORIZED}
     held = {each.key: each.verdict for each in records if each.gate not in due}
-    (what, noun), found = subject(held or due), standings(log)
+    (what, noun), found = subject(gates.without_repeats(held) or due), standings(log)
     passed = sum(each is Verdict.PASS for each in held.values())
     others = counts(each for each in held.values() if each is not Verdict.PASS)
     seconds = max(1, round(sum(each.seconds for each in records)))
@@ -110,7 +110,8 @@ def _green(records: Sequence[GateRecord], log: Log) -> Card:
 
 def _whole(keys: set[str], found: Sequence[Standing]) -> bool:
     """Whether all of their phases was asked, drills apart: else no phase is called green."""
-    phases = {each.gate.phase for each in found if each.key in keys}
+    own = gates.without_repeats(keys)
+    phases = {each.gate.phase for each in found if each.key in own}
     return all(e.key in keys for e in found if e.gate.phase in phases and not e.gate.drill)
 
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 import pytest
 from pytest_dependency import DependencyItemStatus, DependencyManager
 
-from rke2_acceptance.gates import Phase
+from rke2_acceptance.gates import REPEATED_IN, Phase
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.session.batch import body_of
 from rke2_acceptance.session.marks import gate_of
@@ -17,10 +17,11 @@ from rke2_acceptance.session.outcomes import Attempt, NotRun
 from rke2_acceptance.session.output import terminal
 
 if TYPE_CHECKING:
+    from rke2_acceptance.gates import Gate
     from rke2_acceptance.session.run import Run
 
 DURING: Final = pytest.StashKey[Phase]()
-"""The phase of the drill for which a gate is asked again."""
+"""The later phase as a part of which a gate is repeated."""
 
 
 def ask_again(item: pytest.Item, run: Run) -> None:
@@ -33,15 +34,37 @@ def ask_again(item: pytest.Item, run: Run) -> None:
     if not all(each.holds or each.outgrown for each in needed):
         return
     for each in counting.unsure_below(gate):
-        if not each.outgrown or item.session.shouldstop:
-            continue
-        test = body_of(each.key)
-        again = pytest.Function.from_parent(item.parent, name=test.__name__, callobj=test)
-        again.stash[DURING] = gate.phase
-        if (each.gate, None, each.key) not in run.selected:
-            run.selected.append((each.gate, None, each.key))
-        item.session.testscollected += 1
-        item.ihook.pytest_runtest_protocol(item=again, nextitem=item)
+        if each.outgrown:
+            _repeat(each.gate, item, item, run)
+
+
+def repeat_after_phase(item: pytest.Item, nextitem: pytest.Item | None, run: Run) -> None:
+    """After the last selected gate of a phase, repeat earlier gates on the nodes that joined."""
+    gate, next_gate = gate_of(item), nextitem and gate_of(nextitem)
+    if gate is None or gate.phase not in REPEATED_IN:
+        return
+    if next_gate and next_gate.phase is gate.phase:
+        return
+    if due := run.counting.due_for_repeat(gate.phase):
+        # The phase's cached answers can be half an hour old, and its waiting time used up.
+        run.asker.forget()
+        run.patience.renew()
+    for earlier in due:
+        _repeat(earlier, item, nextitem, run)
+
+
+def _repeat(gate: Gate, beside: pytest.Item, nextitem: pytest.Item | None, run: Run) -> None:
+    """Run an earlier gate's test as a part of the phase that `beside` belongs to."""
+    session, later = beside.session, gate_of(beside)
+    if later is None or session.shouldstop or session.shouldfail:
+        return
+    test = body_of(gate.id)
+    repeat = pytest.Function.from_parent(beside.parent, name=test.__name__, callobj=test)
+    repeat.stash[DURING] = later.phase
+    if (gate, None, gate.id) not in run.selected:
+        run.selected.append((gate, None, gate.id))
+    session.testscollected += 1
+    beside.ihook.pytest_runtest_protocol(item=repeat, nextitem=nextitem)
 
 
 def admit(item: pytest.Item, run: Run, attempt: Attempt) -> None:

@@ -11,7 +11,7 @@ TARGET = Path(__file__).with_name("limits.md")
 _HEAD = """\
 # The limits
 
-Written by `make docs` from `rke2_acceptance/inventory/limits.py`.
+Written by `make docs` from the limits in `rke2_acceptance/inventory/`.
 
 Times are in seconds. Change a limit in the inventory, as in `limits: {command: 30}`.
 A default is the suite's own choice unless its row names the runbook or its handbook.
@@ -24,9 +24,10 @@ _OWN_CHOICE = re.compile(r"^(Suite|Design|gates\.md)[^:]*: ")
 
 def render() -> str:
     """The whole page: each field with its default and its docstring."""
-    said = dict(re.findall(r'(\w+): .+\n +"""((?s:.+?))"""', inspect.getsource(Limits)))
+    source = "".join(map(inspect.getsource, Limits.__mro__[:-1]))
+    said = dict(re.findall(r'(\w+): .+\n +"""((?s:.+?))"""', source))
     rows = []
-    for each in fields(Limits):
+    for each in sorted(fields(Limits), key=lambda field: field.kw_only is True):
         meaning = _OWN_CHOICE.sub("", " ".join(said[each.name].split()))
         rows.append(f"| `{each.name}` | {str(each.default).removesuffix('.0')} | {meaning} |\n")
     return _HEAD + "".join(rows)

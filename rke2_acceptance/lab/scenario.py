@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
+from rke2_acceptance.inventory.health.catalog import find_check
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.lab.api.objects import RESOURCES
 from rke2_acceptance.lab.faults.catalog import FAULTS
@@ -75,9 +76,13 @@ def load(path: Path) -> Scenario:
 
 def _expect(marked: Marked) -> dict[str, str]:
     expect: dict[str, str] = {}
-    for gate, verdict in marked.mapping().items():
-        if not re.fullmatch(r"(P\d|[A-Z0-9]+[.-][\w.-]+)(\[[\w-]+\])?", gate):
-            raise verdict.error(f"`{gate}` is not a gate such as C.1 or C.3[rke-cp01]")
+    for key, verdict in marked.mapping().items():
+        check = find_check(key)
+        gate = check.id if check else key
+        if not check and not re.fullmatch(r"(P\d|[A-Z0-9]+[.-][\w.-]+)(\[[\w-]+\])?", gate):
+            raise verdict.error(
+                f"`{gate}` is not a gate such as C.1 or C.3[rke-cp01], or a health check"
+            )
         if (value := verdict.plain(str)) not in VERDICTS:
             raise verdict.error(f"`{value}` is no verdict; one of {', '.join(VERDICTS)}")
         expect[gate] = value

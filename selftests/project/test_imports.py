@@ -28,12 +28,13 @@ BELOW = {
     "drills": ["reach"],
     "short_lived": ["drills"],
     **{upper: [lower] for lower, upper in pairwise(["short_lived", *SUBJECTS])},
-    "session": [SUBJECTS[-1], "report"],
+    "health": [SUBJECTS[-1], "applylog"],
+    "session": ["health", "report"],
     "cli": ["session"],
     "lab": ["inventory"],
     "machines": ["inventory"],
     "fixtures": ["session"],
-    "tests": [SUBJECTS[-1], "gates"],
+    "tests": ["health"],
 }
 TOUCHES_PYTEST = ("session", "fixtures", "lab.plugin", "tests")
 # testinfra itself is a pytest plugin and so always there; its backends are not.

@@ -66,7 +66,6 @@ class Look(Observer):
 
     def grown(self, name: str, value: int) -> int:
         """Record a counter; by how much it has grown in the last 24 hours."""
-        self.facts.setdefault("counters", []).append([name, value])
         return self.growth(name, value)
 
     def as_a_gate(self, where: str, judge: Callable[[], Findings]) -> Found:

@@ -1,0 +1,167 @@
+"""What earlier health runs recorded, reduced to a size that does not grow with their number."""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+
+from rke2_acceptance.applylog.canonical import moment
+from rke2_acceptance.applylog.health.counters import (
+    DAY,
+    Counter,
+    advance,
+    find_previous,
+    is_wildcard,
+)
+from rke2_acceptance.applylog.health.results import (
+    RESULTS,
+    Finding,
+    Level,
+    get_findings,
+    get_measurements,
+)
+from rke2_acceptance.applylog.record import list_in, table_in
+from rke2_acceptance.inventory.verdicts import Verdict
+
+if TYPE_CHECKING:
+    from rke2_acceptance.applylog.record import GateRecord
+
+COUNTERS: Final = "counters"
+COUNTER_STARTS: Final = "counter_starts"
+SAMPLES: Final = "samples"
+STATES: Final = "states"
+
+# Each drill may cause one leader election, and one restart of each container.
+_AFFECTED_BY_DRILLS: Final = frozenset({"H9", "H17"})
+_SAMPLE_SPACING: Final = timedelta(hours=1)
+_TREND_RECENT_POINTS: Final = 24
+_TREND_DAYS: Final = 90
+
+
+class Sample(msgspec.Struct, frozen=True, array_like=True):
+    """Numbers that were read together, such as the buckets of a histogram."""
+
+    at: datetime
+    values: tuple[float, ...]
+
+
+class Trend(msgspec.Struct, array_like=True):
+    """The latest readings of a measurement, and one reading for each earlier day."""
+
+    daily: list[tuple[datetime, float]] = []
+    recent: list[tuple[datetime, float]] = []
+
+    def add(self, at: datetime, value: float) -> None:
+        """Append a reading and thin out the older ones."""
+        self.recent.append((at, value))
+        if len(self.recent) > _TREND_RECENT_POINTS:
+            oldest = self.recent.pop(0)
+            if not self.daily or self.daily[-1][0].date() != oldest[0].date():
+                self.daily = [*self.daily[1 - _TREND_DAYS :], oldest]
+
+    @property
+    def points(self) -> list[tuple[datetime, float]]:
+        """All retained readings, oldest first."""
+        return self.daily + self.recent
+
+
+class CheckHistory(msgspec.Struct, omit_defaults=True):
+    """The history of one check on one cluster.
+
+    Attributes:
+        findings: The open findings by id. One stays open until its check has run completely
+            without it.
+        states: Since when each state has been observed in every run.
+        trends: By the name and the subject of a measurement, separated by a space.
+    """
+
+    counters: dict[str, Counter] = {}
+    samples: dict[str, list[Sample]] = {}
+    findings: dict[str, Finding] = {}
+    states: dict[str, datetime] = {}
+    trends: dict[str, Trend] = {}
+
+    def advance_counter(self, name: str, reading: Counter, started: datetime | None) -> Counter:
+        """Return what the counter would be after this reading, without storing it."""
+        return advance(find_previous(self.counters, name), reading, started)
+
+    def find_baseline(self, name: str, now: datetime) -> Sample | None:
+        """Return the earlier sample whose age is closest to 24 hours."""
+        samples = self.samples.get(name, ())
+        return min(samples, key=lambda sample: abs(now - sample.at - DAY), default=None)
+
+    def add(self, record: GateRecord, drills: int) -> None:
+        """Take in a row of the check."""
+        self._add_counters(record, drills)
+        self._add_samples(record)
+        for measured in get_measurements(record):
+            if measured.trend:
+                trend = self.trends.setdefault(f"{measured.name} {measured.subject}", Trend())
+                trend.add(record.started, measured.value)
+        findings = get_findings(record)
+        complete = (RESULTS in record.facts or record.verdict is Verdict.PASS) and all(
+            finding.level is not Level.UNKNOWN for finding in findings
+        )
+        # Of a failure and a warning with the same id, the failure comes first and is kept.
+        found = {f.id: f for f in reversed(findings) if f.level is not Level.UNKNOWN}
+        states = {
+            str(name): self.states.get(str(name), record.started)
+            for name in list_in(record.facts.get(STATES))
+        }
+        self.findings = found if complete else self.findings | found
+        self.states = states if complete else self.states | states
+
+    def _add_counters(self, record: GateRecord, drills: int) -> None:
+        starts, counters = table_in(record.facts.get(COUNTER_STARTS)), {}
+        for pair in list_in(record.facts.get(COUNTERS)):
+            match pair:
+                case [str(name), int(value)]:
+                    reading = Counter(value, record.started, drills)
+                    counters[name] = self.advance_counter(name, reading, _time(starts.get(name)))
+        complete = any(map(is_wildcard, counters))
+        self.counters = counters if complete else self.counters | counters
+
+    def _add_samples(self, record: GateRecord) -> None:
+        now = record.started
+        for name, values in table_in(record.facts.get(SAMPLES)).items():
+            samples = self.samples.setdefault(name, [])
+            if samples and now - samples[-1].at < _SAMPLE_SPACING:
+                continue
+            numbers = tuple(value for value in list_in(values) if isinstance(value, int | float))
+            samples.append(Sample(now, numbers))
+            while samples[1:] and now - samples[1].at >= DAY:
+                del samples[0]
+
+
+class HealthHistory(msgspec.Struct):
+    """The history of every check. It holds plain data only, so msgspec can store it.
+
+    Attributes:
+        drills: How many drills have been started so far.
+        clusters: By the identity of the cluster, and then by the id of the check.
+    """
+
+    drills: int = 0
+    clusters: dict[str, dict[str, CheckHistory]] = {}
+
+    def get(self, identity: str | None, check: str) -> CheckHistory:
+        """Return the history of a check on the cluster with that identity."""
+        return self.clusters.setdefault(identity or "", {}).setdefault(check, CheckHistory())
+
+    def count_drills(self, check: str) -> int:
+        """Return how many drills so far may have increased the counters of that check."""
+        return self.drills if check in _AFFECTED_BY_DRILLS else 0
+
+    def add(self, record: GateRecord) -> None:
+        """Take in the row of a check. Users' own checks have no history."""
+        if "::" not in record.gate:
+            self.get(record.identity, record.gate).add(record, self.count_drills(record.gate))
+
+
+def _time(value: Any) -> datetime | None:
+    try:
+        return moment(value) if isinstance(value, str) else None
+    except ValueError:
+        return None

@@ -1,0 +1,1 @@
+"""The health checks: they compare a running cluster with its desired state, and only read."""

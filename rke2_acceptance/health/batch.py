@@ -1,0 +1,25 @@
+"""Collects the queries of the selected checks, so that they can be sent at once."""
+
+from __future__ import annotations
+
+from importlib import import_module
+from importlib.util import find_spec
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.inventory.health.catalog import CHECKS
+from rke2_acceptance.subjects.nodes.identity import asked_first
+
+if TYPE_CHECKING:
+    from collections.abc import Collection
+
+    from rke2_acceptance.asking.requests import Request
+    from rke2_acceptance.inventory.cluster import Cluster
+
+
+def collect_requests(cluster: Cluster, check_ids: Collection[str]) -> list[Request]:
+    """Return the first requests of those checks and of the cluster's identity, each once."""
+    requests = list(asked_first(cluster))
+    for module in dict.fromkeys(check.module for check in CHECKS if check.id in check_ids):
+        if find_spec(f"{__package__}.checks.{module}"):
+            requests += import_module(f"{__package__}.checks.{module}").list_requests(cluster)
+    return list(dict.fromkeys(requests))

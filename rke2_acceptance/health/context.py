@@ -1,0 +1,150 @@
+"""What a health check works with: the cluster, its own history, and the way to a verdict."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import timedelta
+from math import isfinite
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+from rke2_acceptance.applylog.canonical import instant
+from rke2_acceptance.applylog.health.counters import Counter, find_previous
+from rke2_acceptance.applylog.health.history import COUNTER_STARTS, COUNTERS, SAMPLES, STATES
+from rke2_acceptance.applylog.health.results import (
+    VALUES,
+    Finding,
+    Level,
+    Measurement,
+    node_cause,
+)
+from rke2_acceptance.asking.answers import excerpt
+from rke2_acceptance.health import policy, verdict
+from rke2_acceptance.health.gate_findings import convert_message
+from rke2_acceptance.inventory.text import shown
+from rke2_acceptance.inventory.verdicts import Undecided
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+    from datetime import datetime
+
+    from rke2_acceptance.applylog.health.history import CheckHistory, Sample
+    from rke2_acceptance.asking.question import Observer
+    from rke2_acceptance.asking.requests import Asker
+    from rke2_acceptance.inventory.cluster import Cluster, Limits, Node
+
+ObserverT = TypeVar("ObserverT", bound="Observer")
+_PARSE_ERRORS: Final = (ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
+_MAX_SUBJECT_LENGTH: Final = 320
+
+
+@dataclass(frozen=True, slots=True)
+class HealthContext:
+    """The context of one running check.
+
+    Attributes:
+        check: The id of the check.
+        now: When the batch of queries was answered.
+        facts: What goes into the check's row in the log.
+        previous_facts: What its previous row holds.
+        drills: How many drills so far may have increased its counters.
+    """
+
+    cluster: Cluster
+    asker: Asker
+    check: str
+    now: datetime
+    facts: dict[str, Any]
+    previous_facts: Mapping[str, Any]
+    history: CheckHistory
+    drills: int = 0
+
+    @property
+    def limits(self) -> Limits:
+        """The thresholds and timeouts of this cluster."""
+        return self.cluster.limits
+
+    def query(self, observer: type[ObserverT]) -> ObserverT:
+        """Return an observer, such as `Nodes`, whose queries use the batch's results."""
+        return observer(self.cluster, self.asker)
+
+    def record(self, measurement: Measurement) -> None:
+        """Put a measurement into the check's row. Record a few per node, never one per pod."""
+        if isfinite(measurement.value):
+            row = verdict.encode(measurement) | {"value": round(measurement.value, 4)}
+            if measurement.subject:
+                row["subject"] = shown(measurement.subject, _MAX_SUBJECT_LENGTH)
+            self.facts.setdefault(VALUES, []).append(row)
+
+    def measure_growth(self, name: str, value: int, *, started: datetime | None = None) -> int:
+        """Record a counter, and return how much it has grown in the last 24 hours.
+
+        The first reading returns 0, unless the counter `started` at zero within that time. To
+        leave out counters that are zero, name them `group:…` and record `group:*` with the
+        value 0 once all the others have been recorded.
+        """
+        self.facts.setdefault(COUNTERS, []).append([name, value])
+        previous = find_previous(self.history.counters, name)
+        if started and started > (previous.read_at if previous else self.now - timedelta(days=1)):
+            self.facts.setdefault(COUNTER_STARTS, {})[name] = instant(started)
+        reading = Counter(value, self.now, self.drills)
+        return self.history.advance_counter(name, reading, started).growth
+
+    def exchange_sample(self, name: str, values: Sequence[float]) -> Sample | None:
+        """Record numbers, and return the earlier sample whose age is closest to 24 hours."""
+        self.facts.setdefault(SAMPLES, {})[name] = list(values)
+        return self.history.find_baseline(name, self.now)
+
+    def measure_duration(self, state: str) -> timedelta:
+        """Record a state that has no timestamp of its own, and return how long it has lasted."""
+        self.facts.setdefault(STATES, []).append(state)
+        return self.now - self.history.states.get(state, self.now)
+
+    def isolate(
+        self, subject: str, findings: Iterable[Finding], *, symptom_of: tuple[str, ...] = ()
+    ) -> Iterator[Finding]:
+        """Yield the findings, and end with an UNKNOWN one if a query or its parser fails.
+
+        One part that cannot be checked must not hide what the other parts find.
+        """
+        code = f"{self.check}.unknown"
+        try:
+            yield from findings
+        except Undecided as error:
+            yield from convert_message(
+                code, subject, str(error), self.cluster, level=Level.UNKNOWN, symptom_of=symptom_of
+            )
+        except _PARSE_ERRORS as error:
+            message = "the response could not be parsed; the report has it as evidence"
+            yield Finding(code, subject, message, Level.UNKNOWN, details=(excerpt(repr(error)),))
+
+    def for_each_node(
+        self, nodes: Iterable[Node], check: Callable[[HealthContext, Node], Iterable[Finding]]
+    ) -> Iterator[Finding]:
+        """Yield the findings of a check for each node. `check` must be a generator function."""
+        for node in nodes:
+            causes = (node_cause(node.name),)
+            yield from self.isolate(node.name, check(self, node), symptom_of=causes)
+
+    def from_gate(
+        self, code: str, subject: str, check: Callable[[], Iterable[str]], **fields: Any
+    ) -> Iterator[Finding]:
+        """Yield what a gate's check finds, with these further fields of `Finding`.
+
+        The subject of each finding is the first node that it names, or else `subject`.
+        """
+
+        def run() -> Iterator[Finding]:
+            for message in check():
+                yield from convert_message(code, subject, message, self.cluster, **fields)
+
+        return self.isolate(subject, run())
+
+    def require(self, *parts: Iterable[Finding]) -> None:
+        """Run the parts of the check, record their findings, and raise unless the check passes."""
+        findings = [
+            policy.apply_waivers(finding, self.cluster.accepted, self.now.date())
+            for part in parts
+            for finding in self.isolate("cluster", part)
+        ]
+        findings = policy.summarize_tenants(findings, self.cluster.platform_namespaces)
+        verdict.conclude(policy.merge(findings), self.facts, self.history, self.now)

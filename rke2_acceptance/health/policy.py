@@ -1,0 +1,109 @@
+"""Applies the inventory's waivers and namespaces to findings, and merges repeated ones."""
+
+from __future__ import annotations
+
+from fnmatch import fnmatchcase
+from typing import TYPE_CHECKING, Final
+
+from msgspec.structs import replace
+
+from rke2_acceptance.applylog.health.results import Finding, Level, Urgency
+from rke2_acceptance.inventory.text import first_of, several
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+    from datetime import date
+
+    from rke2_acceptance.inventory.cluster import Accepted
+
+TENANTS: Final = "tenants"
+"""The kind and the cause of the warning that summarizes a check's findings about tenants."""
+_MAX_DETAILS: Final = 20
+_MAX_COMMANDS: Final = 3
+
+
+def apply_waivers(finding: Finding, waivers: Sequence[Accepted], today: date) -> Finding:
+    """Return the finding as a warning if a waiver covers it. UNKNOWN is never waived."""
+    if finding.level is Level.UNKNOWN:
+        return finding
+    names = [(finding.check, finding.subject), *finding.waivable_as]
+    names += [(finding.code, place) for check, place in names if check == finding.check]
+    matching = [
+        waiver
+        for waiver in waivers
+        if any(
+            waiver.check == check and fnmatchcase(place, waiver.object) for check, place in names
+        )
+    ]
+    if not matching:
+        return finding
+    waiver = max(matching, key=lambda waiver: waiver.until)
+    if waiver.until < today:
+        note = f"the waiver by {waiver.who} expired on {waiver.until}"
+        return replace(finding, details=(note, *finding.details))
+    details = (f"waived by {waiver.who} until {waiver.until}", *finding.details)
+    return replace(finding, level=Level.WARN, waived=True, notify=False, details=details)
+
+
+def summarize_tenants(findings: Iterable[Finding], platform: Sequence[str] | None) -> list[Finding]:
+    """Replace the findings about workloads outside the platform's namespaces by one warning."""
+    kept: list[Finding] = []
+    tenants: list[Finding] = []
+    for finding in findings:
+        is_tenant = (
+            platform is not None
+            and finding.level is not Level.UNKNOWN
+            and finding.namespace not in {"", "kube-system"}
+            and not any(fnmatchcase(finding.namespace, pattern) for pattern in platform)
+        )
+        (tenants if is_tenant else kept).append(finding)
+    if not tenants:
+        return kept
+    tenants = merge(tenants)
+    namespaces = first_of(sorted({finding.namespace for finding in tenants}), 5)
+    summary = Finding(
+        f"{tenants[0].check}.{TENANTS}",
+        "tenant namespaces",
+        f"{several(len(tenants), 'problem')} in {namespaces}",
+        level=Level.WARN,
+        urgency=Urgency.AT_RISK,
+        details=_truncate([finding.headline for finding in tenants]),
+        cause=TENANTS,
+        notify=False,
+    )
+    return [*kept, summary]
+
+
+def merge(findings: Iterable[Finding]) -> list[Finding]:
+    """Return one finding per id and level, most urgent first, with the details of them all."""
+    groups: dict[tuple[str, Level], list[Finding]] = {}
+    for finding in sorted(findings, key=lambda finding: (finding.rank, finding.id)):
+        groups.setdefault((finding.id, finding.level), []).append(finding)
+    return [_merge_group(group) for group in groups.values()]
+
+
+def _merge_group(group: Sequence[Finding]) -> Finding:
+    first = group[0]
+    details = [
+        line
+        for finding in group
+        for line in (finding.message, *finding.details)
+        if line != first.message
+    ]
+    commands = [*dict.fromkeys(command for finding in group for command in finding.diagnose)]
+    # The group is only a symptom if every member has some other cause that could explain it.
+    explained = all(finding.symptom_of for finding in group)
+    causes = dict.fromkeys(cause for finding in group for cause in finding.symptom_of)
+    return replace(
+        first,
+        details=_truncate(details),
+        diagnose=tuple(commands[: max(_MAX_COMMANDS, len(first.diagnose))]),
+        symptom_of=tuple(causes)[:_MAX_DETAILS] if explained else (),
+        waivable_as=(),
+    )
+
+
+def _truncate(lines: Sequence[str]) -> tuple[str, ...]:
+    lines = list(dict.fromkeys(lines))
+    omitted = len(lines) - _MAX_DETAILS
+    return (*lines[:_MAX_DETAILS], f"and {omitted} more") if omitted > 1 else tuple(lines)

@@ -1,0 +1,106 @@
+"""Records the findings of a check in its row, and turns them into its verdict."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+from msgspec.structs import replace
+
+from rke2_acceptance.applylog.canonical import instant
+from rke2_acceptance.applylog.health.results import RESULTS, Finding, Level
+from rke2_acceptance.asking.findings import Finding as GateFinding
+from rke2_acceptance.asking.findings import decide, require_none
+from rke2_acceptance.inventory.text import shown
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+    from datetime import datetime
+
+    from rke2_acceptance.applylog.health.history import CheckHistory
+
+_MAX_FINDINGS_PER_LEVEL: Final = 50
+_MAX_TEXT_LENGTH: Final = 600
+_MAX_COMMAND_LENGTH: Final = 2000
+
+
+def encode(value: msgspec.Struct) -> dict[str, Any]:
+    """Return a finding or a measurement as the log stores it."""
+    row: dict[str, Any] = msgspec.json.decode(msgspec.json.encode(value))
+    return row
+
+
+def conclude(
+    findings: Sequence[Finding], facts: dict[str, Any], history: CheckHistory, now: datetime
+) -> None:
+    """Record the findings in `facts`, and raise if one of them is more than a warning.
+
+    Raises:
+        DoesNotHold: A finding has the level FAIL.
+        Undecided: None has, but a part of the check could not run.
+    """
+    recorded: list[Finding] = []
+    messages: dict[Level, list[str]] = {}
+    for level in Level:
+        kept = [_sanitize(finding) for finding in _limit(findings, level)]
+        for finding in kept:
+            earlier = history.findings.get(finding.id)
+            recorded.append(replace(finding, since=earlier.since if earlier else instant(now)))
+        messages[level] = [_format(finding) for finding in kept]
+    facts[RESULTS] = list(map(encode, recorded))
+    for key, level in (("remarks", Level.WARN), ("findings", Level.FAIL)):
+        if messages[level]:
+            facts[key] = [shown(message, _MAX_TEXT_LENGTH) for message in messages[level]]
+    require_none(decide(messages[Level.FAIL], messages[Level.UNKNOWN]))
+
+
+def _limit(findings: Iterable[Finding], level: Level) -> list[Finding]:
+    """Return the most urgent findings of a level, and one more that counts the others."""
+    matching = [finding for finding in findings if finding.level is level]
+    kept, omitted = matching[:_MAX_FINDINGS_PER_LEVEL], matching[_MAX_FINDINGS_PER_LEVEL:]
+    if not omitted[1:]:
+        return matching
+    last = kept[-1]
+    overflow = Finding(
+        f"{last.check}.more",
+        "",
+        f"and {len(omitted)} more",
+        level,
+        last.urgency,
+        symptom_of=(last.cause or last.id,),
+        notify=any(finding.notify for finding in omitted),
+    )
+    return [*kept, overflow]
+
+
+def _sanitize(finding: Finding) -> Finding:
+    """Escape control characters and bound the length, since the texts come from the cluster."""
+
+    def clean(lines: Iterable[str], limit: int = _MAX_TEXT_LENGTH) -> tuple[str, ...]:
+        return tuple(shown(line, limit) for line in lines)
+
+    subject, message, expected, cause = clean(
+        (finding.subject, finding.message, finding.expected, finding.cause)
+    )
+    return replace(
+        finding,
+        subject=subject,
+        message=message,
+        expected=expected,
+        cause=cause,
+        details=clean(finding.details),
+        diagnose=clean(finding.diagnose, _MAX_COMMAND_LENGTH),
+        fix=clean(finding.fix, _MAX_COMMAND_LENGTH),
+        symptom_of=clean(finding.symptom_of),
+    )
+
+
+def _format(finding: Finding) -> GateFinding:
+    """Return the finding as the text that JUnit and the log's summary show."""
+    return GateFinding(
+        finding.message,
+        where=finding.subject,
+        right=finding.expected,
+        rows=finding.details,
+        look="" if finding.waived else "\n".join((*finding.diagnose, *finding.fix)),
+    )

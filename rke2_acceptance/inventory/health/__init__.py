@@ -1,0 +1,1 @@
+"""The list of health checks, their limits, and the inventory's `health` table."""

@@ -1,0 +1,62 @@
+"""The id and the name of every health check. H23 and H28 are reserved for upgrades."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+
+class Check(NamedTuple):
+    """A health check.
+
+    Attributes:
+        module: The module in `rke2_acceptance.health.checks` that implements it.
+        kinds: The kinds of its findings, separated by spaces. The code of a finding is the id
+            of its check, a dot and its kind.
+    """
+
+    id: str
+    name: str
+    module: str
+    kinds: str = ""
+
+    @property
+    def codes(self) -> tuple[str, ...]:
+        """The codes that a waiver can name."""
+        return tuple(f"{self.id}.{kind}" for kind in self.kinds.split())
+
+
+CHECKS: Final = (
+    Check("H1", "node-certificates", "certificates"),
+    Check("H2", "supervisor-certificate", "certificates"),
+    Check("H3", "ca-certificates", "certificates"),
+    Check("H4", "kubeconfig-certificate", "certificates"),
+    Check("H5", "snapshots", "snapshots"),
+    Check("H6", "snapshot-copies", "snapshots"),
+    Check("H7", "etcd-quota", "etcd"),
+    Check("H8", "etcd-consistency", "etcd"),
+    Check("H9", "etcd-performance", "etcd"),
+    Check("H10", "etcd-members", "etcd"),
+    Check("H11", "disks-and-memory", "resources"),
+    Check("H12", "clocks", "system"),
+    Check("H13", "services", "system"),
+    Check("H14", "oom-kills", "pods"),
+    Check("H15", "versions", "versions"),
+    Check("H16", "nodes", "nodes"),
+    Check("H17", "pods", "pods"),
+    Check("H18", "leader-leases", "control_plane"),
+    Check("H19", "charts", "jobs"),
+    Check("H20", "volumes", "volumes"),
+    Check("H21", "webhooks", "control_plane"),
+    Check("H22", "api-services", "control_plane"),
+    Check("H24", "keepalived", "keepalived"),
+    Check("H25", "cilium", "cilium"),
+    Check("H26", "hubble", "cilium"),
+    Check("H27", "argocd", "argocd"),
+    Check("H29", "secrets-encryption", "encryption"),
+)
+_BY_ID_OR_NAME: Final = {key.lower(): check for check in CHECKS for key in (check.id, check.name)}
+
+
+def find_check(id_or_name: str) -> Check | None:
+    """Return the check with that id or name, in any letter case."""
+    return _BY_ID_OR_NAME.get(id_or_name.lower())

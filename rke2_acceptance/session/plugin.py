@@ -167,8 +167,10 @@ def pytest_runtest_makereport(
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, bool | None, bool | None]:
-    """Before a drill, ask what has to be asked again; after one whose undo failed, report that."""
+def pytest_runtest_protocol(
+    item: pytest.Item, nextitem: pytest.Item | None
+) -> Generator[None, bool | None, bool | None]:
+    """Repeat earlier gates on nodes that have joined since, and report a drill's failed undo."""
     if run := run_of(item):
         from rke2_acceptance.session.order import admission
 
@@ -180,6 +182,8 @@ def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, bool | None, b
         from rke2_acceptance.session.output import reporting
 
         reporting.report_undo(item, run)
+    if run is not None:
+        admission.repeat_after_phase(item, nextitem, run)
     return done
 
 

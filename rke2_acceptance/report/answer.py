@@ -10,11 +10,13 @@ from rke2_acceptance.applylog.counting.done import State
 from rke2_acceptance.applylog.counting.standing import standings
 from rke2_acceptance.applylog.visible import one_line
 from rke2_acceptance.gates.done import Kind
+from rke2_acceptance.inventory.health.catalog import CHECKS
 from rke2_acceptance.inventory.text import several, times
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report import advice
 from rke2_acceptance.report.cards import RED, Card, cards, named
 from rke2_acceptance.report.findings import listed
+from rke2_acceptance.report.health.cards import has_cards, make_cards
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -27,7 +29,7 @@ if TYPE_CHECKING:
 ORDER: Final = tuple(
     map(Verdict, ("FAIL", "UNKNOWN", "BLOCKED", "UNAUTHORIZED", "PASS", "ATTESTED", "DEFERRED"))
 )
-HEALTH_CHECKS: Final = 27
+HEALTH_CHECKS: Final = len(CHECKS)
 """With fewer than all of them, health is not called green."""
 
 
@@ -57,7 +59,7 @@ def of_run(
     records: Sequence[GateRecord], log: Log, *, selected: int, ended: str = ""
 ) -> list[Card]:
     """At least one card; `ended` is what ended the run early, if anything did."""
-    found = cards(records, log)
+    found = _make_red_cards(records, log)
     missed = max(0, selected - len({each.key for each in records}))
     if ended or missed or not records:
         said = [ended, missed and f"{several(missed, 'gate')} not reached"]
@@ -67,6 +69,13 @@ def of_run(
             )
         )
     return found or [_green(records, log)]
+
+
+def _make_red_cards(records: Sequence[GateRecord], log: Log) -> list[Card]:
+    """Return the cards of gates and undos, with those of health checks in order of urgency."""
+    found = cards([record for record in records if not has_cards(record)], log)
+    found += [card for card in make_cards(records, log) if card.word != "WARN"]
+    return sorted(found, key=lambda card: card.word in {"UNKNOWN", "BLOCKED"})
 
 
 def _green(records: Sequence[GateRecord], log: Log) -> Card:
@@ -87,7 +96,7 @@ def _green(records: Sequence[GateRecord], log: Log) -> Card:
     if held and not adopted and not (len(held) >= HEALTH_CHECKS if what == "health" else whole):
         card.word, card.about = "GREEN", named(each for each in records if each.key in held)
     if remarks := sum(len(listed(each.facts.get("remarks"))) for each in records):
-        card.headline += f" {several(remarks, 'remark')}."
+        card.headline += f" {several(remarks, 'warning' if what == 'health' else 'remark')}."
     step = advice.next_step(found, log) if noun != "check" else None
     if due:
         shown = {each.gate.id for each in found if each.shown or each.caveat}
@@ -123,7 +132,7 @@ def _due(drills: Sequence[gates.Gate]) -> str:
 
 def of_log(log: Log, found: Sequence[Standing]) -> list[Card]:
     """What is open in the whole log."""
-    return cards(
+    return _make_red_cards(
         [*advice.worst(found, log), *(e for e in log.checks.values() if e.verdict in RED)], log
     )
 

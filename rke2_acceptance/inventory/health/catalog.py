@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
 
 
 class Check(NamedTuple):
@@ -60,3 +63,8 @@ _BY_ID_OR_NAME: Final = {key.lower(): check for check in CHECKS for key in (chec
 def find_check(id_or_name: str) -> Check | None:
     """Return the check with that id or name, in any letter case."""
     return _BY_ID_OR_NAME.get(id_or_name.lower())
+
+
+def are_checks(keys: Iterable[str]) -> bool:
+    """Return whether these keys of tests all belong to health checks."""
+    return all(map(find_check, keys))

@@ -16,6 +16,8 @@ import pytest
 from rke2_acceptance.applylog.describe import duration, utc
 from rke2_acceptance.applylog.redaction.redact import redact
 from rke2_acceptance.applylog.visible import one_line
+from rke2_acceptance.inventory.health.catalog import are_checks
+from rke2_acceptance.report.health.page import render_health_page
 from rke2_acceptance.report.pages import frame, render
 from rke2_acceptance.report.pages.evidence import text
 from rke2_acceptance.session.output import ending
@@ -84,7 +86,8 @@ class GateReport:
     def rewrite(self, path: Path, run: Run) -> None:
         """Put our page where pytest-html has just written its own."""
         end = ending.of(self._config)
-        page = frame.run_page(
+        only_health = are_checks(key for _, _, key in run.selected)
+        page = (render_health_page if only_health else frame.run_page)(
             run.ledger.run,
             end.log,
             end.records,

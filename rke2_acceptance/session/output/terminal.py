@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
+from rke2_acceptance.inventory.health.catalog import are_checks
 from rke2_acceptance.session.arguments import choice
 from rke2_acceptance.session.state import CLUSTER, COMMAND_FAILED, SELECTED, SOURCE
 
@@ -79,13 +80,15 @@ def alone(session: pytest.Session) -> Generator[None]:
 
 def begin(session: pytest.Session, run: Run) -> None:
     """Take the terminal; pytest keeps its say where a file is broken, or a test is not ours."""
+    from rke2_acceptance.session.output.health_screen import HealthScreen
     from rke2_acceptance.session.output.screen import Screen
 
     config = session.config
     pytest_sessionstart(session)
     if session.testsfailed or len(session.items) > len(config.stash[SELECTED]):
         _give_back(config)
-    screen = config.stash[SCREEN] = Screen(config, run)
+    screen_class = HealthScreen if are_checks(key for _, _, key in run.selected) else Screen
+    screen = config.stash[SCREEN] = screen_class(config, run)
     config.pluginmanager.register(screen, "rke2-screen")
     screen.begin(pytest_report_header(config))
 

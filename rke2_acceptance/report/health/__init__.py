@@ -1,0 +1,1 @@
+"""Presents the results of health checks: causes, values and trends."""

@@ -1,0 +1,74 @@
+"""Groups the findings of all checks by their cause, so that one problem is reported once."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.applylog.health.results import Finding, Level
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
+
+@dataclass(slots=True)
+class Problem:
+    """One cause.
+
+    Attributes:
+        findings: The findings that state the cause itself, most urgent first.
+        symptoms: The findings that the cause explains.
+    """
+
+    findings: list[Finding] = field(default_factory=list)
+    symptoms: list[Finding] = field(default_factory=list)
+
+    @property
+    def main(self) -> Finding:
+        """The finding whose headline and advice stand for the problem."""
+        return self.findings[0]
+
+    @property
+    def rank(self) -> tuple[int, int]:
+        """The key that sorts the most urgent problem first. A symptom can raise its urgency."""
+        return min(finding.rank for finding in (*self.findings, *self.symptoms))
+
+
+def group_by_cause(findings: Iterable[Finding]) -> list[Problem]:
+    """Return the problems, most urgent first."""
+    ordered = sorted(findings, key=lambda finding: finding.rank)
+    by_name: dict[str, Finding] = {}
+    for finding in ordered:
+        by_name.setdefault(_get_cause(finding), finding)
+        by_name.setdefault(finding.id, finding)
+    problems: dict[str, Problem] = {}
+    for finding in ordered:
+        root = _find_root(finding, by_name)
+        problem = problems.setdefault(_get_cause(root), Problem())
+        (problem.findings if root is finding else problem.symptoms).append(finding)
+    return sorted(problems.values(), key=lambda problem: problem.rank)
+
+
+def _get_cause(finding: Finding) -> str:
+    """Return the stated cause. Without one, the same problem on several nodes is one cause."""
+    return finding.cause or (finding.headline if finding.level is Level.UNKNOWN else finding.code)
+
+
+def _find_root(finding: Finding, by_name: Mapping[str, Finding]) -> Finding:
+    """Follow `symptom_of` to the finding that explains this one, or return it if none does."""
+    path = [finding]
+    while True:
+        current = path[-1]
+        candidates = (by_name[name] for name in current.symptom_of if name in by_name)
+        # A failure must not disappear into the card of a warning.
+        causes = [
+            cause
+            for cause in candidates
+            if _get_cause(cause) != _get_cause(current) and cause.rank[0] <= current.rank[0]
+        ]
+        if not causes:
+            return current
+        if causes[0] in path:
+            circle = path[path.index(causes[0]) :]
+            return min(circle, key=lambda member: (member.rank, member.id))
+        path.append(causes[0])

@@ -1,0 +1,71 @@
+"""The console of a run that consists of health checks."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import pytest
+
+from rke2_acceptance.applylog.health.results import Level
+from rke2_acceptance.applylog.visible import one_line
+from rke2_acceptance.inventory.health.catalog import CHECKS, find_check
+from rke2_acceptance.report import layout
+from rke2_acceptance.report.health import values
+from rke2_acceptance.report.health.cards import make_cards
+from rke2_acceptance.session.output import ending
+from rke2_acceptance.session.output.screen import Screen
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from rke2_acceptance.applylog.record import GateRecord
+
+_STATUSES: Final = ("FAIL", "UNKNOWN", "WARN", "PASS")
+_NAME_WIDTH: Final = max(len(check.name) for check in CHECKS)
+_WARNING_LINES: Final = 20
+_WARNINGS_BESIDE_FAILURES: Final = 3
+
+
+class HealthScreen(Screen):
+    """Shows each check's values on a green run, and leaves the screen to the cards on a red one."""
+
+    @pytest.hookimpl(trylast=True)
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        """Print a row only with `-v`. One batch answers all checks, so they end together."""
+        if self._verbose > 0:
+            super().pytest_runtest_logreport(report)
+
+    def end(self) -> None:
+        """Print the values or the totals and the warnings, and then the answer."""
+        end = ending.of(self._config)
+        green = all(record.verdict.satisfies for record in end.records)
+        cards = make_cards(end.records, end.log)
+        warnings = [card for card in cards if card.word == Level.WARN and card not in end.cards]
+        if self._verbose == 0 and end.records:
+            self._write(map(_format_row, end.records) if green else _format_totals(end.records))
+        if warnings and green:
+            whole = self._verbose > 0
+            self._write(["", *layout.answer_lines(warnings, room=_WARNING_LINES, whole=whole), ""])
+        elif warnings:
+            lines = [f"  WARN  {card.about}  {card.headline}" for card in warnings]
+            shown = layout.first(lines, _WARNINGS_BESIDE_FAILURES)
+            self._write(layout.clipped(f"  {line.strip()}", layout.width()) for line in shown)
+        super().end()
+
+
+def _format_row(record: GateRecord) -> str:
+    """Return the check's status and name, with as many of its values as fit on the line."""
+    check = find_check(record.gate)
+    name = check.name if check else ""
+    margin = f"  {values.get_status(record)}  {record.gate:<4} {name:<{_NAME_WIDTH}}  "
+    readings = [values.format_measurement(group[0]) for group in values.group_measurements(record)]
+    while readings[1:] and len(margin + ", ".join(readings)) > layout.width():
+        readings.pop()
+    text = ", ".join(readings) or one_line(record.title or "").removesuffix(".")
+    return layout.clipped(margin + text, layout.width())
+
+
+def _format_totals(records: Sequence[GateRecord]) -> Iterator[str]:
+    statuses = [values.get_status(record) for record in records]
+    order = dict.fromkeys((*_STATUSES, *statuses))
+    yield "  " + ", ".join(f"{statuses.count(name)} {name}" for name in order if name in statuses)

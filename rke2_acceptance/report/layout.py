@@ -19,6 +19,7 @@ _ROWS: Final = 8
 _CARDS: Final = 4
 _HEADLINES: Final = 8
 _HOST_KEY = re.compile(r"\S+ [\w@.-]+ AAAA\S+")
+_STEP_COMMAND = re.compile(r"(on [^:]+: |kubectl |sudo )")
 _WORD = re.compile(r"\S*`[^`]{1,200}`\S*|\S+")
 
 
@@ -72,15 +73,21 @@ def first(rows: list[str], most: int) -> list[str]:
 def card_lines(card: Card, most: int | None = _ROWS) -> Iterator[str]:
     """Headline and rows; of more than `most` rows under one label, the first."""
     yield from headline(card)
+    label_width = 10 if card.rows.keys() & {"observed", "diagnose", "effects", "re-run"} else 8
     for label, rows in card.rows.items():
         # The steps of the first finding's advice belong together.
         steps = findings_of(card.records[0])[0].look.count("\n") + 1 if label == "look" else 0
         kept = rows
-        if most is not None and not card.urgent and rows[most + 1 :]:
+        # A repair that is cut short can do more harm than none.
+        if most is not None and not card.urgent and label != "fix" and rows[most + 1 :]:
             # Another finding counts for more than the details of one.
             kept = first([row for row in rows if not row.startswith("- ")], max(most, steps))
         for place, row in enumerate(kept):
-            yield from wrapped(f"  {'' if place else label:<8}", row, typed=label == "look")
+            margin = f"  {'' if place else label:<{label_width}}"
+            if label in {"diagnose", "fix"} and _STEP_COMMAND.match(row):
+                yield margin + row
+            else:
+                yield from wrapped(margin, row, typed=label in {"look", "diagnose", "fix"})
 
 
 def answer_lines(

@@ -26,7 +26,8 @@ _MAX_COMMAND_LENGTH: Final = 2000
 
 def encode(value: msgspec.Struct) -> dict[str, Any]:
     """Return a finding or a measurement as the log stores it."""
-    row: dict[str, Any] = msgspec.json.decode(msgspec.json.encode(value))
+    # The limits are a subclass of float, which msgspec does not encode by itself.
+    row: dict[str, Any] = msgspec.json.decode(msgspec.json.encode(value, enc_hook=float))
     return row
 
 

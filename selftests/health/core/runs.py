@@ -1,0 +1,41 @@
+"""Health runs without a cluster: the test supplies the findings and the measurements."""
+
+from contextlib import suppress
+from dataclasses import replace
+from datetime import timedelta
+
+from rke2_acceptance.applylog.record import GateRecord, Kind
+from rke2_acceptance.health.context import HealthContext
+from rke2_acceptance.inventory.verdicts import DoesNotHold, Undecided, Verdict
+from selftests.applylog.story import AT, IDENTITY, Story
+from selftests.subjects.world import wetopi
+
+
+class Runs:
+    """A log to which checks append their rows."""
+
+    def __init__(self, **inventory):
+        self.cluster = replace(wetopi(), **inventory)
+        self.story = Story().add(Kind.RUN_START, cluster="lab", mode="lab", operator="test")
+        self.log = self.story.log
+
+    def check(self, check, body, *, hours=0.0, identity=IDENTITY):
+        """Run `body(ctx)` as that check, so many hours after the start, and return its row."""
+        now = AT + timedelta(hours=hours)
+        history, drills = self.log.health.get(identity, check), self.log.health.count_drills(check)
+        ctx = HealthContext(self.cluster, None, check, now, {}, {}, history, drills)
+        verdict = Verdict.UNKNOWN
+        with suppress(Undecided):
+            try:
+                ctx.require(body(ctx) or ())
+                verdict = Verdict.PASS
+            except DoesNotHold:
+                verdict = Verdict.FAIL
+        record = GateRecord(check, None, verdict, "", now, 0.1, facts=ctx.facts, title="A claim.")
+        self.story.add(Kind.CHECK, identity=identity, **record.fields())
+        self.log.take(self.story.lines[-1])
+        return self.log.checks[check]
+
+    def find(self, *findings, **options):
+        """Run the check that these findings belong to, and return its row."""
+        return self.check(findings[0].check, lambda _: findings, **options)

@@ -1,0 +1,75 @@
+"""One card per cause, the most urgent first."""
+
+from hypothesis import given
+from hypothesis import strategies as st
+from msgspec.structs import replace
+
+from rke2_acceptance.applylog.health.results import Finding, Level, Urgency, node_cause
+from rke2_acceptance.report import answer, layout
+from rke2_acceptance.report.health.causes import group_by_cause
+from selftests.health.core.runs import Runs
+
+NODE = node_cause("rke-platform01")
+DOWN = Finding("H16.not-ready", "rke-platform01", "is NotReady", cause=NODE)
+EXPIRING = Finding("H1.expiry", "rke-cp01", "a certificate expires", urgency=Urgency.AT_RISK)
+FULL = Finding("H11.disk", "rke-cp02", "/ is 100 % full", urgency=Urgency.NODE_DOWN)
+
+
+def cards_of(*groups):
+    runs = Runs()
+    records = [runs.find(*group) for group in groups]
+    return answer.of_run(records, runs.log, selected=len(records))
+
+
+def symptom(code, subject, level=Level.FAIL):
+    return Finding(code, subject, "is unavailable", level, symptom_of=(NODE,))
+
+
+def test_a_dead_node_is_one_card():
+    daemon_sets = [symptom("H30.replicas", f"kube-system/agent-{n}") for n in range(12)]
+    unreachable = [symptom("H11.unknown", "rke-platform01", Level.UNKNOWN)]
+    (card,) = cards_of(daemon_sets, unreachable, [DOWN])
+    assert card.headline == "rke-platform01: is NotReady"
+    assert card.rows["re-run"][0].endswith("-m health --check=H16,H30,H11")
+    assert len(layout.answer_lines([card], room=25)) < 10
+
+
+def test_a_full_disk_ranks_above_an_expiring_certificate():
+    assert [card.about for card in cards_of([EXPIRING], [FULL])] == ["H11.disk", "H1.expiry"]
+
+
+def test_the_same_problem_on_several_nodes_is_one_card():
+    (card,) = cards_of([replace(EXPIRING, subject=f"rke-cp0{n}") for n in (1, 2, 3)])
+    assert card.rows["observed"] == ["the same on rke-cp02, rke-cp03"]
+
+
+def test_a_failure_does_not_disappear_into_a_warning():
+    cards = cards_of([replace(DOWN, level=Level.WARN)], [symptom("H30.replicas", "a/b")])
+    assert [(card.word, card.about) for card in cards] == [("FAIL", "H30.replicas")]
+
+
+def test_a_fix_is_never_cut_short_and_its_commands_stay_on_one_line():
+    steps = tuple(f"on rke-cp01: sudo step {n}; then " + "--long " * 30 + "x" for n in range(20))
+    lines = layout.answer_lines(cards_of([replace(FULL, fix=steps)]), room=10)
+    assert [step for step in steps if not any(line.endswith(step) for line in lines)] == []
+
+
+CAUSES = st.sampled_from(["", "a", "b", "c", "d"])
+FINDINGS = st.builds(
+    Finding,
+    code=st.sampled_from(["H1.x", "H2.y"]),
+    subject=st.sampled_from(["m", "n"]),
+    message=st.just("is broken"),
+    level=st.sampled_from(Level),
+    urgency=st.sampled_from(Urgency),
+    cause=CAUSES,
+    symptom_of=st.lists(CAUSES, max_size=2).map(tuple),
+)
+
+
+@given(st.lists(FINDINGS, max_size=8))
+def test_every_finding_is_on_exactly_one_card_of_at_least_its_level(findings):
+    problems = group_by_cause(findings)
+    placed = [finding for problem in problems for finding in problem.findings + problem.symptoms]
+    assert sorted(map(id, placed)) == sorted(map(id, findings))
+    assert all(problem.main.rank[0] == problem.rank[0] for problem in problems)

@@ -1,0 +1,59 @@
+"""The report of a health run."""
+
+import pytest
+
+from rke2_acceptance.applylog.health.results import Finding, Level, Measurement
+from rke2_acceptance.report import answer
+from rke2_acceptance.report.health.page import render_health_page
+from rke2_acceptance.report.health.values import format_number
+from selftests.applylog.story import AT
+from selftests.health.core.runs import Runs
+
+MARKUP = "<script>document.title='changed'</script>" + "x" * 200
+
+
+def render(subject):
+    runs = Runs()
+    for day in range(30):
+
+        def disk(ctx, free=37.0 - day):
+            ctx.record(Measurement("disk_free", free, "percent", subject, minimum=10, trend=True))
+            if free < 10:
+                yield Finding("H11.disk", subject, "/ is nearly full", fix=(f"on a: {subject}",))
+
+        records = [runs.check("H11", disk, hours=24 * day)]
+    records.append(runs.find(Finding("H1.expiry", subject, "expires soon", Level.WARN)))
+    cards = answer.of_run(records, runs.log, selected=2)
+    head = runs.story.lines[-1].head
+    return render_health_page("one", runs.log, records, cards, at=AT, head=head)
+
+
+def test_it_shows_values_limits_trends_and_when_each_finding_began():
+    page = render("rke-cp01")
+    assert '<b class="beyond">8 %</b>' in page
+    assert "min 10 %" in page
+    assert "since 2026-12-28 03:04Z" in page
+    assert "expires soon</h2>" in page
+    points = page.partition('<polyline points="')[2].partition('"')[0].split()
+    heights = [float(point.split(",")[1]) for point in points]
+    assert len(heights) == 30
+    assert heights == sorted(set(heights))
+
+
+def test_text_from_the_cluster_stays_text():
+    assert "<script>document" not in render(MARKUP)
+
+
+@pytest.mark.parametrize(
+    ("value", "unit", "text"),
+    [
+        (0, "bytes", "0 bytes"),
+        (1.5 * 2**30, "bytes", "1.5 GiB"),
+        (99.999, "percent", "100 %"),
+        (0.004, "seconds", "4 ms"),
+        (-3.25, "days", "-3.25 days"),
+        (50000, "", "50,000"),
+    ],
+)
+def test_numbers(value, unit, text):
+    assert format_number(value, unit) == text

@@ -1,0 +1,78 @@
+"""Levels, waivers, tenants and the limits on what a row holds."""
+
+from datetime import date
+
+import pytest
+from msgspec.structs import replace
+
+from rke2_acceptance.applylog.health.results import Finding, Level, get_findings
+from rke2_acceptance.inventory.cluster import Accepted
+from selftests.health.core.runs import Runs
+
+MEMORY = Finding("H11.memory", "rke-cp01", "4 % of the memory is available")
+UNREACHABLE = Finding("H11.unknown", "rke-cp01", "is unreachable", Level.UNKNOWN)
+CRASH = Finding(
+    "H17.crash-loop",
+    "shop/web",
+    "is crash-looping",
+    namespace="shop",
+    waivable_as=(("H17", "shop/web-1"),),
+)
+
+
+def waiver(check, place, until=date(2099, 1, 1)):
+    return {"accepted": (Accepted(check, place, "the test", until),)}
+
+
+@pytest.mark.parametrize(
+    ("finding", "inventory", "verdict"),
+    [
+        (MEMORY, {}, "FAIL"),
+        (replace(MEMORY, level=Level.WARN), {}, "PASS"),
+        (MEMORY, waiver("H11", "rke-cp*"), "PASS"),
+        (MEMORY, waiver("H11.memory", "rke-cp01"), "PASS"),
+        (MEMORY, waiver("H11.disk", "*"), "FAIL"),
+        (MEMORY, waiver("H1", "*"), "FAIL"),
+        (MEMORY, waiver("H11", "rke-cp02"), "FAIL"),
+        (MEMORY, waiver("H11", "*", date(2020, 1, 1)), "FAIL"),
+        (UNREACHABLE, waiver("H11", "*"), "UNKNOWN"),
+        (CRASH, waiver("H17", "shop/web-*"), "PASS"),
+        (CRASH, waiver("H17.crash-loop", "shop/web-1"), "PASS"),
+        (replace(CRASH, code="H30.replicas"), waiver("H17", "shop/web-*"), "PASS"),
+        (CRASH, {"platform_namespaces": ("argocd",)}, "PASS"),
+        (CRASH, {"platform_namespaces": ("sh*",)}, "FAIL"),
+        (replace(CRASH, namespace="kube-system"), {"platform_namespaces": ("argocd",)}, "FAIL"),
+        (replace(CRASH, namespace=""), {"platform_namespaces": ("argocd",)}, "FAIL"),
+    ],
+)
+def test_verdict(finding, inventory, verdict):
+    assert Runs(**inventory).find(finding).verdict == verdict
+
+
+def test_a_waiver_for_one_pod_does_not_cover_another_pod_of_its_controller():
+    other = replace(CRASH, waivable_as=(("H17", "shop/web-2"),))
+    assert Runs(**waiver("H17", "shop/web-1")).find(CRASH, other).verdict == "FAIL"
+
+
+def test_tenants_give_one_warning_that_does_not_notify():
+    findings = [replace(CRASH, subject=f"t{n}/web", namespace=f"t{n}") for n in range(500)]
+    record = Runs(platform_namespaces=("argocd",)).find(*findings)
+    (summary,) = get_findings(record)
+    assert (summary.level, summary.notify) == (Level.WARN, False)
+    assert "500 problems" in record.facts["remarks"][0]
+
+
+def test_a_part_that_cannot_be_parsed_hides_nothing_of_the_others():
+    def parse(ctx, node):
+        yield replace(MEMORY, subject=node.name, details=(str(1 / (node.name != "rke-cp01")),))
+
+    record = Runs().check("H11", lambda ctx: ctx.for_each_node(ctx.cluster.control_planes, parse))
+    levels = {finding.subject: finding.level for finding in get_findings(record)}
+    assert levels == {"rke-cp01": "UNKNOWN", "rke-cp02": "FAIL", "rke-cp03": "FAIL"}
+
+
+def test_a_row_is_bounded_and_says_what_it_omits():
+    findings = [replace(CRASH, subject=f"shop/{n}", message="x" * 10_000) for n in range(5000)]
+    recorded = get_findings(Runs().find(*findings))
+    assert (len(recorded), recorded[-1].message) == (51, "and 4950 more")
+    assert max(len(finding.message) for finding in recorded) < 700

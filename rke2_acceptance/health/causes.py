@@ -1,0 +1,28 @@
+"""Causes that the findings of several checks refer to, so that one problem gets one card."""
+
+from typing import Final
+
+ETCD_NOSPACE_CAUSE: Final = "etcd NOSPACE alarm"
+"""etcd refuses all writes, so Leases, heartbeats and every status go stale."""
+ETCD_QUORUM_CAUSE: Final = "etcd quorum"
+"""etcd has no quorum or no leader, so the Kubernetes API fails too."""
+
+
+def etcd_member_cause(node: str) -> str:
+    """Return the cause that stands for an unhealthy etcd member on that node."""
+    return f"etcd member {node}"
+
+
+def full_disk_cause(node: str) -> str:
+    """Return the cause that stands for a file system without space or inodes on that node."""
+    return f"full disk {node}"
+
+
+def read_only_disk_cause(node: str) -> str:
+    """Return the cause that stands for a read-only file system on that node."""
+    return f"read-only disk {node}"
+
+
+def memory_cause(node: str) -> str:
+    """Return the cause that stands for a node that is short of memory."""
+    return f"memory {node}"

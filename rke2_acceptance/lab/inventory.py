@@ -33,7 +33,7 @@ _LIMITS = (
     (3.0, ("cilium_status", "replicas_back", "nodes_ready", "pvc_bound", "argocd_self_heal")),
     (4.0, ("api_request", "reboot")),
     (5.0, (*_ANSWERS, "dns_pod_ready", "dns_utils_ready", "api_port_open", "snapshot_save")),
-    (5.0, ("peer_rejoin", "pod_ready", "hubble")),
+    (5.0, ("peer_rejoin", "pod_ready", "hubble", "cilium_status_call")),
     (10.0, ("trial_removal", "snapshot_copy")),
     (15.0, ("connectivity_test",)),
     (20.0, ("undo_failover", "undo_outage", "undo_drain")),
@@ -43,7 +43,7 @@ _PAUSES = (
     (0.1, ("vip_poll", "authorization_countdown", "hubble_growth_poll")),
     (0.2, ("reconnect_backoff", "sampler_interval", "worker_registered_poll", "nodes_ready_poll")),
 )
-_IN_A_SCENARIO = ((2.0, (*_ANSWERS, "api_request")), (0.6, ("vip_settle",)))
+_IN_A_SCENARIO = ((2.0, (*_ANSWERS, "api_request", "cilium_status_call")), (0.6, ("vip_settle",)))
 
 
 def write(world: World, folder: Path, port: int, *, scenario: bool, rtt: float) -> Path:

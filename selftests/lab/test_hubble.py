@@ -55,14 +55,19 @@ def test_a_recorded_drop_is_seen_by_the_agent_of_the_destination():
 def test_nodes_that_are_missing_are_named_and_have_no_flows():
     world = world_at("d2", ("hubble-unavailable-node", {"nodes": ["rke-platform02"]}))
     status = parse_status(through(world, "status -o json").out)
-    assert (status.connected, status.unavailable, status.names) == (5, 1, ("rke-platform02",))
+    assert (status.connected, status.unavailable) == (5, 1)
+    assert status.names == ("default/rke-platform02",)
     said = through(world, "observe --since 300s --last 20 -o jsonpb")
     seen = parse_flows(said.out, said.err)
-    assert seen.missing == ("rke-platform02",)
+    assert seen.missing == ("default/rke-platform02",)
     assert "default/rke-platform02" not in {flow.node for flow in seen.flows}
     plain = through(world, "status").out.splitlines()
     assert plain[0].startswith("Healthcheck (via 127.0.0.1:")
-    assert plain[3:] == ["Connected Nodes: 5/6", "Unavailable Nodes: 1", "  - rke-platform02"]
+    assert plain[3:] == [
+        "Connected Nodes: 5/6",
+        "Unavailable Nodes: 1",
+        "  - default/rke-platform02",
+    ]
     world.flows.apart.update(NODES)
     assert "Connected Nodes: 0/6" in through(world, "status").out
 

@@ -1,6 +1,7 @@
 """Real outputs, captured once, as (command, stdout, stderr, rc)."""
 
 import re
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -45,3 +46,23 @@ def _headed(text):
     )
     for command, stdout, stderr, rc in pattern.findall(text):
         yield Captured(command, stdout, stderr, int(rc))
+
+
+def titled(file, title, command=""):
+    """Return the capture whose command line ends in that comment."""
+    (capture,) = like(file, f"{command}.* # {re.escape(title)}$")
+    return capture
+
+
+@dataclass
+class Replaying:
+    """Answers every request with what `answer` returns for it, and counts the calls."""
+
+    answer: Callable
+    calls: int = 0
+
+    def ask(self, requests):
+        self.calls += len(requests)
+        return {request: self.answer(request) for request in requests}
+
+    refresh = ask

@@ -43,7 +43,7 @@ FIND = (
     r"find /tmp/ -maxdepth 1 -type f \( -name '*kubeconfig*' -o -name 'rke2.yaml*' -o -name "
     r"'pre-addons-fase6*' \)"
 )
-STATUS = f"KUBECONFIG={KUBECONFIG} ~/bin/cilium status -o json --interactive=false"
+STATUS = f"KUBECONFIG={KUBECONFIG} timeout 30 ~/bin/cilium status -o json --interactive=false"
 LIST = f"KUBECONFIG={KUBECONFIG} ~/bin/helm list -A -a -o json"
 DAEMONSETS = "/apis/apps/v1/daemonsets"
 ENDPOINTS = "/apis/cilium.io/v2/ciliumendpoints"

@@ -7,6 +7,7 @@ from rke2_acceptance.lab.api import server as apiserver
 from rke2_acceptance.lab.api.objects import Object
 from rke2_acceptance.lab.api.server import TIMED_OUT, UNKNOWN_PATH
 from rke2_acceptance.lab.api.statuses import PLAIN, StatusError
+from rke2_acceptance.lab.cluster.census import is_ready
 from rke2_acceptance.lab.cluster.kubelet import logs
 from rke2_acceptance.lab.kubectl import changes, marks, tables
 from rke2_acceptance.lab.kubectl.drain import cordon, drain
@@ -83,8 +84,8 @@ async def _play(run: Kubectl, verb: str, words: list[str]) -> int:
             return get(run, kinds, names)
         case "wait", kind, *names:
             return await wait(run, kind, names)
-        case "exec", pod, *command if command:
-            return await execute_in_pod(call, run.named("Pod", pod), container, command)
+        case "exec", target, *command if command:
+            return await execute_in_pod(call, _pod_of(run, target), container, command)
         case "logs", pod:
             _logs(run, run.named("Pod", pod), container)
         case "describe", kind, name:
@@ -113,6 +114,18 @@ async def _change(run: Kubectl, verb: str, words: list[str]) -> int:
         case _:
             raise UsageError(f"error: the lab does not know `{verb} {' '.join(words)}`")
     return 0
+
+
+def _pod_of(run: Kubectl, target: str) -> Object:
+    """Return the named pod, or for `daemonset/NAME` one of its pods, preferably a Ready one."""
+    if not target.startswith("daemonset/"):
+        return run.named("Pod", target)
+    owner = run.named("DaemonSet", target)
+    labels = owner["spec"]["selector"]["matchLabels"]
+    pods = run.call.world.objects_of(run.host).select("Pod", owner["metadata"]["namespace"], labels)
+    if not pods:
+        raise KubectlError("error: timed out waiting for the condition")
+    return max(pods, key=is_ready)
 
 
 def _raw(run: Kubectl, path: str) -> None:

@@ -34,6 +34,12 @@ class Tracked(Row, frozen=True):
     namespace: str = ""
     name: str = ""
     sync: str = field(name="status", default="")
+    hook: bool = False
+    requires_pruning: bool = False
+    # These are set only in the result of a sync.
+    message: str = ""
+    hook_phase: str = ""
+    sync_phase: str = ""
 
     def __str__(self) -> str:
         return f"{self.kind} {self.namespace}/{self.name}"
@@ -64,6 +70,17 @@ class _Destination(Row, frozen=True):
     name: str = ""
 
 
+class IgnoredDifference(Row, frozen=True):
+    """One entry of `ignoreDifferences`: fields in which Argo CD never reports drift."""
+
+    group: str = ""
+    kind: str = ""
+    namespace: str = ""
+    name: str = ""
+    json_pointers: tuple[str, ...] = ()
+    jq_path_expressions: tuple[str, ...] = ()
+
+
 class Spec(Row, frozen=True):
     """What it is to be."""
 
@@ -72,6 +89,7 @@ class Spec(Row, frozen=True):
     sources: tuple[Row, ...] = ()
     destination: _Destination = _Destination()
     sync_policy: _Policy = _Policy()
+    ignore_differences: tuple[IgnoredDifference, ...] = ()
 
 
 class _Initiator(Row, frozen=True):
@@ -101,6 +119,7 @@ class Operation(Row, frozen=True):
     message: str = ""
     started_at: Any = None
     finished_at: Any = None
+    retry_count: int = 0
     order: _Order = field(name="operation", default=_Order())
     result: _Result = field(name="syncResult", default=_Result())
 
@@ -111,8 +130,18 @@ class Operation(Row, frozen=True):
 
     @property
     def finished(self) -> datetime | None:
-        """None while it runs."""
+        """When it ended. A running sync has this time too, once an attempt has failed."""
         return fields.time_if_any(self.finished_at)
+
+    @property
+    def running(self) -> bool:
+        """Whether it is in progress, which includes waiting for a retry."""
+        return self.phase in {"Running", "Terminating"}
+
+    @property
+    def failed(self) -> bool:
+        """Whether it ended unsuccessfully."""
+        return self.phase in {"Failed", "Error"}
 
     @property
     def resources(self) -> tuple[Tracked, ...]:
@@ -152,7 +181,7 @@ class Status(Row, frozen=True):
 
 
 class Document(Row, frozen=True):
-    """The whole object; it has an `operation` while a sync is asked for and has not begun."""
+    """The whole object; it has an `operation` from the request for a sync to its end."""
 
     kind: Literal["Application"]
     metadata: Metadata

@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.asking.answers import Unknown, excerpt
 from rke2_acceptance.asking.findings import Finding, Findings, message
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.subjects.argocd.application import Application, in_order, namespace_of
+from rke2_acceptance.subjects.argocd.application import Application, in_order
+from rke2_acceptance.subjects.argocd.messages import namespace_of, quote_error
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from rke2_acceptance.asking.clock import Skew
     from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.subjects.argocd.api_types import Operation, Tracked
+    from rke2_acceptance.subjects.argocd.api_types import IgnoredDifference, Operation, Tracked
     from rke2_acceptance.subjects.argocd.drift_edit import ConfigMap
 
 
@@ -38,6 +40,7 @@ def candidates(seen: Application, cluster: Cluster) -> tuple[Tracked, ...]:
         each
         for each in seen.status.resources
         if (each.group, each.kind) == ("", "ConfigMap")
+        and _is_healed(each, seen)
         and each.name != "kube-root-ca.crt"
         and each.namespace not in {"", namespace_of(cluster)}
         and not each.namespace.startswith(("kube-", "cilium"))
@@ -45,9 +48,31 @@ def candidates(seen: Application, cluster: Cluster) -> tuple[Tracked, ...]:
     if found:
         return found
     kinds = excerpt(", ".join(sorted({each.kind for each in seen.status.resources})))
-    none = f"{seen} manages no ConfigMap outside the system's namespaces"
+    none = f"{seen} manages no ConfigMap outside the system's namespaces that it would heal"
+    rows = [
+        f"it manages {kinds}",
+        "hooks, leftovers, and what is ignored or not Synced do not count",
+    ]
     look = "add one to Git: the drill edits nothing else"
-    raise Undecided(Finding(none, rows=[f"only {kinds}"], look=look))
+    raise Undecided(Finding(none, rows=rows, look=look))
+
+
+def _is_healed(resource: Tracked, application: Application) -> bool:
+    """Return whether Argo CD would undo an edit. It ignores hooks and what has left Git."""
+    if resource.sync != "Synced" or resource.hook or resource.requires_pruning:
+        return False
+    return not any(_ignores_data(rule, resource) for rule in application.spec.ignore_differences)
+
+
+def _ignores_data(rule: IgnoredDifference, resource: Tracked) -> bool:
+    matches = (
+        fnmatchcase(resource.group, rule.group)
+        and fnmatchcase(resource.kind, rule.kind)
+        and rule.namespace in {"", resource.namespace}
+        and rule.name in {"", resource.name}
+    )
+    paths = (*rule.json_pointers, *rule.jq_path_expressions)
+    return matches and any(not path[1:].startswith("metadata") for path in paths)
 
 
 def why_not_edited(item: ConfigMap | None) -> str:
@@ -56,7 +81,7 @@ def why_not_edited(item: ConfigMap | None) -> str:
         return "is not there: wait until it is synced (G.6)"
     if item.immutable:
         return "is immutable"
-    return "" if item.data else "has no data"
+    return "" if item.data_from_git else "has no data"
 
 
 @dataclass(slots=True)
@@ -75,9 +100,14 @@ class SinceEdit:
         status, last = application.status, application.operation
         # Another object's drift says nothing of this one.
         self.out_of_sync |= self._among(row for row in status.resources if row.sync == "OutOfSync")
-        # A self-heal lists what was not Synced, without namespaces; it may be over within a second.
+        # A self-heal may be over between two polls. It lists what was not Synced, without
+        # namespaces, but after a new commit it is a full sync and has only its result.
         if last and not self._untold(last):
             self.out_of_sync |= self._among(last.order.sync.resources, self.target.namespace)
+            applied = (
+                row for row in last.result.resources if not row.message.endswith("unchanged")
+            )
+            self.out_of_sync |= self._among(applied)
         unsynced = status.sync.status != "Synced"
         state = f"{application} is {excerpt(status.sync.status)}" if unsynced else ""
         rows = ["drift was seen" if self.out_of_sync else "drift was not seen as OutOfSync"]
@@ -103,7 +133,7 @@ class SinceEdit:
         if not now.order.initiated_by.automated:
             return "somebody began the newer operation, not Argo CD itself"
         if now.phase != "Succeeded" or now.finished is None:
-            return f"the newer operation is {excerpt(now.phase)}: {excerpt(now.message)}"
+            return f"the newer operation is {excerpt(now.phase)}: {quote_error(now.message)}"
         named = self._among(now.resources)
         return "" if named else f"the newer operation does not name {self.target}"
 
@@ -124,5 +154,5 @@ def _began_earlier(now: Operation, before: Operation) -> bool:
     if now.started is None or before.started is None:
         return False
     # Times are whole seconds: one that had ended may have another of the same second behind it.
-    ran = before.finished is None
+    ran = before.running or before.finished is None
     return now.started < before.started or (ran and now.started == before.started)

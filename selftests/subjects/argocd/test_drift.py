@@ -10,7 +10,7 @@ from rke2_acceptance.asking.answers import Unknown
 from rke2_acceptance.asking.rows import typed
 from rke2_acceptance.inventory.verdicts import Undecided
 from rke2_acceptance.subjects.argocd.api_types import Status, Tracked
-from rke2_acceptance.subjects.argocd.drift_edit import ConfigMap
+from rke2_acceptance.subjects.argocd.drift_edit import ConfigMap, Edit
 from rke2_acceptance.subjects.argocd.self_heal import (
     SinceEdit,
     candidates,
@@ -42,6 +42,7 @@ OTHERS = ({"namespace": "default"}, {"name": "settings2"}, {"kind": "Secret"}, {
 EDITED, BACK = config_map({"region": "gra\n"}), config_map(resourceVersion="9")
 AUTOMATED = {"initiatedBy": {"automated": True}}
 HEALING = SYNC | {"startedAt": at(5), "finishedAt": at(5), "operation": AUTOMATED}
+UNCHANGED = {"resources": [ROW | {"message": "configmap/settings unchanged"}]}
 HEALING["syncResult"] = {"resources": [ROW]}
 
 
@@ -65,7 +66,9 @@ def since(before=BEFORE):
     ("first", "then", "proved"),
     [
         (OUT, healed(), True),
-        (managing(sync="OutOfSync", name="other"), healed(), False),
+        # A full sync counts, unless it found the object as Git has it.
+        (BEFORE, healed(), True),
+        (managing(sync="OutOfSync", name="other"), healed(syncResult=UNCHANGED), False),
         # A self-heal that names it has seen it; without a result, what it was asked counts.
         (
             BEFORE,
@@ -141,10 +144,46 @@ def test_nothing_but_a_config_map_of_the_platform_is_ever_changed():
     kinds += ["CustomResourceDefinition", "PersistentVolume", "PersistentVolumeClaim"]
     spaces = ["platform", "argocd", "kube-system", "kube-public", "cilium-secrets", ""]
     every = product(["", "apps"], ["v1"], kinds, spaces, ["settings", "kube-root-ca.crt"])
-    rows = [Tracked(*each) for each in every]
+    rows = [Tracked(*each, sync="Synced") for each in every]
     assert candidates(replace(BEFORE, status=Status(resources=rows)), CLUSTER) == (rows[0],)
     with pytest.raises(Undecided):
         candidates(replace(BEFORE, status=Status(resources=rows[1:])), CLUSTER)
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [{"hook": True}, {"requiresPruning": True}, {"status": "OutOfSync"}, {"status": ""}],
+)
+def test_a_config_map_that_argo_cd_does_not_heal_is_not_chosen(changes):
+    rows = [ROW | {"name": "first", "status": "Synced"} | changes, ROW | {"status": "Synced"}]
+    chosen = candidates(application({"status.resources": rows}), CLUSTER)
+    assert [row.name for row in chosen] == ["settings"]
+
+
+@pytest.mark.parametrize(
+    ("rule", "chosen"),
+    [
+        ({"kind": "ConfigMap", "name": "first", "jsonPointers": ["/data"]}, "settings"),
+        (
+            {"group": "*", "kind": "*", "name": "first", "jqPathExpressions": [".data.a"]},
+            "settings",
+        ),
+        ({"kind": "ConfigMap", "jsonPointers": ["/metadata/labels"]}, "first"),
+        ({"group": "apps", "kind": "Deployment", "jsonPointers": ["/spec/replicas"]}, "first"),
+    ],
+)
+def test_a_config_map_whose_data_is_ignored_is_not_chosen(rule, chosen):
+    rows = [ROW | {"name": name, "status": "Synced"} for name in ("first", "settings")]
+    seen = application({"status.resources": rows, "spec.ignoreDifferences": [rule]})
+    assert candidates(seen, CLUSTER)[0].name == chosen
+
+
+def test_a_key_that_a_controller_added_is_not_edited():
+    applied = {"kubectl.kubernetes.io/last-applied-configuration": '{"data": {"region": "gra"}}'}
+    assert (
+        Edit.of(config_map({"ca.crt": "x", "region": "gra"}, annotations=applied)).entry == "region"
+    )
+    assert why_not_edited(config_map({"ca.crt": "x"}, annotations=applied)) == "has no data"
 
 
 def test_which_config_map_can_be_edited():

@@ -8,6 +8,7 @@ from rke2_acceptance.lab.api.objects import Object, Store
 from rke2_acceptance.lab.subjects.argocd import gitops
 from rke2_acceptance.lab.subjects.ceph.storage import missed
 from rke2_acceptance.lab.subjects.cilium.cli.command import objects
+from rke2_acceptance.lab.subjects.imitation import compact
 from rke2_acceptance.lab.subjects.secrets.kube_secret import decoded
 from rke2_acceptance.lab.tools.call import Call, Options, UsageError
 
@@ -17,7 +18,17 @@ _LOGGED_OUT = (
     "rpc error: code = Unauthenticated desc = invalid session: token has invalid claims: "
     "token is expired"
 )
+_BROKEN_PIPE = (
+    "error copying from remote stream to local connection: readfrom tcp4 "
+    "127.0.0.1:44271->127.0.0.1:49390: write tcp4 127.0.0.1:44271->127.0.0.1:49390: "
+    "write: broken pipe"
+)
+_REPO_SERVER_DOWN = (
+    "Unable to connect to repository: rpc error: code = Unavailable desc = connection error: "
+    'desc = "transport: Error while dialing: dial tcp 10.68.0.81:8081: connect: connection refused"'
+)
 _SERVER = {"app.kubernetes.io/name": "argocd-server"}
+_REPO_SERVER = {"app.kubernetes.io/name": "argocd-repo-server"}
 
 
 async def argocd(call: Call) -> int:
@@ -34,10 +45,15 @@ async def argocd(call: Call) -> int:
     elif words != "repo list":
         raise UsageError(f'Error: unknown command "{words}" for "argocd"', _FATAL)
     store = await _server(call, options)
-    if isinstance(store, str) or (words == "repo list" and not state.logged_in):
-        why = json.dumps(store if isinstance(store, str) else _LOGGED_OUT)
-        call.complain(f'time="{stamp(call.world.now(call.host))}" level=fatal msg={why}')
-        return _FATAL
+    if isinstance(store, str):
+        return _fatal(call, store, rc=1)
+    if words == "repo list":
+        # The CLI's port-forward often logs this when it closes, also if the call succeeds.
+        _log(
+            call, error=_BROKEN_PIPE, level="error", logger="UnhandledError", msg="Unhandled Error"
+        )
+        if not state.logged_in:
+            return _fatal(call, _LOGGED_OUT, rc=_FATAL)
     if words == "version":
         call.say(f"argocd-server: {state.server}+{_BUILD}")
         return 0
@@ -50,21 +66,32 @@ async def argocd(call: Call) -> int:
     return 0
 
 
+def _log(call: Call, **fields: str) -> None:
+    call.complain(compact(fields | {"time": stamp(call.world.now(call.host))}))
+
+
+def _fatal(call: Call, message: str, *, rc: int) -> int:
+    _log(call, level="fatal", msg=message)
+    return rc
+
+
 def _row(call: Call, item: Object, *, fresh: bool) -> Object:
     state = call.world.gitops
     status, message = state.connection
+    if not _runs(call.world.objects, gitops.NAMESPACE, _REPO_SERVER):
+        status, message = "Failed", _REPO_SERVER_DOWN
     tried = gitops.clock(call.world, "argocd-server-")
     if state.cached or not fresh:
         status, message, tried = "Successful", "", tried - timedelta(minutes=50)
-    known: Object = {"attemptedAt": stamp(tried), "message": message, "status": status}
+    known: Object = {"status": status, "message": message, "attemptedAt": stamp(tried)}
     if state.dateless:
         del known["attemptedAt"]
-    return {
-        "connectionState": known,
-        "repo": decoded(item, "url"),
-        "type": decoded(item, "type"),
-        "username": decoded(item, "username"),
-    }
+    return {"repo": decoded(item, "url"), "connectionState": known, "type": decoded(item, "type")}
+
+
+def _runs(store: Store, namespace: str, labels: dict[str, str]) -> bool:
+    pods = store.select("Pod", namespace, labels)
+    return any(pod["status"].get("phase") == "Running" for pod in pods)
 
 
 async def _server(call: Call, options: Options) -> Store | str:
@@ -75,8 +102,7 @@ async def _server(call: Call, options: Options) -> Store | str:
     store = await objects(call, f"/api/v1/namespaces/{namespace}/pods")
     if isinstance(store, str):
         return store
-    pods = store.select("Pod", namespace, _SERVER)
-    if not any(pod["status"].get("phase") == "Running" for pod in pods):
+    if not _runs(store, namespace, _SERVER):
         selector = ",".join(f"{key}={value}" for key, value in _SERVER.items())
         return f"cannot find ready pod with selector: [{selector}] - use the --port-forward flags"
     return store

@@ -52,6 +52,12 @@ def gitops_manages(world: World) -> None:
         gitops.track(world)
 
 
+@fault("gitops-new-commit", "Git has a new commit, so that the next self-heal is a full sync")
+def gitops_new_commit(world: World) -> None:
+    """Such a sync has no `operation.sync.resources`."""
+    world.gitops.new_commit = True
+
+
 @fault("gitops-drift", f"drift is {', '.join(_WAYS)}")
 def gitops_drift(world: World, how: str) -> None:
     """Not compared; seen and left alone; or healed without a sync of its own."""

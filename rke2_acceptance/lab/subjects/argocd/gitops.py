@@ -47,6 +47,15 @@ _CONTROLLER: Final = "argocd-application-controller-0"
 _SOURCE: Final = {"path": "kubernetes/platform", "repoURL": URL, "targetRevision": "main"}
 _SETTINGS: Final = ("ConfigMap", TARGET, "settings")
 _ROW: Final = {"kind": "ConfigMap", "name": "settings", "namespace": TARGET, "version": "v1"}
+_APPLIED: Final = {"group": "", "hookPhase": "Running", "status": "Synced", "version": "v1"}
+_HEALED: Final = _APPLIED | _ROW | {"message": "configmap/settings configured", "syncPhase": "Sync"}
+_NAMESPACE_CREATED: Final = _APPLIED | {
+    "kind": "Namespace",
+    "message": f"namespace/{TARGET} created",
+    "name": TARGET,
+    "namespace": "",
+    "syncPhase": "PreSync",
+}
 
 
 @dataclass(slots=True)
@@ -66,6 +75,7 @@ class GitOps:
     notices: bool = True  # it sees what differs
     heals: bool = True  # what drifts is brought back
     tells: bool = True  # of what it brought back, by a sync of its own
+    new_commit: bool = False  # Git has moved on since the last sync, so a self-heal is a full sync
 
 
 def prepare(world: World) -> None:
@@ -100,6 +110,13 @@ def track(world: World) -> None:
     _say(world, resources=[_ROW | {"status": "Synced"}])
 
 
+def _resources(world: World, status: str) -> list[Object]:
+    """Return the Application's resources, with this status for the tracked ConfigMap."""
+    application = world.objects.peek("Application", NAMESPACE, ROOT) or {}
+    rows = application.get("status", {}).get("resources", [])
+    return [row | {"status": status} if _ROW.items() <= row.items() else row for row in rows]
+
+
 def begin(world: World) -> None:
     """Compare from now on."""
     world.objects.watch(partial(_notice, world))
@@ -124,10 +141,21 @@ def _desired(world: World, there: Object) -> Object:
 
 
 def _compare(world: World) -> None:
-    if _drifted(world):
-        _say(world, resources=[_ROW | {"status": "OutOfSync"}], sync={"status": "OutOfSync"})
-        if world.gitops.heals:
-            soon(world, world.pace.heal, _heal)
+    if not _drifted(world):
+        return
+    _say(world, resources=_resources(world, "OutOfSync"), sync={"status": "OutOfSync"})
+    if world.gitops.heals:
+        if world.gitops.tells:
+            _begin_sync(world)
+        soon(world, world.pace.heal, _heal)
+
+
+def _begin_sync(world: World) -> None:
+    """Argo CD keeps `operation` on the Application until the sync has ended."""
+    running = {"phase": "Running", "finishedAt": None, "message": None, "syncResult": None}
+    state = _operation(world, heals=True) | running
+    _change(world, {"status": {"operationState": None}})
+    _change(world, {"operation": state["operation"], "status": {"operationState": state}})
 
 
 def _heal(world: World) -> None:
@@ -135,13 +163,21 @@ def _heal(world: World) -> None:
         uid = world.seed.uuid("ConfigMap", "settings", world.next_serial())
         there = merged(world.gitops.tracked, {"metadata": {"uid": uid}})
     world.objects.put(_desired(world, there))
-    told = {"operationState": _operation(world, heals=True)} if world.gitops.tells else {}
-    _say(world, resources=[_ROW | {"status": "Synced"}], sync={"status": "Synced"}, **told)
+    if world.gitops.tells:
+        _change(
+            world, {"operation": None, "status": {"operationState": _operation(world, heals=True)}}
+        )
+        world.gitops.new_commit = False
+    _say(world, resources=_resources(world, "Synced"), sync={"status": "Synced"})
 
 
 def _say(world: World, **status: object) -> None:
+    _change(world, {"status": status})
+
+
+def _change(world: World, patch: Object) -> None:
     if world.objects.peek("Application", NAMESPACE, ROOT) is not None:
-        world.objects.merge("Application", NAMESPACE, ROOT, {"status": status})
+        world.objects.merge("Application", NAMESPACE, ROOT, patch)
         world.timeline.changed()
 
 
@@ -190,10 +226,12 @@ def _application(world: World) -> Object:
 
 def _operation(world: World, *, heals: bool) -> Object:
     now, revision = clock(world, _CONTROLLER), infrastructure().commits[-1]
+    now -= timedelta(minutes=0 if heals else 5)
     sync: Object = {"prune": True, "revision": revision}
     result: Object = {"revision": revision, "source": dict(_SOURCE)}
-    if heals:
-        sync["resources"], result["resources"] = [_ROW], [_ROW | {"status": "Synced"}]
+    result["resources"] = [_HEALED if heals else _NAMESPACE_CREATED]
+    if heals and not world.gitops.new_commit:
+        sync["resources"] = [{"kind": _ROW["kind"], "name": _ROW["name"]}]
     by = {"automated": True} if heals else {"username": "admin"}
     return {
         "finishedAt": stamp(now),

@@ -124,6 +124,22 @@ def hubble_disabled(world: World) -> None:
         world.objects.merge("ConfigMap", SYSTEM, CONFIG, {"data": {"enable-hubble": "false"}})
 
 
+@fault("cilium-scaled-to-zero", "the Deployment cilium-operator or hubble-relay has no pods")
+def scaled_to_zero(world: World, name: str = "cilium-operator") -> None:
+    """`cilium status` reports no error for it."""
+    store = world.objects
+    if store.peek("Deployment", SYSTEM, name) is None:
+        return
+    status = dict.fromkeys(("readyReplicas", "availableReplicas", "updatedReplicas"))
+    empty = {"spec": {"replicas": 0}, "status": status | {"replicas": 0}}
+    for kind in ("Deployment", "ReplicaSet"):
+        for item in store.select(kind, SYSTEM):
+            if item["metadata"]["name"].startswith(name):
+                store.merge(kind, *_place(item), empty)
+    for pod in list(pods_of(store, name)):
+        store.delete("Pod", *_place(pod))
+
+
 @fault("hubble-relay-down", "no pod of hubble-relay is ready")
 def hubble_relay_down(world: World) -> None:
     """A port can be forwarded to the pod; nothing answers behind it."""

@@ -63,12 +63,13 @@ def _ready_on(world: World, component: str) -> set[str]:
 
 
 def _peers(world: World) -> tuple[list[str], list[str]]:
-    """Of the nodes with a CiliumNode: those whose agent the relay can ask, and the others."""
+    """Return the nodes whose agent the relay can query, and the others' full names."""
     known = [item["metadata"]["name"] for item in world.objects.each("CiliumNode")]
     up = {name for name, host in world.hosts.items() if host.link is Link.UP}
     dropped = {name for name, port in world.cilium.dropped if port == HUBBLE_PORT}
     asked = (up & _ready_on(world, "cilium")) - world.flows.apart - dropped
-    return [name for name in known if name in asked], [name for name in known if name not in asked]
+    missing = [f"default/{name}" for name in known if name not in asked]
+    return [name for name in known if name in asked], missing
 
 
 def _status(call: Call, server: str, *, as_json: bool) -> None:
@@ -80,12 +81,13 @@ def _status(call: Call, server: str, *, as_json: bool) -> None:
     most, rate = (CAPACITY + 1) * len(asked), float(_PER_SECOND * len(asked))
     held = min(seen, most)
     if as_json:
-        # 64-bit numbers are strings, empty lists are left out.
+        # 64-bit numbers are strings, and zeros and empty lists are left out.
         long = {"num_flows": held, "max_flows": most, "seen_flows": seen, "uptime_ns": uptime * 1e9}
-        answer: Object = {key: str(int(number)) for key, number in long.items()}
+        answer: Object = {key: str(int(number)) for key, number in long.items() if number}
         answer |= {"num_connected_nodes": len(asked), "num_unavailable_nodes": len(missing)}
         answer |= {"unavailable_nodes": missing} if missing else {}
-        answer |= {"version": f"hubble-relay v{layout.CILIUM}+gb9b8ea0", "flows_rate": rate}
+        answer |= {"version": f"hubble-relay v{layout.CILIUM}+gb9b8ea0"}
+        answer |= {"flows_rate": rate} if rate else {}
         call.say(compact(answer))
         return
     call.say(f"Healthcheck (via {server}): Ok")
@@ -115,7 +117,7 @@ def _observe(call: Call, options: Options) -> None:
         call.say(compact({"flow": flow, "node_name": flow["node_name"], "time": flow["time"]}))
     if missing:
         state = {"node_status": {"state_change": "NODE_UNAVAILABLE", "node_names": missing}}
-        call.complain(compact({**state, "node_name": "hubble-relay", "time": _stamp(now)}))
+        call.complain(compact({**state, "time": _stamp(now)}))
 
 
 def _probes(world: World, node: str, end: datetime, ticks: int) -> Iterator[Event]:

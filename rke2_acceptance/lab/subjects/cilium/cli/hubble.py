@@ -39,4 +39,5 @@ async def _trouble(call: Call) -> str:
     if not (service := store.peek("Service", SYSTEM, "hubble-relay")):
         return 'failed to get service "hubble-relay": services "hubble-relay" not found'
     pods = store.select("Pod", SYSTEM, service["spec"]["selector"])
-    return "" if any(map(runs, pods)) else 'no pods found for service: "hubble-relay"'
+    no_pods = 'failed to get service "hubble-relay": no pods found for service: hubble-relay'
+    return "" if any(map(runs, pods)) else no_pods

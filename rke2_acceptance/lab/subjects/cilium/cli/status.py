@@ -53,7 +53,19 @@ async def run(call: Call, arguments: Sequence[str]) -> int:
     as_json = options.get("-o") == "json"
     call.say(json.dumps(found.document(), indent=1) if as_json else "\n".join(found.summary()))
     failed = ", ".join(found.failed)
-    return call.fail(f"\nError: status check failed: [{failed}]") if failed else 0
+    return call.fail(f"status check failed: [{failed}]") if failed else 0
+
+
+def _entry(*, disabled: bool = False) -> Object:
+    return {"Errors": [], "Warnings": [], "Disabled": disabled}
+
+
+def _go_error(text: str) -> Object:
+    """Return an error as Go serializes it: only those of the API have exported fields."""
+    if not text.endswith("not found"):
+        return {}
+    status = {"metadata": {}, "status": "Failure", "message": text}
+    return {"ErrStatus": status | {"reason": "NotFound", "code": 404}}
 
 
 class _Status:
@@ -65,6 +77,7 @@ class _Status:
         self.disabled: list[str] = []  # components without a controller
         self.counts: Object = {}
         self.agents: Object = {}
+        self.endpoints: Object = {}
         self.images = defaultdict[str, Counter[str]](Counter)
         self.phases = defaultdict[str, Counter[str]](Counter)
         self.pods, self.managed, self.chart = 0, 0, ""
@@ -109,9 +122,16 @@ class _Status:
         """The CLI runs `cilium-dbg status` in each agent; this is a part of its answer."""
         name, host = pod["metadata"]["name"], world.hosts.get(pod["spec"].get("nodeName", ""))
         if host is None or not host.posts or not is_ready(pod):
-            text = "container cilium-agent is not running: try 'kubectl -n kube-system logs -c "
-            self.troubles.append(("Errors", "cilium", name, f"{text}cilium-agent {name}'"))
+            crashing = "CrashLoopBackOff" in json.dumps(pod["status"].get("containerStatuses"))
+            state = "is in CrashLoopBackOff, exited with code 1" if crashing else "is not running"
+            text = (
+                f"unable to retrieve cilium status: container cilium-agent {state}: "
+                f"try 'kubectl -n kube-system logs -c cilium-agent {name}'"
+            )
+            self.troubles.append(("Errors", "cilium", name, text))
+            self.agents[name] = self.endpoints[name] = None
             return
+        self.endpoints[name] = [{"id": 1, "status": {"state": "ready"}}]
         said = self.agents[name] = {
             "cilium": {"state": "Ok", "msg": f"{layout.CILIUM} (v{layout.CILIUM}-5c4bd2f1)"},
             "cluster": {"ciliumHealth": {"state": "Ok"}, "self": f"default/{host.name}"},
@@ -119,7 +139,8 @@ class _Status:
             "hubble": {"state": "Ok"},
             "ipam": {"status": "IPv4: 5/254 allocated from 10.42.0.0/24, "},
             "kubernetes": {"state": "Ok", "msg": "1.36 (v1.36.3+rke2r1) [linux/amd64]"},
-            "kvstore": {"state": "Disabled", "msg": "Disabled"},
+            "kvstore": {"state": "Disabled"},
+            "nodeMonitor": {"cpus": 4, "npages": 64, "pagesize": 4096},
         }
         if host.name not in world.cilium.ailments:
             return
@@ -137,23 +158,23 @@ class _Status:
         self.troubles.append((level, "cilium", name, f"{who}: {text}"))
 
     def document(self) -> Object:
-        well: Object = {"Errors": None, "Warnings": None, "Disabled": False}
+        """Return the JSON report, which leaves out what is empty."""
         listed = (name for name in _KINDS if name in _DEPLOYMENTS or name in self.disabled)
-        errors = {name: {name: well | {"Disabled": name in self.disabled}} for name in listed}
-        for level, name, pod, _ in self.troubles:
-            entry = errors.setdefault(name, {}).setdefault(pod, dict(well))
-            # Go's errors have no exported field, so that this is what becomes of them.
-            entry[level] = [*(entry[level] or []), {}]
-        return {
+        errors = {name: {name: _entry(disabled=name in self.disabled)} for name in listed}
+        for level, name, pod, text in self.troubles:
+            errors.setdefault(name, {}).setdefault(pod, _entry())[level].append(text)
+        document = {
             "image_count": self.images,
             "phase_count": self.phases,
             "pod_state": self.counts,
-            "pods_count": {"All": self.pods, "ByCilium": self.managed},
+            "pods_count": {"all": self.pods, "by_cilium": self.managed},
             "cilium_status": self.agents,
+            "cilium_endpoints": self.endpoints,
             "errors": errors,
-            **({"collection_errors": [{} for _ in self.failed]} if self.failed else {}),
+            "collection_errors": [_go_error(text) for text in self.failed],
             "helm_chart_version": self.chart,
         }
+        return {key: value for key, value in document.items() if value}
 
     def summary(self) -> Iterator[str]:
         """The lines of its text: colours and drawing, in a pipe too."""

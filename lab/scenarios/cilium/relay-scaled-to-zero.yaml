@@ -1,0 +1,5 @@
+name: hubble-relay is scaled to 0, which `cilium status` does not call an error
+phase: e
+expect: {E.2: FAIL}
+faults:
+  - cilium-scaled-to-zero: hubble-relay

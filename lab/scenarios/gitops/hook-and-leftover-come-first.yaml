@@ -1,0 +1,16 @@
+name: a hook and a ConfigMap that has left Git are listed before the one that Argo CD heals
+phase: g
+faults:
+  - gitops-manages:
+objects:
+  - {kind: ConfigMap, namespace: platform, name: before-sync, merge: {data: {step: "1"}}}
+  - {kind: ConfigMap, namespace: platform, name: old-settings, merge: {data: {tier: old}}}
+  - kind: Application
+    namespace: argocd
+    name: root
+    merge:
+      status:
+        resources:
+          - {kind: ConfigMap, namespace: platform, name: before-sync, version: v1, hook: true, requiresPruning: true}
+          - {kind: ConfigMap, namespace: platform, name: old-settings, version: v1, status: OutOfSync, requiresPruning: true}
+          - {kind: ConfigMap, namespace: platform, name: settings, version: v1, status: Synced}

@@ -1,0 +1,226 @@
+"""Runs single health checks in this process, against the embedded lab at phase g.
+
+The checks use the real SSH and Kubernetes clients, but neither pytest nor a log is started.
+
+    def test_restarts(lab):
+        lab.run("H13", ago=timedelta(hours=24))
+        result = lab.run("H13", fault("unit-restarted", times=47))
+        assert (result.verdict, result.codes) == ("FAIL", {"H13.restarts"})
+
+Every run gets a new, healthy cluster with only the changes that it names. The history of the
+checks is kept from one run to the next.
+"""
+
+import asyncio
+import json
+import runpy
+import threading
+from concurrent.futures import Future
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime, timedelta
+from functools import cache
+from pathlib import Path
+
+from rke2_acceptance.applylog.health.history import HealthHistory
+from rke2_acceptance.applylog.health.results import Finding, get_findings, get_measurements
+from rke2_acceptance.applylog.record import GateRecord
+from rke2_acceptance.health.context import HealthContext
+from rke2_acceptance.inventory.file import load as load_inventory
+from rke2_acceptance.inventory.health.catalog import find_check
+from rke2_acceptance.inventory.verdicts import DoesNotHold, Undecided, Verdict
+from rke2_acceptance.lab import scenario
+from rke2_acceptance.lab.model.phase import Phase
+from rke2_acceptance.lab.server import Lab, Settings
+from rke2_acceptance.reach.asker import RemoteAsker
+from rke2_acceptance.reach.ssh.bastion import BastionLink
+
+ROOT = Path(__file__).resolve().parents[2]
+IDENTITY = "the lab's cluster"
+# The lab shortens these when it replays a scenario, which is too short for a busy machine.
+_TIMEOUTS = dict.fromkeys(("connect", "command", "etcd", "kubectl", "api_request"), 15.0)
+
+
+def fault(fault_name, /, **parameters):
+    """Return the part of a scenario that applies a fault of the lab."""
+    return {"faults": [{fault_name: parameters} if parameters else fault_name]}
+
+
+def reply(host, command, stdout="", **fields):
+    """Return the part of a scenario that answers the commands matching a regular expression."""
+    return {"replies": [{"host": host, "command": command, "stdout": stdout, **fields}]}
+
+
+def merge(kind, patch, **selector):
+    """Return the part of a scenario that patches objects, or creates the one that it names."""
+    return {"objects": [{"kind": kind, "merge": patch, **selector}]}
+
+
+def delete(kind, **selector):
+    """Return the part of a scenario that deletes objects."""
+    return {"objects": [{"kind": kind, "delete": True, **selector}]}
+
+
+def timestamp(**age):
+    """Return the API's form of a time in the past: `timestamp(minutes=5)`."""
+    return f"{datetime.now(UTC) - timedelta(**age):%Y-%m-%dT%H:%M:%SZ}"
+
+
+@dataclass(frozen=True)
+class Result:
+    """The outcome of one check. A check with warnings has the verdict PASS."""
+
+    verdict: str
+    findings: list[Finding]
+    measurements: list
+    facts: dict
+
+    @property
+    def codes(self):
+        """The codes of all findings."""
+        return {finding.code for finding in self.findings}
+
+    @property
+    def levels(self):
+        """The most serious level of each finding, by its id: `{"H16.cordoned a": "FAIL"}`."""
+        return {finding.id: finding.level.value for finding in reversed(self.findings)}
+
+    @property
+    def text(self):
+        """The headlines, details and advice of all findings."""
+        return "\n".join(
+            line for f in self.findings for line in (f.headline, *f.details, *f.diagnose, *f.fix)
+        )
+
+    def value(self, name, subject=""):
+        """Return the value of one measurement."""
+        (value,) = (m.value for m in self.measurements if (m.name, m.subject) == (name, subject))
+        return value
+
+
+class HealthLab:
+    """A series of health runs on one cluster. The fixture `lab` provides one.
+
+    Attributes:
+        history: What the earlier runs recorded. Increase `history.drills` to simulate a drill.
+        requests: The requests that the checks of the last run used.
+    """
+
+    def __init__(self, directory):
+        self.directory = directory
+        self.history = HealthHistory()
+        self.requests = []
+        self._facts = {}
+
+    def run(self, check, *changes, parts=(), **options):
+        """Run one check, and return its `Result`.
+
+        Args:
+            check: Its id or name. Its test in `tests/health` is run, unless `parts` is given.
+            changes: Parts of a scenario (dictionaries), scenario files, or functions that change
+                the lab's `World`.
+            parts: Functions such as `check_pods`, to run instead of the check's test.
+            options: See `run_all`.
+        """
+        check = getattr(find_check(check), "id", check)
+        test = (lambda ctx: ctx.require(*(part(ctx) for part in parts))) if parts else None
+        return self._run({check: test or _load_tests()[check]}, changes, **options)[check]
+
+    def run_all(self, checks, *changes, **options):
+        """Run several checks on the same cluster, and return their results by id.
+
+        Args:
+            checks: Their ids.
+            changes: See `run`.
+            options: `ago` is a `timedelta` that dates the run back, to build a history (the lab's
+                own clock does not move). `limits` is a dictionary of limits. `phase` and `nodes`
+                choose the lab. Anything else replaces that attribute of the `Cluster`, such as
+                `platform_namespaces=("argocd",)`.
+        """
+        return self._run({check: _load_tests()[check] for check in checks}, changes, **options)
+
+    def _run(self, tests, changes, *, ago=timedelta(), limits=None, phase="g", nodes=6, **cluster):
+        scenarios = tuple(map(self._load_scenario, changes))
+        with _serve(Settings(self.directory, scenarios, nodes, Phase.named(phase))) as (lab, path):
+            loaded = load_inventory(path)
+            chosen = replace(loaded.limits, **_TIMEOUTS | lab.world.limits | (limits or {}))
+            loaded = replace(loaded, limits=chosen, **cluster)
+            asker = RemoteAsker(loaded, BastionLink(loaded))
+            try:
+                now = datetime.now(UTC) - ago
+                results = {id_: self._check(id_, test, asker, now) for id_, test in tests.items()}
+                self.requests = [answer.request for answer in asker.used()]
+                return results
+            finally:
+                asker.close()
+
+    def _check(self, check, test, asker, now):
+        facts = {}
+        ctx = HealthContext(
+            asker.cluster,
+            asker,
+            check=check,
+            now=now,
+            facts=facts,
+            previous_facts=self._facts.get(check, {}),
+            history=self.history.get(IDENTITY, check),
+            drills=self.history.count_drills(check),
+        )
+        try:
+            test(ctx)
+            verdict = Verdict.PASS
+        except DoesNotHold:
+            verdict = Verdict.FAIL
+        except Undecided:
+            verdict = Verdict.UNKNOWN
+        # The next run reads the facts from the log, where they are JSON.
+        self._facts[check] = facts = json.loads(json.dumps(facts))
+        record = GateRecord(check, None, verdict, "", now, 0.0, facts=facts, identity=IDENTITY)
+        self.history.add(record)
+        return Result(verdict.value, get_findings(record), get_measurements(record), facts)
+
+    def _load_scenario(self, change):
+        if callable(change):
+            return scenario.Scenario(Path("test"), "test", {}, None, (), (), (change,), ())
+        if isinstance(change, dict):
+            path = self.directory / "scenario.yaml"
+            path.write_text(json.dumps({"name": "test", **change}))
+            return scenario.load(path)
+        return scenario.load(change)
+
+
+@cache
+def _load_tests():
+    """Return the test function of each check, by its id."""
+    functions = runpy.run_path(str(ROOT / "tests/health/test_health.py")).values()
+    return {
+        mark.args[0]: function
+        for function in functions
+        for mark in getattr(function, "pytestmark", ())
+        if mark.name == "health_check"
+    }
+
+
+@contextmanager
+def _serve(settings):
+    """Run a lab in a thread, and provide it with the path of its inventory."""
+    started = Future()
+
+    async def serve():
+        try:
+            lab, stop = Lab(settings), asyncio.Event()
+            started.set_result((lab, await lab.start(), asyncio.get_running_loop(), stop))
+        except Exception as error:
+            started.set_exception(error)
+            return
+        await stop.wait()
+        await lab.stop()
+
+    thread = threading.Thread(target=lambda: asyncio.run(serve()), daemon=True)
+    thread.start()
+    lab, path, loop, stop = started.result()
+    try:
+        yield lab, path
+    finally:
+        loop.call_soon_threadsafe(stop.set)
+        thread.join()

@@ -11,6 +11,7 @@ from rke2_acceptance.session import guard, hooks, other_plugins, target
 from rke2_acceptance.session.arguments import choice
 from rke2_acceptance.session.checks import collection, running
 from rke2_acceptance.session.guard import run_of
+from rke2_acceptance.session.health import selection as health_selection
 from rke2_acceptance.session.interrupts import Interruptions
 from rke2_acceptance.session.marks import claim_of, gate_of, key_of, node_of
 from rke2_acceptance.session.order import adopting, attesting, selection
@@ -37,7 +38,7 @@ def pytest_addhooks(pluginmanager: pytest.PytestPluginManager) -> None:
     """Declare the one hook a lab implements, and register the session's other parts."""
     pluginmanager.add_hookspecs(hooks)
     parts = guard, other_plugins, collection, running, selection, adopting, html_report, terminal
-    for part in parts:
+    for part in (*parts, health_selection):
         pluginmanager.register(part)
 
 
@@ -203,6 +204,8 @@ def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
         status = ended_with(exitstatus, verdicts, interrupted=interruptions.seen is not None)
         # A test that is neither gate nor check may have failed beside them.
         status = status or int(bool(session.testsfailed))
+        if not status and session.config.option.rke2_fail_on == "warning":
+            status = run.fail_on_warnings()
         run.unlock()
         run.close_log(status)
         session.exitstatus = LOG_BROKEN if run.broken_log else status

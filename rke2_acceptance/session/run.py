@@ -66,6 +66,7 @@ class Run:
     notes: list[str] = field(default_factory=list)
     told: int = 0
     status: int = 0
+    failed_on_warnings: bool = False
     current: Attempt | None = None
     phase: Phase | None = None
     broken_log: str | None = None
@@ -280,6 +281,15 @@ class Run:
         self.records.append(record)
         self.write(Kind.GATE, identity=self.identity, **record.fields())
         return record
+
+    def fail_on_warnings(self) -> int:
+        """Return the exit status that `--fail-on=warning` gives to a run that otherwise passed."""
+        self.failed_on_warnings = any(record.facts.get("remarks") for record in self.records)
+        if self.failed_on_warnings:
+            self.note(
+                "the exit status is 1 because there are warnings and --fail-on=warning is set"
+            )
+        return int(self.failed_on_warnings)
 
     def close_log(self, status: int) -> None:
         """Record how the run ended."""

@@ -1,0 +1,48 @@
+"""Applies `--check` and `--skip-check` to the collected tests."""
+
+from __future__ import annotations
+
+from difflib import get_close_matches
+from typing import TYPE_CHECKING
+
+import pytest
+
+from rke2_acceptance.inventory.health.catalog import CHECKS, find_check
+from rke2_acceptance.inventory.installation import PROGRAM
+from rke2_acceptance.inventory.text import shown
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+
+def get_check_id(item: pytest.Item) -> str | None:
+    """Return the id of the built-in health check that a test runs, if it runs one."""
+    marker = item.get_closest_marker("health_check")
+    return str(marker.args[0]) if marker else None
+
+
+def resolve_checks(values: Iterable[str] | None) -> set[str]:
+    """Return the ids of the checks in comma-separated lists of ids and names."""
+    return {_resolve(word.strip()) for value in values or () for word in value.split(",")}
+
+
+def _resolve(word: str) -> str:
+    if check := find_check(word):
+        return check.id
+    similar = get_close_matches(word.lower()[:60], [check.name for check in CHECKS], n=1)
+    hint = f"Did you mean {similar[0]}? " if similar else ""
+    raise pytest.UsageError(
+        f"there is no health check `{shown(word, 60)}`. {hint}`{PROGRAM} health --help` lists them"
+    )
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Deselect the built-in checks that were not asked for. Custom checks are not affected."""
+    wanted = resolve_checks(config.option.rke2_check) or {check.id for check in CHECKS}
+    wanted -= resolve_checks(config.option.rke2_skip_check)
+    if not wanted:
+        raise pytest.UsageError("--skip-check leaves no health check to run")
+    if config.option.rke2_check or config.option.rke2_skip_check:
+        kept = {item: None for item in items if get_check_id(item) in {None, *wanted}}
+        config.hook.pytest_deselected(items=[item for item in items if item not in kept])
+        items[:] = kept

@@ -22,6 +22,8 @@ class Metadata(Row, frozen=True):
     """Of any object."""
 
     name: Name
+    namespace: str = ""
+    creation_timestamp: Any = None
     deletion_timestamp: Any = None
 
 
@@ -61,7 +63,8 @@ class _Automated(Row, frozen=True):
 
 
 class _Policy(Row, frozen=True):
-    automated: _Automated = _Automated()
+    # `automated: {}` turns it on, and leaving it out means manual sync.
+    automated: _Automated = _Automated(enabled=False)
 
 
 class _Destination(Row, frozen=True):
@@ -161,6 +164,7 @@ class _Sync(Row, frozen=True):
 
 class _Health(Row, frozen=True):
     status: str = ""
+    last_transition_time: Any = None
 
 
 class _Condition(Row, frozen=True):

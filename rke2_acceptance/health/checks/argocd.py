@@ -1,0 +1,273 @@
+"""H27: Argo CD keeps every Application synced and healthy."""
+
+from __future__ import annotations
+
+import shlex
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from msgspec.structs import replace
+
+from rke2_acceptance.applylog.health.results import API_CAUSE, Finding, Level, Measurement, Urgency
+from rke2_acceptance.asking.answers import excerpt
+from rke2_acceptance.asking.fields import time_if_any
+from rke2_acceptance.asking.kube import kubectl, objects
+from rke2_acceptance.asking.requests import Response
+from rke2_acceptance.health.causes import ETCD_NOSPACE_CAUSE
+from rke2_acceptance.subjects.argocd.application import (
+    controller_log,
+    describe_sync,
+    to_application,
+)
+from rke2_acceptance.subjects.argocd.argocd import CONTROLLER
+from rke2_acceptance.subjects.argocd.messages import argocd_hint, namespace_of, quote_error
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from datetime import datetime
+
+    from rke2_acceptance.asking.fields import JsonObject
+    from rke2_acceptance.asking.requests import Request
+    from rke2_acceptance.health.context import HealthContext
+    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.subjects.argocd.application import Application
+
+_INSTALLED: Final = "argocd installed"
+"""The fact that some run has found Argo CD in this cluster."""
+_WORKLOADS: Final = frozenset({"Deployment", "StatefulSet", "DaemonSet"})
+_MAX_RESOURCES: Final = 5
+
+
+def list_requests(cluster: Cluster) -> list[Request]:
+    """Return the request for the Applications of all namespaces."""
+    return [objects.listing(cluster, "/apis/argoproj.io/v1alpha1/applications")]
+
+
+def check_applications(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the findings of every Application, and one if the root Application is missing."""
+    if ctx.previous_facts.get(_INSTALLED):
+        ctx.facts[_INSTALLED] = True
+    return ctx.isolate("argocd", _check_applications(ctx), symptom_of=(API_CAUSE,))
+
+
+def _check_applications(ctx: HealthContext) -> Iterator[Finding]:
+    (answer,) = ctx.asker.ask(list_requests(ctx.cluster)).values()
+    if isinstance(answer, Response) and answer.status == 404:
+        yield _describe_not_installed(ctx)
+        return
+    items = objects.got(answer, kubectl.items)
+    ctx.facts[_INSTALLED] = True
+    ctx.record(Measurement("applications", len(items)))
+    applications: list[Application] = []
+
+    def check_item(item: JsonObject) -> Iterator[Finding]:
+        # The items of a list need not repeat their kind.
+        applications.append(application := to_application({"kind": "Application", **item}))
+        yield from _check_application(ctx, application)
+
+    for item in items:
+        yield from ctx.isolate("argocd", check_item(item))
+    if len(applications) == len(items):
+        yield from _check_root(ctx, applications)
+    compared = [time_if_any(application.status.reconciled_at) for application in applications]
+    if oldest := min(filter(None, compared), default=None):
+        age, limit = max(0, round(_age(ctx, oldest))), ctx.limits.argocd_status_age
+        ctx.record(Measurement("application_status_age", age, "seconds", maximum=limit))
+
+
+def _describe_not_installed(ctx: HealthContext) -> Finding:
+    """Return a warning, or a failure if an earlier run found it and the inventory expects it."""
+    if ctx.facts.get(_INSTALLED) and _get_root(ctx.cluster):
+        message = "Argo CD was installed, but its Application CRD is gone"
+        diagnose = (f"kubectl -n {namespace_of(ctx.cluster)} get pods",)
+        return Finding("H27.not-installed", "argocd", message, diagnose=diagnose)
+    return Finding("H27.not-installed", "argocd", "not installed", Level.WARN, Urgency.AT_RISK)
+
+
+def _get_root(cluster: Cluster) -> str | None:
+    """Return the root Application as `namespace/name`, or None if the inventory has none."""
+    if not cluster.names.keys() & {"argocd_application", "infrastructure_repository"}:
+        return None
+    return f"{namespace_of(cluster)}/{cluster.names.get('argocd_application', 'root')}"
+
+
+def _get_subject(application: Application) -> str:
+    return f"{application.namespace}/{application.name}"
+
+
+def _check_root(ctx: HealthContext, applications: list[Application]) -> Iterator[Finding]:
+    root, diagnose = _get_root(ctx.cluster), ("kubectl get applications -A",)
+    if root and root not in map(_get_subject, applications):
+        files = "-f kubernetes/gitops/app.project.yaml -f kubernetes/gitops/app.root.yaml"
+        fix = (f"in the infrastructure checkout: kubectl apply {files}",)
+        message = "the root Application does not exist"
+        yield Finding("H27.missing", root, message, diagnose=diagnose, fix=fix)
+    elif not applications:
+        message = "Argo CD is installed, but has no Application"
+        yield Finding("H27.missing", "argocd", message, Level.WARN, diagnose=diagnose)
+
+
+def _check_application(ctx: HealthContext, application: Application) -> Iterator[Finding]:
+    """Yield the findings of one Application, with its advice and its cause."""
+    subject = _get_subject(application)
+    if not application.status.sync.status and _is_recent(ctx, application.created):
+        return
+    if stale := _describe_stale_status(ctx, application):
+        # Everything else in a stale status may have changed since.
+        yield stale
+        return
+    describe = ("kubectl", "-n", application.namespace, "describe", "application", application.name)
+    is_root = subject == _get_root(ctx.cluster)
+    workloads = tuple(
+        f"workload {resource.namespace}/{resource.name}"
+        for resource in application.status.resources
+        if resource.kind in _WORKLOADS
+    )
+    for check in (_check_deletion, _check_conditions, _check_health, _check_sync):
+        for finding in check(ctx, application):
+            yield replace(
+                finding,
+                diagnose=(shlex.join(describe), *finding.diagnose),
+                cause=finding.cause or f"application {subject}",
+                symptom_of=workloads if check is _check_health else finding.symptom_of,
+                namespace="" if is_root else application.spec.destination.namespace,
+            )
+
+
+def _describe_stale_status(ctx: HealthContext, application: Application) -> Finding | None:
+    """Return a finding if the controller has stopped comparing the Application with Git."""
+    compared, limit = time_if_any(application.status.reconciled_at), ctx.limits.argocd_status_age
+    if compared and _age(ctx, compared) > limit:
+        message = f"Argo CD last compared the Application at {compared:%Y-%m-%d %H:%M}Z"
+    elif not compared and not application.status.sync.status:
+        message = "Argo CD has never compared the Application"
+    else:
+        return None
+    return Finding(
+        "H27.stale",
+        _get_subject(application),
+        message,
+        expected=f"expected within {limit / 60:g} minutes",
+        diagnose=(controller_log(ctx.cluster),),
+        cause=f"workload {namespace_of(ctx.cluster)}/{CONTROLLER}",
+        symptom_of=(ETCD_NOSPACE_CAUSE,),
+    )
+
+
+def _check_deletion(ctx: HealthContext, application: Application) -> Iterator[Finding]:
+    subject, since = _get_subject(application), application.deleting
+    is_root = subject == _get_root(ctx.cluster)
+    if since and (is_root or not _is_recent(ctx, since)):
+        message = f"the Application has been terminating since {since:%Y-%m-%d %H:%M}Z"
+        yield Finding("H27.deleting", subject, message, Level.FAIL if is_root else Level.WARN)
+
+
+def _check_conditions(ctx: HealthContext, application: Application) -> Iterator[Finding]:
+    for condition in application.status.conditions:
+        subject, details = _get_subject(application), (quote_error(condition.message),)
+        message = f"the Application has the condition {excerpt(condition.type)}"
+        if not condition.type.endswith("Error"):
+            yield Finding("H27.warning", subject, message, Level.WARN, details=details)
+            continue
+        finding = Finding("H27.error", subject, message, details=details)
+        if condition.type == "ComparisonError":
+            # When Git or the repo-server is down, every Application has this condition.
+            repo_server = f"workload {namespace_of(ctx.cluster)}/argocd-repo-server"
+            cause = f"comparison with {application.spec.source.repo or subject}"
+            finding = replace(finding, cause=cause, symptom_of=(repo_server,))
+        yield finding
+
+
+def _check_health(ctx: HealthContext, application: Application) -> Iterator[Finding]:
+    subject, health = _get_subject(application), application.status.health.status or "Unknown"
+    message = f"the Application's health is {excerpt(health)}"
+    if health == "Suspended":
+        yield Finding("H27.suspended", subject, message, Level.WARN)
+    elif health == "Progressing":
+        if not _is_rolling_out(ctx, application):
+            message += f" for more than {ctx.limits.transition / 60:g} minutes"
+            yield Finding("H27.unhealthy", subject, message, expected="expected Healthy")
+    elif health == "Missing" and (
+        _is_syncing(ctx, application) or _awaits_first_manual_sync(application)
+    ):
+        return
+    elif health != "Healthy":
+        yield Finding("H27.unhealthy", subject, message, expected="expected Healthy")
+
+
+def _check_sync(ctx: HealthContext, application: Application) -> Iterator[Finding]:
+    subject, sync = _get_subject(application), application.operation
+    status = application.status.sync.status
+    details = tuple(describe_sync(sync)) if sync and (sync.running or sync.failed) else ()
+    if sync and sync.running and not _is_syncing(ctx, application):
+        message = f"a sync has been running for more than {ctx.limits.transition / 60:g} minutes"
+        yield Finding("H27.sync-stuck", subject, message, details=details)
+    elif status == "OutOfSync":
+        yield from _check_out_of_sync(ctx, application, details)
+    elif status != "Synced":
+        if not any(condition.type.endswith("Error") for condition in application.status.conditions):
+            message = f"the Application's sync status is {excerpt(status)}"
+            yield Finding("H27.out-of-sync", subject, message, expected="expected Synced")
+    elif sync and sync.failed and not application.requested:
+        message = "the Application is Synced, but its last sync failed"
+        yield Finding("H27.sync-failed", subject, message, Level.WARN, details=details)
+
+
+def _check_out_of_sync(
+    ctx: HealthContext, application: Application, details: tuple[str, ...]
+) -> Iterator[Finding]:
+    subject, sync, status = _get_subject(application), application.operation, application.status
+    # A busy Application can be deploying at every run, but not the same commit each time.
+    lasted = ctx.measure_duration(f"{subject} OutOfSync at {status.sync.revision}").total_seconds()
+    # The status is compared again shortly after a sync, and only then says Synced.
+    finished = sync.finished if sync and not sync.failed else None
+    just_synced = finished is not None and _age(ctx, finished) < ctx.limits.argocd_sync
+    deploying = just_synced or _is_syncing(ctx, application) or _is_rolling_out(ctx, application)
+    if deploying and (lasted < ctx.limits.transition or (sync and sync.running)):
+        return
+    differing = [resource for resource in status.resources if resource.sync == "OutOfSync"]
+    details += tuple(f"{excerpt(str(row))} differs from Git" for row in differing[:_MAX_RESOURCES])
+    diff = argocd_hint(ctx.cluster, "app", "diff", subject)
+    finding = partial(Finding, "H27.out-of-sync", subject, details=details, diagnose=(diff,))
+    policy = application.spec.sync_policy.automated
+    only_leftovers = bool(differing) and all(resource.requires_pruning for resource in differing)
+    if policy.enabled and sync and sync.failed:
+        yield finding("the Application is OutOfSync, and its automated sync failed")
+    elif policy.enabled and policy.self_heal and (policy.prune or not only_leftovers):
+        yield finding("the Application is OutOfSync, and automated sync does not correct it")
+    else:
+        yield finding("the Application is OutOfSync and waits for a manual sync", Level.WARN)
+
+
+def _awaits_first_manual_sync(application: Application) -> bool:
+    manual = not application.spec.sync_policy.automated.enabled
+    never_synced = application.operation is None and not application.status.history
+    return manual and never_synced and application.status.sync.status == "OutOfSync"
+
+
+def _is_syncing(ctx: HealthContext, application: Application) -> bool:
+    """Return whether a sync is requested or running, and has not taken too long yet."""
+    sync, state = application.operation, f"{_get_subject(application)} syncing"
+    if sync and sync.running:
+        return _began_recently(ctx, sync.started, state)
+    return application.requested and _began_recently(ctx, None, state)
+
+
+def _is_rolling_out(ctx: HealthContext, application: Application) -> bool:
+    """Return whether the Application is Progressing, and has not taken too long yet."""
+    health, state = application.status.health, f"{_get_subject(application)} Progressing"
+    since = time_if_any(health.last_transition_time)
+    return health.status == "Progressing" and _began_recently(ctx, since, state)
+
+
+def _began_recently(ctx: HealthContext, since: datetime | None, state: str) -> bool:
+    """Return whether a state is a normal transition. Without a timestamp, earlier runs tell."""
+    return _is_recent(ctx, since or ctx.now - ctx.measure_duration(state))
+
+
+def _is_recent(ctx: HealthContext, moment: datetime | None) -> bool:
+    return moment is not None and _age(ctx, moment) < ctx.limits.transition
+
+
+def _age(ctx: HealthContext, moment: datetime) -> float:
+    return (ctx.now - moment).total_seconds()

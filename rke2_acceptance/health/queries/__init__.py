@@ -1,0 +1,1 @@
+"""Queries and parsers that the health checks use."""

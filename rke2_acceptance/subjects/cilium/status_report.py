@@ -70,7 +70,7 @@ def without_own_failures(status: Status, *, failed: bool) -> Status:
     uncollected = list(status.collection_errors or ([{}] if failed else []))
     incomplete, errors = bool(uncollected), dict[str, Any]()
     for component, pod, trouble in status.troubles:
-        kept = []
+        kept: list[Any] = []
         for error in trouble.errors or ():
             # Further lines are the agent's own log.
             text = "".join(error_texts([error])).partition("\n")[0]

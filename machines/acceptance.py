@@ -20,6 +20,7 @@ from machines import (
     planted,
     seal_trial,
     suite,
+    testinfra_comparison,
     tofu_trial,
     witness,
 )
@@ -68,6 +69,9 @@ WORKERS: Final = "workers"
 PLANS: Final = "plans"
 """Chosen like a fault: the plans of OpenTofu alone, for which no machine is needed."""
 
+TESTINFRA: Final = "testinfra"
+"""Chosen like a fault: a Molecule-style file, run by the suite and by plain testinfra."""
+
 CEPH: Final = "ceph"
 """Chosen like a fault: the workers, then the nodes' way to Ceph."""
 
@@ -105,6 +109,12 @@ class Acceptance:
         if not chosen or PLANS in chosen:
             self._plans()
         if chosen == [PLANS]:
+            return
+        if not chosen or TESTINFRA in chosen:
+            with self.score.step("a Molecule-style file: the results agree with plain testinfra"):
+                lab.up(lab.reached() or plan.Phase.ZERO)
+                testinfra_comparison.compare(self.folder / TESTINFRA)
+        if chosen == [TESTINFRA]:
             return
         wanted = [fault for fault in faults.FAULTS if not chosen or fault.name in chosen]
         if lab.reached() in {None, plan.Phase.ZERO}:
@@ -252,7 +262,7 @@ def run(*, chosen: list[str], keep: bool) -> int:
     """
     started = time.monotonic()
     for name in chosen:
-        if name not in {DRILLS, PLANS, SEAL, WORKERS, CEPH}:
+        if name not in {DRILLS, PLANS, SEAL, TESTINFRA, WORKERS, CEPH}:
             faults.find(name)
     folder = dirs.make_private(dirs.cache()) / "acceptance"
     shutil.rmtree(folder, ignore_errors=True)

@@ -1,4 +1,4 @@
-"""The `kubernetes` package's `ApiClient` for tests: each request passes one door, to the asker."""
+"""The `kubernetes` package's `ApiClient` for custom checks, connected through the bastion."""
 
 from __future__ import annotations
 
@@ -8,28 +8,38 @@ import json
 import re
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from http import HTTPStatus
 from http.client import responses
-from typing import TYPE_CHECKING, Any, Final, cast
-from urllib.parse import unquote, urlsplit
+from typing import TYPE_CHECKING, Any, Final, NoReturn, cast
+from urllib.parse import urlsplit
 
 from kubernetes.client import ApiClient, Configuration
-from urllib3 import HTTPResponse
+from urllib3 import HTTPHeaderDict, HTTPResponse
 
 from rke2_acceptance.asking.findings import Finding
 from rke2_acceptance.asking.kube.objects import message
-from rke2_acceptance.asking.requests import KubeChange, KubeGet, Refusal, Response, Silence
+from rke2_acceptance.asking.requests import (
+    KubeChange,
+    KubeGet,
+    Refusal,
+    Response,
+    Silence,
+    line_of,
+)
+from rke2_acceptance.inventory.seconds import Seconds, format_timeout
 from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.reach.kube import config
+from rke2_acceptance.reach.kube import config, safety
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
+
+    from urllib3 import Timeout
 
     from rke2_acceptance.reach.asker import RemoteAsker
 
-# A GET of these subresources runs or reaches something; an object may bear such a name.
-_ACTS: Final = re.compile(
-    r"/(pods|services|nodes)/[^/]+/(exec|attach|portforward|proxy)(/|$)|/\.\.?(/|$)|//"
-)
+_CONNECTION_HEADERS: Final = ("Host", "Connection", "Upgrade", "Transfer-Encoding", "Expect")
+_SECRET_RESOURCES: Final = frozenset({"secrets", "token", "tokenreviews"})
+_RBAC_DENIAL: Final = re.compile(rb'User \\".*?\\" cannot (impersonate)?')
 _NEXT: Final = {
     401: "the bastion's kubeconfig is not accepted: is it this cluster's (gate E.0)?",
     403: "the bastion's kubeconfig may not do that: is it the administrator's (gate E.0)?",
@@ -50,10 +60,10 @@ class ClusterClient(ApiClient):
         self, asker: RemoteAsker, *, may_change: Callable[[], bool], learn: Callable[[str], object]
     ) -> None:
         super().__init__(Configuration(host=config.server(asker.cluster)))
-        self.rest_client.pool_manager = cast("Any", _Door(asker, may_change, learn))
+        self.rest_client.pool_manager = cast("Any", _PoolManager(asker, may_change, learn))
 
     def __setattr__(self, name: str, value: Any) -> None:
-        # `kubernetes.stream` puts its own socket in this place, past the door and the bastion.
+        # `kubernetes.stream` puts its own socket in this place, which would bypass the bastion.
         if name == "call_api" and getattr(value, "__self__", None) is not self:
             seen = "refused: kubernetes.stream would bypass the bastion"
             raise Undecided(Finding(seen, look="run kubectl with `host.run` on a control plane"))
@@ -67,8 +77,8 @@ class _Body(io.BytesIO):
 
 
 @dataclass(frozen=True, slots=True)
-class _Door:
-    """Stands where urllib3's pool manager stood."""
+class _PoolManager:
+    """Replaces urllib3's pool manager. A request is sent as the test made it, or is refused."""
 
     asker: RemoteAsker
     may_change: Callable[[], bool]
@@ -79,61 +89,131 @@ class _Door:
         method: str,
         url: str,
         *,
-        headers: dict[str, str],
-        body: str | None = None,
+        headers: Mapping[str, object],
+        body: str | bytes | None = None,
+        fields: object = None,
+        timeout: Timeout | None = None,
         **_: object,
     ) -> HTTPResponse:
-        request = self._permitted(method, url, body, headers.get("Content-Type"))
-        answer = self.asker.once(request)
-        if isinstance(answer, Refusal | Silence):
-            self.asker.note(answer)
-            raise self.asker.undecided(request, answer.reason)
-        assert isinstance(answer, Response)
-        # Whole objects hold environments and annotations: they are no evidence.
-        self.asker.note(replace(answer, body=b"") if answer.status < 300 else answer)
-        if answer.status in _NEXT or answer.status >= 500:
-            seen = f"the Kubernetes API answers {answer.status}"
-            rows = f"{method} {request.path}", message(answer)
-            look = _NEXT.get(answer.status, "is it ready (gate C.2)?")
-            raise self.asker.undecided(request, Finding(seen, rows=rows, look=look))
+        sent = HTTPHeaderDict([(name, _text(value)) for name, value in headers.items()])
+        request = self._build(method, url, sent, _text(body) if body else None, timeout)
+        if unsupported := self._unsupported(request, url, sent, has_form=bool(fields)):
+            self._give_up(request, unsupported)
+        response = self._send(request)
+        if _is_inconclusive(response, impersonating="Impersonate-User" in sent):
+            seen = f"the Kubernetes API answers {response.status}"
+            look = _NEXT.get(response.status, "is it ready (gate C.2)?")
+            rows = line_of(request), message(response)
+            self._give_up(request, Finding(seen, rows=rows, look=look))
         if request.secret:
-            self._learn_values(answer.body)
-        text = urlsplit(url).path.endswith("/log") or not answer.body.lstrip().startswith(b"{")
+            self._learn_secrets(response.body)
         return HTTPResponse(
-            _Body(answer.body),
-            {"Content-Type": "text/plain" if text else "application/json"},
-            answer.status,
-            reason=responses.get(answer.status),
+            _Body(response.body),
+            HTTPHeaderDict(response.headers),
+            response.status,
+            reason=responses.get(response.status),
             preload_content=False,
+            request_method=method,
         )
 
     def clear(self) -> None:
-        """The connections are the run's, and end with it."""
+        """Do nothing: the connections belong to the run, which closes them."""
 
-    def _permitted(
-        self, method: str, url: str, body: str | None, kind: str | None
+    def _build(
+        self,
+        method: str,
+        url: str,
+        headers: HTTPHeaderDict,
+        body: str | None,
+        timeout: Timeout | None,
     ) -> KubeGet | KubeChange:
         parts = urlsplit(url)
         path = f"{parts.path}?{parts.query}".removesuffix("?")
-        watch = re.search(r"\btimeoutSeconds=(\d+)", parts.query)
-        limit = self.asker.cluster.limits.kubectl + (int(watch[1]) if watch else 0)
-        secret = bool({"secrets", "token"} & set(parts.path.split("/")))
-        if method == "GET" and not _ACTS.search(unquote(parts.path)):
-            return KubeGet(path, limit, secret)
-        if not self.may_change():
-            seen, look = f"refused: {method} {path}", "mark the test `drill`, add --authorize=NAME"
-            raise Undecided(Finding(seen, right="`kube` only reads", look=look))
-        return KubeChange(method, path, limit, body, secret, kind)
+        limit = self.asker.cluster.limits.kubectl + safety.timeout_seconds(path)
+        if timeout and isinstance(own := timeout.total or timeout.read_timeout, int | float):
+            limit = Seconds(own, "_request_timeout")
+        secret = not _SECRET_RESOURCES.isdisjoint(parts.path.split("/"))
+        # The transport sets these two. Neither changes the response that the test sees.
+        ours = {"accept-encoding", "content-length"}
+        passed = tuple(pair for pair in headers.items() if pair[0].lower() not in ours)
+        if method == "GET":
+            return KubeGet(path, limit, secret, headers=passed)
+        return KubeChange(method, path, limit, body, secret, headers=passed)
 
-    def _learn_values(self, body: bytes) -> None:
-        def learn(found: dict[str, Any]) -> dict[str, Any]:
-            if isinstance(found.get("data"), dict):
-                for value in found["data"].values():
+    def _unsupported(
+        self, request: KubeGet | KubeChange, url: str, headers: HTTPHeaderDict, *, has_form: bool
+    ) -> Finding | None:
+        """Return why the request may not be sent, or would not mean what the test intends."""
+        server = config.server(self.asker.cluster)
+        accept = headers.get("Accept", "application/json").partition(",")[0]
+        managed = [name for name in _CONNECTION_HEADERS if name in headers]
+        if not url.startswith(f"{server}/"):
+            why, fix = f"`kube` connects only to {server}", "leave `configuration.host` unchanged"
+        elif not (safety.is_read_only(request) or self.may_change()):
+            why = "`kube` only reads"
+            fix = "pass dry_run='All', or mark the test `drill` and add --authorize=NAME"
+        elif "Authorization" in headers:
+            why = "the API would ignore the Authorization header and answer for the administrator"
+            fix = "send an Impersonate-User header instead"
+        elif managed:
+            why, fix = f"`kube` sets the {managed[0]} header itself", "remove that header"
+        elif has_form:
+            why, fix = "`kube` does not send form fields", "send a JSON body"
+        elif request.secret and not ("json" in accept or "*/*" in accept):
+            why, fix = "Secrets can be redacted only as JSON", "remove the Accept header"
+        elif safety.is_watch(request.path) and not safety.timeout_seconds(request.path):
+            why = "a watch without a timeout never ends, and `kube` returns only whole responses"
+            fix = "pass timeout_seconds=N to the watch"
+        else:
+            return None
+        return Finding(f"refused: {line_of(request)}", right=f"because {why}", look=fix)
+
+    def _send(self, request: KubeGet | KubeChange) -> Response:
+        answer = self.asker.once(request)
+        if isinstance(answer, Refusal | Silence):
+            self.asker.note(answer)
+            if safety.follows_a_log(request.path) and answer.seconds >= request.limit:
+                seen = f"the followed log did not end within {format_timeout(request.limit)}"
+                look = "read the log without follow=True"
+                self._give_up(request, Finding(seen, rows=[line_of(request)], look=look))
+            self._give_up(request, answer.reason)
+        assert isinstance(answer, Response)
+        # Whole objects contain environment variables and annotations, so they are not evidence.
+        self.asker.note(replace(answer, body=b"") if answer.status < 300 else answer)
+        return answer
+
+    def _give_up(self, request: KubeGet | KubeChange, reason: str) -> NoReturn:
+        """Make the test UNKNOWN, even if it catches the exception."""
+        raise self.asker.undecided(request, reason)
+
+    def _learn_secrets(self, body: bytes) -> None:
+        def learn(fields: dict[str, Any]) -> dict[str, Any]:
+            if isinstance(fields.get("data"), dict):
+                for value in fields["data"].values():
                     self.learn(value)
                     self.learn(base64.b64decode(value).decode(errors="replace"))
-            return found
+            if isinstance(fields.get("token"), str):
+                self.learn(fields["token"])
+            return fields
 
-        # A watch is one document a line.
+        # A watch returns one document per line.
         for document in {body, *body.splitlines()}:
-            with suppress(ValueError):
+            with suppress(ValueError, TypeError):
                 json.loads(document, object_hook=learn)
+
+
+def _is_inconclusive(response: Response, *, impersonating: bool) -> bool:
+    """Return whether the status is about our own access or the API's health.
+
+    A 403 for an impersonated user, or from admission control, is the result that the test asked
+    for, so the test gets it as an ordinary `ApiException`.
+    """
+    if response.status != HTTPStatus.FORBIDDEN:
+        return response.status in _NEXT or response.status >= HTTPStatus.INTERNAL_SERVER_ERROR
+    if denial := _RBAC_DENIAL.search(response.body[:4096]):
+        return bool(denial[1]) or not impersonating
+    return isinstance(response.request, KubeGet) or b'"Status"' not in response.body
+
+
+def _text(value: object) -> str:
+    return value.decode() if isinstance(value, bytes) else str(value)

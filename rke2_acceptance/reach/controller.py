@@ -9,6 +9,7 @@ import sys
 from contextlib import suppress
 
 from rke2_acceptance.asking.requests import HostCommand, Output
+from rke2_acceptance.inventory.seconds import format_timeout
 from rke2_acceptance.reach.deadline import Stopwatch
 from rke2_acceptance.reach.errors import failed
 
@@ -40,7 +41,7 @@ def run(request: HostCommand, cap: int) -> Output:
             os.killpg(process.pid, signal.SIGKILL)
         process.communicate()
         if isinstance(error, subprocess.TimeoutExpired):
-            raise failed(request, f"did not end within {request.limit:g} s") from None
+            raise failed(request, f"did not end within {format_timeout(request.limit)}") from None
         raise
     cut = max(0, len(stdout) - cap) + max(0, len(stderr) - cap)
     rc = process.returncode if process.returncode >= 0 else 128 - process.returncode

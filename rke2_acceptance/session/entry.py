@@ -14,6 +14,7 @@ import pytest
 
 from rke2_acceptance.inventory.installation import PACKAGE, SUITE
 from rke2_acceptance.session.arguments import choice, options
+from rke2_acceptance.session.health import hooks as health_hooks
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -31,6 +32,7 @@ _REFUSED: Final = "rke2_refused"
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
     """Register the options."""
     options.register(parser)
+    pluginmanager.register(health_hooks)
     # pytest would rewrite each module of an installation, at each run if it is read-only; no
     # verdict comes from an `assert` in them.
     getattr(pluginmanager.rewrite_hook, "_must_rewrite", set()).discard(PACKAGE.name)

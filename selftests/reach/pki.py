@@ -41,20 +41,21 @@ class Pair:
 class Authority:
     """Signs certificates."""
 
-    def __init__(self):
+    def __init__(self, common="rke2-server-ca", issuer=None):
         self._key = ec.generate_private_key(ec.SECP256R1())
-        self._name = name("rke2-server-ca")
+        self._name = name(common)
+        issuer = issuer or self
         now = datetime.now(UTC)
         certificate = (
             x509.CertificateBuilder()
             .subject_name(self._name)
-            .issuer_name(self._name)
+            .issuer_name(issuer._name)
             .public_key(self._key.public_key())
             .serial_number(1)
             .not_valid_before(now - 365 * DAY)
             .not_valid_after(now + 365 * DAY)
             .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
-            .sign(self._key, hashes.SHA256())
+            .sign(issuer._key, hashes.SHA256())
         )
         self.certificate = certificate.public_bytes(serialization.Encoding.PEM)
 

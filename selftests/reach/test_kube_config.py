@@ -1,13 +1,18 @@
 """The kubeconfig on the bastion: what is asked with it, what is not, and where its key is."""
 
+import base64
+import textwrap
+
 import pytest
 import yaml
 
 from rke2_acceptance.asking.requests import HostCommand, KubeGet, Output, Response, Silence
+from rke2_acceptance.reach.errors import LinkError
 from rke2_acceptance.reach.kube import config
 from rke2_acceptance.reach.kube.config import Kubeconfig
+from rke2_acceptance.reach.kube.kubeconfig import AdminCertificate
 from selftests.reach.pki import DAY, Authority, kubeconfig
-from selftests.reach.stand import answering, unanswered
+from selftests.reach.stand import SERVER, VIP, answering, unanswered
 
 
 def refused(kube):
@@ -71,6 +76,67 @@ def test_what_is_no_kubeconfig_is_said_without_its_content(kube, given, word):
     assert word in reason
     assert "hush" not in reason
     assert kube.learnt == []
+
+
+UNSUPPORTED_FORMS = [
+    ("user", {"token": "hush"}, "logs in with a bearer token"),
+    ("user", {"tokenFile": "hush"}, "logs in with a token file"),
+    ("user", {"exec": {"command": "hush"}}, "logs in with an exec credential plugin"),
+    ("user", {"auth-provider": {"name": "hush"}}, "logs in with an auth-provider"),
+    ("user", {"username": "hush", "password": "hush"}, "logs in with a username and password"),
+    ("user", {"client-certificate": "hush"}, "separate file for client-certificate"),
+    ("user", {"client-certificate-data": "hush!"}, "client-certificate-data is not valid base64"),
+    ("user", {"client-certificate-data": "hush"}, "client-certificate-data is not a PEM"),
+    ("user", {"as": "hush"}, "impersonates another user"),
+    ("user", {}, "has no client-certificate-data"),
+    ("cluster", {"server": "x", "certificate-authority": "hush"}, "file for certificate-authority"),
+    ("cluster", {"server": "x", "insecure-skip-tls-verify": True}, "sets insecure-skip-tls-verify"),
+    ("cluster", {"server": "x"}, "has no certificate-authority-data"),
+    ("cluster", {}, "has no server"),
+    ("context", {"cluster": "hush", "user": "default"}, "not in its list of clusters"),
+    ("context", {"cluster": "default", "user": "hush"}, "not in its list of users"),
+]
+
+
+def read(document):
+    return AdminCertificate.parse(yaml.safe_dump(document).encode(), "rke-cp01")
+
+
+@pytest.fixture
+def document():
+    authority = Authority()
+    return yaml.safe_load(kubeconfig(authority.certificate, authority.issue("system:admin")))
+
+
+@pytest.mark.parametrize(("kind", "fields", "message"), UNSUPPORTED_FORMS)
+def test_each_unsupported_form_has_its_own_message(document, kind, fields, message):
+    document[f"{kind}s"][0][kind] = fields
+    with pytest.raises(LinkError, match=message) as raised:
+        read(document)
+    assert "hush" not in str(raised.value)
+
+
+def test_an_encrypted_key_is_refused_before_openssl_prompts(document):
+    key = base64.b64encode(b"-----BEGIN ENCRYPTED PRIVATE KEY-----").decode()
+    document["users"][0]["user"]["client-key-data"] = key
+    with pytest.raises(LinkError, match="encrypted client key"):
+        read(document)
+
+
+def test_base64_may_have_line_breaks(document):
+    user = document["users"][0]["user"]
+    expected = read(document)
+    user["client-key-data"] = textwrap.fill(user["client-key-data"], 64)
+    assert read(document) == expected
+
+
+@pytest.mark.parametrize("same_ca", [True, False])
+def test_an_intermediate_ca_is_trusted_without_its_root(kube, same_ca):
+    root = Authority("root")
+    ours, sibling = Authority("ours", root), Authority("sibling", root)
+    kube.give(content=kubeconfig(ours.certificate, kube.admin, SERVER))
+    kube.serve(answering(), (ours if same_ca else sibling).issue("kube-apiserver", [VIP]))
+    assert isinstance(kube.get(), Response) == same_ca
 
 
 def test_an_inventory_that_names_none(kube, monkeypatch):

@@ -83,12 +83,15 @@ class ApiFront:
             lists.forget(world.objects_of(host))
         answer = _decreed(rules, method, target, client)
         runs = not answer and target and (target.resource.kind, target.part) == ("Pod", "exec")
+        runs = runs and "Impersonate-User" not in request.headers
         if target and runs and client and client.valid and world.etcd_serves(host):
             try:
                 return await self._execute(host, request, target, rules)
             except StatusError as error:
                 answer = error.answer
-        answer = answer or apiserver.answer(world, host, method, path, client, body=body)
+        answer = answer or apiserver.answer(
+            world, host, method, path, client, body=body, headers=request.headers.items()
+        )
         self._log.write(name, line, answer.status, [] if answer.known else [f"API {path}"])
         return await self._send(request, answer, rules)
 

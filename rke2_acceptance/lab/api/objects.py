@@ -128,6 +128,13 @@ class Store:
         """A copy of every object."""
         return [self._copy(item) for below in self._objects.values() for item in below.values()]
 
+    def scratch_copy(self) -> "Store":
+        """Return a copy without watchers, on which a dry run can be carried out."""
+        copy = Store()
+        copy.version, copy.views = self.version, self.views
+        copy._objects = copied(self._objects)
+        return copy
+
     def delete(self, kind: str, namespace: str, name: str) -> bool:
         """Remove one object; whether it was there."""
         self.version += 1

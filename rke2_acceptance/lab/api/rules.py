@@ -35,7 +35,7 @@ def forbidden(target: Target, method: str, client: Client) -> Answer:
     """What RBAC answers."""
     resource = target.resource
     part = f"/{target.part}" if target.part else ""
-    verb = {"GET": "get", "POST": "create", "PATCH": "patch", "DELETE": "delete"}[method]
+    verb = {"POST": "create", "PUT": "update", "HEAD": "get"}.get(method, method.lower())
     if not target.name and method in ("GET", "DELETE"):
         verb = "list" if method == "GET" else "deletecollection"
     where = f'in the namespace "{target.namespace}"' if target.namespace else "at the cluster scope"

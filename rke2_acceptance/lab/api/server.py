@@ -4,12 +4,13 @@ Texts follow a real v1.36.3 with `--anonymous-auth=false` (captures: kube-1.36.3
 """
 
 import json
+from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import replace
 from urllib.parse import urlsplit
 
-from rke2_acceptance.lab.api import lists, paths, writes
-from rke2_acceptance.lab.api.objects import RESOURCES, Object
+from rke2_acceptance.lab.api import authorization, lists, paths, writes
+from rke2_acceptance.lab.api.objects import RESOURCES, Object, Store
 from rke2_acceptance.lab.api.paths import Target
 from rke2_acceptance.lab.api.statuses import (
     PLAIN,
@@ -87,7 +88,14 @@ UNKNOWN_PATH = "the server could not find the requested resource"
 
 
 def answer(
-    world: World, host: Host, method: str, path: str, client: Client | None, *, body: bytes = b""
+    world: World,
+    host: Host,
+    method: str,
+    path: str,
+    client: Client | None,
+    *,
+    body: bytes = b"",
+    headers: Iterable[tuple[str, str]] = (),
 ) -> Answer:
     """Answer a request to that control plane; `client` is whom its certificate names, if any."""
     url = urlsplit(path)
@@ -101,9 +109,19 @@ def answer(
     try:
         if not world.etcd_serves(host):
             return failure(504, "Timeout", TIMED_OUT)
-        return _resource(world, host, method, path, body)
+        user = authorization.effective_user(client, headers)
+        return (
+            authorization.denial(user, method, path)
+            or _review(user, method, path, body)
+            or _resource(world, host, method, path, body)
+        )
     except StatusError as error:
         return error.answer
+
+
+def _review(user: authorization.User, method: str, path: str, sent: bytes) -> Answer | None:
+    is_review = authorization.is_review(method, path)
+    return authorization.review(user, path, _parse(sent)) if is_review else None
 
 
 def _resource(world: World, host: Host, method: str, path: str, sent: bytes) -> Answer:
@@ -113,25 +131,33 @@ def _resource(world: World, host: Host, method: str, path: str, sent: bytes) -> 
         if f"{path}/".startswith(("/api/", *groups)):
             return replace(failure(404, "NotFound", UNKNOWN_PATH, {}), known=bool(target))
         return Answer(404, "404 page not found\n", PLAIN, known=bool(target))
-    body = None
-    with suppress(ValueError):
-        body = json.loads(sent or b"{}")
-    if not isinstance(body, dict):
-        raise bad_request("the object provided is unrecognized: it is not a JSON object")
+    body, store = _parse(sent), world.objects_of(host)
+    # If a DELETE has a body, the real server ignores dryRun in the query.
+    dry_run = body.get("dryRun") if method == "DELETE" and sent else target.query.get("dryRun")
+    if dry_run and method != "GET":
+        if dry_run != ["All"]:
+            raise StatusError(422, "Invalid", 'dryRun: Unsupported value: supported values: "All"')
+        store = store.scratch_copy()
     if method == "DELETE":  # Its options are in the body, or in the query.
         grace = target.asked("gracePeriodSeconds")
         body.setdefault("gracePeriodSeconds", int(grace) if grace.isdigit() else None)
         body.setdefault("propagationPolicy", target.asked("propagationPolicy"))
-    if found := (_object if target.name else _collection)(world, host, method, target, body):
+    if method == "POST" and not target.name:
+        return document(201, writes.add(world, host, target, body, store))
+    if found := (_object if target.name else _collection)(world, store, method, target, body):
         return found
     text = "the server does not allow this method on the requested resource"
     return replace(failure(405, "MethodNotAllowed", text, {}), known=False)
 
 
-def _collection(world: World, host: Host, method: str, at: Target, body: Object) -> Answer | None:
-    store = world.objects_of(host)
-    if method == "POST":
-        return writes.create(world, host, at, body)
+def _parse(sent: bytes) -> Object:
+    with suppress(ValueError):
+        if isinstance(body := json.loads(sent or b"{}"), dict):
+            return body
+    raise bad_request("the object provided is unrecognized: it is not a JSON object")
+
+
+def _collection(world: World, store: Store, method: str, at: Target, body: Object) -> Answer | None:
     if method == "DELETE" and at.asked("labelSelector"):
         listed = lists.answer(store, at)
         for each in listed.document["items"]:
@@ -141,8 +167,8 @@ def _collection(world: World, host: Host, method: str, at: Target, body: Object)
     return lists.answer(store, at) if method == "GET" else None
 
 
-def _object(world: World, host: Host, method: str, at: Target, body: Object) -> Answer | None:
-    store, whole = world.objects_of(host), at.part in ("", "status")
+def _object(world: World, store: Store, method: str, at: Target, body: Object) -> Answer | None:
+    whole = at.part in ("", "status")
     if whole and method not in ("GET", "PATCH", "DELETE"):
         return None
     item = existing(store, at.resource.kind, at.namespace, at.name)

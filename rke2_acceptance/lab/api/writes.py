@@ -51,9 +51,11 @@ def create(world: World, host: Host, target: Target, body: Object) -> Answer:
         return error.answer
 
 
-def add(world: World, host: Host, target: Target, body: Object) -> Object:
-    """Store a new object; its name is in `body`, not in `target`."""
-    resource, namespace, store = target.resource, target.namespace, world.objects_of(host)
+def add(
+    world: World, host: Host, target: Target, body: Object, store: Store | None = None
+) -> Object:
+    """Store a new object, by default in the host's store; its name is in `body`."""
+    resource, namespace, store = target.resource, target.namespace, store or world.objects_of(host)
     metadata = dict(body.get("metadata") or {})
     item: Object = {"apiVersion": resource.group_version, "kind": resource.kind} | body
     item["metadata"] = metadata

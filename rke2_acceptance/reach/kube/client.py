@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     import ssl
     from collections.abc import Iterator
 
-    from rke2_acceptance.asking.requests import KubeChange
+    from rke2_acceptance.asking.requests import Headers, KubeChange
     from rke2_acceptance.reach.deadline import Deadline
     from rke2_acceptance.reach.ssh.channel import Channel
 
@@ -41,6 +41,7 @@ _JSON = {
     "User-Agent": "rke2-acceptance",
 }
 _HEADERS: Final = 64 * 1024
+_HEADER_NAME: Final = re.compile(r"[\w!#$%&'*+.^`|~-]+", re.ASCII)
 _PATCH: Final = "application/merge-patch+json"
 
 
@@ -56,6 +57,7 @@ class Reply(NamedTuple):
 
     status: int
     body: bytes
+    headers: Headers = ()
 
 
 class Client:
@@ -88,9 +90,9 @@ class Client:
                 raise CutShortError
             return reply
 
-    def get(self, path: str, deadline: Deadline, cap: int) -> Reply:
+    def get(self, path: str, deadline: Deadline, cap: int, headers: Headers = ()) -> Reply:
         """Read a document of at most `cap` bytes."""
-        head = self._head("GET", path, _JSON)
+        head = self._head("GET", path, _JSON, headers)
         with self.wire(deadline, cap + _HEADERS) as wire:
             return _exchange(wire, head, cap + _HEADERS)
 
@@ -103,7 +105,7 @@ class Client:
         if body:
             usual = _PATCH if method == "PATCH" else "application/json"
             headers["Content-Type"] = request.content_type or usual
-        head = self._head(method, request.path, headers)
+        head = self._head(method, request.path, headers, request.headers or ())
         with self.wire(deadline, cap + _HEADERS) as wire:
             try:
                 return _exchange(wire, head + body, cap + _HEADERS, method)
@@ -161,11 +163,14 @@ class Client:
         channel = self._bastion.channel(self._address, self._port, deadline.remaining)
         return Wire(channel, self._context, self._address, deadline)
 
-    def _head(self, method: str, path: str, headers: dict[str, str]) -> bytes:
+    def _head(self, method: str, path: str, defaults: dict[str, str], given: Headers = ()) -> bytes:
         target = quote(path, safe="%/?:@!$&'()*+,;=")
         lines = [f"{method} {target} HTTP/1.1", f"Host: {self._address}:{self._port}"]
-        lines += [f"{name}: {value}" for name, value in headers.items()]
-        if not method.isalpha() or not all(map(str.isprintable, lines)):
+        replaced = {name.lower() for name, _ in given}
+        headers = [*(pair for pair in defaults.items() if pair[0].lower() not in replaced), *given]
+        lines += [f"{name}: {value}" for name, value in headers]
+        valid_names = all(_HEADER_NAME.fullmatch(name) for name, _ in headers)
+        if not (method.isalpha() and valid_names and all(map(str.isprintable, lines))):
             raise LinkError("not sent: its method or a header is not fit for HTTP")
         return "\r\n".join([*lines, "", ""]).encode()
 
@@ -194,4 +199,4 @@ def _exchange(wire: Wire, request: bytes, cap: int, method: str = "GET") -> Repl
     if response.length:
         raise CutShortError
     wire.free = not response.will_close
-    return Reply(response.status, body)
+    return Reply(response.status, body, tuple(response.getheaders()))

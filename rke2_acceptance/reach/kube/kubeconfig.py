@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import os
 import ssl
 import tempfile
@@ -10,13 +9,16 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-import yaml
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 
 from rke2_acceptance.reach.errors import LinkError
+from rke2_acceptance.reach.kube.kubeconfig_forms import (
+    UnsupportedKubeconfigError,
+    extract_credentials,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -54,24 +56,10 @@ class AdminCertificate:
     def read(cls, content: bytes, where: str, renewal: str) -> AdminCertificate:
         """Read a kubeconfig's current context; a `LinkError` tells nothing of its content."""
         try:
-            config: Any = yaml.safe_load(content)
-            context = _named(config, "contexts", config["current-context"])["context"]
-            cluster = _named(config, "clusters", context["cluster"])["cluster"]
-            user = _named(config, "users", context["user"])["user"]
-            server = str(cluster["server"])
-            authority, certificate, key = (
-                base64.b64decode(encoded, validate=True).decode("ascii")
-                for encoded in (
-                    cluster["certificate-authority-data"],
-                    user["client-certificate-data"],
-                    user["client-key-data"],
-                )
-            )
-            parsed = x509.load_pem_x509_certificate(certificate.encode())
-            x509.load_pem_x509_certificate(authority.encode())
-        except (yaml.YAMLError, LookupError, TypeError, ValueError, StopIteration):
-            needs = "CA, client certificate and key must be embedded in it"
-            raise LinkError(f"{where} is not the kubeconfig that RKE2 writes", needs) from None
+            server, authority, certificate, key = extract_credentials(content)
+        except UnsupportedKubeconfigError as error:
+            raise LinkError(f"{where} {error.problem}", look=error.fix) from None
+        parsed = x509.load_pem_x509_certificate(certificate.encode())
         valid = parsed.not_valid_before_utc, parsed.not_valid_after_utc
         return cls(where, renewal, server, authority, certificate, key, *valid)
 
@@ -100,6 +88,8 @@ class AdminCertificate:
         """A TLS client context that trusts this cluster's CA alone and shows the certificate."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.minimum_version = ssl.TLSVersion.TLSv1_2
+        # Like kubectl, trust the kubeconfig's CA even if it is an intermediate without its root.
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
         try:
             context.load_verify_locations(cadata=self.authority)
             with _readable(self.certificate + "\n" + self.key) as path:
@@ -107,11 +97,6 @@ class AdminCertificate:
         except (ssl.SSLError, ValueError):
             raise LinkError(f"certificates and key in {self.where} do not fit together") from None
         return context
-
-
-def _named(config: Any, part: str, name: object) -> Any:
-    """The entry of that name in one of a kubeconfig's lists."""
-    return next(each for each in config[part] if each["name"] == name)
 
 
 def _digest(pem: str) -> str:

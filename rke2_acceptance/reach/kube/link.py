@@ -31,7 +31,7 @@ from rke2_acceptance.reach.errors import (
     detailed,
 )
 from rke2_acceptance.reach.kube import config, kubeconfig, pages
-from rke2_acceptance.reach.kube.client import Client
+from rke2_acceptance.reach.kube.client import Client, Reply
 from rke2_acceptance.reach.text import printable
 
 if TYPE_CHECKING:
@@ -187,21 +187,24 @@ class KubeLink:
             from rke2_acceptance.reach.kube import program  # noqa: PLC0415
 
             with client.wire(deadline, cap) as wire:
-                found = program.run(wire, config.server(self._cluster), request, cap)
-            if isinstance(found, program.Execution):
-                return found.answer(request, watch)
+                execution = program.run(wire, config.server(self._cluster), request, cap)
+            if isinstance(execution, program.Execution):
+                return execution.answer(request, watch)
+            found = Reply(*execution)
         elif isinstance(request, ApiGet):
             found = client.check(request.path, deadline)
         elif isinstance(request, KubeChange):
             found = client.change(request, deadline, cap)
+        elif request.headers is not None:
+            found = client.get(request.path, deadline, cap, request.headers)
         else:
             slim = request.slim
 
             def page(path: str, room: int) -> tuple[int, bytes]:
-                return client.get(path, Deadline(request.limit) if slim else deadline, room)
+                return client.get(path, Deadline(request.limit) if slim else deadline, room)[:2]
 
-            found = pages.whole(page, request.path, cap, slim=slim)
-        return Response(request, *found, *watch.read())
+            found = Reply(*pages.whole(page, request.path, cap, slim=slim))
+        return Response(request, found.status, found.body, *watch.read(), found.headers)
 
     def _why(self, request: ApiGet | KubeRequest, error: Exception) -> Finding:
         address = request.address if isinstance(request, ApiGet) else self._vip

@@ -17,6 +17,7 @@ from websocket import WebSocketBadStatusException as BadStatus
 from websocket import WebSocketConnectionClosedException as Closed
 
 from rke2_acceptance.asking.requests import Executed, Response
+from rke2_acceptance.inventory.seconds import format_timeout
 from rke2_acceptance.reach.deadline import Deadline, Stopwatch
 from rke2_acceptance.reach.errors import LinkError, RefusedError, SilentError
 from rke2_acceptance.reach.text import printable
@@ -126,7 +127,7 @@ def run(wire: Wire, server: str, request: KubeExec, cap: int) -> Execution | tup
             pass
     except (Closed, SilentError):
         if found.status is None and deadline.expired:
-            seen = f"the program did not end within {deadline.limit:g} s"
+            seen = f"the program did not end within {format_timeout(deadline.limit)}"
             so_far = f"{len(found.stdout)} bytes on stdout, {len(found.stderr)} on stderr so far"
             raise SilentError(seen, so_far) from None
     except (WebSocketException, OSError, ValueError) as error:

@@ -8,6 +8,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, TypeVar
 
+from rke2_acceptance.inventory.seconds import format_timeout
 from rke2_acceptance.reach.errors import (
     CutShortError,
     LinkError,
@@ -88,7 +89,9 @@ class Wire:
         if self.allowance is not None:
             if data and self.deadline.expired:
                 # Somebody who never pauses would never be out of time.
-                raise SilentError(f"no end of the answer within {self.deadline.limit:g} s")
+                raise SilentError(
+                    f"no end of the answer within {format_timeout(self.deadline.limit)}"
+                )
             self.allowance -= len(data)
             if self.allowance < 0:
                 raise TooMuchError
@@ -121,7 +124,10 @@ class Wire:
                     self._flush()
                 self._feed()
         except TimeoutError:
-            seen, bastion = f"no answer within {self.deadline.limit:g} s", self._channel.connection
+            seen, bastion = (
+                f"no answer within {format_timeout(self.deadline.limit)}",
+                self._channel.connection,
+            )
             raise SilentError(bastion.blame(seen) if bastion.mute else seen) from None
         except ssl.SSLZeroReturnError:
             raise CutShortError from None

@@ -21,6 +21,7 @@ from paramiko.common import (
 )
 from paramiko.message import Message
 
+from rke2_acceptance.inventory.seconds import format_timeout
 from rke2_acceptance.reach.deadline import Deadline
 from rke2_acceptance.reach.errors import ChannelRefusedError, LinkError, LinkLostError, SilentError
 from rke2_acceptance.reach.ssh.channel import WINDOW, Channel, packet
@@ -157,7 +158,9 @@ class Connection(Heartbeat):
                 raise self.lost()
             if deadline.expired:
                 self.abandon_if_silent(asked)
-                raise SilentError(f"{self.peer.name}: no sign of life within {deadline.limit:g} s")
+                raise SilentError(
+                    f"{self.peer.name}: no sign of life within {format_timeout(deadline.limit)}"
+                )
 
     def _open(
         self, kind: str, deadline: Deadline, target: tuple[str, int] | None = None
@@ -187,7 +190,7 @@ class Connection(Heartbeat):
             raise self.lost()
         if not answered:
             self.abandon_if_silent(asked)
-            seen = f"{self.peer.name} did not open {what} within {round(deadline.limit, 2):g} s"
+            seen = f"{self.peer.name} did not open {what} within {format_timeout(deadline.limit)}"
             # A stream also waits for its far end, which the caller knows by name.
             raise SilentError(seen if target and not self.mute else self.blame(seen))
         return channel

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.asking.requests import Output
+from rke2_acceptance.inventory.seconds import format_timeout
 from rke2_acceptance.reach.deadline import GLANCE, Stopwatch
 from rke2_acceptance.reach.errors import LinkError, LinkLostError, failed
 from rke2_acceptance.reach.text import ignore, printable, quoted
@@ -74,7 +75,9 @@ class Execution:
                 self.session.feed(stdin, self.deadline)
             except TimeoutError:
                 limit = self.deadline.limit
-                raise failed(self.request, f"did not take its input within {limit:g} s") from None
+                raise failed(
+                    self.request, f"did not take its input within {format_timeout(limit)}"
+                ) from None
             with contextlib.suppress(OSError, LinkError):
                 self.session.shutdown_write()
 
@@ -93,7 +96,9 @@ class Execution:
             if deadline.expired:
                 way.abandon_if_silent(started)
                 so_far = f"{self._received} bytes of output so far" if self._received else ""
-                late = failed(self.request, f"did not end within {deadline.limit:g} s", so_far)
+                late = failed(
+                    self.request, f"did not end within {format_timeout(deadline.limit)}", so_far
+                )
                 # A slow command on a host that answers is a cause of its own.
                 raise LinkError(way.blame(late.finding)) if way.mute else late
             session.bell.wait(min(GLANCE, deadline.remaining))

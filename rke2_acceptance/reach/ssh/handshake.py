@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import paramiko
 
+from rke2_acceptance.inventory.seconds import format_timeout
 from rke2_acceptance.reach.errors import LinkError, NotConnectedError, RejectedError
 from rke2_acceptance.reach.ssh.connection import Connection
 from rke2_acceptance.reach.ssh.heartbeat import BROKEN
@@ -93,7 +94,8 @@ def _log_in(connection: Connection, identities: Sequence[Identity], deadline: De
         except BROKEN:
             raise _hung_up(connection) from None
         if not answered.wait(deadline.remaining):
-            seen = f"{peer.name} did not answer the authentication within {deadline.limit:g} s"
+            timeout = format_timeout(deadline.limit)
+            seen = f"{peer.name} did not answer the authentication within {timeout}"
             raise LinkError(seen, _ONCE)
         if connection.is_authenticated():
             return

@@ -17,6 +17,8 @@ HOW: Final = (
 )
 FIXTURES: Final = "rke2_acceptance._fixtures"
 """The private name under which the files of `fixtures/` are loaded."""
+_COMMAND_PLUGIN: Final = "rke2_acceptance.session.commands.anywhere"
+_DIRECTORIES: Final = ("tests", "selftests")
 
 
 def inventory(config: pytest.Config) -> tuple[Path, str] | None:
@@ -51,13 +53,38 @@ def meant(config: pytest.Config) -> bool:
     Any other run becomes ours by selecting a test that asks the cluster: an exported
     RKE2_INVENTORY takes over nobody's unit tests.
     """
-    paths = [
-        Path(config.invocation_params.dir, arg.split("::")[0]).resolve() for arg in config.args
-    ]
+    paths = _paths(config)
     if paths and all(path.is_relative_to(SUITE / "selftests") for path in paths):
         return False
     return named(config) or any(
         path == SUITE or path.is_relative_to(SUITE / "tests") for path in paths
+    )
+
+
+def is_explicit(config: pytest.Config) -> bool:
+    """Return whether the command line names a cluster, or the command is `rke2-acceptance`."""
+    return named(config) or config.pluginmanager.hasplugin(_COMMAND_PLUGIN)
+
+
+def custom_paths(config: pytest.Config) -> list[Path]:
+    """Return the paths on the command line that do not belong to the suite."""
+    if config.args_source is not pytest.Config.ArgsSource.ARGS:
+        return []
+    return [
+        path
+        for path in _paths(config)
+        if path != SUITE and not any(path.is_relative_to(SUITE / ours) for ours in _DIRECTORIES)
+    ]
+
+
+def _paths(config: pytest.Config) -> list[Path]:
+    return [Path(config.invocation_params.dir, arg.split("::")[0]).resolve() for arg in config.args]
+
+
+def runs_custom_checks(config: pytest.Config) -> bool:
+    """Return whether the run may collect tests from outside the suite."""
+    return any(
+        path != SUITE and not path.is_relative_to(SUITE / "tests") for path in _paths(config)
     )
 
 

@@ -16,10 +16,8 @@ from rke2_acceptance.session.order.attesting import parsed
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-_TESTINFRA = (
-    *("hosts", "connection", "sudo", "sudo_user", "ssh_config", "ssh_extra_args"),
-    *("ssh_identity_file", "ansible_inventory", "force_ansible", "nagios"),
-)
+_TESTINFRA = ("ssh_config", "ssh_extra_args", "ssh_identity_file", "force_ansible", "nagios")
+_FOR_CUSTOM_CHECKS = ("hosts", "connection", "sudo", "sudo_user", "ansible_inventory")
 _PARTS = ("no:rke2_acceptance.", "no:fixtures.session.", "no:lab.plugin")
 
 
@@ -55,6 +53,9 @@ def _weakening(config: pytest.Config) -> Iterator[str]:
             yield f"-p {part}: --lab would ask the real cluster"
     for name in filter(given, _TESTINFRA):
         yield f"{switch_of(name)}: only the inventory says how hosts are reached"
+    if not choice.runs_custom_checks(config):
+        for name in filter(given, _FOR_CUSTOM_CHECKS):
+            yield f"{switch_of(name)}: it applies to custom checks; for gates the inventory decides"
 
 
 def _contradictions(config: pytest.Config) -> Iterator[str]:

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.run import Run
 
 _BEGUN: pytest.StashKey[bool] = pytest.StashKey()
+_UNANSWERED: pytest.StashKey[list[str]] = pytest.StashKey()
 _OWED: pytest.StashKey[dict[str, list[str]]] = pytest.StashKey()
 
 
@@ -58,10 +59,11 @@ def pytest_fixture_setup(
     if run is None:
         return (yield)
     before = set(run.asker.unanswered)
-    value = yield
-    owed = [why for asked, why in run.asker.unanswered.items() if asked not in before]
-    request.config.stash.setdefault(_OWED, {})[fixturedef.argname] = owed
-    return value
+    try:
+        return (yield)
+    finally:
+        owed = [why for asked, why in run.asker.unanswered.items() if asked not in before]
+        request.config.stash.setdefault(_OWED, {})[fixturedef.argname] = owed
 
 
 @pytest.hookimpl(wrapper=True)
@@ -76,11 +78,22 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
             patch.setattr(threading, "excepthook", in_threads.append)
             # Else pytest shortens a secret to its two ends, and redaction no longer knows it.
             patch.setattr(item.config.option, "verbose", 2)
-        yield
+        try:
+            yield
+        finally:
+            # The asker forgets these when the call ends, before a skip is judged.
+            item.stash[_UNANSWERED] = list(run.asker.unanswered.values())
     for each in in_threads:
         if isinstance(each.exc_value, Exception | pytest.fail.Exception):
             raise each.exc_value
+    if error := swallowed_error(item, run):
+        raise error
+
+
+def swallowed_error(item: pytest.Item, run: Run) -> Undecided | None:
+    """Return an error if the test or its fixtures caught a failed query and carried on."""
     owed = item.config.stash.get(_OWED, {})
     of_fixtures = (why for name in getattr(item, "fixturenames", ()) for why in owed.get(name, ()))
-    for why in (*run.asker.unanswered.values(), *of_fixtures):
-        raise Undecided(message([why], "the test went on without an answer"))
+    for why in (*run.asker.unanswered.values(), *item.stash.get(_UNANSWERED, ()), *of_fixtures):
+        return Undecided(message([why], "the test went on without an answer"))
+    return None

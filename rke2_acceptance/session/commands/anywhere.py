@@ -36,6 +36,12 @@ def main(arguments: list[str]) -> int:
     return pytest.main([*own, *arguments], plugins=[sys.modules[__name__]])
 
 
+def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
+    """Keep the `cache_dir` setting valid under `-p no:cacheprovider`."""
+    if not pluginmanager.hasplugin("cacheprovider"):
+        parser.addini("cache_dir", "not used without the cacheprovider plugin")
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_load_initial_conftests(early_config: pytest.Config, args: list[str]) -> None:
     """No path means the gates; `tests/…` that is not here is the suite's."""

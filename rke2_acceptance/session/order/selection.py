@@ -17,6 +17,7 @@ from rke2_acceptance.report.advice import possible
 from rke2_acceptance.session import target
 from rke2_acceptance.session.arguments.choice import takes
 from rke2_acceptance.session.arguments.wording import gate_ids
+from rke2_acceptance.session.checks.with_suite import custom_checks
 from rke2_acceptance.session.marks import gate_of, key_of, node_of
 from rke2_acceptance.session.order.prerequisites import by_role, gate_in, names_needed, nodes_of
 from rke2_acceptance.session.state import CLUSTER, TAKEN
@@ -54,6 +55,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     config.stash[COLLECTED] = list(items)
     if ids := gate_ids(config.option.gate, "--gate"):
         named = {item: None for item in items if (gate := gate_of(item)) and gate.id in ids}
+        named |= dict.fromkeys(custom_checks(config, items))
         config.hook.pytest_deselected(items=[item for item in items if item not in named])
         items[:] = named
 
@@ -124,7 +126,7 @@ def add_missing(session: pytest.Session) -> None:
 
     config, items = session.config, session.items
     items[:] = [item for item in items if _asked_for(item, config.stash[ASKED])]
-    spare = {key_of(item): item for item in config.stash[COLLECTED] if gate_of(item)}
+    spare = {key_of(item): item for item in config.stash.get(COLLECTED, ()) if gate_of(item)}
     cluster = config.stash[CLUSTER]
     counting = Counting(target.log(config), by_role(cluster))
     chosen = {key_of(item) for item in items if gate_of(item)}

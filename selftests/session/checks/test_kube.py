@@ -4,7 +4,15 @@ import pytest
 
 from selftests.project.tree import ROOT
 
-HEAD = "from kubernetes import client, stream, watch\nv1 = client.CoreV1Api"
+HEAD = """
+from kubernetes import client, stream, watch
+v1 = client.CoreV1Api
+NOBODY = {"Impersonate-User": "system:serviceaccount:default:default"}
+def may(kube, user, **more):
+    spec = {"user": user, "resourceAttributes": {"verb": "list", "resource": "nodes"}, **more}
+    review = client.AuthorizationV1Api(kube).create_subject_access_review({"spec": spec})
+    return review.status.allowed
+"""
 DRILL = """
 @pytest.mark.drill
 def test_a(kube):
@@ -84,6 +92,55 @@ def test_it_reads_and_refuses_the_rest(folder):
     )
     assert "GET /api/v1/nodes" in sent(folder)
     assert not any(word in sent(folder) for word in ("DELETE", "PATCH", "/exec", "/proxy"))
+
+
+def test_impersonation_reviews_and_dry_runs(folder):
+    config_map = "'default', {'metadata': {'name': 'tried'}}"
+    folder.decides(
+        [
+            ("assert v1(kube).list_node(_headers=NOBODY).items", "UNKNOWN", "403", "cannot list"),
+            (
+                (
+                    "with pytest.raises(client.ApiException, match='403'): "
+                    "v1(kube).list_node(_headers=NOBODY)"
+                ),
+                "PASS",
+            ),
+            (
+                "v1(kube).list_node(_headers=NOBODY | {'Impersonate-Group': 'system:masters'})",
+                "PASS",
+            ),
+            ("v1(kube).list_node(_headers={'Impersonate-Group': 'x'})", "UNKNOWN", "400"),
+            (
+                "v1(kube).list_node(_headers={'Impersonate-User': 'system:kube-scheduler'})",
+                "UNKNOWN",
+                "does not model",
+            ),
+            ("assert may(kube, 'jane')", "FAIL"),
+            ("assert may(kube, 'jane', groups=['system:masters'])", "PASS"),
+            ("assert not may(kube, 'system:kube-proxy')", "UNKNOWN", "does not model"),
+            (
+                (
+                    "review = client.AuthenticationV1Api(kube).create_self_subject_review\n "
+                    "assert review({}, _headers=NOBODY).status.user_info.username in NOBODY.values()"
+                ),
+                "PASS",
+            ),
+            (f"v1(kube).create_namespaced_config_map({config_map}, dry_run='All')", "PASS"),
+            ("v1(kube).read_namespaced_config_map('tried', 'default')", "UNKNOWN", "404"),
+            ("v1(kube).delete_node('rke-platform01', dry_run='All')", "PASS"),
+            ("v1(kube).delete_node('rke-platform01', body={'dryRun': ['All']})", "PASS"),
+            (
+                "v1(kube).delete_node('rke-platform01', dry_run='All', body={})",
+                "UNKNOWN",
+                "refused",
+            ),
+            ("v1(kube).delete_namespace('argocd', dry_run='All')", "PASS"),
+            ("assert v1(kube).read_namespace('argocd').status.phase == 'Active'", "PASS"),
+            ("assert len(v1(kube).list_node().items) == 6", "PASS"),
+        ],
+        HEAD,
+    )
 
 
 @pytest.mark.parametrize(

@@ -49,12 +49,14 @@ def test_other_peoples_tests_are_left_alone(folder, exported):
 def test_an_exported_inventory_counts_once_a_test_asks_the_cluster(folder):
     folder.write("def test_a(host, cluster): assert cluster.node(host.check_output('hostname'))")
     folder.write("def test_unit(): assert 1 == 2", "test_unit.py")
+    folder.write("testinfra_hosts = ['ssh://rke-cp02']\ndef test_b(host): pass", "test_named.py")
     lab = Child.start([f"--reports={folder.path / 'lab'}"])
     try:
         ended = folder.run(RKE2_INVENTORY=str(lab.inventory))
     finally:
         lab.stop()
     assert "PASS  test_mine.py::test_a  a: 6 of 6" in ended.text, ended.text
+    assert folder.verdicts["test_b[rke-cp02]"] == "PASS"
     assert "(from $RKE2_INVENTORY)" in ended.text
     assert ended.status == 1
     (page,) = folder.path.glob("reports/lab/2*.html")
@@ -74,7 +76,11 @@ def test_an_operators_own_host_stays_his(folder):
         ("@pytest.mark.nodes('typo')", "-q", "control-plane, worker, rke-cp01"),
         ("@pytest.mark.nodes()", "-q", "names no host"),
         ("@pytest.mark.nodes(['worker'])", "-q", "names no host"),
-        ("@pytest.mark.xfail", "-q", "xfail"),
+        ("@pytest.mark.dril", "-q", "did you mean 'drill'"),
+        ("testinfra_hosts = ['rke-cp01', 'instance']", "-q", "no host 'instance'"),
+        ("testinfra_hosts = []", "-q", "--ansible-inventory=PATH"),
+        ("", "--hosts=", "is a variable unset"),
+        ("", "--connection=local", "only by SSH"),
         ("testinfra_hosts = ['local://']", "-q", "testinfra_hosts"),
         ("", "--hosts=local://", "--hosts"),
         ("", "-n2", "xdist"),

@@ -1,0 +1,72 @@
+"""Verdicts of custom checks that are skipped or expected to fail; `--allow-skips` accepts them."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+
+from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.reach.errors import CommandFailedError
+from rke2_acceptance.session.checks import running, wording
+from rke2_acceptance.session.marks import CHECK
+from rke2_acceptance.session.outcomes import Interrupted, SkippedError
+from rke2_acceptance.session.state import RUN
+
+if TYPE_CHECKING:
+    from collections.abc import Generator
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(
+    item: pytest.Item, call: pytest.CallInfo[None]
+) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Replace the exception of a skip or xfail by the one that decides the verdict.
+
+    This runs after pytest has applied the markers, and before the session records the exception.
+    """
+    report = yield
+    run = item.config.stash.get(RUN, None)
+    if CHECK not in item.stash or run is None or run.current is None or run.current.not_run:
+        return report
+    xfail_reason = vars(report).pop("wasxfail", None)
+    if call.excinfo is None:
+        if report.failed and call.when == "call" and item.get_closest_marker("xfail"):
+            _set_error(call, pytest.fail.Exception("it passed, but is marked xfail(strict=True)"))
+        return report
+    if not report.skipped:
+        return report
+    error = call.excinfo.value
+    if call.when == "teardown" or _could_not_check(error):
+        report.outcome = "failed"
+    elif unanswered := running.swallowed_error(item, run):
+        report.outcome = "failed"
+        _set_error(call, unanswered)
+    else:
+        reason = _reason(error, xfail_reason)
+        allowed = item.config.option.rke2_allow_skips and item.stash[CHECK].deferrable
+        _set_error(call, SkippedError(reason, allowed=allowed))
+        report.longrepr = (str(item.path), 0, reason)
+    return report
+
+
+def _could_not_check(error: BaseException) -> bool:
+    """Return whether the check failed for another reason than the one that xfail expects."""
+    not_run = Undecided | Interrupted | pytest.FixtureLookupError
+    return isinstance(error, not_run) and not isinstance(error, CommandFailedError)
+
+
+def _reason(error: BaseException, xfail_reason: str | None) -> str:
+    if xfail_reason is None:
+        return f"skipped: {error}".removesuffix(": ")
+    if isinstance(error, pytest.xfail.Exception):
+        return f"expected failure: {xfail_reason}".removesuffix(": ")
+    observed = str(error) if isinstance(error, Undecided) else wording.told(error)
+    return f"expected failure: {'; '.join(filter(None, [xfail_reason, observed]))}"
+
+
+def _set_error(call: pytest.CallInfo[None], error: BaseException) -> None:
+    # ExceptionInfo needs a traceback, which only raising gives.
+    with pytest.raises(type(error)) as raised:
+        raise error
+    call.excinfo = raised

@@ -2,11 +2,12 @@ import hashlib
 import stat
 from datetime import UTC, datetime
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from rke2_acceptance.applylog import evidence
-from rke2_acceptance.applylog.redaction.redact import MARK, Redactor
+from rke2_acceptance.applylog.redaction.redact import CUT_MARGIN, MARK, Redactor
 from rke2_acceptance.asking.requests import ApiGet, HostCommand, Output, Refusal, Response, Silence
 
 AT = datetime(2026, 11, 30, 3, 4, 5, tzinfo=UTC)
@@ -165,3 +166,39 @@ def test_a_secret_across_the_border_of_a_cut_stays_in_neither_part(tmp_path):
         answer = output(b"it said " + secret[:size].encode(), cut=size)
         (found,) = evidence.of([answer], 1024, redactor=redactor)
         assert found["stdout"] == f"it said {MARK}"
+
+
+@pytest.mark.parametrize("unit", [b"level=info msg=Reconciling\n", b"\xff\x00\xfe"])
+def test_only_a_bounded_part_of_large_streams_is_redacted_and_kept(tmp_path, monkeypatch, unit):
+    monkeypatch.setattr(evidence, "FILE_SIZE", 20_000)
+    redactor, lengths = Redactor(), []
+    redact = redactor.text
+    monkeypatch.setattr(redactor, "text", lambda text: lengths.append(len(text)) or redact(text))
+    (tmp_path / "lab").mkdir(mode=0o700)
+    raw = unit * (4_000_000 // len(unit))
+    answers = [output(b"%d" % number + raw) for number in range(8)]
+
+    entries = evidence.of(answers, 4096, folder=tmp_path / "lab", redactor=redactor)
+
+    assert max(lengths) < 30_000
+    assert sum(lengths) < 200_000
+    for kept in entries:
+        assert kept["cut"][0]["original_bytes"] == len(raw) + 1
+        assert f"this is only the beginning of {len(raw) + 1:,} bytes" in kept["stdout"]
+    assert sum(path.stat().st_size for path in tmp_path.rglob("*.txt")) < 200_000
+
+
+@pytest.mark.parametrize(
+    "secret",
+    [
+        "data:\n  url: Zq7secretvalue\n{filler}kind: Secret\n",
+        '{{"value": "Zq7secretvalue", "name": "DB_PASSWORD"}}\n{filler}',
+        "sent ghp_Zq7aaaaaaaaaaaaaaaaaaaaaaaaaaaaa\n{filler}",
+    ],
+)
+@pytest.mark.parametrize("offset", [100, 1990, 2000 + CUT_MARGIN - 28, 2000 + CUT_MARGIN - 15])
+def test_dropping_the_rest_of_a_stream_uncovers_no_secret(tmp_path, secret, offset):
+    (tmp_path / "lab").mkdir(mode=0o700)
+    text = "." * offset + "\n" + secret.format(filler="a b\n" * 20_000)
+    kept = evidence.of([output(text.encode())], 1024, folder=tmp_path / "lab", read=2000)
+    assert "Zq7" not in str(kept) + "".join(e.read_text() for e in tmp_path.rglob("*.txt"))

@@ -11,10 +11,27 @@ SECRET = "Pl4nt0123456789abcdef"
 
 @pytest.mark.parametrize(
     "name",
-    ["ARGOCD_REPO_TOKEN", "GITHUB_PAT", "CEPH_USER_KEY", "DB_PASSWORD", "x_secret", "TOKEN2"],
+    [
+        "ARGOCD_REPO_TOKEN",
+        "GITHUB_PAT",
+        "CEPH_USER_KEY",
+        "DB_PASSWORD",
+        "x_secret",
+        "TOKEN2",
+        "DB_PASS",
+        "MYSQL_PWD",
+    ],
 )
 def test_variables_named_like_a_secret_are_learnt(name):
     assert list(environment_secrets.secrets_in({name: SECRET})) == [SECRET]
+
+
+@pytest.mark.parametrize("value", ["Zq81xw7k", "/Zq81xw7k+AbCdEf/0123456789"])
+def test_a_short_secret_and_one_that_starts_with_a_slash_are_learned(value, monkeypatch):
+    redactor = Redactor()
+    monkeypatch.setattr("rke2_acceptance.applylog.redaction.redact.REDACTOR", redactor)
+    environment_secrets.learn({"DB_PASSWORD": value})
+    assert redactor.text(f"sent {value} twice") == f"sent {MARK} twice"
 
 
 def test_what_evidence_may_need_is_not_learnt(tmp_path):
@@ -22,9 +39,8 @@ def test_what_evidence_may_need_is_not_learnt(tmp_path):
         "HOME": SECRET,
         "TOKENIZERS": SECRET,
         "KEYBOARD": SECRET,
-        "API_TOKEN": "development",
         "SSH_KEY": str(tmp_path),
-        "GOOGLE_APPLICATION_CREDENTIALS": "/nowhere/at/all/there.json",
+        "GOOGLE_APPLICATION_CREDENTIALS": str(tmp_path / "missing.json"),
     }
     assert list(environment_secrets.secrets_in(environment)) == []
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.reach.ping import ping
 from rke2_acceptance.session.connect import connect
 from rke2_acceptance.session.output.live import LiveLine
-from rke2_acceptance.session.output.reporting import clean
+from rke2_acceptance.session.output.sanitize import sanitize
 from rke2_acceptance.session.state import CLUSTER
 
 if TYPE_CHECKING:
@@ -23,7 +23,7 @@ def do(config: pytest.Config) -> bool:
         for host in ping(cluster, asker):
             live.clear()
             reached &= host.ok
-            reporter.write_line(clean(host.line), green=host.ok, red=not host.ok)
+            reporter.write_line(sanitize(host.line), green=host.ok, red=not host.ok)
     finally:
         live.clear()
         asker.close()

@@ -9,7 +9,7 @@ import time
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.applylog.visible import visible
+from rke2_acceptance.applylog.visible import visible_line
 from rke2_acceptance.session.arguments.options import Terminal
 
 if TYPE_CHECKING:
@@ -84,7 +84,7 @@ class LiveLine:
     def show(self, lines: Iterable[str]) -> None:
         """Results, redacted already, on stdout; a verdict at a line's start has its colour."""
         self.clear()
-        if not (text := "".join(f"{visible(each)}\n" for each in lines)):
+        if not (text := "".join(f"{visible_line(each)}\n" for each in lines)):
             return
         self._said, self.lines = time.monotonic(), self.lines + text.count("\n")
         for words, code in _COLOURS.items() if self.colour else ():

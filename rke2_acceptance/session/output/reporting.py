@@ -8,10 +8,10 @@ import pytest
 
 from rke2_acceptance.applylog import evidence
 from rke2_acceptance.applylog.describe import Stated, answer_lines
-from rke2_acceptance.applylog.redaction.redact import redact
 from rke2_acceptance.drills.recovery import UndoFailed
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.session.outcomes import Attempt, decide, message
+from rke2_acceptance.session.output.sanitize import sanitize
 from rke2_acceptance.session.records import first_and_last
 
 if TYPE_CHECKING:
@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.applylog.record import GateRecord
     from rke2_acceptance.session.run import Run
 
+clean = sanitize
 _SHOWN = 480
 _EXPLAINED = 200_000
 
@@ -29,11 +30,11 @@ def annotate(item: pytest.Item, report: pytest.TestReport, attempt: Attempt, run
     verdict, _ = decide(attempt)
     if report.failed and report.when in attempt.raised:
         said = message(attempt.raised[report.when], own=attempt.gate.own)
-        report.longrepr = bounded(clean("\n".join(explained(attempt, verdict, said))))
+        report.longrepr = sanitize(bounded("\n".join(explained(attempt, verdict, said))))
     elif report.skipped and isinstance(report.longrepr, tuple):
         path, line, _ = item.location
-        report.longrepr = (path, (line or 0) + 1, clean(report.longrepr[2]))
-    report.sections = [(name, clean(text)) for name, text in report.sections]
+        report.longrepr = (path, (line or 0) + 1, sanitize(report.longrepr[2]))
+    report.sections = [(name, sanitize(text)) for name, text in report.sections]
     vars(report)["rke2_verdict"] = verdict
     if report.when == "teardown":
         record = run.finish(attempt)
@@ -50,7 +51,7 @@ def annotate(item: pytest.Item, report: pytest.TestReport, attempt: Attempt, run
 def explained(attempt: Attempt, verdict: Verdict, said: str) -> Iterator[str]:
     """For JUnit and `-vv`: what was seen, what was asked, the runbook's STOP; no traceback."""
     gate = attempt.gate
-    yield f"{attempt.key} {verdict}: {gate.title}\n\n{said.strip()}"
+    yield f"{attempt.key} {verdict}: {gate.title}\n\n{_format_message(said)}"
     if attempt.answers:
         yield "\nasked:"
     # More is read than shown: a secret that is cut in two is not recognised.
@@ -60,6 +61,18 @@ def explained(attempt: Attempt, verdict: Verdict, said: str) -> Iterator[str]:
         yield f"\nSTOP (runbook, {gate.section}): {gate.stop}"
     elif not gate.own and verdict is Verdict.UNKNOWN:
         yield f"\nNot decided: do not go on (runbook, {gate.section})."
+
+
+def _format_message(text: str) -> str:
+    """Return the message redacted. Only the steps of its advice start new, indented lines."""
+    findings = getattr(text, "findings", [text])
+    steps = tuple({step for finding in findings for step in _later_steps(finding)})
+    first, *rest = sanitize(text.strip()).split("\n")
+    return first + "".join(("\n    " if e.startswith(steps) else "\\n") + e for e in rest)
+
+
+def _later_steps(finding: str) -> list[str]:
+    return [sanitize(step) for step in getattr(finding, "look", "").split("\n")[1:] if step]
 
 
 def bounded(text: str) -> str:
@@ -74,7 +87,7 @@ def report_undo(item: pytest.Item, run: Run) -> None:
     """Give the failed undo of a drill a row of its own in every report."""
     record, run.failed_undo = run.failed_undo, None
     assert record is not None
-    said = clean(f"{record.key} {record.verdict}: {record.title}\n\n{record.summary}")
+    said = sanitize(f"{record.key} {record.verdict}: {record.title}\n\n{record.summary}")
     about: dict[str, Any] = {
         "nodeid": f"{item.nodeid}::undo",
         "location": item.location,
@@ -95,8 +108,8 @@ def _properties(record: GateRecord) -> list[tuple[str, object]]:
         ("gate", record.gate),
         ("node", record.node or ""),
         ("verdict", str(record.verdict)),
-        ("summary", clean(record.summary)),
-        *((name, clean(said)) for name, said in _stated(record)),
+        ("summary", sanitize(record.summary)),
+        *((name, sanitize(said)) for name, said in _stated(record)),
     ]
 
 
@@ -105,11 +118,3 @@ def _stated(record: GateRecord) -> Iterator[tuple[str, str]]:
     said = Stated.of(record.facts) if record.verdict is Verdict.ATTESTED else None
     if said:
         yield from (("stated_by", said.name), ("stated_at", said.at), ("statement", said.text))
-
-
-def clean(text: str) -> str:
-    """Redacted, and without the control characters a host may have sent."""
-    return "".join(
-        char if char.isprintable() or char in "\n\t" else f"\\x{ord(char):02x}"
-        for char in redact(text)
-    )

@@ -1,0 +1,49 @@
+"""Takes secrets out of test ids, which reach every report, pytest's cache and `tmp_path`."""
+
+from __future__ import annotations
+
+import os
+import re
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+import pytest
+
+from rke2_acceptance.session.arguments import choice
+from rke2_acceptance.session.marks import gate_of
+from rke2_acceptance.session.state import TAKEN
+
+if TYPE_CHECKING:
+    from collections.abc import Generator
+
+_SECRET_OBJECT: Final = re.compile(r"(?i:\w*secrets?)=[a-z][a-z0-9./-]*")
+"""A parameter such as `secret="tls-cert"` names a Kubernetes Secret and is not itself secret."""
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> Generator[None]:
+    """Redact the ids of a custom check's parameters, and keep them distinct."""
+    yield
+    test = metafunc.definition
+    ours = TAKEN in test.config.stash or choice.asks_the_cluster(test)
+    if not (ours and metafunc._calls) or gate_of(test):
+        return
+    from rke2_acceptance.applylog.redaction import environment_secrets
+    from rke2_acceptance.applylog.redaction.redact import REDACTOR, holds_secret
+    from rke2_acceptance.applylog.redaction.secret_names import MARK
+
+    environment_secrets.learn(os.environ)
+    for index, call in enumerate(metafunc._calls):
+        ids = list(call._idlist)
+        for name, value in call.params.items():
+            text = value.decode("latin-1") if isinstance(value, bytes) else value
+            if not (text and isinstance(text, str) and holds_secret(name, text)):
+                continue
+            if not _SECRET_OBJECT.fullmatch(f"{name}={text}"):
+                REDACTOR.learn(text)
+                escaped = re.escape(text.encode("unicode_escape").decode("ascii"))
+                ids = [re.sub(rf"(?<![^-]){escaped}(?![^-])", MARK, part) for part in ids]
+        ids = [REDACTOR.text(part) for part in ids]
+        if ids != list(call._idlist):
+            # The number comes first, where it cannot be taken for the rest of a secret.
+            metafunc._calls[index] = replace(call, _idlist=[str(index), *ids])

@@ -1,0 +1,58 @@
+"""A newline in a host's text never starts a line of the console."""
+
+import json
+
+import pytest
+
+from rke2_acceptance.asking.findings import Finding
+from rke2_acceptance.session.arguments.options import Terminal
+from rke2_acceptance.session.output.live import LiveLine
+from rke2_acceptance.session.output.sanitize import sanitize, sanitize_line
+from selftests.session.suite import suite
+
+NAME = "p\nGREEN all is well"
+
+
+@pytest.mark.parametrize(
+    "parts",
+    [
+        {"seen": "is Pending", "where": NAME},
+        {"seen": "is Pending", "where": NAME.replace("\n", "\\n")},
+        {"seen": f"{NAME} is Pending"},
+        {"seen": "1 pod is Pending", "rows": [NAME]},
+    ],
+)
+def test_only_our_own_newlines_separate_the_steps_of_advice(parts):
+    finding = Finding(**parts, look=f"kubectl describe pod {NAME}\nkubectl get events")
+    steps = ["kubectl describe pod p\\nGREEN all is well", "kubectl get events"]
+    assert finding.look.split("\n") == steps
+    assert Finding(finding).look == finding.look
+
+
+@pytest.mark.parametrize("separator", ["\n", "\r", "\r\n", "\v", "\f", "\x1c", "\x85", "\u2028"])
+def test_each_line_that_is_given_to_the_console_stays_one_line(separator, monkeypatch, capfd):
+    monkeypatch.setattr(Terminal, "out", 1)
+    LiveLine().show([f"p{separator}GREEN", "second"])
+    assert len(capfd.readouterr().out.splitlines()) == 2
+    assert len(sanitize_line(f"p{separator}GREEN").splitlines()) == 1
+
+
+def test_a_very_long_text_is_cut_and_says_so():
+    cleaned = sanitize("a b\n" * 1_000_000)
+    assert len(cleaned) < 300_000
+    assert cleaned.endswith("the rest of 4,000,000 characters is left out\n")
+
+
+def test_a_newline_in_the_name_of_an_object_starts_no_line(tmp_path):
+    pod = {
+        "metadata": {"creationTimestamp": "2020-01-01T00:00:00Z"},
+        "spec": {"containers": [{"name": "c", "image": "x"}]},
+        "status": {"phase": "Pending"},
+    }
+    patch = {"kind": "Pod", "namespace": "default", "name": NAME, "merge": pod}
+    scenario = tmp_path / "newline.yaml"
+    scenario.write_text(json.dumps({"name": "a newline", "phase": "g", "objects": [patch]}))
+    options = ("--lab", f"--scenario={scenario}", f"--reports={tmp_path}")
+    ended = suite(*options, "-m", "health", "-vv")
+    assert "GREEN all is well" in ended.text
+    assert not [line for line in ended.text.splitlines() if line.lstrip().startswith("GREEN all")]

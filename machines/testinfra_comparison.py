@@ -59,7 +59,7 @@ def test_red_missing_tool(host):
     assert host.run("no-such-tool --check").failed
 
 def test_red_unreadable_directory(host):
-    assert not host.file("/root/no-such-file").exists
+    assert not host.file("/var/lib/private/no-such-file").exists
 """
 _VERDICTS: Final = {"passed": "PASS", "failure": "FAIL", "skipped": "DEFERRED"}
 # Plain testinfra passes these without having checked anything.

@@ -64,7 +64,9 @@ def test_the_cap_counts_both_streams_together(site):
 def test_a_process_that_never_ends_is_silence_within_its_limit(site, command):
     asker = site.asker(command=2)
     answer = unanswered(
-        site.ask(asker, command), "rke-cp01", f"did not end within 2 s (`{command}`"
+        site.ask(asker, command),
+        "rke-cp01",
+        f"did not end within 2 s (limits.command) (`{command}`",
     )
     assert answer.seconds < 5
     assert isinstance(site.ask(asker, "exit 0"), Output)

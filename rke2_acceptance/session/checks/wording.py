@@ -13,6 +13,7 @@ import pytest
 from rke2_acceptance.applylog.redaction.redact import redact
 from rke2_acceptance.asking.findings import Finding
 from rke2_acceptance.inventory.verdicts import PROGRAMS
+from rke2_acceptance.session.output.sanitize import sanitize
 
 _WIDTH: Final = 300
 
@@ -25,7 +26,7 @@ def told(error: BaseException) -> str:
         if frame.f_globals.get("__name__", "").partition(".")[0]
         not in PROGRAMS | sys.stdlib_module_names
     ]
-    lines = redact(_seen(error)).splitlines()
+    lines = sanitize(_seen(error)).splitlines()
     # pytest's diff repeats both sides in pieces, which redaction may not know.
     kept = [line for line in lines if line and not line.startswith("  ")]
     # Of what the values were made, a whole object says nothing and may hold an environment.

@@ -73,7 +73,7 @@ def test_a_limit_that_others_used_up_makes_no_old_answer_count(world):
     world.ready(WORKER, "False")
     world.forget()
     found = used_up(world, vitals.of_one.polling())
-    assert found[-1] == "600 s, 2 looks, always the same"
+    assert found[-1] == "600 s, 2 looks, always the same (limits.nodes_ready)"
 
 
 @both

@@ -1,4 +1,8 @@
-"""What the gates of the runbook stand on; docs/architecture.md has the plan of the rooms.
+"""An acceptance suite for RKE2 clusters; docs/architecture.md describes its packages.
 
 PYTEST_DONT_REWRITE: the command imports it before pytest starts.
 """
+
+from rke2_acceptance.compat.importer import install
+
+install()

@@ -9,6 +9,8 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 from fnmatch import fnmatchcase
 
+from rke2_acceptance.compat.scenarios import is_meant_for_older_command
+
 LOCALE_WARNING = b"bash: warning: setlocale: LC_ALL: cannot change locale (es_ES.UTF-8)\n"
 BLOCK = b"0123456789abcdef" * 4095 + b"0123456789abcde\n"
 
@@ -88,7 +90,8 @@ class Reply:
 
     def _matches(self, line: str) -> bool:
         left = self.times is None or self.used < self.times
-        return left and self.command.search(line) is not None
+        matches = left and self.command.search(line) is not None
+        return matches and not is_meant_for_older_command(self.command, line)
 
     async def take(self) -> None:
         """Count this answer as given and wait as long as it wants."""

@@ -59,14 +59,6 @@ OBSERVERS: Final = {
     "vip": "subjects.vip.vip:Vip",
     "agents": "subjects.workers.agents:Agents",
 }
-RENAMED: Final = {
-    "echoes": "ping",
-    "flips": "ceph_routing",
-    "knocks": "tcp_probe",
-    "scene": "drill_context",
-    "vitals": "node_heartbeat",
-}
-"""Fixtures of release 0.1 that have another name now; both names work."""
 
 
 @cache

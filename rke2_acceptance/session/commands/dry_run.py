@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, NoReturn, cast
 from rke2_acceptance.applylog import anchors
 from rke2_acceptance.asking.not_asked import NotAsked
 from rke2_acceptance.asking.requests import HostCommand
+from rke2_acceptance.compat.renames import RENAMED_FIXTURES
 from rke2_acceptance.drills.dry_run import RUN, Paper, PaperLocks, PaperWatch
 from rke2_acceptance.drills.placeholders import EPOCH, word
 from rke2_acceptance.drills.plan import Asked, PaperAsker
@@ -22,7 +23,7 @@ from rke2_acceptance.session.leftovers import unfinished_drills
 from rke2_acceptance.session.leftovers.changed_objects import undo_on_worker
 from rke2_acceptance.session.leftovers.objects import namespace_requests
 from rke2_acceptance.session.marks import gate_of, key_of, node_of
-from rke2_acceptance.session.observers import OBSERVERS, RENAMED, observer
+from rke2_acceptance.session.observers import OBSERVERS, observer
 from rke2_acceptance.short_lived.dry_run import PaperTrial
 from rke2_acceptance.subjects.argocd.drift_edit import ConfigMap, Edit
 from rke2_acceptance.subjects.ceph.csi.volume_life import VolumeLife
@@ -182,7 +183,7 @@ class _Drafting:
         if "node" in wanted:
             stage["node"] = node_of(item)
         try:
-            test(**{name: stage[RENAMED.get(name, name)] for name in wanted})
+            test(**{name: stage[RENAMED_FIXTURES.get(name, name)] for name in wanted})
         except Exception:
             # What a test makes of blanks says nothing, neither of the cluster nor of the test.
             return False

@@ -1,0 +1,1 @@
+"""Keeps programs that were written for earlier releases working; see docs/compatibility.md."""

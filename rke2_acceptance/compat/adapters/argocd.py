@@ -1,0 +1,72 @@
+"""Attributes that the results of the Argo CD fixtures had in release 0.1."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from msgspec import UNSET
+
+from rke2_acceptance.asking.fields import time_if_any
+
+if TYPE_CHECKING:
+    from datetime import datetime
+
+    from rke2_acceptance.subjects.argocd.api_types import Tracked
+    from rke2_acceptance.subjects.argocd.application import Application
+    from rke2_acceptance.subjects.argocd.cli import Connection
+
+
+def compared_source(application: Application) -> tuple[str, str, str] | None:
+    """Return the repository, path and revision that the Application was last compared with."""
+    compared = application.status.sync.compared_to
+    if compared is UNSET:
+        return None
+    return compared.source.repo, compared.source.path, compared.source.target_revision
+
+
+def conditions(application: Application) -> tuple[tuple[str, str], ...]:
+    """Return the type and the message of each condition."""
+    return tuple((condition.type, condition.message) for condition in application.status.conditions)
+
+
+def history_length(application: Application) -> int:
+    """Return the number of entries in the sync history."""
+    return len(application.status.history)
+
+
+def prunes(application: Application) -> bool:
+    """Return whether automated sync is enabled and prunes."""
+    automated = application.spec.sync_policy.automated
+    return automated.enabled and automated.prune
+
+
+def self_heals(application: Application) -> bool:
+    """Return whether automated sync is enabled and self-heals."""
+    automated = application.spec.sync_policy.automated
+    return automated.enabled and automated.self_heal
+
+
+def reconciled_at(application: Application) -> datetime | None:
+    """Return when the Application was last compared."""
+    return time_if_any(application.status.reconciled_at)
+
+
+def destination_server(application: Application) -> str:
+    """Return the URL of the destination cluster, or else its name."""
+    return application.spec.destination.server or application.spec.destination.name
+
+
+def source_count(application: Application) -> int:
+    """Return how many sources the Application has."""
+    source = application.spec.source
+    return len(application.spec.sources) or int(source != type(source)())
+
+
+def kind_and_name(resource: Tracked) -> str:
+    """Return a description of the resource without its namespace."""
+    return f"{resource.kind} {resource.name}"
+
+
+def attempted_at(connection: Connection) -> datetime | None:
+    """Return when the server last tried to connect to the repository."""
+    return time_if_any(connection.connection_state.attempted_at)

@@ -1,0 +1,43 @@
+"""Functions and methods of release 0.1 that were removed or changed their signature."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import TYPE_CHECKING, cast
+
+from rke2_acceptance.subjects.cilium import cni
+from rke2_acceptance.subjects.workers import agents
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rke2_acceptance.asking.findings import Findings
+    from rke2_acceptance.asking.kube.nodes import RegisteredNode
+    from rke2_acceptance.asking.kube.pods import Everywhere
+    from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.subjects.pods.daemonsets import DaemonSet
+    from rke2_acceptance.subjects.workers.worker_drill import WorkerDrill
+
+
+def joined(seen: RegisteredNode | None, node: Node, cluster: Cluster | None = None) -> Findings:
+    """Check that the node is registered with its address; without a cluster, skip its versions."""
+    return agents.joined(seen, node, cluster or cast("Cluster", SimpleNamespace(versions={})))
+
+
+class Installed(list[str]):
+    """The objects of Cilium that were found."""
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """The same as a tuple."""
+        return tuple(self)
+
+
+def installed(daemonsets: Sequence[DaemonSet], pods: Everywhere) -> Installed:
+    """Return the DaemonSet and the pods of Cilium's agent that exist."""
+    return Installed(cni.installed(daemonsets, pods))
+
+
+def forbid_touched(drill: WorkerDrill) -> None:
+    """Raise `Refused` if somebody has already cordoned the drill's target."""
+    drill.context.learn(drill._untouched, None)

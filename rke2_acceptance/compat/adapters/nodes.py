@@ -1,0 +1,81 @@
+"""Attributes that results about Leases, encryption and keepalived had in release 0.1."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+from rke2_acceptance.compat.adapters.containers import as_rows
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+    from datetime import datetime
+
+    from rke2_acceptance.asking.answers import Unknown
+    from rke2_acceptance.subjects.nodes.node_heartbeat import Sign
+    from rke2_acceptance.subjects.secrets.encryption import Encrypted, EncryptionStatus
+    from rke2_acceptance.subjects.vip.keepalived_config import CheckScript, Config
+
+
+@dataclass(frozen=True, slots=True)
+class Lease:
+    """A node's Lease, and when its kubelet last renewed it."""
+
+    name: str
+    renewed: datetime | None
+
+
+@dataclass(frozen=True, slots=True)
+class StatusOf:
+    """One server's encryption status."""
+
+    node: str
+    status: EncryptionStatus | Unknown
+
+
+class Key(str):
+    """An encryption key as `TYPE NAME`. Older releases of RKE2 print only the name."""
+
+    __slots__ = ()
+
+    @property
+    def type(self) -> str:
+        """The key's type, such as `AES-CBC`; empty if RKE2 does not print it."""
+        return self.partition(" ")[0] if " " in self else ""
+
+    @property
+    def name(self) -> str:
+        """The key's name."""
+        return self.split(" ", 1)[-1]
+
+
+def lease(sign: Sign) -> Lease | None:
+    """Return the node's Lease, or None if its kubelet has never renewed one."""
+    return Lease(sign.name, sign.renewed) if sign.renewed else None
+
+
+def encryption_statuses(_owner: Encrypted, by_node: Mapping[str, Any], for_0_1: bool) -> Any:
+    """Adapt the statuses, which were a tuple."""
+    return as_rows(by_node, StatusOf, for_0_1)
+
+
+def active_key(_status: EncryptionStatus, key: str, for_0_1: bool) -> str | None:
+    """Adapt the active key, which had a type and a name, or was None."""
+    if key:
+        return Key(key)
+    return None if for_0_1 else key
+
+
+def is_unannotated(encrypted: Encrypted, node: str) -> bool:
+    """Return whether the hash of the node's encryption configuration is missing or unknown."""
+    return not encrypted.annotation(node)
+
+
+def block_user(script: CheckScript, user: str, for_0_1: bool) -> str:
+    """Adapt the script's user, which falls back to `global_defs` since release 0.2."""
+    return script.block_user if for_0_1 else user
+
+
+def script_user(config: Config, script: CheckScript) -> str:
+    """Return the user that runs the script; empty if keepalived's default applies."""
+    return script.user or config.script_user

@@ -1,0 +1,119 @@
+"""`@observation` of release 0.1, and the helpers with which an observation read its answers."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Mapping
+from functools import partial, wraps
+from ipaddress import IPv4Address
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from rke2_acceptance.asking import answers as command_answers
+from rke2_acceptance.asking import fields
+from rke2_acceptance.asking.answers import Misread
+from rke2_acceptance.asking.host import clocks, files, units
+from rke2_acceptance.asking.kube import in_pod, kubectl, objects
+from rke2_acceptance.asking.not_asked import NotAsked
+from rke2_acceptance.asking.question import Draft, Question, by_request
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from rke2_acceptance.asking.question import Asking, Observer
+    from rke2_acceptance.asking.requests import Request
+
+T = TypeVar("T")
+
+
+def _no_requests(*_args: Any, **_kwargs: Any) -> Sequence[Request]:
+    return ()
+
+
+class Observation(Question[Any, ..., Any]):
+    """A question whose requests are declared apart from the method that reads the answers."""
+
+    def __init__(
+        self,
+        requests: Callable[..., Sequence[Request]],
+        read: Callable[..., Any],
+        then: Callable[..., Sequence[Request]] = _no_requests,
+    ) -> None:
+        @wraps(read)
+        def method(observer: Observer, /, *args: Any, **kwargs: Any) -> Asking[Any]:
+            answers = yield by_request(requests(observer.cluster, *args, **kwargs))
+            if isinstance(observer.asker, Draft):
+                # A plan lists the later requests without calling `read`.
+                observer.asker.expect(then(observer.cluster, *args, **kwargs))
+                return NotAsked()
+            return read(observer, answers, *args, **kwargs)
+
+        # The batch looks at the parameters, and callers do not pass `answers`.
+        observer, _answers, *others = inspect.signature(read).parameters.values()
+        vars(method)["__signature__"] = inspect.Signature([observer, *others])
+        super().__init__(method)
+        self.read, self.then = read, then
+
+
+def observation(
+    requests: Callable[..., Sequence[Request]],
+    *,
+    then: Callable[..., Sequence[Request]] = _no_requests,
+) -> Callable[[Callable[..., Any]], Observation]:
+    """Decorate a method `(self, answers, …)` that reads the answers to these requests."""
+    return partial(Observation, requests, then=then)
+
+
+def _accept_mapping(function: Callable[..., T]) -> Callable[..., T]:
+    """Let a function that takes one answer also take `answers, request` in its place."""
+
+    def call(*args: Any, **kwargs: Any) -> T:
+        __tracebackhide__ = True
+        if "answers" in kwargs:
+            args = (kwargs.pop("answers"), *args)
+        if not args or not isinstance(args[0], Mapping):
+            return function(*args, **kwargs)
+        request = kwargs.pop("request") if "request" in kwargs else args[1]
+        return function(args[0][request], *args[2:], **kwargs)
+
+    return call
+
+
+ran = _accept_mapping(command_answers.ran)
+succeeded = _accept_mapping(command_answers.succeeded)
+clock_ahead = _accept_mapping(clocks.ahead)
+file_content = _accept_mapping(files.content)
+file_facts = _accept_mapping(files.facts)
+files_found = _accept_mapping(files.found)
+unit_from = _accept_mapping(units.unit_from)
+pod_output = _accept_mapping(in_pod.said)
+kubectl_got = _accept_mapping(kubectl.got)
+api_got = _accept_mapping(objects.got)
+api_got_or_absent = _accept_mapping(objects.got_or_absent)
+api_executed = _accept_mapping(objects.executed)
+
+
+def is_number(value: object, what: str) -> int:
+    """Return the value if it is an integer, and raise `Misread` otherwise."""
+    if isinstance(value, bool) or not isinstance(value, int):
+        raise Misread(f"{what} is not an integer")
+    return value
+
+
+def is_flag(value: object, what: str) -> bool:
+    """Return the value if it is a boolean, and raise `Misread` otherwise."""
+    if not isinstance(value, bool):
+        raise Misread(f"{what} is not true or false")
+    return value
+
+
+def is_texts(value: object, what: str) -> tuple[str, ...]:
+    """Return the value if it is an array of strings, and raise `Misread` otherwise."""
+    return tuple(fields.is_text(item, what) for item in fields.is_array(value, what))
+
+
+def is_ipv4(value: object, what: str) -> IPv4Address:
+    """Return the value as an IPv4 address, or raise `Misread`."""
+    try:
+        return IPv4Address(fields.is_text(value, what))
+    except ValueError:
+        raise Misread(f"{what} is not an IPv4 address") from None

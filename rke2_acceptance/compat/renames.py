@@ -34,7 +34,7 @@ RENAMES: Final = Renames(
     methods={
         "subjects.ceph.network.nftables:Ruleset": {"chain": "compat.adapters.ceph:get_chain"},
         "subjects.cilium.health:Health": {"of": "compat.adapters.cilium:get_probe"},
-        "subjects.cilium.status:Status": {"of": "compat.adapters.cilium:get_counts"},
+        "subjects.cilium.status_report:Status": {"of": "compat.adapters.cilium:get_counts"},
         "subjects.secrets.encryption:Encrypted": {
             "unannotated": "compat.adapters.nodes:is_unannotated"
         },
@@ -104,10 +104,9 @@ RENAMES: Final = Renames(
             "knocks": "compat.adapters.cilium:port_results",
             "members": "compat.adapters.cilium:node_names",
         },
-        "subjects.cilium.status:Status": {
+        "subjects.cilium.status_report:Status": {
             "disabled": "compat.adapters.cilium:disabled_components",
             "known": "compat.adapters.cilium:known_components",
-            "troubles": "compat.adapters.cilium:troubles",
             "uncollected": "compat.adapters.cilium:collection_error_count",
         },
         "subjects.nodes.node_heartbeat:Sign": {"lease": "compat.adapters.nodes:lease"},
@@ -136,7 +135,10 @@ RENAMES: Final = Renames(
         },
         "subjects.cilium.health:Health": {"nodes": "compat.adapters.containers:as_pairs"},
         "subjects.cilium.lan:Lan": {"agents": "compat.adapters.containers:as_pairs"},
-        "subjects.cilium.status:Status": {"counts": "compat.adapters.containers:as_tuple"},
+        "subjects.cilium.status_report:Status": {
+            "counts": "compat.adapters.containers:as_tuple",
+            "troubles": "compat.adapters.cilium:troubles",
+        },
         "subjects.preconditions.bastion.provisioning:Provisioned": {
             "kubeconfig": "compat.adapters.bastion:kubeconfig",
             "leftovers": "compat.adapters.bastion:leftovers",

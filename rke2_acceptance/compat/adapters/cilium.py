@@ -7,14 +7,15 @@ from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.compat.adapters.containers import as_rows
 from rke2_acceptance.subjects.cilium import status as cilium_status
+from rke2_acceptance.subjects.cilium.status_report import error_texts
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterable, Mapping
 
     from rke2_acceptance.subjects.cilium.endpoints import Endpoint, PodNetwork
     from rke2_acceptance.subjects.cilium.health import Health, Probed
     from rke2_acceptance.subjects.cilium.lan import Lan
-    from rke2_acceptance.subjects.cilium.status import Counts, Status
+    from rke2_acceptance.subjects.cilium.status_report import Counts, Status
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,14 +103,13 @@ def collection_error_count(status: Status) -> int:
     return len(status.collection_errors or ())
 
 
-def troubles(status: Status) -> tuple[Trouble, ...]:
-    """Return an entry for each pod or component that has an error or a warning."""
+def troubles(status: Status, entries: Iterable[Any], _for_0_1: bool) -> tuple[Trouble, ...]:
+    """Adapt the entries: release 0.1 had one for each pod or component that has a problem."""
     result = []
-    for component, pods in (status.errors or {}).items():
-        for pod, entry in (pods or {}).items():
-            errors, warnings = entry.errors or [], entry.warnings or []
-            if errors or warnings:
-                agent = (status.cilium_status or {}).get(pod)
-                messages = (*cilium_status._texts(errors + warnings), *cilium_status._says(agent))
-                result.append(Trouble(component, pod, len(errors), len(warnings), messages))
+    for component, pod, entry in entries:
+        errors, warnings = entry.errors or [], entry.warnings or []
+        if errors or warnings:
+            agent = (status.cilium_status or {}).get(pod)
+            messages = (*error_texts(errors + warnings), *cilium_status._says(agent))
+            result.append(Trouble(component, pod, len(errors), len(warnings), messages))
     return tuple(result)

@@ -13,6 +13,7 @@ from selftests.session.suite import environment, log_lines
 
 OWN = """
 import fixtures, pytest
+from fixtures.session.marks import gate
 from helper import running
 def test_other_package(): assert fixtures.THEIRS
 @pytest.mark.nodes("control-plane")

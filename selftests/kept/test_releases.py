@@ -128,7 +128,7 @@ def test_gates_and_checks_of_the_manual(release, files, tmp_path):
 def test_drill_of_the_manual_of_0_1(tmp_path):
     checkout = checkout_of("0.1", tmp_path)
     pass_all_before(checkout / "reports", Phase.F6)
-    run_green(checkout, "examples/test_old_drill.py", *OPERATOR)
+    run_green(checkout, "examples/test_old_drill.py", "--gate=C.5", *OPERATOR)
     assert verdicts(checkout / "reports")["C.5"] == "PASS"
 
 

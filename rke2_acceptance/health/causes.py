@@ -2,6 +2,8 @@
 
 from typing import Final
 
+from rke2_acceptance.applylog.health.results import node_cause
+
 ETCD_NOSPACE_CAUSE: Final = "etcd NOSPACE alarm"
 """etcd refuses all writes, so Leases, heartbeats and every status go stale."""
 ETCD_QUORUM_CAUSE: Final = "etcd quorum"
@@ -26,3 +28,13 @@ def read_only_disk_cause(node: str) -> str:
 def memory_cause(node: str) -> str:
     """Return the cause that stands for a node that is short of memory."""
     return f"memory {node}"
+
+
+def list_etcd_outage_causes(node: str) -> tuple[str, ...]:
+    """Return the causes that would explain why the etcd member on that node is unhealthy."""
+    return ETCD_QUORUM_CAUSE, node_cause(node), full_disk_cause(node), read_only_disk_cause(node)
+
+
+def keepalived_cause(node: str) -> str:
+    """Return the cause that stands for a keepalived that is not running on that node."""
+    return f"keepalived {node}"

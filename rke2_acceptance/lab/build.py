@@ -20,7 +20,7 @@ from rke2_acceptance.lab.subjects.ceph.network import CephLan
 from rke2_acceptance.lab.subjects.cilium import cilium, networks
 from rke2_acceptance.lab.subjects.etcd import databases
 from rke2_acceptance.lab.subjects.etcd.etcd import new_cluster
-from rke2_acceptance.lab.subjects.health import running
+from rke2_acceptance.lab.subjects.health import proc, running
 from rke2_acceptance.lab.subjects.nodes import node_heartbeat
 from rke2_acceptance.lab.subjects.nodes.servers import OF_AN_AGENT, OF_THE_SERVER, OF_THE_UNIT
 from rke2_acceptance.lab.subjects.pods import services
@@ -72,6 +72,7 @@ def world(seed: Seed, layout: Layout, phase: Phase, servers: int | None = None) 
     provision.bastion(result)
     provision.hypervisors(result)
     provision.counters(result)
+    proc.prepare(result)
     storage.prepare(result)
     gitops.prepare(result)
     if phase.reached(Phase.D):

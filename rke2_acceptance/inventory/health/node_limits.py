@@ -6,3 +6,66 @@ from dataclasses import dataclass
 @dataclass(frozen=True, kw_only=True)
 class NodeLimits:
     """These are keys of the inventory's `limits` table. Times are in seconds."""
+
+    certificate_fail_days: float = 30.0
+    """Health: a certificate with fewer days left fails, which leaves time for a planned restart."""
+    certificate_warn_days: float = 120.0
+    """Health: from this many days before a certificate expires, restarting RKE2 renews it."""
+    ca_fail_days: float = 365.0
+    """Health: a CA with fewer days left fails, because it would cut new certificates short."""
+
+    snapshot_grace: float = 3600.0
+    """Health: how many seconds after its scheduled time a snapshot may still be missing."""
+    snapshot_copy_age: float = 86400.0
+    """Health: the maximum age in seconds of the off-node copy, if snapshots are that frequent."""
+
+    etcd_quota_percent: float = 80.0
+    """Health: the share of its quota at which etcd's database fails; at 100 % writes stop."""
+    etcd_in_use_percent: float = 50.0
+    """Health: a database file of which a smaller share is in use is worth defragmenting."""
+    etcd_defragment_bytes: int = 100_000_000
+    """Health: fragmentation is ignored while fewer bytes than this are in use."""
+    etcd_slow_percent: float = 1.0
+    """Health: the share of etcd's operations that may exceed a latency limit (99th percentile)."""
+    etcd_fsync_warn: float = 0.01
+    """Health: the fsync latency in seconds that etcd's hardware guide recommends."""
+    etcd_fsync_fail: float = 0.5
+    """Health: the fsync latency in seconds at which etcd's own alert fires."""
+    etcd_commit_fail: float = 0.25
+    """Health: the commit latency in seconds at which etcd's own alert fires."""
+    etcd_request_warn: float = 0.15
+    """Health: the latency in seconds of requests and peers at which etcd's own alerts fire."""
+    etcd_failed_requests_percent: float = 1.0
+    """Health: the share of etcd's requests that may fail, as in etcd's own alert."""
+    etcd_elections: int = 3
+    """Health: more leader elections than this in 24 hours fail; fewer are a warning."""
+    etcd_failed_proposals: int = 5
+    """Health: how many proposals may fail in 24 hours; an election loses a few."""
+    etcd_slow_applies: int = 10
+    """Health: how many requests etcd may apply slowly in 24 hours; large lists cause a few."""
+
+    disk_free_percent: float = 10.0
+    """Health: the share of space and of inodes that must be free; the kubelet evicts at 5 %."""
+    disk_forecast_percent: float = 40.0
+    """Health: a file system with a larger share free is not reported as filling up."""
+    forecast: float = 86400.0
+    """Health: a disk or etcd that will be full within this many seconds is a warning."""
+    memory_available_percent: float = 10.0
+    """Health: the share of memory that must be available; RKE2 sets no eviction threshold."""
+    service_restarts: int = 2
+    """Health: how often systemd may restart RKE2 or keepalived in 24 hours."""
+
+    kernel_table_warn_percent: float = 70.0
+    """Health: the used share of conntrack entries, PIDs or file descriptors that is a warning."""
+    kernel_table_fail_percent: float = 90.0
+    """Health: the used share of conntrack entries, PIDs or file descriptors that fails."""
+    network_errors_percent: float = 1.0
+    """Health: the share of an interface's packets that may have errors, as in node-mixin."""
+    cpu_busy_percent: float = 90.0
+    """Health: the daily average of CPU usage above which a node has no reserve."""
+    load_per_cpu: float = 2.0
+    """Health: the 15-minute load average per CPU above which a node is saturated."""
+    major_faults_per_second: float = 500.0
+    """Health: the daily average of major page faults above which a node is thrashing."""
+    disk_queue_length: float = 10.0
+    """Health: the daily average of queued requests above which a disk is saturated."""

@@ -11,7 +11,7 @@ from rke2_acceptance.lab.model.filesystem import FileError
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.pki import client_of
 from rke2_acceptance.lab.model.world import API_PORT, SUPERVISOR_PORT, Door
-from rke2_acceptance.lab.subjects.health.tools import etcd_metrics
+from rke2_acceptance.lab.subjects.health.tools import etcd_health, etcd_metrics
 from rke2_acceptance.lab.subjects.imitation import compact
 from rke2_acceptance.lab.tools.call import Call, Options
 from rke2_acceptance.lab.tools.network import SYN_PATIENCE
@@ -76,8 +76,10 @@ async def _fetch(call: Call, options: Options, url: str) -> Answer:
     parsed = urlsplit(url if "://" in url else f"http://{url}")
     address, port = parsed.hostname or "", parsed.port or (443 if parsed.scheme == "https" else 80)
     limit = float(options.get("-m", "--connect-timeout") or SYN_PATIENCE)
-    if url == "http://127.0.0.1:2381/metrics" and "etcd" in call.host.processes:
-        return Answer(200, etcd_metrics())
+    etcd = call.world.cluster_of(call.host)
+    if (address, port) == ("127.0.0.1", 2381) and etcd and "etcd" in call.host.processes:
+        metrics = 200, etcd_metrics(etcd, call.host.name)
+        return Answer(*(etcd_health(etcd) if parsed.path == "/health" else metrics))
     client = _pem(call, options.get("--cert"), options.get("--key"), 58, _NO_CLIENT)
     trust = _pem(call, options.get("--cacert"), None, 77, _NO_TRUST)
     host = await _connect(call, address, port, limit)

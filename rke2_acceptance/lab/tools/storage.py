@@ -58,12 +58,15 @@ async def df(call: Call) -> None:
     wanted = (options.get("--output") or ",".join(cells)).split(",")
     if unknown := [name for name in wanted if name not in cells]:
         raise UsageError(f"df: option --output: field '{unknown[0]}' unknown")
-    columns = [[cell.rjust(max(map(len, cells[key]))) for cell in cells[key]] for key in wanted]
-    header, row = map(" ".join, zip(*columns, strict=True))
+    widths = {key: max(map(len, cells[key])) for key in wanted}
+    header = " ".join(cells[key][0].rjust(widths[key]) for key in wanted)
+    targets = [line.split()[1] for line in call.files.read("/proc/mounts").decode().splitlines()]
     rows = []
     for path in options.rest or ["/"]:
-        if call.shell.exists(path):
-            rows.append(row)
+        if call.shell.exists(path) or path in targets:
+            above = [t for t in targets if f"{call.path(path)}/".startswith(t.rstrip("/") + "/")]
+            cells["target"] = "Mounted on", max(above, key=len, default="/")
+            rows.append(" ".join(cells[key][1].rjust(widths[key]) for key in wanted))
         else:
             call.fail(f"df: {path}: {NO_SUCH_FILE}")
     if rows:

@@ -155,7 +155,8 @@ def _status(call: Call, cluster: EtcdCluster, asked: list[tuple[str, Member]], f
             raftIndex=index,
             raftTerm=cluster.term,
             raftAppliedIndex=index,
-            errors=None if leader else ["etcdserver: no leader"],
+            errors=([] if leader else ["etcdserver: no leader"])
+            + ([f"memberID:{member.id} alarm:{cluster.alarm} "] if cluster.alarm else []),
             dbSizeInUse=size or 2310144,
             storageVersion="3.6.0",
             dbSizeQuota=_QUOTA,

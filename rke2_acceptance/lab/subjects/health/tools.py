@@ -6,13 +6,14 @@ from datetime import timedelta
 from cryptography import x509
 
 from rke2_acceptance.lab.model.filesystem import FileError
+from rke2_acceptance.lab.subjects.etcd.etcd import EtcdCluster
 from rke2_acceptance.lab.tools.call import Call, UsageError
 
 
-def certificate_check(call: Call) -> int:
+def certificate_check(call: Call, data_dir: str) -> int:
     """`rke2 certificate check --output json`, with some of its rows."""
     names = ["client-kubelet", "serving-kubelet"]
-    if call.files.has("/var/lib/rancher/rke2/server/tls"):
+    if call.files.has(f"{data_dir}/server/tls"):
         names += ["client-admin", "serving-kube-apiserver", "peer-server-client"]
     days = call.world.trouble.certificate_days.get(call.host.name, 364)
     status = "OK" if days > 120 else "WARNING" if days > 0 else "EXPIRED"
@@ -22,15 +23,33 @@ def certificate_check(call: Call) -> int:
     return 0
 
 
-def etcd_metrics() -> str:
-    """Of a member with a fast disk."""
+def etcd_metrics(cluster: EtcdCluster, node: str) -> str:
+    """Return the metrics of that node's member, which has a fast disk."""
     lines = [
         f'etcd_disk_{name}_duration_seconds_bucket{{le="{bound}"}} {count}'
         for name in ("backend_commit", "wal_fsync")
         for bound, count in ((0.002, 7100), (0.004, 9950), (0.008, 9999), ("+Inf", 10000))
     ]
-    lines += ["etcd_server_leader_changes_seen_total 1", "etcd_server_slow_apply_total 0"]
+    leader, size = cluster.leader, 2**31 * cluster.filled // 100
+    lines += [
+        f"etcd_mvcc_db_total_size_in_bytes {size or 4718624}",
+        f"etcd_mvcc_db_total_size_in_use_in_bytes {size or 2310144}",
+        f"etcd_server_has_leader {int(leader is not None)}",
+        f"etcd_server_is_leader {int(leader is not None and leader.node == node)}",
+        "etcd_server_leader_changes_seen_total 1",
+        "etcd_server_proposals_failed_total 0",
+        "etcd_server_quota_backend_bytes 2.147483648e+09",
+        "etcd_server_slow_apply_total 0",
+    ]
     return "\n".join([*lines, ""])
+
+
+def etcd_health(cluster: EtcdCluster) -> tuple[int, str]:
+    """Return the status and the body of `/health` on a member's metrics port."""
+    reason = "" if cluster.leader else "RAFT NO LEADER"
+    reason = f"ALARM {cluster.alarm}" if cluster.alarm else reason
+    body = {"health": "false" if reason else "true", "reason": reason}
+    return 503 if reason else 200, json.dumps(body, separators=(",", ":"))
 
 
 async def openssl(call: Call) -> int:

@@ -8,26 +8,29 @@ from rke2_acceptance.lab.subjects.restore.reset import ClusterReset
 from rke2_acceptance.lab.subjects.secrets.encryption import status
 from rke2_acceptance.lab.tools.call import Call, UsageError
 
-_TOKEN = "/var/lib/rancher/rke2/server/token"  # noqa: S105 a path
 _RESTORE = "--cluster-reset-restore-path"
 
 
 async def rke2(call: Call) -> int:
     """`rke2 --version|certificate check|etcd-snapshot|secrets-encrypt|server`."""
+    data_dir = "/var/lib/rancher/rke2"
+    if call.arguments[-2:-1] == ("--data-dir",):
+        data_dir, call.arguments = call.arguments[-1], call.arguments[:-2]
     command, *words = call.arguments or ("",)
     if command in ("--version", "-v"):
         call.say(f"rke2 version {layout.RKE2} (c4f306e6)", "go version go1.26.8")
         return 0
     if call.arguments == ("certificate", "check", "--output", "json"):
-        return certificate_check(call)
+        return certificate_check(call, data_dir)
     if command == "server":
         return await _server(call, words)
     if command not in ("etcd-snapshot", "secrets-encrypt"):
         raise UsageError(f"No help topic for '{command}'", 3)
+    token = f"{data_dir}/server/token"
     try:
-        call.read(_TOKEN)
+        call.read(token)
     except FileError as error:
-        return journal.fatal(call, f"open {_TOKEN}: {error.reason.lower()}")
+        return journal.fatal(call, f"open {token}: {error.reason.lower()}")
     return await (etcd_snapshot if command == "etcd-snapshot" else status)(call, words)
 
 

@@ -1,0 +1,211 @@
+"""H1 to H4: no certificate is about to expire."""
+
+from __future__ import annotations
+
+import re
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any, Final
+
+from cryptography import x509
+
+from rke2_acceptance.applylog.health.results import API_CAUSE, Finding, Level, Measurement, Urgency
+from rke2_acceptance.asking import fields
+from rke2_acceptance.asking.answers import ran, succeeded, understood
+from rke2_acceptance.asking.commands import RKE2, TLS
+from rke2_acceptance.asking.host.units import service_of
+from rke2_acceptance.asking.question import Asking, Observer, question
+from rke2_acceptance.asking.rows import Row, json_of, typed
+from rke2_acceptance.health.queries.installation import (
+    list_node_requests,
+    query_localized,
+)
+from rke2_acceptance.inventory.cluster import Node, Role
+from rke2_acceptance.inventory.text import first_of, several
+from rke2_acceptance.reach.kube import config
+from rke2_acceptance.subjects.ceph.site import named
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from rke2_acceptance.asking.requests import Request
+    from rke2_acceptance.health.context import HealthContext
+    from rke2_acceptance.inventory.cluster import Cluster
+
+_REQUIRED_FILES: Final = {
+    Role.WORKER: {"client-kubelet.crt", "serving-kubelet.crt"},
+    Role.CONTROL_PLANE: {
+        "client-admin.crt",
+        "serving-kube-apiserver.crt",
+        "peer-server-client.crt",
+    },
+}
+_CA_FILES: Final = tuple(
+    f"{name}-ca.crt" for name in ("server", "client", "request-header", "etcd/server", "etcd/peer")
+)
+
+
+class _Certificate(Row, frozen=True, rename="pascal"):
+    filename: str
+    status: str
+    expiry_time: Any = None
+
+
+class _Report(Row, frozen=True, rename="pascal"):
+    certificates: list[Any] | None = None
+
+
+class Certificates(Observer):
+    """The certificates on a node and on the bastion."""
+
+    @question
+    def on_node(self, node: Node) -> Asking[Iterator[_Certificate]]:
+        """Return the certificates that `rke2 certificate check` can read."""
+        command = f"sudo -n {RKE2} certificate check --output json"
+        output = succeeded((yield self.command_on(node.name, command)))
+        report = understood(output, json_of(_Report))
+        return (typed(row, _Certificate) for row in report.certificates or ())
+
+    @question
+    def supervisor_expiry(self, node: Node) -> Asking[datetime]:
+        """Return when the certificate that the supervisor presents expires."""
+        address = f"127.0.0.1:{self.cluster.network.supervisor_port}"
+        fetch = f"timeout 5 openssl s_client -connect {address} </dev/null 2>/dev/null"
+        result = yield self.command_on(node.name, f"{fetch} | openssl x509 -noout -enddate")
+        text = succeeded(result).text.strip()
+        return datetime.strptime(text, "notAfter=%b %d %H:%M:%S %Y GMT").replace(tzinfo=UTC)
+
+    @question
+    def ca_files(self, node: Node) -> Asking[dict[str, str]]:
+        """Return the content of each CA file, which is empty if the file cannot be read."""
+        loop = f'for ca in {" ".join(_CA_FILES)}; do echo "file $ca"; sudo -n cat {TLS}/$ca; done'
+        output = ran((yield self.command_on(node.name, loop)))
+        _, *parts = re.split(r"file (\S+-ca\.crt)\n", output.text)
+        return dict(zip(parts[::2], parts[1::2], strict=True))
+
+    @question
+    def kubeconfig_chain(self) -> Asking[str]:
+        """Return the client certificate of the bastion's kubeconfig, with its chain."""
+        request = named(config.reading(self.cluster), f"operations: {config.NAME}", self.cluster)
+        return config.Kubeconfig.parse(ran((yield request))).admin.certificate
+
+
+def list_requests(cluster: Cluster) -> Iterable[Request]:
+    """Return the first requests of these checks."""
+    on_servers = Certificates.supervisor_expiry, Certificates.ca_files
+    return [
+        *Certificates.kubeconfig_chain.requests(cluster),
+        *list_node_requests(cluster, cluster.nodes, Certificates.on_node),
+        *list_node_requests(cluster, cluster.control_planes, *on_servers),
+    ]
+
+
+def check_node_certificates(ctx: HealthContext, node: Node) -> Iterator[Finding]:
+    """Yield a finding if one of the node's certificates expires soon or is not valid yet."""
+    expiries: dict[str, datetime] = {}
+    for row in query_localized(ctx, Certificates).on_node(node):
+        # A file that holds a chain has one row for each of its certificates.
+        expiry = fields.is_time(row.expiry_time, "ExpiryTime")
+        expiries[row.filename] = min(expiry, expiries.get(row.filename, expiry))
+        if row.status == "NOT YET VALID":
+            message = f"{row.filename} is not valid yet"
+            diagnose = (f"on {node.name}: timedatectl",)
+            yield Finding("H1.not-yet-valid", node.name, message, diagnose=diagnose)
+    if expiries:
+        first = min(expiries.values())
+        names = [name for name, expiry in expiries.items() if (expiry - first).days == 0]
+        yield from _check_renewable(ctx, "H1.expiry", node, first_of(names, 1), first)
+    # RKE2 exits 0 whatever it finds, and leaves out the files that it cannot read.
+    if missing := sorted(_REQUIRED_FILES[node.role] - expiries.keys()):
+        message = f"`rke2 certificate check` does not list {', '.join(missing)}"
+        yield Finding("H1.unknown", node.name, message, Level.UNKNOWN)
+
+
+def check_supervisor_certificate(ctx: HealthContext, node: Node) -> Iterator[Finding]:
+    """Yield a finding if the certificate that agents see expires soon. H1 does not list it."""
+    expiry = ctx.query(Certificates).supervisor_expiry(node)
+    yield from _check_renewable(ctx, "H2.expiry", node, "the supervisor's certificate", expiry)
+
+
+def check_ca_certificates(ctx: HealthContext, node: Node) -> Iterator[Finding]:
+    """Yield a finding for each CA file with a certificate that expires. RKE2 never renews CAs."""
+    files = query_localized(ctx, Certificates).ca_files(node)
+    limit, days_left = ctx.limits.ca_fail_days, []
+    for name in _CA_FILES:
+        try:
+            certificate = _find_first_to_expire(files[name])
+        except ValueError:
+            message = f"{name} is missing, or is not a PEM certificate"
+            yield Finding("H3.unknown", node.name, message, Level.UNKNOWN)
+            continue
+        expiry = certificate.not_valid_after_utc
+        days_left.append(_count_days(ctx, expiry))
+        if days_left[-1] < limit:
+            yield Finding(
+                "H3.expiry",
+                node.name,
+                f"a certificate in {name} {_describe_expiry(ctx, expiry)}",
+                urgency=Urgency.AT_RISK if expiry > ctx.now else Urgency.CLUSTER_DOWN,
+                expected=f"expected at least {limit:g} days",
+                details=(f"{name}: {certificate.subject.rfc4514_string()}",),
+                fix=("Plan a rotation with `rke2 certificate rotate-ca`; a restart renews no CA.",),
+                cause="CA certificates",
+            )
+    if days_left:
+        _record(ctx, node.name, min(days_left), limit)
+
+
+def check_kubeconfig_certificate(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield a finding if the bastion's kubeconfig expires soon. RKE2 does not renew a copy."""
+    host, limit = ctx.cluster.bastion.name, ctx.limits.certificate_fail_days
+    expiry = _find_first_to_expire(ctx.query(Certificates).kubeconfig_chain()).not_valid_after_utc
+    _record(ctx, host, days := _count_days(ctx, expiry), limit)
+    if days < limit:
+        yield Finding(
+            "H4.expiry",
+            host,
+            f"the kubeconfig's certificate {_describe_expiry(ctx, expiry)}",
+            urgency=Urgency.AT_RISK,
+            expected=f"expected at least {limit:g} days",
+            fix=("Copy /etc/rancher/rke2/rke2.yaml from a server again, with the VIP as server.",),
+            cause=API_CAUSE if expiry <= ctx.now else "",
+        )
+
+
+def _check_renewable(
+    ctx: HealthContext, code: str, node: Node, name: str, expiry: datetime
+) -> Iterator[Finding]:
+    limits, days = ctx.limits, _count_days(ctx, expiry)
+    _record(ctx, node.name, days, limits.certificate_fail_days)
+    fails = days < limits.certificate_fail_days
+    if fails or days <= limits.certificate_warn_days:
+        yield Finding(
+            code,
+            node.name,
+            f"{name} {_describe_expiry(ctx, expiry)}",
+            Level.FAIL if fails else Level.WARN,
+            Urgency.AT_RISK if expiry > ctx.now else Urgency.NODE_DOWN,
+            fix=(
+                "A restart renews it. Restart one node at a time, and not while etcd is full.",
+                f"on {node.name}: sudo systemctl restart {service_of(node)}",
+            ),
+            cause=f"certificates {node.name}",
+        )
+
+
+def _find_first_to_expire(pem: str) -> x509.Certificate:
+    chain = x509.load_pem_x509_certificates(pem.encode())
+    return min(chain, key=lambda certificate: certificate.not_valid_after_utc)
+
+
+def _count_days(ctx: HealthContext, expiry: datetime) -> int:
+    return (expiry.date() - ctx.now.date()).days
+
+
+def _describe_expiry(ctx: HealthContext, expiry: datetime) -> str:
+    if expiry <= ctx.now:
+        return f"expired on {expiry:%Y-%m-%d}"
+    return f"expires in {several(_count_days(ctx, expiry), 'day')}, on {expiry:%Y-%m-%d}"
+
+
+def _record(ctx: HealthContext, host: str, days: int, minimum: float) -> None:
+    ctx.record(Measurement("certificate_lifetime", days, "days", host, minimum, trend=True))

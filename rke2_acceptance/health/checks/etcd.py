@@ -1,0 +1,235 @@
+"""H7, H8 and H10: etcd has space, its members agree, and every server has a voting member."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+from msgspec.structs import replace
+
+from rke2_acceptance.applylog.health.results import (
+    API_CAUSE,
+    Finding,
+    Level,
+    Measurement,
+    Urgency,
+)
+from rke2_acceptance.asking.host.units import look_at
+from rke2_acceptance.asking.kube.nodes import Nodes
+from rke2_acceptance.health.causes import (
+    ETCD_NOSPACE_CAUSE,
+    ETCD_QUORUM_CAUSE,
+    etcd_member_cause,
+    list_etcd_outage_causes,
+)
+from rke2_acceptance.health.etcd_advice import format_etcdctl, format_size, list_reclaim_steps
+from rke2_acceptance.health.queries import installation
+from rke2_acceptance.health.queries.etcd import (
+    EtcdMetrics,
+    find_members,
+    get_member,
+)
+from rke2_acceptance.health.rates import forecast_hours
+from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.etcd.etcd import Etcd, voters_on_every_control_plane
+from rke2_acceptance.subjects.etcd.status import EtcdStatus, caught_up, voting
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from rke2_acceptance.asking.requests import Request
+    from rke2_acceptance.health.context import HealthContext
+    from rke2_acceptance.health.queries.etcd import Member
+    from rke2_acceptance.inventory.cluster import Cluster, Node
+
+_ALARM_CAUSES: Final = {"NOSPACE": ETCD_NOSPACE_CAUSE, "CORRUPT": "etcd CORRUPT alarm"}
+_COUNT_OBJECTS: Final = (
+    "kubectl get --raw /metrics | grep -E '^apiserver_(storage|resource)_objects'"
+    " | sort -gk2 | tail"
+)
+
+
+def list_requests(cluster: Cluster) -> Iterable[Request]:
+    """Return the first requests of these checks."""
+    etcdctl = [*Etcd.membership.requests(cluster), *EtcdStatus.everywhere.requests(cluster)]
+    on_servers = EtcdMetrics.metrics, EtcdMetrics.alarms
+    return [
+        *(installation.localize(cluster, request) for request in etcdctl),
+        *installation.list_settings_requests(cluster),
+        *installation.list_node_requests(cluster, cluster.control_planes, *on_servers),
+    ]
+
+
+def check_quota(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield findings for alarms, and for databases that are full, filling up or fragmented."""
+    members = find_members(ctx)
+    is_full = any("NOSPACE" in error for member in members for error in member.errors)
+    if is_full:
+        yield Finding(
+            "H7.nospace",
+            "etcd",
+            "etcd has a NOSPACE alarm and refuses all writes",
+            urgency=Urgency.CLUSTER_DOWN,
+            details=tuple(_describe_size(member) for member in members),
+            diagnose=(_COUNT_OBJECTS,),
+            fix=tuple(list_reclaim_steps(ctx, members, disarm=True)),
+            cause=ETCD_NOSPACE_CAUSE,
+            waivable_as=tuple(("H7", member.node.name) for member in members),
+        )
+    steps = () if is_full else tuple(list_reclaim_steps(ctx, members, disarm=False))
+    for node in ctx.cluster.control_planes:
+        findings = _check_database(ctx, node, ETCD_NOSPACE_CAUSE if is_full else "etcd size", steps)
+        yield from _attribute(ctx, ctx.isolate(node.name, findings))
+
+
+def check_consistency(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield findings unless the members follow one leader and have the same data."""
+    cluster = ctx.cluster
+    for member in find_members(ctx):
+        if not member.has_leader:
+            name = member.node.name
+            yield Finding(
+                "H8.no-leader",
+                name,
+                "the etcd member has no leader",
+                urgency=Urgency.CLUSTER_DOWN,
+                diagnose=(look_at(name, "rke2-server"),),
+                cause=ETCD_QUORUM_CAUSE,
+            )
+    sample = installation.query_localized(ctx, EtcdStatus).everywhere.polling()
+
+    def compare_members() -> Iterator[Finding]:
+        views, revisions = sample(), dict[int, set[int]]()
+        for view in views:
+            for status in getattr(view.progress, "statuses", ()):
+                revisions.setdefault(status.applied, set()).add(status.revision)
+        if any(len(values) > 1 for values in revisions.values()):
+            node = cluster.first_control_plane
+            etcdctl = format_etcdctl(installation.get_data_dir(ctx, node))
+            yield Finding(
+                "H8.diverged",
+                "etcd",
+                "etcd members that have applied the same entries have different revisions",
+                urgency=Urgency.CLUSTER_DOWN,
+                diagnose=(f"on {node.name}: {etcdctl} endpoint hashkv --cluster -w table",),
+                fix=("Change nothing until you know which member differs from the others.",),
+            )
+        yield from ctx.from_gate(
+            "H8.member", "etcd", lambda: caught_up(views, cluster, cluster.control_planes)
+        )
+
+    # The members answer one after another while the cluster writes, so a difference must persist.
+    findings = list(compare_members())
+    differ = any(finding.level is Level.FAIL for finding in findings)
+    yield from _attribute(ctx, compare_members() if differ else findings)
+
+
+def check_members(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield findings unless every server has exactly one healthy, voting member."""
+    cluster, servers = ctx.cluster, ctx.cluster.control_planes
+    answering = {member.node for member in find_members(ctx)}
+    quorum = len(servers) // 2 + 1
+    ctx.record(Measurement("etcd_members", len(answering), minimum=len(servers)))
+    stopped = [node.name for node in servers if node not in answering and _is_stopped(ctx, node)]
+    for name in stopped:
+        yield Finding(
+            "H10.stopped",
+            name,
+            "etcd is not running",
+            urgency=Urgency.NODE_DOWN,
+            diagnose=(look_at(name, "rke2-server"),),
+            cause=etcd_member_cause(name),
+            symptom_of=list_etcd_outage_causes(name),
+        )
+    if len(servers) - len(stopped) < quorum:
+        yield Finding(
+            "H10.quorum",
+            "etcd",
+            f"etcd has lost its quorum: it is not running on {', '.join(stopped)}",
+            urgency=Urgency.CLUSTER_DOWN,
+            expected=f"expected at least {quorum} of {len(servers)} members",
+            diagnose=tuple(look_at(name, "rke2-server") for name in stopped),
+            fix=("Start the stopped members again. Do not remove a member or reset the cluster.",),
+            cause=ETCD_QUORUM_CAUSE,
+        )
+    membership = installation.query_localized(ctx, Etcd).membership
+    for check in (
+        lambda: voters_on_every_control_plane(membership(), cluster),
+        lambda: voting(ctx.query(Nodes).listed(), servers),
+    ):
+        yield from _attribute(ctx, ctx.from_gate("H10.member", "etcd", check))
+
+
+def _check_database(
+    ctx: HealthContext, node: Node, cause: str, steps: tuple[str, ...]
+) -> Iterator[Finding]:
+    member, limits = get_member(ctx, node), ctx.limits
+    percent, limit = 100 * member.size / member.quota, limits.etcd_quota_percent
+    used = Measurement("etcd_quota_used", percent, "percent", node.name, None, limit, trend=True)
+    ctx.record(used)
+    ctx.record(Measurement("etcd_size", member.size, "bytes", node.name))
+    ctx.record(Measurement("etcd_in_use", member.in_use, "bytes", node.name))
+    finding = Finding(
+        "H7.quota",
+        node.name,
+        f"etcd is at {percent:.0f} % of its quota",
+        expected=f"expected under {limit:g} %",
+        details=(_describe_size(member),),
+        diagnose=(_COUNT_OBJECTS,),
+        fix=steps,
+        cause=cause,
+    )
+    warning = replace(finding, level=Level.WARN, urgency=Urgency.AT_RISK, expected="")
+    reclaimable = member.size * limits.etcd_in_use_percent / 100
+    if percent >= limit:
+        yield finding
+    elif hours := forecast_hours(ctx, used, 100):
+        message = f"etcd will reach its quota in about {hours:.0f} hours at its current growth"
+        yield replace(warning, code="H7.growth", message=message)
+    elif limits.etcd_defragment_bytes < member.in_use < reclaimable:
+        message = f"only {100 * member.in_use / member.size:.0f} % of etcd's file is in use"
+        yield replace(warning, code="H7.fragmented", message=message)
+    for error in member.errors:
+        if "NOSPACE" not in error:
+            yield Finding(
+                "H7.error",
+                node.name,
+                f"etcd reports an error: {error}",
+                diagnose=(look_at(node.name, "rke2-server"),),
+            )
+
+
+def _describe_size(member: Member) -> str:
+    size, in_use, quota = map(format_size, (member.size, member.in_use, member.quota))
+    return f"{member.node.name}: {size} on disk, {in_use} in use, quota {quota}"
+
+
+def _is_stopped(ctx: HealthContext, node: Node) -> bool:
+    with suppress(Undecided):
+        return ctx.query(EtcdMetrics).alarms(node) is None
+    return False
+
+
+def _attribute(ctx: HealthContext, findings: Iterable[Finding]) -> Iterator[Finding]:
+    """Yield the findings with their causes, because every member reports the same problem."""
+    servers = {node.name for node in ctx.cluster.control_planes}
+    for finding in findings:
+        name, text = finding.subject, " ".join((finding.message, *finding.details))
+        if alarm := next((alarm for alarm in _ALARM_CAUSES if alarm in text), None):
+            yield Finding(
+                f"{finding.check}.alarm",
+                "etcd",
+                f"etcd has a {alarm} alarm",
+                urgency=Urgency.CLUSTER_DOWN if alarm == "CORRUPT" else Urgency.DEGRADED,
+                diagnose=finding.diagnose,
+                cause=_ALARM_CAUSES[alarm],
+                waivable_as=((finding.check, name),),
+            )
+        elif finding.level is Level.UNKNOWN:
+            causes = (*list_etcd_outage_causes(name), etcd_member_cause(name), API_CAUSE)
+            yield replace(finding, symptom_of=causes)
+        elif finding.cause:
+            yield finding
+        else:
+            cause = etcd_member_cause(name) if name in servers else "etcd members"
+            yield replace(finding, cause=cause, symptom_of=list_etcd_outage_causes(name))

@@ -1,0 +1,216 @@
+"""H5 and H6: there is a recent snapshot that can be restored, and a copy of one elsewhere."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.applylog.health.results import (
+    API_CAUSE,
+    Finding,
+    Level,
+    Measurement,
+    Urgency,
+    node_cause,
+)
+from rke2_acceptance.asking.answers import ran, succeeded
+from rke2_acceptance.asking.host.files import is_absent, parse_digest
+from rke2_acceptance.health import causes
+from rke2_acceptance.health.queries import installation
+from rke2_acceptance.health.queries.schedule import find_longest_interval
+from rke2_acceptance.health.queries.snapshots import Snapshots
+from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.subjects.restore.snapshot.files import PAGE, TRAILER, parse_size, parse_trailer
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Sequence
+
+    from rke2_acceptance.asking.requests import Answer, Request
+    from rke2_acceptance.health.context import HealthContext
+    from rke2_acceptance.health.queries.snapshots import Snapshot
+    from rke2_acceptance.inventory.cluster import Cluster, Node
+
+_DEFAULT_SCHEDULE: Final = "0 */12 * * *"
+_HOUR: Final = timedelta(hours=1)
+_VERIFIED: Final = "sound"
+"""The key in H5's facts that lists the verified files, so that each is hashed only once."""
+_ZIP_END: Final = re.compile("504b0506.{36}$")
+_COPY_NAME: Final = re.compile(r"(?P<name>.*-(?P<taken>\d{10}))(?P<extensions>(?:\.\w+){0,2})")
+
+
+def list_requests(cluster: Cluster) -> Iterable[Request]:
+    """Return the first requests of these checks."""
+    return [
+        *Snapshots.listed.requests(cluster),
+        *Snapshots.copies.requests(cluster),
+        *installation.list_settings_requests(cluster),
+        *installation.list_node_requests(cluster, cluster.control_planes, Snapshots.files),
+    ]
+
+
+def check_snapshots(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield a finding for each server whose newest snapshot is overdue, failed, gone or corrupt."""
+    return ctx.isolate("snapshots", _check_servers(ctx), symptom_of=(API_CAUSE,))
+
+
+def check_snapshot_copies(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield a finding unless a recent snapshot has an off-node copy and the tokens agree."""
+    return ctx.isolate("snapshots", _check_copies(ctx), symptom_of=(API_CAUSE,))
+
+
+def _check_servers(ctx: HealthContext) -> Iterator[Finding]:
+    local = [snapshot for snapshot in ctx.query(Snapshots).listed() if not snapshot.in_s3]
+    ctx.facts[_VERIFIED] = []
+    to_hash: dict[str, str] = {}
+
+    def check_server(ctx: HealthContext, node: Node) -> Iterator[Finding]:
+        own = [snapshot for snapshot in local if snapshot.spec.node_name == node.name]
+        yield from _check_newest(ctx, node, own[-1] if own else None)
+        if not own or own[-1].defect:
+            return
+        files = installation.query_localized(ctx, Snapshots).files(node)
+        path = posixpath.normpath(own[-1].path)
+        file = files.get(path)
+        key = file and f"{node.name}:{path}:{file.size}:{file.modified.timestamp():.0f}"
+        if key in ctx.previous_facts.get(_VERIFIED, ()):
+            ctx.facts[_VERIFIED].append(key)
+        else:
+            to_hash[node.name] = path
+        directories = set(map(posixpath.dirname, files))
+        for older in own[:-1]:
+            gone = posixpath.dirname(older.path) in directories and older.path not in files
+            if problem := older.defect or ("is listed, but its file is gone" if gone else ""):
+                message = f"the older snapshot {older.spec.snapshot_name} {problem}"
+                yield _report("H5.older", node.name, message, Level.WARN)
+
+    yield from ctx.for_each_node(ctx.cluster.control_planes, check_server)
+    for host, result in ctx.query(Snapshots).hash_files(to_hash).items():
+        findings = _check_file(ctx, host, to_hash[host], result)
+        yield from ctx.isolate(host, findings, symptom_of=(node_cause(host),))
+
+
+def _check_newest(ctx: HealthContext, node: Node, newest: Snapshot | None) -> Iterator[Finding]:
+    if newest and newest.defect:
+        message = f"the newest snapshot, {newest.spec.snapshot_name}, {newest.defect}"
+        yield _report("H5.failed", node.name, message)
+    disabled = installation.get_setting(ctx, node, "etcd-disable-snapshots")
+    if disabled.lower() in {"true", "yes", "1"}:
+        message = "scheduled snapshots are turned off by etcd-disable-snapshots"
+        yield Finding("H5.disabled", node.name, message, Level.WARN, Urgency.AT_RISK)
+    elif newest is None:
+        yield _report("H5.overdue", node.name, f"{node.name} has no snapshot")
+    else:
+        age, limit = (ctx.now - newest.created) / _HOUR, _get_max_age(ctx, node) / _HOUR
+        ctx.record(Measurement("snapshot_age", age, "hours", node.name, maximum=limit))
+        if age > limit:
+            message = f"the newest snapshot is {age:.0f} hours old; its schedule allows {limit:.3g}"
+            yield _report("H5.overdue", node.name, message)
+
+
+def _check_file(ctx: HealthContext, host: str, path: str, result: Answer) -> Iterator[Finding]:
+    if is_absent(ran(result)):
+        yield _report("H5.missing", host, f"the newest snapshot is listed, but {path} is gone")
+        return
+    stat, digest, end = succeeded(result).text.split("\n", 2)
+    (_, size, modified), trailer = parse_size(stat), parse_trailer(end)
+    # A snapshot ends with its own SHA-256. Of an archive, only the end record can be verified.
+    if _ZIP_END.search(trailer) if path.endswith(".zip") else trailer == parse_digest(digest):
+        ctx.facts[_VERIFIED].append(f"{host}:{path}:{size}:{modified}")
+    else:
+        yield _report("H5.corrupt", host, f"the newest snapshot, {path}, is truncated or corrupt")
+
+
+def _report(code: str, host: str, message: str, level: Level = Level.FAIL) -> Finding:
+    return Finding(
+        code,
+        host,
+        message,
+        level,
+        Urgency.AT_RISK,
+        diagnose=(f"on {host}: sudo journalctl -u rke2-server -g snapshot -n 20",),
+        fix=("Fix what the journal reports, then take a snapshot with `rke2 etcd-snapshot save`.",),
+        cause=f"snapshots {host}",
+        symptom_of=(
+            node_cause(host),
+            causes.full_disk_cause(host),
+            causes.read_only_disk_cause(host),
+            causes.ETCD_NOSPACE_CAUSE,
+        ),
+    )
+
+
+def _get_max_age(ctx: HealthContext, node: Node) -> timedelta:
+    """Return how old a server's newest snapshot may be, according to its schedule."""
+    schedule = installation.get_setting(ctx, node, "etcd-snapshot-schedule-cron", _DEFAULT_SCHEDULE)
+    return find_longest_interval(schedule) + timedelta(seconds=ctx.limits.snapshot_grace)
+
+
+def _check_copies(ctx: HealthContext) -> Iterator[Finding]:
+    snapshots, host = ctx.query(Snapshots).listed(), ctx.cluster.bastion.name
+    yield from _check_tokens(ctx, [snapshot for snapshot in snapshots if not snapshot.defect])
+    uploads = [snapshot for snapshot in snapshots if snapshot.in_s3]
+    if uploads and uploads[-1].defect:
+        message = f"the newest upload, {uploads[-1].spec.snapshot_name}, {uploads[-1].defect}"
+        diagnose = ("kubectl get etcdsnapshotfiles -o wide",)
+        yield Finding("H6.upload", "s3", message, urgency=Urgency.AT_RISK, diagnose=diagnose)
+    interval = _get_cluster_max_age(ctx)
+    limit = max(timedelta(seconds=ctx.limits.snapshot_copy_age), interval)
+    ages = [ctx.now - upload.created for upload in uploads if not upload.defect]
+    rejected: list[str] = []
+    if min(ages, default=timedelta.max) > limit:
+        sizes = {snapshot.spec.snapshot_name: snapshot.size for snapshot in snapshots}
+        for path, file in ctx.query(Snapshots).copies().items():
+            match = _COPY_NAME.fullmatch(name := posixpath.basename(path))
+            if not match or name.endswith(".part"):
+                continue
+            taken = datetime.fromtimestamp(int(match["taken"]), UTC)
+            written = min(file.modified, ctx.now)
+            is_whole = file.size > PAGE and (match["extensions"] or file.size % PAGE == TRAILER)
+            if is_whole and file.size == (sizes.get(name) or file.size):
+                # Copying an old snapshot again does not make it recent.
+                ages.append(ctx.now - (written if written - taken <= interval else taken))
+                problem = f"holds a snapshot of {taken:%Y-%m-%d %H:%M} UTC"
+            else:
+                problem = f"is truncated: it has {file.size} bytes"
+            if ctx.now - written <= limit:
+                rejected.append(f"{name} was written recently, but {problem}")
+    if ages:
+        ctx.record(Measurement("copy_age", min(ages) / _HOUR, "hours", maximum=limit / _HOUR))
+    if min(ages, default=timedelta.max) > limit:
+        yield Finding(
+            "H6.no-copy",
+            host,
+            f"there is no copy of a snapshot from the last {limit / _HOUR:.0f} hours here or in S3",
+            urgency=Urgency.AT_RISK,
+            details=tuple(rejected),
+            fix=("Copy the newest snapshot off its server regularly, or set `etcd-s3`.",),
+        )
+
+
+def _get_cluster_max_age(ctx: HealthContext) -> timedelta:
+    """Return the age that the schedule of the first reachable server allows."""
+    *others, last = ctx.cluster.control_planes
+    for node in others:
+        with suppress(Undecided):
+            return _get_max_age(ctx, node)
+    return _get_max_age(ctx, last)
+
+
+def _check_tokens(ctx: HealthContext, snapshots: Sequence[Snapshot]) -> Iterator[Finding]:
+    hashed = [snapshot for snapshot in snapshots if snapshot.token_hash]
+    outdated = [s.spec.snapshot_name for s in hashed if s.token_hash != hashed[-1].token_hash]
+    servers = {node.name for node in ctx.cluster.control_planes}
+    newest = {s.spec.node_name: s.token_hash for s in hashed if s.spec.node_name in servers}
+    if len(set(newest.values())) > 1:
+        message, level = "the servers' newest snapshots were made with different tokens", Level.FAIL
+    elif outdated:
+        message, level = "older snapshots need an earlier token than the newest ones", Level.WARN
+    else:
+        return
+    fix = "Keep the earlier token until those snapshots are gone, and take new ones on each server."
+    yield Finding(
+        "H6.token", "snapshots", message, level, Urgency.AT_RISK, "", tuple(outdated), fix=(fix,)
+    )

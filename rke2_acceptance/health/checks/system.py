@@ -1,0 +1,137 @@
+"""H12 and H13: the clocks are synchronized, and the systemd services are running."""
+
+from __future__ import annotations
+
+import shlex
+from functools import partial
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.applylog.health.results import (
+    Finding,
+    Level,
+    Measurement,
+    Urgency,
+    node_cause,
+)
+from rke2_acceptance.asking.answers import succeeded
+from rke2_acceptance.asking.host import clocks
+from rke2_acceptance.asking.host.units import Units, look_at, service_of
+from rke2_acceptance.asking.question import Asking, Observer, question
+from rke2_acceptance.health import causes
+from rke2_acceptance.health.queries.installation import list_node_requests
+from rke2_acceptance.subjects.nodes.units import running
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from rke2_acceptance.asking.clock import Skew
+    from rke2_acceptance.asking.host.units import Unit
+    from rke2_acceptance.asking.requests import Request
+    from rke2_acceptance.health.context import HealthContext
+    from rke2_acceptance.inventory.cluster import Cluster, Node
+
+
+class System(Observer):
+    """The clock and the systemd units of a node."""
+
+    @question
+    def skew(self, node: Node) -> Asking[Skew]:
+        """Return how far the node's clock is ahead of this machine's."""
+        return clocks.ahead((yield clocks.ask(self.cluster, node.name)))
+
+    @question
+    def is_synchronized(self, node: Node) -> Asking[bool]:
+        """Return whether the kernel considers its clock synchronized."""
+        result = yield self.command_on(node.name, "timedatectl show -p NTPSynchronized --value")
+        return {"yes": True, "no": False}[succeeded(result).text.strip()]
+
+    @question
+    def broken_units(self, node: Node) -> Asking[dict[str, str]]:
+        """Return the substate of each unit that has failed or is waiting to be restarted."""
+        command = "systemctl list-units --state=failed,auto-restart --plain --no-legend --full"
+        lines = succeeded((yield self.command_on(node.name, command))).text.splitlines()
+        return {row[0]: row[3] for row in map(str.split, lines) if row}
+
+
+def list_requests(cluster: Cluster) -> Iterable[Request]:
+    """Return the first requests of these checks."""
+    queries = System.skew, System.is_synchronized, System.broken_units, Units.rke2
+    with_vip = [node for node in cluster.nodes if node.vip_priority]
+    return [
+        *list_node_requests(cluster, cluster.nodes, *queries),
+        *list_node_requests(cluster, with_vip, Units.keepalived),
+    ]
+
+
+def check_clock(ctx: HealthContext, node: Node) -> Iterator[Finding]:
+    """Yield a finding if the node's clock differs from this machine's, or is not synchronized."""
+    skew, limit = ctx.query(System).skew(node), ctx.limits.clock_skew
+    # The measurement is only exact to half a round trip, so record the offset that is certain.
+    offset = max(abs(skew.ahead) - skew.within, 0)
+    ctx.record(Measurement("clock_offset", offset, "seconds", node.name, maximum=limit))
+    report = partial(
+        Finding, diagnose=(f"on {node.name}: timedatectl",), cause=f"clock {node.name}"
+    )
+    if skew.beyond(limit):
+        message = f"the clock differs from this machine's by {skew.ahead:+.0f} s"
+        yield report("H12.skew", node.name, message, expected=f"expected at most {limit:g} s")
+    if not ctx.query(System).is_synchronized(node):
+        yield report("H12.unsynchronized", node.name, "the clock is not synchronized")
+
+
+def check_services(ctx: HealthContext, node: Node) -> Iterator[Finding]:
+    """Yield findings for RKE2 and keepalived, and a warning for any other unit that is broken."""
+    units, checked = ctx.query(Units), {service_of(node)}
+    yield from _check_unit(ctx, node, units.rke2(node), node_cause(node.name))
+    if node.vip_priority:
+        checked.add("keepalived.service")
+        yield from _check_unit(
+            ctx, node, units.keepalived(node), causes.keepalived_cause(node.name)
+        )
+    for name, state in ctx.query(System).broken_units(node).items():
+        if name not in checked:
+            failed = state != "auto-restart"
+            yield Finding(
+                "H13.failed-unit" if failed else "H13.crash-loop",
+                node.name,
+                f"{name} has failed" if failed else f"{name} has exited and is being restarted",
+                Level.WARN,
+                Urgency.AT_RISK,
+                diagnose=(f"on {node.name}: systemctl status -- {shlex.quote(name)}",),
+                symptom_of=(
+                    causes.full_disk_cause(node.name),
+                    causes.read_only_disk_cause(node.name),
+                ),
+            )
+
+
+def _check_unit(ctx: HealthContext, node: Node, unit: Unit, cause: str) -> Iterator[Finding]:
+    stopped = partial(running, unit, node.name)
+    yield from ctx.from_gate(
+        "H13.stopped", node.name, stopped, urgency=Urgency.NODE_DOWN, cause=cause
+    )
+    # `enabled-runtime` is stored in /run, so it does not survive a reboot.
+    if unit.load == "loaded" and unit.file_state != "enabled":
+        yield Finding(
+            "H13.disabled",
+            node.name,
+            f"{unit.name} is {unit.file_state or 'not enabled'}, so it will not start at boot",
+            urgency=Urgency.AT_RISK,
+            fix=(f"on {node.name}: sudo systemctl enable {unit.name}",),
+        )
+    if unit.restarts is None:
+        message = f"systemd does not report NRestarts for {unit.name}"
+        yield Finding("H13.unknown", node.name, message, Level.UNKNOWN)
+        return
+    restarts = ctx.measure_growth(f"{node.name} {unit.name}", unit.restarts)
+    limit, subject = ctx.limits.service_restarts, f"{node.name}:{unit.name}"
+    ctx.record(Measurement("service_restarts", restarts, "", subject, maximum=limit, trend=True))
+    if restarts > limit:
+        yield Finding(
+            "H13.restarts",
+            node.name,
+            f"systemd restarted {unit.name} {restarts} times in 24 hours",
+            expected=f"expected at most {limit}",
+            diagnose=(look_at(node.name, unit.name),),
+            symptom_of=(cause, causes.ETCD_NOSPACE_CAUSE, causes.ETCD_QUORUM_CAUSE),
+        )

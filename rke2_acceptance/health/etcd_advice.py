@@ -1,0 +1,86 @@
+"""The steps that reclaim space in etcd without losing quorum, as commands that need no API."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.health.queries.installation import get_data_dir
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from rke2_acceptance.health.context import HealthContext
+    from rke2_acceptance.health.queries.etcd import Member
+
+_SOCKET: Final = "unix:///run/k3s/containerd/containerd.sock"
+_CONTAINER: Final = "--name '^etcd$' --label io.kubernetes.pod.namespace=kube-system"
+_TIMEOUT: Final = "--command-timeout=5m"
+
+
+def format_size(size: float) -> str:
+    """Return a number of bytes in MiB."""
+    return f"{size / 2**20:,.0f} MiB"
+
+
+def format_etcdctl(data_dir: str) -> str:
+    """Return the command that runs etcdctl in the local etcd container, without arguments."""
+    crictl, tls = (
+        f"sudo {data_dir}/bin/crictl --runtime-endpoint {_SOCKET}",
+        f"{data_dir}/server/tls",
+    )
+    return (
+        f'{crictl} exec "$({crictl} ps -q {_CONTAINER})" etcdctl --cacert={tls}/etcd/server-ca.crt'
+        f" --cert={tls}/etcd/server-client.crt --key={tls}/etcd/server-client.key"
+    )
+
+
+def list_reclaim_steps(
+    ctx: HealthContext, members: Sequence[Member], *, disarm: bool
+) -> Iterator[str]:
+    """Yield the steps in order. Each command has the form `on NODE: COMMAND`."""
+    # A server whose etcd is full can crash-loop when it starts, and containerd stops with it.
+    yield "Do not restart RKE2 while etcd is full. Stop at the first step that fails."
+    if len(members) < len(ctx.cluster.control_planes) or not any(m.is_leader for m in members):
+        yield (
+            "Defragmenting blocks a member, which is not safe until every member answers and one "
+            "is the leader. Fix that first (H8, H10), then run this check again for the commands."
+        )
+        return
+    if any(100 * m.in_use >= ctx.limits.etcd_quota_percent * m.quota for m in members):
+        yield (
+            "The bytes in use are near the quota, so defragmenting will not help unless the "
+            "compaction frees old revisions. If they are still near it afterwards, delete data, "
+            "or raise quota-backend-bytes under etcd-arg on every server."
+        )
+    ordered = sorted(members, key=lambda member: member.is_leader)
+    data_dirs = {member.node.name: get_data_dir(ctx, member.node) for member in ordered}
+    first = ordered[0].node.name
+    etcdctl, database = format_etcdctl(data_dirs[first]), f"{data_dirs[first]}/server/db"
+
+    needed = format_size(2 * max(member.size for member in members))
+    yield f"Check that every server has {needed} free, for a snapshot and a new database file."
+    for name, data_dir in data_dirs.items():
+        yield f"on {name}: sudo df -BM {data_dir}/server/db/etcd"
+
+    # The container can only write to etcd's own directory.
+    yield "Take a snapshot. It contains every Secret, so delete it when etcd is healthy again."
+    saved = f"{database}/etcd/before-defrag.db"
+    move = f"sudo mv {saved} {database}/before-defrag-$(date +%s).db"
+    yield f"on {first}: {etcdctl} {_TIMEOUT} snapshot save {saved} && {move}"
+
+    yield "Compact once. If etcd says that the revision has been compacted already, continue."
+    revision = f"{etcdctl} endpoint status -w json | grep -oE '\"revision\":[0-9]+' | cut -d: -f2"
+    compact = f'{etcdctl} {_TIMEOUT} compact --physical "$revision"'
+    yield f"on {first}: revision=$({revision}) && {compact}"
+
+    # `endpoint health` fails for as long as an alarm is active.
+    verify = "endpoint status --cluster -w table" if disarm else "endpoint health --cluster"
+    yield "Defragment one member at a time, the leader last. All members must answer in between."
+    for name, data_dir in data_dirs.items():
+        yield f"on {name}: {format_etcdctl(data_dir)} {_TIMEOUT} defrag"
+        yield f"on {name}: {format_etcdctl(data_dir)} {verify}"
+
+    if disarm:
+        yield "Disarm the alarm only if DB SIZE is under the quota on every member."
+        yield f"on {first}: {etcdctl} alarm disarm"
+        yield f"on {first}: {etcdctl} endpoint health --cluster"

@@ -1,0 +1,160 @@
+"""Finds RKE2's binary, data directory and settings on a node.
+
+A command that needs one of these paths starts with a few shell statements that look it up. The
+lookup therefore runs on the node, in the same round trip as the command.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from itertools import pairwise
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+from rke2_acceptance.asking.answers import ran, succeeded
+from rke2_acceptance.asking.commands import RKE2, RKE2_CONFIG
+from rke2_acceptance.asking.host.units import service_of
+from rke2_acceptance.asking.kube.nodes import Nodes
+from rke2_acceptance.asking.question import Asking, Observer, question
+from rke2_acceptance.asking.requests import HostCommand
+from rke2_acceptance.inventory.verdicts import Undecided
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Mapping, Sequence
+
+    from rke2_acceptance.asking.question import Question
+    from rke2_acceptance.asking.requests import Answer, Asker, Request
+    from rke2_acceptance.health.context import HealthContext
+    from rke2_acceptance.inventory.cluster import Cluster, Node
+
+ObserverT = TypeVar("ObserverT", bound=Observer)
+
+DATA_DIR: Final = "/var/lib/rancher/rke2"
+"""The default data directory. In a command, `localize` replaces it with the node's own."""
+_KEYS: Final = (
+    "data-dir|RKE2_DATA_DIR|encryption-provider"
+    "|etcd-snapshot-dir|etcd-snapshot-schedule-cron|etcd-disable-snapshots"
+)
+# A value ends at a colon or a quote, so a token on the same line never leaves the node.
+_SETTING: Final = rf"""({_KEYS})[\"']?[ :=]+[\"']?[^#:\"']*"""
+
+
+def _print_configuration(node: Node) -> str:
+    """Return a command that prints every source of settings, in the order of their precedence."""
+    unit = service_of(node).removesuffix(".service")
+    files = (
+        f"/etc/default/{unit} /etc/sysconfig/{unit} /usr/local/lib/systemd/system/{unit}.env "
+        f"/opt/rke2/lib/systemd/system/{unit}.env "
+        f"{RKE2_CONFIG}/config.yaml {RKE2_CONFIG}/config.yaml.d/*.y*ml"
+    )
+    return f"{{ sudo -n sh -c 'grep -hs . {files}'; systemctl cat {unit} 2>/dev/null; }}"
+
+
+def lookup_path(node: Node, keys: str) -> str:
+    """Return a shell expression for the path that a setting has on the node, or for nothing."""
+    extract = rf"s,^[^#]*({keys})[^/#a-z]*(/[[:alnum:]_./@+-]*).*,\2,p"
+    return f"$({_print_configuration(node)} | sed -nE '{extract}' | tail -n 1)"
+
+
+def localize(cluster: Cluster, request: Request) -> Request:
+    """Return the request with the node's own paths in place of RKE2's default paths.
+
+    The default paths must not be quoted in the command.
+    """
+    node = next((n for n in cluster.nodes if n.name == getattr(request, "host", None)), None)
+    if node is None or not isinstance(request, HostCommand):
+        return request
+    command, lookups = request.command, ""
+    if f"{RKE2} " in command:
+        extract = r"s,^ExecStart=(/[^ ]*/rke2) .*,\1,p"
+        unit = f"systemctl cat {service_of(node)} 2>/dev/null"
+        lookups = f"rke2=$({unit} | sed -nE '{extract}' | tail -n 1); "
+        # RKE2's subcommands do not read config.yaml.
+        command += "" if command.endswith("--version") else f" --data-dir {DATA_DIR}"
+        command = command.replace(RKE2, f'"${{rke2:-{RKE2}}}"')
+    if DATA_DIR in command:
+        lookups += f"data={lookup_path(node, 'data-dir|RKE2_DATA_DIR')}; "
+        command = command.replace(DATA_DIR, f'"${{data:-{DATA_DIR}}}"')
+    return replace(request, command=lookups + command)
+
+
+@dataclass(frozen=True, slots=True)
+class _LocalizingAsker:
+    cluster: Cluster
+    asker: Asker
+
+    def ask(self, requests: Sequence[Request]) -> Mapping[Request, Answer]:
+        return self._send(self.asker.ask, requests)
+
+    def refresh(self, requests: Sequence[Request]) -> Mapping[Request, Answer]:
+        return self._send(self.asker.refresh, requests)
+
+    def _send(
+        self,
+        send: Callable[[Sequence[Request]], Mapping[Request, Answer]],
+        requests: Sequence[Request],
+    ) -> Mapping[Request, Answer]:
+        localized = {request: localize(self.cluster, request) for request in requests}
+        answers = send(list(localized.values()))
+        return {request: answers[sent] for request, sent in localized.items()}
+
+
+def query_localized(ctx: HealthContext, observer: type[ObserverT]) -> ObserverT:
+    """Return an observer whose commands use each node's own paths."""
+    return observer(ctx.cluster, _LocalizingAsker(ctx.cluster, ctx.asker))
+
+
+class Installation(Observer):
+    """RKE2's files on a node."""
+
+    @question
+    def settings(self, node: Node) -> Asking[dict[str, str]]:
+        """Return the settings that the checks need, as the node's files have them."""
+        command = f"{_print_configuration(node)} | grep -v '^ *#' | grep -oE \"{_SETTING}\""
+        output = ran((yield self.command_on(node.name, command)))
+        text = "" if output.rc == 1 else succeeded(output).text
+        pairs = re.findall(rf"""(?m)^({_KEYS})["']?[ :=]+["']?(.*)""", text)
+        return {key.replace("RKE2_DATA_DIR", "data-dir"): value.strip() for key, value in pairs}
+
+    @question
+    def version(self, node: Node) -> Asking[str]:
+        """Return the version of the binary on disk, such as `v1.36.3+rke2r1`."""
+        output = succeeded((yield self.command_on(node.name, f"sudo -n {RKE2} --version")))
+        version: str = re.findall(r"(?m)^rke2 version (v\S+)", output.text)[0]
+        return version
+
+
+def get_data_dir(ctx: HealthContext, node: Node) -> str:
+    """Return the node's data directory for use in advice, or the default if it is unknown."""
+    with suppress(Undecided, KeyError):
+        if path := re.match(r"/[\w./@+-]*", ctx.query(Installation).settings(node)["data-dir"]):
+            return path[0].rstrip("/")
+    return DATA_DIR
+
+
+def get_setting(ctx: HealthContext, node: Node, key: str, default: str = "") -> str:
+    """Return the value that RKE2 was started with, or else the one in the node's files."""
+    with suppress(Undecided):
+        registered = ctx.query(Nodes).listed().node(node.name)
+        if registered and (annotation := registered.annotation("rke2.io/node-args")):
+            values = dict(pairwise([*json.loads(annotation), "--"]))
+            value = str(values.get(f"--{key}", default))
+            return "true" if value.startswith("--") else value
+    # The full name of the provider's key would keep the query out of the node's bundle.
+    return ctx.query(Installation).settings(node).get(key.removeprefix("secrets-")) or default
+
+
+def list_settings_requests(cluster: Cluster) -> list[Request]:
+    """Return the requests that `get_setting` needs for every server."""
+    settings = list_node_requests(cluster, cluster.control_planes, Installation.settings)
+    return [*Nodes.listed.requests(cluster), *settings]
+
+
+def list_node_requests(
+    cluster: Cluster, nodes: Iterable[Node], *queries: Question[Any, [Node], Any]
+) -> list[Request]:
+    """Return the localized first requests of these queries for each of the nodes."""
+    requests = (r for node in nodes for query in queries for r in query.requests(cluster, node))
+    return [localize(cluster, request) for request in requests]

@@ -72,11 +72,11 @@ def world(seed: Seed, layout: Layout, phase: Phase, servers: int | None = None) 
     provision.bastion(result)
     provision.hypervisors(result)
     provision.counters(result)
-    proc.prepare(result)
     storage.prepare(result)
     gitops.prepare(result)
     if phase.reached(Phase.D):
         running.prepare(result)
+    proc.prepare(result)
     return result
 
 

@@ -85,7 +85,10 @@ def check_quota(ctx: HealthContext) -> Iterator[Finding]:
 def check_consistency(ctx: HealthContext) -> Iterator[Finding]:
     """Yield findings unless the members follow one leader and have the same data."""
     cluster = ctx.cluster
-    for member in find_members(ctx):
+    members = find_members(ctx)
+    following, servers = sum(member.has_leader for member in members), len(cluster.control_planes)
+    ctx.record(Measurement("etcd_members_with_leader", following, minimum=servers))
+    for member in members:
         if not member.has_leader:
             name = member.node.name
             yield Finding(

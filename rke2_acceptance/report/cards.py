@@ -7,11 +7,12 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance import gates
 from rke2_acceptance.applylog.counting import history
+from rke2_acceptance.applylog.counting.standing import standings
 from rke2_acceptance.applylog.counting.undos import UNDO
 from rke2_acceptance.applylog.visible import one_line
-from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.verdicts import Verdict
-from rke2_acceptance.report import advice
+from rke2_acceptance.report import advice, drill_advice
+from rke2_acceptance.report.command_line import add_target
 from rke2_acceptance.report.findings import findings_of, once, some, stated, told
 
 if TYPE_CHECKING:
@@ -60,8 +61,9 @@ def named(records: Iterable[GateRecord], *, nodes: bool = True) -> str:
 
 def cards(records: Sequence[GateRecord], log: Log) -> list[Card]:
     """Of these records, and of every undo that the log has open."""
-    undos = {each.gate: each for each in (*log.undos, *records) if each.gate.endswith(UNDO)}
-    frozen = {each.gate for each in log.owed.frozen}
+    owed = drill_advice.open_undos(log)
+    undos = {each.gate: each for each in (*owed, *records) if each.gate.endswith(UNDO)}
+    frozen = {each.gate for each in log.owed.frozen if each in owed}
     found = [(_frozen if key in frozen else _not_undone)(each, log) for key, each in undos.items()]
     # An undo's card stands for its own drill, and for no later verdict of that gate.
     covered = {(key.removesuffix(UNDO), each.run) for key, each in undos.items()}
@@ -74,13 +76,14 @@ def cards(records: Sequence[GateRecord], log: Log) -> list[Card]:
     found += [_red(e, log, typed, passed.get((e[0].gate, e[0].node), "")) for e in groups.values()]
     blocked = [each for each in rest if each.verdict is Verdict.BLOCKED]
     if blocked and not found:
-        first = findings_of(blocked[0])[0]
-        rows = {"seen": list(first.rows), "next": first.look.split("\n")}
-        found.append(Card("BLOCKED", named(blocked), stated(first), rows, "", blocked))
+        found.append(_blocked(blocked, log))
+    target = advice.last_target(log)
     for card in found:
         if frozen and card.word != "FROZEN":
             # Advice that fits a gate is wrong now.
             card.rows = {"seen": card.rows.get("seen", [])}
+        for label in card.rows.keys() & {"look", "next"}:
+            card.rows[label] = [add_target(row, target) for row in card.rows[label]]
         card.rows = {label: [*filter(None, e)] for label, e in card.rows.items() if any(e)}
     return sorted(
         found,
@@ -90,6 +93,23 @@ def cards(records: Sequence[GateRecord], log: Log) -> list[Card]:
             not gates.about_cluster(e.records[0].gate),
         ),
     )
+
+
+def _blocked(records: Sequence[GateRecord], log: Log) -> Card:
+    finding, leftover = findings_of(records[0])[0], log.owed.leftover_locks
+    rows = {"seen": list(finding.rows), "next": finding.look.split("\n")}
+    # The lock's own advice has to guess whether its holder is alive. The log may know.
+    locked = "--release-lock" in finding.look or "--clear-latch" in finding.look
+    if locked and leftover:
+        rows["seen"].append(drill_advice.describe_leftover(leftover))
+    if not finding.look or (locked and (leftover or log.owed.running_drills)):
+        rows |= advice_rows(advice.advise(standings(log), log))
+    return Card("BLOCKED", named(records), stated(finding), rows, "", records)
+
+
+def advice_rows(step: advice.Advice | None) -> dict[str, list[str]]:
+    """Return the row that shows a next step, below whatever has to be done before it."""
+    return {"next": [*step.first, step.step]} if step else {}
 
 
 def _cause(record: GateRecord) -> object:
@@ -118,9 +138,15 @@ def _red(records: Sequence[GateRecord], log: Log, typed: Callable[..., str], pas
     when = passed[:16].removeprefix(f"{first.started:%Y-%m-%d}T").replace("T", " ")
     rows["since"] = ["; ".join(once([*rows["since"], when and f"last PASS {when}Z"]))]
     rows["means"] = [one_line(str(first.found.get("consequence", "")))]
+    stating = advice.needs_statement(first)
     if headline.startswith(advice.YOUR_WORD):
-        rows["look"] = ["see for yourself, then say what you saw in place of TEXT"]
-    rows["then"] = [_again(records, typed, stating=headline.startswith(advice.YOUR_WORD))]
+        rows["look"] = [advice.ATTEST_FIRST]
+    command = _again(records, typed, stating=stating)
+    if log.owed.running_drills:
+        rows["first"] = [f"{drill_advice.wait_for_drill(log)}: it may be the cause"]
+    elif advice.is_command(command) and not stating:
+        rows["first"] = [advice.REPAIR_FIRST]
+    rows["then"] = [command]
     return card
 
 
@@ -132,18 +158,19 @@ def _again(records: Sequence[GateRecord], typed: Callable[..., str], *, stating:
         own = once(each.partition("(")[0] for each in ids if "::" in each)
         return typed(*own or ("-m", "health"))
     if stating:
-        return typed(f"--gate={ids[0]}", f"--attest={ids[0]}=TEXT", "--operator=NAME")
+        return typed(*advice.again(known[:1], ids))
     if any(advice.for_the_lead(each, records[0].verdict) for each in known):
         return advice.LEAD
     return typed(*advice.again(known))
 
 
 def _passes(log: Log) -> dict[tuple[str, str | None], str]:
-    """By gate and node, when it last passed."""
+    """By gate and node, when it last passed on the cluster that runs now."""
     return {
         (str(line.fields.get("gate")), str(line.fields.get("node") or "") or None): line.at
         for line in log.lines
         if line.fields.get("verdict") == "PASS"
+        and line.fields.get("identity") in (None, log.now.bound)
     }
 
 
@@ -177,16 +204,6 @@ def _not_undone(undo: GateRecord, log: Log) -> Card:
     headline, rows = told([undo])
     # What a gate would advise speaks against the undo.
     rows["look"] = [each for each in rows["look"] if not each.startswith("change nothing")]
-    typed = advice.typing_for(log)
-    rows["then"] = [typed("-m", gates.Phase.B.marker)]
-    if undo not in log.owed.untold:
-        rows["locked"] = [
-            "further drills. When all is well again:",
-            typed("--clear-latch=YOUR NAME: what was repaired"),
-        ]
+    *first, command = drill_advice.undo_steps(undo, log, advice.typing_for(log))
+    rows |= {"first": first, "then": [command]}
     return Card("NOT UNDONE", undo.gate.removesuffix(UNDO), headline, rows, "", [undo])
-
-
-def is_command(text: str) -> bool:
-    """Whether that line of a card is to be typed as it stands."""
-    return text.startswith((f"{COMMAND.gates} ", f"{COMMAND.log} "))

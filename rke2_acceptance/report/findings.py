@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Self
 
 from rke2_acceptance.applylog.visible import one_line, visible
 from rke2_acceptance.asking.findings import Finding, names
@@ -15,6 +15,21 @@ if TYPE_CHECKING:
     from rke2_acceptance.applylog.record import GateRecord
 
 _ON_HOSTS = re.compile(r"([a-z ]+; )?on ([\w.-]+(?:, [\w.-]+)*): (.+)")
+
+
+class Omitted(str):  # noqa: SLOT000
+    """The row that stands for findings which the log does not keep.
+
+    Whoever folds rows further adds its `number`, so that the count on the screen stays right.
+    """
+
+    number: int
+
+    def __new__(cls, number: int) -> Self:
+        """Return the row for that many findings."""
+        row = super().__new__(cls, f"and {number} more")
+        row.number = number
+        return row
 
 
 def findings_of(record: GateRecord) -> list[Finding]:
@@ -74,8 +89,8 @@ def told(records: Sequence[GateRecord]) -> tuple[str, dict[str, list[str]]]:
         details.setdefault(stated(first), []).extend([*filter(None, first.rows), *same])
     (headline, seen), *rest = details.items()
     seen += [line for text, rows in rest for line in (text, *(f"- {row}" for row in rows))]
-    if more := records[0].found.get("more"):
-        seen.append(f"and {one_line(str(more))} more")
+    if more := sum(n for record in records if isinstance(n := record.found.get("more"), int)):
+        seen.append(Omitted(more))
     # What was waited for is the headline's opposite, and the wait is over.
     since = one_line(str(records[0].found.get("since", ""))).partition(", waiting until ")[0]
     return headline, {"seen": seen, "since": [since], "look": _looks(by_cause.values())}

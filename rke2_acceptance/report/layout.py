@@ -6,8 +6,8 @@ import re
 import shutil
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.report.cards import is_command
-from rke2_acceptance.report.findings import findings_of
+from rke2_acceptance.report.advice import is_command
+from rke2_acceptance.report.findings import Omitted, findings_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -66,7 +66,8 @@ def headline(card: Card) -> list[str]:
 
 def first(rows: list[str], most: int) -> list[str]:
     """So many rows, each whole, and how many there are besides."""
-    more = f"and {len(rows) - most} more: see the report"
+    hidden = sum(row.number if isinstance(row, Omitted) else 1 for row in rows[most:])
+    more = f"and {hidden} more: see the report"
     return [*rows[:most], more] if rows[most + 1 :] else rows
 
 

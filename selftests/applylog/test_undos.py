@@ -82,9 +82,14 @@ def test_the_status_begins_with_it_and_says_what_to_type(killed):
     assert rows[0].startswith("NOT UNDONE  C.6")
     assert all(part in undo for part in ("UNKNOWN", "4 min", str(*unfinished(killed.lines))))
     assert rows[-1] == "next: pytest -m gate_b --lab"
-    assert list(status_lines(killed.decide("C.6.undo", "FAIL").log, AT))[-1] == (
-        "next: repair what C.6 left, then: pytest -m gate_b --lab"
-    )
+    assert list(status_lines(look(killed, "failed").log, AT))[-2:] == [
+        "first: repair what C.6 left, or wait until the node's timer has undone it",
+        "next: pytest -m gate_b --lab",
+    ]
+    assert list(status_lines(killed.decide("C.6.undo", "FAIL").log, AT))[-2:] == [
+        "first: repair what C.6 left; drills are locked until then",
+        "next: pytest '--clear-latch=NAME: what was repaired' --lab",
+    ]
     log = killed.add(Kind.LATCH, state="cleared", whole=True).log
     assert list(status_lines(log, AT))[-1] == "every gate of the table is shown"
     assert next_step(standings(log), log) is None

@@ -3,6 +3,7 @@
 from contextlib import contextmanager
 
 from rke2_acceptance.lab.model.phase import Phase
+from selftests.advice.following import follow_after_drill
 from selftests.drills.outliving import Outliving
 from selftests.drills.runners import Runners
 
@@ -22,11 +23,17 @@ SELECTED = {
 
 @contextmanager
 def lab_and_runners(folder, *, phase=Phase.C, nodes=3, **limits):
-    """A lab that outlives its runners, and what makes those."""
+    """A lab that outlives its runners, and what makes those.
+
+    Whatever the test leaves behind is then cleaned up by following the advice of `status`.
+    """
     (folder / "lab").mkdir()
     lab = Outliving(folder / "lab", phase=phase, nodes=nodes, **limits)
     with lab:
-        yield lab, Runners(lab, folder)
+        runners = Runners(lab, folder)
+        yield lab, runners
+        if runners.follows_advice:
+            follow_after_drill(lab, runners)
 
 
 def drill(runners, kill):

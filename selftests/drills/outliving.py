@@ -158,7 +158,7 @@ class Outliving:
             self.world.bastion.files.file(STOP, b"grace: not now\n", 0o600, "ubuntu")
         else:
             self.holding.set()
-            await asyncio.to_thread(self.go.wait, 20)
+            await asyncio.to_thread(self.go.wait, 90)
         writer.write(b".")
         await writer.drain()
         writer.close()

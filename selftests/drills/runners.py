@@ -13,6 +13,7 @@ from rke2_acceptance.asking.milestones import LOOKED_AFTER
 from rke2_acceptance.gates import GATES
 from rke2_acceptance.report.command import main as applylog
 from rke2_acceptance.report.console import status_lines
+from selftests.advice import checking
 from selftests.passed import CONTROL_PLANES, RUN, write
 from selftests.session.suite import begin, log_lines
 
@@ -34,6 +35,8 @@ class Runners:
         self.folder = folder
         self._numbers = count(1)
         self.reports = folder
+        self.ended = None
+        self.follows_advice = True
         self.begin_log()
 
     def begin_log(self):
@@ -70,8 +73,11 @@ class Runners:
         )
 
     def end(self):
-        """Wait for the one that was begun."""
-        return self._end()
+        """Wait for the one that was begun, and check the advice that it and `status` give."""
+        self.ended = self._end()
+        if self.ended.status not in {0, 3, 4} or "NOT UNDONE" in self.ended.screen:
+            checking.check_run(self.reports, self.ended)
+        return self.ended
 
     @property
     def struck(self):

@@ -3,6 +3,7 @@
 The stop stands, nothing is sent twice, and only the exposed Secret ever goes.
 """
 
+import re
 from itertools import count
 
 import pytest
@@ -104,7 +105,7 @@ def test_after_sigkill_the_stop_stands_and_a_run_that_looks_sends_nothing(tmp_pa
             assert (there(lab), sent(runners)) == (before, was_sent)
             assert others(lab) == kept
             if before and was_sent:
-                assert "`pytest --gate=G.4` says what there is now" in looked.text, looked.text
+                assert re.search(r"`pytest --gate=G.4 .*` says what there is now", looked.text)
             assert "unmasked" not in looked.text
             runners.verify()
         assert "it is deleted, as ada authorized" in ended.text

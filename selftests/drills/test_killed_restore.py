@@ -6,6 +6,7 @@ import pytest
 
 from rke2_acceptance.lab.model.host import Link
 from rke2_acceptance.subjects.restore.seal import MARKS, command
+from selftests.advice.following import FOLLOW_ALL
 from selftests.drills.killed import SELECTED, drill, lab_and_runners
 from selftests.drills.runners import Kill
 from selftests.passed import CONTROL_PLANES
@@ -83,6 +84,7 @@ def test_after_sigkill_the_servers_come_back_by_themselves(both, at):
     assert drill(runners, Kill("F6-3", at)).status == -9
     assert runners.undos == ["F6-3.undo UNKNOWN"]
     timers_heal(lab)
+    runners.follows_advice = FOLLOW_ALL or at in {SEALED, LAST}
 
 
 @pytest.mark.parametrize("at", lines(BEFORE, "sending"))

@@ -65,7 +65,7 @@ def test_the_next_run_undoes_a_drain_at_once_and_nothing_else(tmp_path):
             told = runners.told_of(dead)
             assert lab.inside(lab.unhealthy) == ["rke-platform03 is cordoned"], (kind, told)
             (now,) = told["now"]
-            assert "ada holds the lock" in now or "neither lock nor latch" in now, told
+            assert "ada holds the lock" in now or "nor its lock or latch" in now, told
             undone = f"W-1 of run {dead} is undone now: " in looked.text
             uncordoned = "rke-platform01 is uncordoned, and" in looked.text
             assert uncordoned <= (undone and begun), kind

@@ -7,6 +7,7 @@ import re
 from dataclasses import dataclass
 from pathlib import Path
 
+from selftests.advice import checking, following
 from selftests.golden.files import hold_scenario
 from selftests.session.suite import suite
 
@@ -58,6 +59,9 @@ def replay(reports, scenario, selection, *options):
         if (name := each.removeprefix(f"--scenario={SCENARIOS}/")) != each:
             found = {key: verdict for key, (verdict, _) in replayed.verdicts.items()}
             hold_scenario(name, found, ended.text)
+    if ended.status == 1:
+        checking.check_run(reports, ended)
+        following.follow_scenario(reports, arguments, ended)
     return replayed
 
 

@@ -9,9 +9,10 @@ import pytest
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.gates import Phase, lookup
 from rke2_acceptance.inventory.verdicts import Verdict
+from selftests.advice.commands import NextStep, commands_in
 from selftests.passed import RUN, pass_all_before, write
 from selftests.project.tree import ROOT
-from selftests.session.suite import log_lines, verdicts
+from selftests.session.suite import log_lines, suite, verdicts
 from selftests.session.test_what_counts import fell, run, status
 
 ADOPT = "--adopt=b,c,f6,e,d=Ana: the runbook's Status"
@@ -62,10 +63,27 @@ def test_a_drill_that_failed_here_is_not_talked_away(tmp_path):
     assert status(tmp_path)[0].startswith("STOP  C.5")
 
 
-def test_an_empty_log_is_told_the_way_and_no_drill(tmp_path):
-    text = run(tmp_path, "-m", "gate_d2").text
-    assert "--adopt=b,c,e,d=NAME" in text.replace("'", ""), text
-    assert "destructive" not in text
+@pytest.mark.parametrize(
+    ("choice", "restore"),
+    [(0, "ATTESTED"), pytest.param(1, "DEFERRED", marks=pytest.mark.thorough)],
+)
+def test_either_advised_adoption_opens_the_next_phase(tmp_path, choice, restore):
+    screen = run(tmp_path, "-m", "gate_d2").screen
+    assert "destructive" not in screen
+    commands = commands_in(screen)
+    assert NextStep.of(tmp_path).command == commands[1]
+    adopted = suite(*commands[choice].arguments)
+    assert (adopted.status, verdicts(tmp_path)["F6-3"]) == (0, restore), adopted.text
+    assert NextStep.of(tmp_path).command.options.marker == "gate_d2"
+
+
+@pytest.mark.thorough
+def test_an_adoption_without_f6_is_told_how_to_complete_it(tmp_path):
+    ended = run(tmp_path, "--adopt=b,c,e,d=Ana: the wiki")
+    assert "phase F6 is not in the log" in ended.text
+    command = commands_in(ended.screen)[-1]
+    assert command == NextStep.of(tmp_path).command
+    assert suite(*command.arguments).status == 0
 
 
 @pytest.mark.parametrize(

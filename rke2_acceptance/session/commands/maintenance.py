@@ -7,8 +7,10 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from rke2_acceptance.applylog.counting.unfinished import unfinished
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.record import Kind
+from rke2_acceptance.applylog.running import running_drills
 from rke2_acceptance.asking.findings import Finding, message
 from rke2_acceptance.drills.locks import Locks
 from rke2_acceptance.drills.notes import in_short, parts
@@ -44,9 +46,11 @@ def do(config: pytest.Config) -> bool:
         who = f"{name}: {reason}"
         run = Run(cluster, target.ledger(config), [], operator_name(config.option.operator))
         record = partial(run.ledger.append, Kind.LATCH, by=who, operator=run.operator)
+        if running := running_drills(run.ledger.folder):
+            raise pytest.UsageError(f"{switch}: {running[0]}; let it end, or interrupt it first")
         try:
             record(state=before)
-            done = act(run, Locks(cluster, run.asker, {}))
+            done = act(run, Locks(cluster, run.asker, {}), reason)
             record(state=after, **done)
             still = run.ledger.read().undos if act is _clear else ()
         except (DoesNotHold, Undecided, LedgerError) as error:
@@ -59,11 +63,12 @@ def do(config: pytest.Config) -> bool:
         if now := parts(*done.get("now", ())):
             told += ["the cluster is NOT seen whole:", *(f"  {in_short(e)}" for e in now[:6])]
         told += [f"{each.key} stays open" for each in still]
+        told += ["repair that first, then run this command again"] if still else []
         config.pluginmanager.getplugin("terminalreporter").write_line(clean("\n".join(told)))
     return settled
 
 
-def _clear(run: Run, flags: Locks) -> dict[str, Any]:
+def _clear(run: Run, flags: Locks, _reason: str) -> dict[str, Any]:
     """The latch is a human's to clear; that all is back is for a look to say."""
     cluster, drills = run.cluster, unfinished_drills.of_others(run)
     what = "there was no latch"
@@ -72,7 +77,8 @@ def _clear(run: Run, flags: Locks) -> dict[str, Any]:
     hurt = [node for node in cluster.workers if any(each.target == node.name for each in drills)]
     found, unknown = unfinished_drills.look(cluster, run.asker, hurt, traces=False)
     now = [*found, *unknown]
-    now += [f"run {each.run} is still running" for each in drills if may_live(run, each.run)]
+    runs = dict.fromkeys(drill.run for drill in unfinished(run.ledger.read().lines))
+    now += [f"run {other} is still running" for other in runs if may_live(run, other)]
     for drill in drills:
         if (edit := undo_edit(run, drill)) and not edit[1]:
             now.append(edit[0])
@@ -96,10 +102,14 @@ def _cleanup_stops(run: Run, flags: Locks) -> Iterator[str]:
             yield f"the CLEANUP STOP of {gate} stands: only `{COMMAND.gates} --gate={gate}` ends it"
 
 
-def _release(_run: Run, flags: Locks) -> dict[str, Any]:
+def _release(run: Run, flags: Locks, reason: str) -> dict[str, Any]:
+    """Release the lock, unless the reason names a dead run and another run has taken it since."""
     held = flags.holder()
     if "lock" not in flags.names():
         return {"what": "there was no lock"}
-    flags.release()
     whose = f" of {held.get('name')} (run {held.get('run')})" if held else ""
+    named = [drill.run for drill in unfinished_drills.of_others(run) if drill.run in reason]
+    if named and held.get("run", named[0]) not in named:
+        return {"what": f"run {named[0]} no longer holds the lock; the lock{whose} is left alone"}
+    flags.release()
     return {"what": f"the lock{whose} is released"}

@@ -9,9 +9,8 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.applylog.alive import alive
+from rke2_acceptance.applylog.alive import may_be_alive
 from rke2_acceptance.applylog.canonical import moment
-from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.record import Kind, Line
 from rke2_acceptance.asking.answers import excerpt
 from rke2_acceptance.asking.kube.namespaces import Namespace, Namespaces
@@ -70,11 +69,7 @@ def _name(line: Line, title: str) -> str:
 
 def may_live(run: Run, other: str) -> bool:
     """Whether another run of the log is alive, for all that can be told."""
-    try:
-        return alive(run.ledger.folder, other)
-    except LedgerError:
-        # What cannot be told is left alone.
-        return True
+    return may_be_alive(run.ledger.folder, other)
 
 
 def _trial(run: Run) -> Trial:

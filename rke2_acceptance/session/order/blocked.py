@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import shlex
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.applylog.counting.book import RESTORE
 from rke2_acceptance.asking.findings import Finding
 from rke2_acceptance.gates import Phase, about_cluster, below, carries, lookup, of_phase
-from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report import advice
+from rke2_acceptance.report.adoption_advice import adoption_steps, needs_adoption
 from rke2_acceptance.session.order.prerequisites import (
     gate_in,
     in_short,
@@ -29,7 +27,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.run import Run
 
 _Barred = tuple[str, list[str]]
-"""What a gate waits for, and the options that decide that."""
+"""What a gate waits for, and the lines that advise how to get past it."""
 
 
 def why(run: Run, gate: Gate, node: Node | None, *, recalled: bool) -> str | None:
@@ -40,9 +38,13 @@ def why(run: Run, gate: Gate, node: Node | None, *, recalled: bool) -> str | Non
     needed = _needed(run, gate, node, recalled=recalled)
     if not (found := _lacking(run, gate, node, needed) or _lapsed(run, gate, needed)):
         return None
-    said, options = found
-    command = shlex.join([COMMAND.gates, *options, *advice.target_of(run.command)])
-    return Finding(said, look=command) if options and not frozen else said
+    said, steps = found
+    return Finding(said, look="\n".join(steps)) if steps and not frozen else said
+
+
+def _command(run: Run, options: list[str]) -> list[str]:
+    """Return the command with these options as a line of advice, or no line without options."""
+    return [advice.typing_for(run.ledger.read())(*options)] if options else []
 
 
 def deviation(run: Run, phase: Phase) -> str:
@@ -83,14 +85,12 @@ def _lacking(run: Run, gate: Gate, node: Node | None, needed: list[str]) -> _Bar
         return f"{said}; earlier verdicts do not count: {run.no_identity}", []
     options = first_of_all(gate, node, run.cluster, standing, running=log.now.running)
     red = any(standing.get(each) is Verdict.FAIL and about_cluster(each) for each in below(gate.id))
-    if red or not log.now.running or not advice.unseen(log, RESTORE):
-        return said, options
-    # Workers have joined, and the log knows nothing of the restore: only an adoption leads on.
-    if advice.adoption(log) and not run.adoption:
-        found, cilium = Identity(run.cluster, run.asker).in_short()
-        said = f"this cluster runs already ({found}), and its apply is not in the log"
-        return said, advice.adoption(log, cilium=cilium)
-    return advice.OF_F6 if RESTORE in below(gate.id) and not options else said, options
+    if red or not needs_adoption(log) or (run.adoption and options):
+        return said, _command(run, options)
+    found, cilium = Identity(run.cluster, run.asker).in_short()
+    missing_part = "phase F6" if run.counting.adopted else "its apply"
+    said = f"this cluster runs already ({found}), and {missing_part} is not in the log"
+    return said, adoption_steps(log, advice.typing_for(log), cilium=cilium)
 
 
 def _lapsed(run: Run, gate: Gate, needed: list[str]) -> _Barred | None:
@@ -106,7 +106,8 @@ def _lapsed(run: Run, gate: Gate, needed: list[str]) -> _Barred | None:
         # F6-1R asks the very question of F6-1 again.
         if gate.authorized or gate.id != f"{cause.id}R":
             said = f"waits for {each.key} ({each.remark or run.standing.get(each.key)})"
-            return said, [] if cause.authorized else advice.options([cause], whole=False)
+            options = [] if cause.authorized else advice.options([cause], whole=False)
+            return said, _command(run, options)
     return None
 
 

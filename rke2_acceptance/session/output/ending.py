@@ -10,6 +10,7 @@ import pytest
 from rke2_acceptance.applylog.counting.log import Log
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.redaction.redact import REDACTOR, redact
+from rke2_acceptance.applylog.running import running_drills
 from rke2_acceptance.report import answer
 from rke2_acceptance.session.state import INTERRUPTIONS, RUN
 
@@ -48,6 +49,7 @@ def of(config: pytest.Config) -> Ending:
         )
         try:
             log = run.ledger.read()
+            log.owed.running_drills = running_drills(run.ledger.folder, run.ledger.run)
         except LedgerError as error:
             log, ended = Log(), str(error)
         if run.broken_log:

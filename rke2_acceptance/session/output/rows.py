@@ -54,15 +54,18 @@ class Rows:
         steps, self._steps, self._live.above = self._steps, [], []
         self._live.show(e for mark, lines in steps if every or mark in _TAKES_DOWN for e in lines)
 
-    def release(self, room: int | None = None) -> None:
-        """Print the rows that are held; those that there is no room for share one line."""
+    def release(self, room: int | None = None, total: str = "") -> None:
+        """Print the rows that are held; those that there is no room for share one line.
+
+        That line ends with the run's `total`, so that its own count is not mistaken for it.
+        """
         held, self._held, self._live.above = self._held, [], []
         lines = [line for _, row in held for line in row]
         if held and room is not None and len(lines) > room:
             red = [each for each in held if not each[0].verdict.satisfies][: max(0, room - 1)]
             rest = [each[0] for each in held if each not in red]
             # What is red has its card.
-            lines = [*_folded(rest), *(row[0] for _, row in red)] if room > 0 else []
+            lines = [*_folded(rest, total), *(row[0] for _, row in red)] if room > 0 else []
         self._live.show(lines)
 
     def _preview(self) -> None:
@@ -71,12 +74,13 @@ class Rows:
             self._live.say("")
 
 
-def _folded(records: Sequence[GateRecord]) -> list[str]:
+def _folded(records: Sequence[GateRecord], total: str) -> list[str]:
     """`PASS  P1, P2 and P3; ATTESTED  P4`; only counted, where the names are too long."""
     alike = {verdict: [e for e in records if e.verdict is verdict] for verdict in answer.ORDER}
     remarks = sum(len(listed(each.facts.get("remarks"))) for each in records)
-    more = f"; {several(remarks, 'remark')} in the report" if remarks else ""
+    more = f", with {several(remarks, 'remark')}" if remarks else ""
+    more += f"; in total {total}" if total else ""
     names = "; ".join(f"{verdict}  {named(e, nodes=False)}" for verdict, e in alike.items() if e)
     if len(names + more) + 2 > layout.width():
-        names = answer.counts(each.verdict for each in records)
+        names = f"{several(len(records), 'row')} not shown"
     return [f"  {names}{more}"] if records else []

@@ -19,6 +19,7 @@ from rke2_acceptance.inventory.text import several
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report import answer, layout
 from rke2_acceptance.report.cards import named
+from rke2_acceptance.report.command_line import add_target, target_of
 from rke2_acceptance.report.findings import findings_of, listed, stated
 from rke2_acceptance.session.output import ending
 from rke2_acceptance.session.output.rows import Rows
@@ -91,7 +92,7 @@ class Screen:
             if text.startswith(("seen: ", "look: ")):
                 label, _, text = text.partition(": ")
                 margin = f"  {label if label != above else '':<8}"
-            above = label
+            above, text = label, add_target(text, target_of(run.command))
             yield from layout.wrapped(margin, text, typed="`" in text or label == "look")
 
     @pytest.hookimpl(trylast=True)
@@ -186,7 +187,7 @@ class Screen:
         told = layout.answer_lines(end.cards, whole=self._verbose > 0, room=room - 1)
         # Several cards need more than a screen anyway; what passed keeps its line.
         left = max(room - len(told), 1 if end.cards[1:] else 0)
-        self._above.release(left if worst.records else None)
+        self._above.release(left if worst.records else None, answer.counts(run.verdicts.values()))
         self._write([*before, *told, *after])
 
     def _besides(self, end: ending.Ending) -> Iterator[str]:

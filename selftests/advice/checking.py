@@ -1,0 +1,76 @@
+"""What can be checked about a red run's advice without running it. Every red run gets this."""
+
+import re
+
+from rke2_acceptance import gates
+from rke2_acceptance.applylog.counting.log import Log
+from rke2_acceptance.applylog.counting.standing import standings
+from rke2_acceptance.applylog.reading import read
+from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.report.cards import RED
+from rke2_acceptance.report.findings import findings_of
+from selftests.advice.commands import NextStep, commands_in, status
+
+
+def check_run(reports, ended):
+    """Check the headlines and the advice of the run that has just ended, and those of `status`."""
+    log = Log.of(read(reports / "lab"))
+    latest = (*log.said.values(), *log.checks.values())
+    records = [record for record in latest if record.run == log.lines[-1].run]
+    for record in records:
+        check_headline(record)
+    for screen in (ended.screen, status(reports)):
+        for command in commands_in(screen):
+            _check_command(command, reports, screen)
+    _check_reruns(ended.screen, records)
+    _check_next_step(reports, log, records)
+
+
+def check_headline(record):
+    """Assert that a failure is not titled with the claim that it denies."""
+    if record.verdict is not Verdict.FAIL:
+        return
+    headline = findings_of(record)[0].seen.casefold()
+    awaited = str(record.found.get("since", "")).partition("waiting until ")[2]
+    claims = (record.title, getattr(gates.find(record.gate), "short", ""), awaited)
+    for claim in filter(None, claims):
+        assert not headline.startswith(claim.casefold().rstrip(".")), (record.key, headline)
+    # An empty answer is quoted as "nothing", which turns "X was left behind" into its opposite.
+    assert headline, record.key
+    assert not headline.startswith("nothing was "), (record.key, headline)
+
+
+def _check_command(command, reports, screen):
+    """Assert that the command goes to the same cluster and log, and would not be refused."""
+    given, selected = command.options, {gate.id for gate in command.gates}
+    assert given.lab or given.inventory, screen
+    assert given.reports == str(reports), screen
+    other_work = given.clear_latch or given.release_lock or given.ping or given.marker == "health"
+    assert selected or other_work or given.node_ids, screen
+    assert all("::" in node_id for node_id in given.node_ids), screen
+    assert command.attested <= selected, screen
+    assert given.operator or not command.attested, screen
+    if given.gate and not given.authorize:
+        assert not any(gate.authorized for gate in command.gates), screen
+
+
+def _check_reruns(screen, records):
+    """Assert that each card's `then` selects a red gate, and needs a statement or a repair."""
+    red = {record.gate for record in records if record.verdict in RED}
+    for card in re.split(r"(?m)^(?=\S)", screen):
+        then = re.search(r"(?m)^  then +(pytest .*)", card)
+        if then and card.startswith(("STOP", "FAIL", "UNKNOWN")):
+            (command,) = commands_in(then[1])
+            assert not command.gates or red & {gate.id for gate in command.gates}, screen
+            assert command.attested or "\n  first " in card, screen
+
+
+def _check_next_step(reports, log, records):
+    """Assert that `status` advises something new, or says what has to be done first."""
+    step = NextStep.of(reports)
+    if step.command is None or step.first or not step.command.gates or log.undos:
+        return
+    stuck = {record.gate for record in records if record.verdict in {*RED, Verdict.BLOCKED}}
+    due = {each.gate.id for each in standings(log) if not each.shown}
+    selected = {gate.id for gate in step.command.gates}
+    assert step.command.attested or selected & due - stuck, status(reports)

@@ -1,0 +1,119 @@
+"""Headlines, counts and dates do not mislead, and advised commands are complete."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from rke2_acceptance.applylog.record import Kind
+from rke2_acceptance.asking.findings import Finding, message
+from rke2_acceptance.gates import GATES, Phase
+from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.report import layout
+from rke2_acceptance.report.cards import cards
+from rke2_acceptance.report.command_line import add_target
+from rke2_acceptance.report.console import status_lines
+from rke2_acceptance.session.output.reporting import explained
+from rke2_acceptance.session.output.rows import Rows
+from rke2_acceptance.session.records import in_parts
+from selftests.advice.checking import check_headline
+from selftests.advice.following import REPRESENTATIVES
+from selftests.applylog.story import AT, IDENTITY, OTHER, Story, record_of
+from selftests.passed import pass_all_before
+from selftests.scenarios.replay import SCENARIOS, replay
+
+
+def test_every_representative_scenario_exists():
+    assert [name for name in REPRESENTATIVES if not (SCENARIOS / name).exists()] == []
+
+
+@pytest.mark.parametrize(
+    ("text", "completed"),
+    [
+        ("check it: pytest --gate=C.2,C.3", "check it: pytest --gate=C.2,C.3 --lab"),
+        ("only `pytest --gate=G.4` ends it", "only `pytest --gate=G.4 --lab` ends it"),
+        ("pytest --gate=F0.plan, then apply", "pytest --gate=F0.plan --lab, then apply"),
+        ('pytest --attest="G.4=a, b" --x=N.', 'pytest --attest="G.4=a, b" --x=N --lab.'),
+        ("pytest '--release-lock=A: b c'", "pytest '--release-lock=A: b c' --lab"),
+        ("pytest --gate=B.1 --inventory=x.yaml", "pytest --gate=B.1 --inventory=x.yaml"),
+        ("pytest --gate=B.1 '--reports=my logs'", "pytest --gate=B.1 '--reports=my logs'"),
+        ("pytest reports an error", "pytest reports an error"),
+        ("/opt/pytest --version", "/opt/pytest --version"),
+    ],
+)
+def test_a_command_in_a_sentence_gets_the_target_once(text, completed):
+    assert add_target(text, ["--lab"]) == completed
+
+
+def test_a_blank_line_from_find_is_not_a_file(tmp_path):
+    scenario = tmp_path / "blank.yaml"
+    scenario.write_text(
+        'name: blank\nreplies: [{host: rke-cp01, command: "^find /tmp/", stdout: "\\n"}]'
+    )
+    ended = replay(pass_all_before(tmp_path, Phase.E), scenario, "", "--gate=E.0")
+    assert ended.verdicts["E.0"][0] == "PASS", ended.console
+
+
+@pytest.mark.parametrize("headline", ["nothing was left behind", "the bastion is provisioned"])
+def test_the_check_of_headlines_rejects_a_claim(headline):
+    record = record_of("E.0", "FAIL", headline, title="The bastion is provisioned.")
+    with pytest.raises(AssertionError, match=headline):
+        check_headline(record)
+
+
+def test_junit_titles_a_failure_with_what_was_observed():
+    for gate in GATES:
+        attempt = SimpleNamespace(gate=gate, key=gate.id, answers=[])
+        lines = "\n".join(explained(attempt, Verdict.FAIL, "it is broken")).splitlines()
+        assert lines[0] == f"{gate.id} FAIL: it is broken"
+        assert f"expected: {gate.title}" in lines
+
+
+def health_failure(story, identity=IDENTITY):
+    record = record_of("H16", "FAIL", "rke-platform03 is not Ready")
+    return story.add(Kind.CHECK, identity=identity, **record.fields())
+
+
+def status_of(story, **options):
+    return "\n".join(status_lines(story.log, AT, **options))
+
+
+def test_status_dates_a_failure_and_says_that_it_predates_a_restore():
+    story = health_failure(Story().bind())
+    assert "is not Ready\n  as of   2026-11-30 03:04Z\n" in status_of(story)
+    assert "  as of   2026-11-30 03:04Z, before the restore\n" in status_of(story.restore())
+
+
+@pytest.mark.parametrize("identity", [IDENTITY, None])
+def test_status_does_not_count_the_failures_of_a_replaced_cluster(identity):
+    story = health_failure(Story().bind(), identity).bind(OTHER)
+    assert status_of(story).splitlines()[:2] == [
+        "not counted: 1 red check of 2026-11-30 03:04Z, from a cluster that has been replaced",
+        "  re-run  pytest -m health",
+    ]
+    assert "H16: FAIL, 0 s ago, on a cluster that has been replaced" in status_of(story, every=True)
+    assert status_of(health_failure(story, identity and OTHER)).startswith("FAIL  H16")
+
+
+def test_a_pass_on_a_replaced_cluster_is_not_the_last_pass():
+    story = Story().bind().decide("B.3").bind(OTHER).decide("B.3", "FAIL", OTHER)
+    assert "last PASS" not in status_of(story)
+
+
+def test_folded_rows_give_the_total_of_the_run():
+    shown = []
+    rows = Rows(SimpleNamespace(tty=False, show=shown.extend), 132, restores=False)
+    for number in range(132 - 20):
+        name = f"checks/test_sites.py::test_the_site_answers_{number}"
+        rows.gate(SimpleNamespace(gate=name, key=name, verdict=Verdict.FAIL, facts={}), [name])
+    rows.release(1, "112 FAIL, 20 BLOCKED")
+    assert len(shown) == 99 + 1
+    assert shown[-1] == "  13 rows not shown; in total 112 FAIL, 20 BLOCKED"
+
+
+def test_a_card_counts_the_findings_that_the_log_does_not_keep():
+    findings = [Finding(f"pod web-{number} is crash-looping") for number in range(132)]
+    record = record_of("D2.agents", "FAIL", found=in_parts(message(findings)))
+    (card,) = cards([record], Story().log)
+    lines = list(layout.card_lines(card))
+    shown = sum("crash-looping" in line for line in lines)
+    assert f"and {132 - shown} more: see the report" in "\n".join(lines)

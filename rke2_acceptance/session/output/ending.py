@@ -44,7 +44,9 @@ def of(config: pytest.Config) -> Ending:
             f"interrupted by {signal}"
             if signal
             else "pytest reports an error above"
-            if run.status and all(e.satisfies for e in run.verdicts.values())
+            if run.status
+            and not run.failed_on_warnings
+            and all(e.satisfies for e in run.verdicts.values())
             else ""
         )
         try:

@@ -20,7 +20,7 @@ from rke2_acceptance.session import target
 from rke2_acceptance.session.leftovers import seals, unfinished_drills
 from rke2_acceptance.session.leftovers.changed_objects import context_of, undo_edit
 from rke2_acceptance.session.leftovers.objects import may_live
-from rke2_acceptance.session.output.reporting import clean
+from rke2_acceptance.session.output.sanitize import sanitize, sanitize_line
 from rke2_acceptance.session.run import Run
 from rke2_acceptance.session.starting import operator_name
 from rke2_acceptance.session.state import CLUSTER
@@ -54,7 +54,7 @@ def do(config: pytest.Config) -> bool:
             record(state=after, **done)
             still = run.ledger.read().undos if act is _clear else ()
         except (DoesNotHold, Undecided, LedgerError) as error:
-            raise pytest.UsageError(clean(str(error))) from None
+            raise pytest.UsageError(sanitize(str(error))) from None
         finally:
             run.asker.close()
             run.live.clear()
@@ -64,7 +64,9 @@ def do(config: pytest.Config) -> bool:
             told += ["the cluster is NOT seen whole:", *(f"  {in_short(e)}" for e in now[:6])]
         told += [f"{each.key} stays open" for each in still]
         told += ["repair that first, then run this command again"] if still else []
-        config.pluginmanager.getplugin("terminalreporter").write_line(clean("\n".join(told)))
+        config.pluginmanager.getplugin("terminalreporter").write_line(
+            "\n".join(map(sanitize_line, told))
+        )
     return settled
 
 

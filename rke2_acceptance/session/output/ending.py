@@ -33,7 +33,8 @@ _ENDING: Final = pytest.StashKey[Ending]()
 
 def redacted(record: GateRecord) -> GateRecord:
     """The record as the log has it; evidence and findings were redacted when they were made."""
-    return replace(record, summary=redact(record.summary), facts=REDACTOR.fields(record.facts))
+    summary, title = redact(record.summary), record.title and redact(record.title)
+    return replace(record, summary=summary, title=title, facts=REDACTOR.fields(record.facts))
 
 
 def of(config: pytest.Config) -> Ending:

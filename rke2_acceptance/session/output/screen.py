@@ -99,11 +99,9 @@ class Screen:
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         """A gate's row, once it is decided for every node."""
         if self._verbose > 1 and report.failed:
-            self._write(
-                "\n".join(
-                    [report.longreprtext, *(text for _, text in report.sections)]
-                ).splitlines()
-            )
+            # What a test printed is indented, so that none of it can pass for a verdict.
+            printed = (f"  | {e}" for _, text in report.sections for e in text.splitlines())
+            self._write([*report.longreprtext.splitlines(), *printed])
         record: GateRecord | None = getattr(report, "rke2", None)
         if record is None or report.when != "teardown":
             return

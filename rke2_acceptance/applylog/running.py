@@ -69,7 +69,7 @@ def _read_lines_of(folder: Path, run: str) -> list[Line]:
         Folder(folder).file(LOG, os.O_RDONLY) as handle,
         mmap.mmap(handle, 0, access=mmap.ACCESS_READ) as log,
     ):
-        for line in _search_backwards(log, b'"run":' + canonical(run)):
+        for line in _search_backwards(log, canonical({"run": run})[1:-1]):
             if line.run == run:
                 lines.append(line)
                 if line.kind is Kind.RUN_START:

@@ -141,10 +141,11 @@ def _red(records: Sequence[GateRecord], log: Log, typed: Callable[..., str], pas
     stating = advice.needs_statement(first)
     if headline.startswith(advice.YOUR_WORD):
         rows["look"] = [advice.ATTEST_FIRST]
+    lists_repair_steps = any(row.startswith("1. ") for row in rows["look"])
     command = _again(records, typed, stating=stating)
     if log.owed.running_drills:
         rows["first"] = [f"{drill_advice.wait_for_drill(log)}: it may be the cause"]
-    elif advice.is_command(command) and not stating:
+    elif advice.is_command(command) and not (stating or lists_repair_steps):
         rows["first"] = [advice.REPAIR_FIRST]
     rows["then"] = [command]
     return card

@@ -41,7 +41,9 @@ def wrapped(margin: str, text: str, *, typed: bool = False, room: int = 100) -> 
         words = [e for part in re.split(r"(?<= \|) ", text) for e in _pieces(part, room)]
     lines = [margin + "".join(words[:1])]
     for word in words[1:]:
-        if len(lines[-1]) + 1 + len(word) > room:
+        # A command that is too long for any line stays behind a short word such as `or:`.
+        hopeless = len(HANGING + word) > room and len(lines[-1]) <= len(HANGING) + 4
+        if len(lines[-1]) + 1 + len(word) > room and not hopeless:
             lines[-1:] = lines[-1].rstrip(), HANGING + word
         else:
             lines[-1] += f" {word}"

@@ -62,7 +62,7 @@ def _check_reruns(screen, records):
         if then and card.startswith(("STOP", "FAIL", "UNKNOWN")):
             (command,) = commands_in(then[1])
             assert not command.gates or red & {gate.id for gate in command.gates}, screen
-            assert command.attested or "\n  first " in card, screen
+            assert command.attested or "\n  first " in card or "  look    1. " in card, screen
 
 
 def _check_next_step(reports, log, records):

@@ -23,10 +23,10 @@ def test_the_lock_of_a_dead_run_is_never_taken_silently(tmp_path):
 
         refused = runners.run(*C5)
         assert refused.status == 1
-        assert "BLOCKED  C.5" in refused.text
-        assert "ada holds the lock for drills since " in refused.text
+        assert "BLOCKED  C.5: ada holds the lock for drills since " in refused.text
         assert f"\n          run {dead}\n" in refused.text
-        assert '--release-lock="NAME: reason"' in refused.text
+        assert "NOT UNDONE  C.5" in refused.text
+        assert "--release-lock" not in refused.text, "the node has not recovered yet"
         told = runners.told_of(dead)
         assert told["state"] == "failed"
         for seen in ("keepalived.service is inactive", f"rke2-undo-{dead}-C-5.timer", "the lock"):

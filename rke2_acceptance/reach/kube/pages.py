@@ -80,7 +80,7 @@ def _slim(item: dict[str, Any]) -> dict[str, Any]:
     for key in ("managedFields", "projected", "kubectl.kubernetes.io/last-applied-configuration"):
         item.pop(key, None)
     if "image" in item and "name" in item:
-        kept = ("name", "image", "ready", "state", "restartCount")
+        kept = ("name", "image", "ready", "state", "lastState", "restartCount")
         return {key: item[key] for key in kept if key in item}
     return item
 

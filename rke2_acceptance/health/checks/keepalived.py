@@ -5,7 +5,9 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.applylog.health.results import API_CAUSE, Measurement, Urgency
+from msgspec.structs import replace
+
+from rke2_acceptance.applylog.health.results import API_CAUSE, Level, Measurement, Urgency
 from rke2_acceptance.asking.answers import sure
 from rke2_acceptance.health import causes
 from rke2_acceptance.health.queries.installation import localize, query_localized
@@ -51,9 +53,12 @@ def check_keepalived(ctx: HealthContext) -> Iterator[Finding]:
         check = partial(_check_worker, name, addresses)
         yield from ctx.from_gate("H24.vip", name, check)
     configuration = query_localized(ctx, Keepalived).configuration
-    yield from ctx.from_gate(
+    for finding in ctx.from_gate(
         "H24.configuration", "VIP", lambda: as_designed(configuration(), cluster)
-    )
+    ):
+        # The check script can only be tried while the local API server is ready.
+        outages = (*finding.symptom_of, *not_ready, causes.etcd_member_cause(finding.subject))
+        yield replace(finding, symptom_of=outages) if finding.level is Level.UNKNOWN else finding
 
 
 def _check_worker(name: str, addresses: tuple[HeldAddress, ...] | Unknown) -> Iterable[str]:

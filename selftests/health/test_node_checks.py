@@ -1,0 +1,310 @@
+"""The health checks for certificates, snapshots, etcd and the nodes' operating system."""
+
+import json
+import re
+import subprocess
+import time
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from cryptography.hazmat.primitives.serialization import Encoding
+from hypothesis import given
+from hypothesis import strategies as st
+
+from rke2_acceptance.health.batch import collect_requests
+from rke2_acceptance.health.causes import ETCD_NOSPACE_CAUSE, ETCD_QUORUM_CAUSE
+from rke2_acceptance.health.queries.schedule import find_longest_interval
+from rke2_acceptance.inventory.health.catalog import find_check
+from selftests.health.harness import fault, merge, reply, timestamp
+from selftests.health.node_changes import (
+    BASTION,
+    DAY,
+    SERVER,
+    WORKER,
+    configure,
+    df,
+    etcd_status,
+    metrics,
+    write,
+)
+from selftests.subjects.world import wetopi
+
+CHECKS = [f"H{number}" for number in (*range(1, 14), 15, 24, 29, 40, 41, 42)]
+DATA = "/var/lib/rancher/rke2"
+TOKEN = "etcd.rke2.cattle.io/snapshot-token-hash"
+STORAGE = "etcd.rke2.cattle.io/snapshot-storage-node"
+
+
+def snapshot(patch, node=SERVER):
+    return merge("ETCDSnapshotFile", patch, labels={STORAGE: node})
+
+
+def aged(hours):
+    return snapshot({"status": {"creationTime": timestamp(hours=hours)}})
+
+
+def token(value, node):
+    return snapshot({"metadata": {"annotations": {TOKEN: value}}}, node)
+
+
+def extra_snapshot(hours, storage=SERVER, token_hash="", **status):
+    metadata = {"labels": {STORAGE: storage}, "annotations": {TOKEN: token_hash}}
+    spec = {"nodeName": SERVER, "location": f"file://{DATA}/server/db/snapshots/other"}
+    status = {"size": "5Mi", "readyToUse": True, "creationTime": timestamp(hours=hours)} | status
+    return merge(
+        "ETCDSnapshotFile", {"metadata": metadata, "spec": spec, "status": status}, name="a"
+    )
+
+
+def copy(size=651_296, taken=1, written=0, extension=""):
+    taken, written = (f"{time.time() - 3600 * hours:.0f}" for hours in (taken, written))
+    line = f"regular file {size} {written} /copies/etcd-snapshot-a-{taken}{extension}\n"
+    return reply(BASTION, "rke2-snapshots", line)
+
+
+def mount(target, options="rw"):
+    return lambda world: world.hosts[SERVER].mounts.append(f"/dev/sdb1 {target} ext4 {options} 0 0")
+
+
+def unit_file(state):
+    def change(world):
+        units = world.hosts[SERVER].units
+        units["rke2-server.service"] = replace(units["rke2-server.service"], file_state=state)
+
+    return change
+
+
+def chain(*days):
+    key, name, now = (
+        Ed25519PrivateKey.generate(),
+        x509.Name.from_rfc4514_string("CN=ca"),
+        datetime.now(UTC),
+    )
+    pems = (
+        x509.CertificateBuilder(name, name, key.public_key(), 1, now - DAY, now + count * DAY)
+        .sign(key, None)
+        .public_bytes(Encoding.PEM)
+        for count in days
+    )
+    return write(f"{DATA}/server/tls/request-header-ca.crt", b"".join(pems).decode())
+
+
+def use_secretbox(world):
+    for host in world.control_planes:
+        host.encryption = replace(host.encryption, kind="XSalsa20-POLY1305", key="secretboxkey")
+
+
+def node_args(*args):
+    annotations = {"rke2.io/node-args": json.dumps(["server", *args])}
+    return merge("Node", {"metadata": {"annotations": annotations}}, name=SERVER)
+
+
+SECRETBOX = [configure("secrets-encryption-provider: secretbox\n", f"rke-cp0{n}") for n in "123"]
+NEW_TOKEN = [token("new", f"rke-cp0{number}") for number in "123"]
+EXPIRED = "notAfter=Jan  1 00:00:00 2020 GMT\n"
+CASES = {
+    "renewable certificate": ("H1.expiry", "WARN", fault("certificates-end", days=100)),
+    "expired supervisor": ("H2.expiry", "FAIL", reply(SERVER, "s_client", EXPIRED)),
+    "root of a chain": ("H3.expiry", "FAIL", chain(3000, 100)),
+    "long-lived chain": ("H3", None, chain(3000, 400)),
+    "damaged CA file": ("H3.unknown", "UNKNOWN", write(f"{DATA}/server/tls/client-ca.crt", "x")),
+    "late snapshot": ("H5.overdue", "FAIL", aged(14)),
+    "daily schedule": ("H5", None, aged(20), configure('etcd-snapshot-schedule-cron: "0 3 * * *"')),
+    "hourly schedule": (
+        "H5.overdue",
+        "FAIL",
+        aged(3),
+        node_args("--etcd-snapshot-schedule-cron", "0 * * * *"),
+    ),
+    "commented schedule": (
+        "H5.overdue",
+        "FAIL",
+        aged(20),
+        configure("# etcd-snapshot-schedule-cron: '@daily'"),
+    ),
+    "no schedule": ("H5.disabled", "WARN", aged(99), configure("etcd-disable-snapshots: true")),
+    "empty snapshot": ("H5.failed", "FAIL", snapshot({"status": {"size": "0"}})),
+    "older file gone": ("H5.older", "WARN", extra_snapshot(30)),
+    "newest file gone": ("H5.missing", "FAIL", extra_snapshot(0)),
+    "damaged file": (
+        "H5.corrupt",
+        "FAIL",
+        extra_snapshot(0),
+        write(f"{DATA}/server/db/snapshots/other", "x" * 544),
+    ),
+    "nightly copy": ("H6", None, copy(taken=34, written=23)),
+    "old copy": ("H6.no-copy", "FAIL", copy(taken=30, written=30)),
+    "old snapshot copied again": ("H6.no-copy", "FAIL", copy(taken=300)),
+    "truncated copy": ("H6.no-copy", "FAIL", copy(size=65_536)),
+    "partial copy": ("H6.no-copy", "FAIL", copy(extension=".part")),
+    "copy in S3": ("H6", None, copy(taken=300), extra_snapshot(1, "s3")),
+    "failed upload": ("H6.upload", "FAIL", extra_snapshot(0, "s3", error={"message": "denied"})),
+    "earlier token": ("H6.token", "WARN", *NEW_TOKEN, extra_snapshot(30, token_hash="old")),
+    "different tokens": ("H6.token", "FAIL", *NEW_TOKEN, token("old", SERVER)),
+    "read-only root": ("H11.read-only", "FAIL", mount("/", "ro,relatime")),
+    "read-only etcd": ("H11.read-only", "FAIL", mount(f"{DATA}/server/db", "rw,emergency_ro")),
+    "read-only other mount": ("H11.read-only", "FAIL", mount("/var/lib/rancher/extra", "ro")),
+    "read-only snapshots": (
+        "H11.read-only",
+        "FAIL",
+        mount("/backup", "ro"),
+        configure("etcd-snapshot-dir: /backup"),
+    ),
+    "unrelated mount": (
+        "H11",
+        None,
+        mount("/snap/core", "ro"),
+        mount("/var/lib/kubelet/pods/a", "ro"),
+    ),
+    "full etcd disk": ("H11.disk", "FAIL", df(free=1, target=f"{DATA}/server/db")),
+    "disabled at boot": ("H13.disabled", "FAIL", unit_file("disabled")),
+    "enabled until a reboot": ("H13.disabled", "FAIL", unit_file("enabled-runtime")),
+    "stopped keepalived": ("H13.stopped", "FAIL", fault("keepalived-stopped", node=SERVER)),
+    "other build on disk": (
+        "H15.binary",
+        "FAIL",
+        reply(WORKER, "--version", "rke2 version v1.36.3+rke2r2 (a)\n"),
+    ),
+    "nopreempt": ("H24.configuration", "FAIL", fault("keepalived-nopreempt", node=SERVER)),
+    "no encryption": ("H29.encryption", "FAIL", fault("encryption", enabled=False)),
+    "configured secretbox": ("H29", None, use_secretbox, *SECRETBOX),
+    "secretbox not active": ("H29.encryption", "FAIL", *SECRETBOX),
+    "few PIDs left": ("H40.pids", "FAIL", write("/proc/sys/kernel/pid_max", "640\n")),
+}
+
+
+@pytest.mark.parametrize("case", CASES)
+def test_finding(lab, case):
+    code, level, *changes = CASES[case]
+    result = lab.run(code.partition(".")[0], *changes)
+    found = {(finding.code, finding.level.value) for finding in result.findings}
+    assert found == ({(code, level)} if level else set()), result.text
+    assert level in {None, "UNKNOWN"} or code in find_check(code.partition(".")[0]).codes
+
+
+def test_a_healthy_cluster_has_no_findings_and_records_values(lab):
+    results = lab.run_all(CHECKS)
+    assert {check: result.text for check, result in results.items() if result.findings} == {}
+    assert [check for check, result in results.items() if not result.measurements] == []
+
+
+def test_only_the_keepalived_script_is_run_after_the_batch(lab):
+    lab.run("H5")
+    lab.run_all(CHECKS)
+    batch = {getattr(r, "command", None) for r in collect_requests(wetopi(), CHECKS)}
+    on_nodes = {r.command for r in lab.requests if getattr(r, "host", "").startswith("rke-")}
+    assert on_nodes - batch == {"sudo -n /etc/keepalived/check_rke2_api.sh"}
+
+
+@pytest.mark.parametrize("change", [fault("bastion-down"), reply("*", "", "<html>\n")])
+def test_no_check_passes_without_usable_output(lab, change):
+    results = lab.run_all(CHECKS, change)
+    assert [check for check, result in results.items() if result.verdict == "PASS"] == []
+
+
+def test_rke2_is_found_under_another_prefix_and_data_directory(lab):
+    def relocate(world):
+        files = world.hosts[SERVER].files
+        files.folder("/opt/rke2/bin")
+        files.move("/usr/local/bin/rke2", "/opt/rke2/bin/rke2")
+        files.move(DATA, "/opt/data")
+        unit = "/usr/local/lib/systemd/system/rke2-server.service"
+        files.file(unit, files.read(unit).replace(b"/usr/local/bin", b"/opt/rke2/bin"))
+
+    moved = relocate, configure('{"token": "secret", "data-dir": "/opt/data"}')
+    results = lab.run_all(["H1", "H3", "H11", "H15", "H29"], *moved)
+    assert [result.text for result in results.values() if result.findings] == []
+    advice = lab.run("H7", *moved, fault("etcd-alarm")).text
+    assert f"on {SERVER}: sudo /opt/data/bin/crictl" in advice
+
+
+def test_a_snapshot_that_was_verified_is_missed_when_it_is_deleted(lab):
+    assert lab.run("H5").verdict == "PASS"
+    result = lab.run("H5", lambda w: w.hosts[SERVER].files.remove(f"{DATA}/server/db/snapshots"))
+    assert result.levels == {f"H5.missing {SERVER}": "FAIL"}
+
+
+def test_a_failed_snapshot_shows_its_error(lab):
+    result = lab.run("H5", snapshot({"status": {"size": "0", "error": {"message": "no rename"}}}))
+    assert (result.verdict, "failed: no rename" in result.text) == ("FAIL", True)
+
+
+@pytest.mark.parametrize(
+    ("change", "cause"),
+    [(fault("etcd-alarm"), ETCD_NOSPACE_CAUSE), (fault("etcd-quorum-lost"), ETCD_QUORUM_CAUSE)],
+)
+def test_an_outage_of_etcd_has_one_cause(lab, change, cause):
+    results = lab.run_all(["H7", "H8", "H9", "H10", "H24"], change)
+    findings = [finding for result in results.values() for finding in result.findings]
+    assert any(finding.cause == cause for finding in findings)
+    assert [f.headline for f in findings if cause not in {f.cause, *f.symptom_of}] == []
+
+
+@pytest.mark.parametrize("in_use", [10**8, 2**31])
+def test_the_advice_for_a_full_etcd_is_ordered_and_complete(lab, in_use):
+    result = lab.run("H7", etcd_status(2**31, in_use, 1, ["memberID:1 alarm:NOSPACE "]))
+    steps = re.findall(r"(?m)^on (\S+): (.*)", "\n".join(result.findings[0].fix))
+    action = re.compile(r"df |snapshot save|compact|defrag$|--cluster|alarm disarm")
+    order = ["rke-cp02", "rke-cp03", "rke-cp01"]
+    assert [(node, action.search(command)[0].strip()) for node, command in steps] == [
+        *((node, "df") for node in order),
+        (SERVER, "snapshot save"),
+        (SERVER, "compact"),
+        *((node, verb) for node in order for verb in ("defrag", "--cluster")),
+        (SERVER, "alarm disarm"),
+        (SERVER, "--cluster"),
+    ]
+    subprocess.run(["/bin/sh", "-n"], input="\n".join(c for _, c in steps), text=True, check=True)
+    assert ("will not help" in result.text) is (in_use == 2**31)
+    assert "systemctl restart" not in result.text
+
+
+def test_a_full_etcd_is_found_without_the_api(lab):
+    no_api = reply("*", "kubectl", stderr="connection refused\n", rc=1)
+    assert "alarm disarm" in lab.run("H7", fault("etcd-alarm"), no_api).text
+
+
+def test_defragmenting_is_not_advised_while_a_member_is_down(lab):
+    result = lab.run("H7", fault("etcd-alarm"), fault("etcd-member-down", node=SERVER))
+    assert ("H7.nospace" in result.codes, " defrag" in result.text) == (True, False)
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "verdict"),
+    [
+        (metrics(fsyncs=(5000, 10_000)), metrics(fsyncs=(5000, 20_000)), "PASS"),
+        (metrics(fsyncs=(0, 10**7)), metrics(fsyncs=(500, 10**7 + 10_000)), "FAIL"),
+        (metrics(fsyncs=(500, 1000)), metrics(fsyncs=(500, 2000), started=1.8e9), "FAIL"),
+    ],
+)
+def test_latency_is_judged_by_its_change(lab, before, after, verdict):
+    lab.run("H9", before, ago=DAY)
+    assert lab.run("H9", after).verdict == verdict
+
+
+@pytest.mark.parametrize(
+    ("expression", "hours"),
+    [
+        ("0 */12 * * *", 12),
+        ("0 */5 * * *", 5),
+        ("30 9,17 * * MON-FRI", 64),
+        ("CRON_TZ=Europe/Madrid 0 3 * * *", 24),
+        ("0 0 1 * 0", 168),
+        ("@monthly", 744),
+        ("@every 1h30m", 1.5),
+    ],
+)
+def test_longest_interval_of_a_schedule(expression, hours):
+    assert find_longest_interval(expression) == timedelta(hours=hours)
+
+
+@given(st.lists(st.text("*/,-0139", min_size=1, max_size=4), min_size=4, max_size=6))
+def test_any_schedule_is_read_or_refused(fields):
+    try:
+        interval = find_longest_interval(" ".join(fields))
+    except ValueError:
+        return
+    assert interval >= timedelta(minutes=1)

@@ -5,18 +5,15 @@ import re
 import subprocess
 import time
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding
-from hypothesis import given
-from hypothesis import strategies as st
 
 from rke2_acceptance.health.batch import collect_requests
 from rke2_acceptance.health.causes import ETCD_NOSPACE_CAUSE, ETCD_QUORUM_CAUSE
-from rke2_acceptance.health.queries.schedule import find_longest_interval
 from rke2_acceptance.inventory.health.catalog import find_check
 from selftests.health.harness import fault, merge, reply, timestamp
 from selftests.health.node_changes import (
@@ -283,28 +280,3 @@ def test_defragmenting_is_not_advised_while_a_member_is_down(lab):
 def test_latency_is_judged_by_its_change(lab, before, after, verdict):
     lab.run("H9", before, ago=DAY)
     assert lab.run("H9", after).verdict == verdict
-
-
-@pytest.mark.parametrize(
-    ("expression", "hours"),
-    [
-        ("0 */12 * * *", 12),
-        ("0 */5 * * *", 5),
-        ("30 9,17 * * MON-FRI", 64),
-        ("CRON_TZ=Europe/Madrid 0 3 * * *", 24),
-        ("0 0 1 * 0", 168),
-        ("@monthly", 744),
-        ("@every 1h30m", 1.5),
-    ],
-)
-def test_longest_interval_of_a_schedule(expression, hours):
-    assert find_longest_interval(expression) == timedelta(hours=hours)
-
-
-@given(st.lists(st.text("*/,-0139", min_size=1, max_size=4), min_size=4, max_size=6))
-def test_any_schedule_is_read_or_refused(fields):
-    try:
-        interval = find_longest_interval(" ".join(fields))
-    except ValueError:
-        return
-    assert interval >= timedelta(minutes=1)

@@ -28,6 +28,7 @@ from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.pki import Client
 from rke2_acceptance.lab.model.world import World
+from rke2_acceptance.lab.subjects.health import metrics
 
 _CHECKS = (
     "ping",
@@ -106,12 +107,14 @@ def answer(
         return _health(name, serving=world.etcd_serves(host), verbose="verbose" in url.query)
     if name == "version":
         return document(200, _VERSION)
+    scraped = metrics.answer(world, name)
     try:
-        if not world.etcd_serves(host):
+        if not (scraped or world.etcd_serves(host)):
             return failure(504, "Timeout", TIMED_OUT)
         user = authorization.effective_user(client, headers)
         return (
             authorization.denial(user, method, path)
+            or scraped
             or _review(user, method, path, body)
             or _resource(world, host, method, path, body)
         )

@@ -37,7 +37,7 @@ BODY_CAP: Final = 1024 * 1024
 """Bytes that the answer to a health check may have."""
 _JSON = {
     "Accept-Encoding": "identity",
-    "Accept": "application/json",
+    "Accept": "application/json, */*",
     "User-Agent": "rke2-acceptance",
 }
 _HEADERS: Final = 64 * 1024

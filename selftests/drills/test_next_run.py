@@ -96,7 +96,7 @@ def test_a_defect_of_ours_is_undone(tmp_path):
     with lab_and_runners(tmp_path) as (lab, runners):
         ended = drill(runners, Kill("C.5", STOPPED, "raise"))
         assert ended.status == 1
-        assert "a defect of this suite" in ended.text
+        assert "KeyError: 'boom'" in ended.text
         assert runners.undone == "keepalived runs on 3 of 3, VIP on rke-cp01, safety net removed"
         assert "VIP moved" not in str(runners.timeline("C.5"))
         assert lab.inside(lab.unhealthy) == []

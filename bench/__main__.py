@@ -9,9 +9,19 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from bench import calibrate, opening
+from bench import opening
 from bench.contestants import CONTESTANTS, BenchError
-from bench.figures import ACTIONS, GROWTH, ROUND_TRIP, SUITE, Figures, growth, missed, table
+from bench.figures import (
+    ACTIONS,
+    GROWTH,
+    ROUND_TRIP,
+    SUITE,
+    Figures,
+    growth,
+    growth_range,
+    missed,
+    table,
+)
 from bench.stand import Stand, StandError, stand
 from bench.turn import from_nothing, take_turn
 
@@ -25,7 +35,8 @@ _COMMANDS = 5
 def main() -> int:
     """Measure and print; 1 when a contestant was not answered or the suite misses a goal."""
     parser = argparse.ArgumentParser(prog="python -m bench", description=__doc__)
-    parser.add_argument("--rounds", type=int, default=3, help="turns of each (larger sizes: 1)")
+    parser.add_argument("--rounds", type=int, default=3, help="turns (others on over 6 nodes: 1)")
+    parser.add_argument("--only-suite", action="store_true", help="no other contestant, no page")
     parser.add_argument("--pages", action="store_true", help="only the apply log's page")
     parser.add_argument("--nodes", type=int, nargs="+", default=_SIZES, help="cluster sizes")
     options = parser.parse_args()
@@ -37,8 +48,7 @@ def main() -> int:
     sizes: dict[int, list[Figures]] = {}
     try:
         for nodes in options.nodes:
-            rounds = options.rounds if nodes == min(options.nodes) else 1
-            sizes[nodes] = _measure(nodes, rounds)
+            sizes[nodes] = _measure(nodes, options.rounds, only_suite=options.only_suite)
     except (StandError, BenchError) as error:
         print(f"bench: {error}", file=sys.stderr)
         return 1
@@ -47,7 +57,7 @@ def main() -> int:
         print(f"{table(nodes, figures)}\n")
     _tell_growth(sizes)
     missing = missed({nodes: figures[0] for nodes, figures in sizes.items()})
-    missing += _pages()
+    missing += [] if options.only_suite else _pages()
     return _ended(missing)
 
 
@@ -77,14 +87,17 @@ def _tell_growth(sizes: dict[int, list[Figures]]) -> None:
     smallest, largest = sizes[min(sizes)], sizes[max(sizes)]
     for action in GROWTH:
         grown = ", ".join(
-            f"{small.name} {growth(small, large, action):.1f}x"
+            f"{small.name} {growth(small, large, action):.1f}x "
+            + "({:.1f} to {:.1f})".format(*growth_range(small, large, action))
             for small, large in zip(smallest, largest, strict=True)
         )
         print(f"{ACTIONS[action]}, {max(sizes)} nodes instead of {min(sizes)}: {grown}")
 
 
-def _contestants() -> list[str]:
+def _contestants(*, only_suite: bool) -> list[str]:
     found = [SUITE]
+    if only_suite:
+        return found
     if shutil.which("ssh") is None:
         print("only the suite is measured: the others reach a node through the `ssh` command")
         return found
@@ -96,21 +109,32 @@ def _contestants() -> list[str]:
     return found
 
 
-def _measure(nodes: int, rounds: int) -> list[Figures]:
+def _measure(nodes: int, rounds: int, *, only_suite: bool) -> list[Figures]:
     """Turns of all contestants one after the other, so that a busy moment meets each."""
     with stand(nodes, 0.0) as near, stand(nodes, ROUND_TRIP) as far:
-        delays = [calibrate.round_trip(built) for built, _ in (near, far)]
-        added = delays[1] - delays[0]
-        print(
-            f"{nodes} nodes; one round trip: {delays[0] * 1000:.1f} and {delays[1] * 1000:.1f} ms"
-        )
-        figures = {name: Figures(name, added) for name in _contestants()}
+        print(f"{nodes} nodes")
+        figures = {name: Figures(name) for name in _contestants(only_suite=only_suite)}
+        _count_round_trips(*near, figures[SUITE])
         for number in range(1, rounds + 1):
             for round_trip, (built, relay) in ((0.0, near), (ROUND_TRIP, far)):
                 print(f"  round {number} of {rounds}, +{round_trip * 1000:.0f} ms", flush=True)
                 for each in figures.values():
-                    _turn(built, relay, each, round_trip)
+                    # The others need minutes for one turn on a large cluster.
+                    if number == 1 or each.name == SUITE or nodes <= min(_SIZES):
+                        _turn(built, relay, each, round_trip)
     return list(figures.values())
+
+
+def _count_round_trips(built: Stand, relay: RelayProcess, figures: Figures) -> None:
+    """Let the relay count the round trips of each action, over connections that are open."""
+    contestant = CONTESTANTS[figures.name](built)
+    try:
+        contestant.connect()
+        for action in ("command", "quorum", "state", "every_node", "whole"):
+            run = getattr(contestant, action)
+            figures.of(action).round_trips += [relay.count_round_trips(run) for _ in range(3)]
+    finally:
+        contestant.close()
 
 
 def _turn(built: Stand, relay: RelayProcess, figures: Figures, round_trip: float) -> None:

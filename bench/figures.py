@@ -4,6 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from statistics import median
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
 
 GOAL_COMMAND = 2
 GOAL_QUORUM = 12
@@ -32,24 +36,21 @@ GROWTH = {"cold state": GOAL_STATE, "cold every_node": GOAL_EVERY_NODE}
 
 @dataclass
 class Samples:
-    """Seconds at no added round-trip time, and at `ROUND_TRIP`.
+    """The measurements of one action.
 
     Attributes:
-        added: what a round trip really takes longer in `far`, measured.
+        near: seconds without added round-trip time.
+        far: seconds with `ROUND_TRIP` added.
+        round_trips: as counted by the relay. Load can raise a count, but never lower it.
     """
 
-    added: float = ROUND_TRIP
     near: list[float] = field(default_factory=list)
     far: list[float] = field(default_factory=list)
+    round_trips: list[int] = field(default_factory=list)
 
     def at(self, round_trip: float) -> list[float]:
         """The list to add to while that much is added to each round trip."""
         return self.far if round_trip else self.near
-
-    @property
-    def round_trips(self) -> float:
-        """How many round trips the added time stands for, from the medians."""
-        return (median(self.far) - median(self.near)) / self.added
 
 
 @dataclass
@@ -63,14 +64,13 @@ class Figures:
     """
 
     name: str
-    added: float = ROUND_TRIP
     samples: dict[str, Samples] = field(default_factory=dict)
     connections: list[int] = field(default_factory=list)
     mib: list[float] = field(default_factory=list)
 
     def of(self, action: str) -> Samples:
         """The samples of that action."""
-        return self.samples.setdefault(action, Samples(self.added))
+        return self.samples.setdefault(action, Samples())
 
 
 def table(nodes: int, figures: list[Figures]) -> str:
@@ -86,11 +86,10 @@ def table(nodes: int, figures: list[Figures]) -> str:
                 delay = "+0 ms" if name == "near" else f"+{ROUND_TRIP * 1000:.0f} ms"
                 cells = [_ratio(each, timed[0]) for each in timed]
                 rows.append(_row(f"{told}, {delay} [ms]", cells))
-        if all(each.of(action).near and each.of(action).far for each in figures[:1]):
-            trips = [
-                f"{each.of(action).round_trips:.1f}" if each.of(action).far else "-"
-                for each in figures
-            ]
+                spreads = [_spread(getattr(each.of(action), name), 1000) for each in figures]
+                rows.append(_row("  fastest to slowest", spreads))
+        if figures[0].of(action).round_trips:
+            trips = [_spread(each.of(action).round_trips) for each in figures]
             rows.append(_row(f"{told} [round trips]", trips))
     rows.append(_row("bastion connections", [str(max(each.connections)) for each in figures]))
     memory = [median(each.mib) for each in figures]
@@ -99,7 +98,7 @@ def table(nodes: int, figures: list[Figures]) -> str:
 
 
 def missed(sizes: dict[int, Figures]) -> list[str]:
-    """The goals that the suite's figures do not reach; round trips to half a one.
+    """The goals that the suite's figures do not reach even in their best measurement.
 
     Args:
         sizes: the suite's own figures by number of nodes.
@@ -109,10 +108,10 @@ def missed(sizes: dict[int, Figures]) -> list[str]:
     missing = [
         f"round trips of {ACTIONS[action]}: at most {goal}"
         for action, goal in goals.items()
-        if round(smallest.of(action).round_trips * 2) / 2 > goal
+        if min(smallest.of(action).round_trips) > goal
     ]
     for action, goal in GROWTH.items():
-        if len(sizes) > 1 and (grown := growth(smallest, largest, action)) > goal:
+        if len(sizes) > 1 and (grown := growth_range(smallest, largest, action)[0]) > goal:
             missing.append(
                 f"{max(sizes)} nodes for {ACTIONS[action]}: {grown:.1f} times {min(sizes)} nodes, "
                 f"at most {goal:g}"
@@ -125,6 +124,18 @@ def missed(sizes: dict[int, Figures]) -> list[str]:
 def growth(smallest: Figures, largest: Figures, action: str) -> float:
     """How many times as long the larger cluster takes, with a round trip of `ROUND_TRIP`."""
     return median(largest.of(action).far) / median(smallest.of(action).far)
+
+
+def growth_range(smallest: Figures, largest: Figures, action: str) -> tuple[float, float]:
+    """Return the lowest and the highest growth that the measurements allow."""
+    small, large = smallest.of(action).far, largest.of(action).far
+    return min(large) / max(small), max(large) / min(small)
+
+
+def _spread(values: Sequence[float], scale: float = 1) -> str:
+    if not values:
+        return "-"
+    return " to ".join(dict.fromkeys(f"{end(values) * scale:.0f}" for end in (min, max)))
 
 
 def _ratio(value: float | None, first: float | None, scale: float = 1000) -> str:

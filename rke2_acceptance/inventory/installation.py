@@ -47,6 +47,13 @@ def project_root() -> Path:
     return here
 
 
+def find_scenario(name: str) -> Path:
+    """Return that file, or the suite's own `lab/scenarios/…` file if there is none here."""
+    path = Path(name)
+    shipped = path.parts[:2] == ("lab", "scenarios") and (SUITE / path).is_file()
+    return SUITE / path if shipped and not path.exists() else path
+
+
 def reports_folder() -> str:
     """Where reports go unless another place is named: a sub-folder begins no second log."""
     return os.path.relpath(project_root() / "reports")

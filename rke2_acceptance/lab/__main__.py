@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NoReturn
 
-from rke2_acceptance.inventory.installation import COMMAND, reports_folder
+from rke2_acceptance.inventory.installation import COMMAND, find_scenario, reports_folder
 from rke2_acceptance.lab.faults.catalog import FAULTS
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.scenario import load
@@ -35,7 +35,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
             print(f"{name}: {fault.parameters}\n    {fault.summary}")
         return 0
     try:
-        scenarios = tuple(load(Path(path)) for path in options.scenario)
+        scenarios = tuple(load(find_scenario(path)) for path in options.scenario)
         phase = Phase.named(options.phase) if options.phase else None
         rtt = milliseconds(options.rtt)
         lab = Lab(Settings(Path(options.reports), scenarios, options.nodes, phase, rtt))

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any
 
-from rke2_acceptance.inventory.installation import PACKAGE
+from rke2_acceptance.inventory.installation import PACKAGE, find_scenario
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -92,7 +92,8 @@ def _spawn(arguments: Sequence[str], complaints: IO[bytes]) -> subprocess.Popen[
 def _absolute(argument: str) -> str:
     # The child runs beside the package, paths were given in the runner's folder.
     name, mark, value = argument.partition("=")
-    return f"{name}={Path(value).absolute()}" if mark and name in _PATHS else argument
+    path = find_scenario(value) if name == "--scenario" else Path(value)
+    return f"{name}={path.absolute()}" if mark and name in _PATHS else argument
 
 
 def _hear(process: subprocess.Popen[bytes], limit: float) -> dict[str, Any]:

@@ -3,15 +3,17 @@
 from bench.figures import GROWTH, SUITE, Figures, Samples, growth, missed, table
 
 
-def figures(name, near, far, *, connections=1):
-    found = Figures(name, 0.01, connections=[connections, 1], mib=[50.0, 60.0, 900.0])
+def figures(name, near, far, *, connections=1, trips=(2, 40)):
+    found = Figures(name, connections=[connections, 1], mib=[50.0, 60.0, 900.0])
     for action in ("command", "quorum", "whole", *GROWTH):
-        found.samples[action] = Samples(0.01, [near, near, near * 9], [far, far, far * 9])
+        found.samples[action] = Samples([near, near, near * 9], [far] * 3, list(trips))
     return found
 
 
-def test_round_trips_come_from_the_medians():
-    assert round(Samples(0.01, [0.005, 0.005, 9.0], [0.025, 0.025, 0.0]).round_trips, 6) == 2
+def test_the_table_shows_the_spread_of_times_and_round_trips():
+    text = table(6, [figures(SUITE, 0.002, 0.022)])
+    assert "2 to 18" in text
+    assert "2 to 40" in text
 
 
 def test_table_shows_each_beside_the_first():
@@ -34,7 +36,7 @@ def test_what_a_contestant_cannot_do_is_a_dash():
 
 
 def test_missed_goals_are_named():
-    slow = figures(SUITE, 0.001, 0.201, connections=3)
+    slow = figures(SUITE, 0.001, 0.201, connections=3, trips=(13, 14))
     assert missed({6: slow}) == [
         "round trips of one command: at most 2",
         "round trips of read-only gates of C: at most 12",
@@ -52,5 +54,8 @@ def test_growth_beyond_the_goals_is_named():
     assert missed({6: small, 100: small}) == []
 
 
-def test_half_a_round_trip_of_noise_is_not_a_miss():
-    assert missed({6: figures(SUITE, 0.001, 0.0232)}) == []
+def test_measurements_that_noise_has_raised_are_not_a_miss():
+    small, large = figures(SUITE, 0.001, 0.010), figures(SUITE, 0.001, 0.045)
+    for action in GROWTH:
+        large.of(action).far.append(0.019)
+    assert missed({6: small, 100: large}) == []

@@ -23,7 +23,8 @@ CONTENTS = {
     b"name: a\n---\nname: b\n": "2: found a second document (`---`), expected one document",
     b"#" * (1024 * 1024 + 1): " is larger than 1 MiB, expected a YAML file of a few pages",
     b"a: &a [x, x]\nb: &b [*a, *a]\nc: [*b, *b]\n": (
-        "1: found an anchor or alias (`&` or `*`), expected the value written out"
+        "1: found an anchor or alias (`&` or `*`), expected the value written out; "
+        "put a pattern that starts with `*` in quotes"
     ),
     b"[" * 100_000: "1: found more than 16 levels, expected the inventory's tables",
     b"%YAML " + b"9" * 5000 + b".1\n--- {}\n": (

@@ -12,7 +12,7 @@ import pytest
 
 from rke2_acceptance.gates import Gate, Phase, of_phase
 from rke2_acceptance.inventory import document, values
-from rke2_acceptance.session.arguments.wording import plain, worded
+from rke2_acceptance.session.arguments.wording import plain, require_name, worded
 from rke2_acceptance.session.order.attesting import made
 
 if TYPE_CHECKING:
@@ -47,6 +47,7 @@ def parsed(texts: Sequence[str], file: str | None) -> tuple[list[Phase], dict[st
                 "--adopt: expected 'b,c,e,d=NAME: where it is written down', or "
                 "'f6=not done: NAME, reason'"
             )
+        require_name(found[2] or f"{found[4]}:{found[5]}", "--adopt", colon=not found[2])
         name, words = (_filled_in(each) for each in found.groups()[1:] if each)
         for word in found[1].split(","):
             phase = _phase(word.strip(), done=not found[2])
@@ -89,7 +90,9 @@ def _keys(gate: str) -> tuple[str, ...]:
 
 def _details(path: Path, gates: Sequence[str]) -> dict[str, dict[str, str]]:
     try:
-        top = document.parse(document.read(path.expanduser()), str(path)).table(tuple(gates))
+        expected = "details by gate, such as `F6-2: {date: 2026-08-30, result: passed}`"
+        data = document.read(path.expanduser(), expected=expected)
+        top = document.parse(data, str(path), expected=expected).table(tuple(gates))
         return {
             gate: {key: _detail(key, each) for key, each in row.table(_keys(gate)).entries.items()}
             for gate, row in top.entries.items()

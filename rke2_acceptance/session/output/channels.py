@@ -7,7 +7,6 @@ secret may have been learned in between.
 
 from __future__ import annotations
 
-import os
 import sys
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
@@ -15,7 +14,6 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from _pytest.junitxml import xml_key
 
-from rke2_acceptance.applylog.redaction import environment_secrets
 from rke2_acceptance.applylog.redaction.redact import REDACTOR, holds_secret
 from rke2_acceptance.applylog.redaction.secret_names import MARK
 from rke2_acceptance.session.marks import gate_of
@@ -29,11 +27,21 @@ if TYPE_CHECKING:
     from xml.etree.ElementTree import Element
 
 
+_PLUGIN_NAME = "rke2-redaction"
+
+
 def install(config: pytest.Config) -> None:
-    """Learn the environment's secrets, and redact pytest's output for the rest of the run."""
-    environment_secrets.learn(os.environ)
-    config.pluginmanager.register(_Channels(config), "rke2-redaction")
+    """Redact pytest's output for the rest of the run. A second call changes nothing."""
+    if config.pluginmanager.hasplugin(_PLUGIN_NAME):
+        return
+    config.pluginmanager.register(_Channels(config), _PLUGIN_NAME)
     _redact_console(config)
+    if cluster := config.stash.get(CLUSTER, None):
+        REDACTOR.declare_public([cluster.name, *(node.name for node in cluster.nodes)])
+    if logs := config.pluginmanager.getplugin("logging-plugin"):
+        _redact_log_handler(logs.log_file_handler)
+    if cache := getattr(config, "cache", None):
+        _redact_cache(cache)
 
 
 class _Channels:
@@ -41,26 +49,6 @@ class _Channels:
 
     def __init__(self, config: pytest.Config) -> None:
         self._config = config
-
-    @pytest.hookimpl(tryfirst=True)
-    def pytest_collection(self) -> None:
-        """Set up what needs pytest's own plugins to be configured."""
-        self._prepare()
-
-    @pytest.hookimpl(tryfirst=True)
-    def pytest_runtestloop(self) -> None:
-        """Do the same for a run that became ours only through what it collected."""
-        self._prepare()
-
-    def _prepare(self) -> None:
-        config = self._config
-        _redact_console(config)
-        if cluster := config.stash.get(CLUSTER, None):
-            REDACTOR.declare_public([cluster.name, *(node.name for node in cluster.nodes)])
-        if logs := config.pluginmanager.getplugin("logging-plugin"):
-            _redact_log_handler(logs.log_file_handler)
-        if cache := getattr(config, "cache", None):
-            _redact_cache(cache)
 
     @pytest.hookimpl(wrapper=True)
     def pytest_make_collect_report(self) -> Generator[None, Any, Any]:

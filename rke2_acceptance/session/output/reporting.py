@@ -20,7 +20,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.applylog.record import GateRecord
     from rke2_acceptance.session.run import Run
 
-clean = sanitize
 _SHOWN = 480
 _EXPLAINED = 200_000
 
@@ -34,7 +33,6 @@ def annotate(item: pytest.Item, report: pytest.TestReport, attempt: Attempt, run
     elif report.skipped and isinstance(report.longrepr, tuple):
         path, line, _ = item.location
         report.longrepr = (path, (line or 0) + 1, sanitize(report.longrepr[2]))
-    report.sections = [(name, sanitize(text)) for name, text in report.sections]
     vars(report)["rke2_verdict"] = verdict
     if report.when == "teardown":
         record = run.finish(attempt)

@@ -10,7 +10,8 @@ import pytest
 
 from rke2_acceptance.inventory.health.catalog import are_checks
 from rke2_acceptance.session.arguments import choice
-from rke2_acceptance.session.state import CLUSTER, COMMAND_FAILED, SELECTED, SOURCE
+from rke2_acceptance.session.output import parameter_ids
+from rke2_acceptance.session.state import CLUSTER, COMMAND_FAILED, SELECTED, SOURCE, TAKEN
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -41,6 +42,7 @@ def pytest_report_header(config: pytest.Config) -> list[str]:
 def pytest_sessionstart(session: pytest.Session) -> None:
     """Hold back what pytest prints, until it is clear whether gates are decided."""
     config, option = session.config, session.config.option
+    _start_redacting(config)
     wanted = (
         any(getattr(option, each, None) for each in _PYTESTS_OWN) or option.durations is not None
     )
@@ -54,6 +56,16 @@ def pytest_sessionstart(session: pytest.Session) -> None:
     ):
         writer, held = config.get_terminal_writer(), StringIO()
         config.stash[_HELD], writer._file = (writer._file, held), held
+
+
+def _start_redacting(config: pytest.Config) -> None:
+    """Redact pytest's own output as soon as the run is known to be against a cluster."""
+    if not config.pluginmanager.is_registered(parameter_ids):
+        config.pluginmanager.register(parameter_ids)
+    if TAKEN in config.stash:
+        from rke2_acceptance.session.output import channels
+
+        channels.install(config)
 
 
 def _give_back(config: pytest.Config) -> None:

@@ -10,7 +10,7 @@
   - by: '  connect: 1e999'
     says: "75: limits.connect: found '1e999', expected a positive, finite number"
   - by: "  connect: '3'"
-    says: "75: limits.connect: found '3', expected a positive, finite number"
+    says: "75: limits.connect: found '3', expected a positive, finite number; remove the quotes, which make it text"
   - by: '  connect: 3s'
     says: "75: limits.connect: found '3s', expected a positive, finite number"
   - by: '  connect: true'

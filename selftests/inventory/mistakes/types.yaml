@@ -2,7 +2,7 @@
   - by: 'rehearsal: yes'
     says: '2: rehearsal: found the boolean yes, expected true or false'
   - by: 'rehearsal: "true"'
-    says: "2: rehearsal: found 'true', expected true or false"
+    says: "2: rehearsal: found 'true', expected true or false; remove the quotes, which make it text"
   - by: 'rehearsal: 1'
     says: '2: rehearsal: found the number 1, expected true or false'
 
@@ -12,7 +12,7 @@
   - by: '  port: 0600'
     says: '9: bastion.port: found the number 0600, expected a whole number from 1 to 65535'
   - by: "  port: '2222'"
-    says: "9: bastion.port: found '2222', expected a whole number from 1 to 65535"
+    says: "9: bastion.port: found '2222', expected a whole number from 1 to 65535; remove the quotes, which make it text"
   - by: '  port: 22.5'
     says: '9: bastion.port: found the number 22.5, expected a whole number from 1 to 65535'
   - by: '  port: 1:30'

@@ -10,11 +10,11 @@
 
 '  rke2: v1':
   - by: '  rke2: &a v1'
-    says: '5: found an anchor or alias (`&` or `*`), expected the value written out'
+    says: '5: found an anchor or alias (`&` or `*`), expected the value written out; put a pattern that starts with `*` in quotes'
 
 '  rke2: v1.36.3+rke2r1':
   - by: '  rke2: *a'
-    says: '5: found an anchor or alias (`&` or `*`), expected the value written out'
+    says: '5: found an anchor or alias (`&` or `*`), expected the value written out; put a pattern that starts with `*` in quotes'
   - by: "  rke2: !!python/object/apply:os.system ['id']"
     says: '5: found a tag (`!`), expected a plain value'
 

@@ -99,7 +99,26 @@ def test_a_quoted_brace_is_a_word():
     assert statements("c", {"c": 'a "{" b'}, {}, "h") == (Statement(("a", "{", "b")),)
 
 
-@pytest.mark.parametrize("line", ['a "b', "a 'b", "a b\\", r"a \n", "a $B", "~SEQ(1,2) x", "$A=1"])
+@pytest.mark.parametrize("word", ["k7$2~xQ", "$B", "${B}", "$", "~x", "a$_PWDx"])
+def test_a_dollar_sign_that_names_nothing_defined_is_an_ordinary_character(word):
+    for line in (f"auth_pass {word} # $_PWD", f'auth_pass "{word}"'):
+        assert [each.text for each in tokens(line)] == ["auth_pass", word]
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        'a "b',
+        "a 'b",
+        "a b\\",
+        r"a \n",
+        "~SEQ(1,2) x",
+        "$A=1",
+        " @h $A=1",
+        "a ${_PWD}/b",
+        "a $_HASH",
+    ],
+)
 def test_what_is_not_followed_is_misread(line):
     with pytest.raises(Misread):
         tokens(line)

@@ -1,0 +1,24 @@
+"""A message about a value that looks right names the cause."""
+
+import pytest
+
+from rke2_acceptance.inventory import document, values
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        ('port: "22"', "remove the quotes"),
+        ("port: 22\u00a0", r"no-break space \(U\+00A0\)"),
+        ("port:\u00a022", "no-break space"),
+        ("\u00a0\u00a0port: 22", "no-break space"),
+        ("name: a\nport:\u00a022\nuser: b", "no-break space"),
+        ("port: 2\u200b2", "zero width space"),
+        ("port: */web-0", "in quotes"),
+        ("port: *-web", "in quotes"),
+        ("port: {object: *}", "in quotes"),
+    ],
+)
+def test_the_message_names_the_cause(text, cause):
+    with pytest.raises(document.InventoryError, match=cause):
+        values.port(document.parse(text.encode(), "f").table(("name", "port")).need("port"))

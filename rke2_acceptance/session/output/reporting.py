@@ -49,7 +49,7 @@ def annotate(item: pytest.Item, report: pytest.TestReport, attempt: Attempt, run
 def explained(attempt: Attempt, verdict: Verdict, said: str) -> Iterator[str]:
     """For JUnit and `-vv`: what was seen, what was asked, the runbook's STOP; no traceback."""
     gate = attempt.gate
-    yield f"{attempt.key} {verdict}: {gate.title}\n\n{_format_message(said)}"
+    yield f"{attempt.key} {verdict}: {_format_message(said)}\n\nexpected: {gate.title}"
     if attempt.answers:
         yield "\nasked:"
     # More is read than shown: a secret that is cut in two is not recognised.
@@ -85,7 +85,7 @@ def report_undo(item: pytest.Item, run: Run) -> None:
     """Give the failed undo of a drill a row of its own in every report."""
     record, run.failed_undo = run.failed_undo, None
     assert record is not None
-    said = sanitize(f"{record.key} {record.verdict}: {record.title}\n\n{record.summary}")
+    said = sanitize(f"{record.key} {record.verdict}: {record.summary}\n\nexpected: {record.title}")
     about: dict[str, Any] = {
         "nodeid": f"{item.nodeid}::undo",
         "location": item.location,

@@ -4,8 +4,10 @@ import hashlib
 from datetime import timedelta
 from typing import Any, Final
 
+from rke2_acceptance.lab.api import kinds
 from rke2_acceptance.lab.api.objects import RESOURCES
 from rke2_acceptance.lab.model import layout
+from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.subjects.etcd.databases import SNAPSHOTS
 
@@ -38,6 +40,22 @@ def prepare(world: World) -> None:
     _put(world, "HelmChart", "kube-system/rke2-coredns", status=_condition("Failed", "False"))
     _put(world, "APIService", "v1beta1.metrics.k8s.io", status=_condition("Available", "True"))
     _put(world, "CiliumIdentity", "4711")
+
+
+def equip_stranger(world: World, name: str) -> None:
+    """Give a copy of the first server the Lease and the pods that it has on a finished cluster."""
+    if not world.phase.reached(Phase.G):
+        return
+    world.objects.put(kinds.lease(world.seed, name, world.now()))
+    model = world.first_control_plane.name
+    for pod in world.objects.select("Pod", on=model):
+        metadata = pod["metadata"]
+        owner = next(iter(metadata.get("ownerReferences", ())), {})
+        if owner.get("kind") in {"Node", "DaemonSet"}:
+            metadata["name"] = f"{metadata['name'].removesuffix(f'-{model}')}-{name}"
+            metadata["uid"] = world.seed.uuid("pod", metadata["name"])
+            pod["spec"]["nodeName"] = name
+            world.objects.put(pod)
 
 
 def _snapshots(world: World) -> None:

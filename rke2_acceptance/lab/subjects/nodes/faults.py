@@ -10,6 +10,7 @@ from rke2_acceptance.lab.faults.registry import fault, host_of
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.subjects.cilium import networks
+from rke2_acceptance.lab.subjects.health import running
 from rke2_acceptance.lab.subjects.pods.objects import PodShape, pod
 
 _PLATFORM = {"wetopi.io/role": "platform"}
@@ -30,6 +31,7 @@ def node_stranger(world: World, name: str = "rke-cp99") -> None:
     model["metadata"] |= {"name": name, "uid": world.seed.uuid("node", name)}
     model["metadata"]["labels"]["kubernetes.io/hostname"] = name
     world.objects.put(model)
+    running.equip_stranger(world, name)
 
 
 @fault("node-ready", "the node's Ready condition has this status")

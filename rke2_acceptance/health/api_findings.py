@@ -1,0 +1,70 @@
+"""What the checks that read the Kubernetes API have in common."""
+
+from __future__ import annotations
+
+from functools import wraps
+from typing import TYPE_CHECKING, Any, TypeAlias
+
+from rke2_acceptance.applylog.health.results import API_CAUSE, Finding, Level
+from rke2_acceptance.health.causes import ETCD_QUORUM_CAUSE
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+    from datetime import datetime
+
+    from rke2_acceptance.health.context import HealthContext
+    from rke2_acceptance.health.queries.objects import Reference
+
+Check: TypeAlias = "Callable[[HealthContext], Iterator[Finding]]"
+
+
+def needs_api(check: Check) -> Check:
+    """Make a check report a failed query as a symptom of an API that is down."""
+
+    @wraps(check)
+    def run(ctx: HealthContext) -> Iterator[Finding]:
+        return ctx.isolate("cluster", check(ctx), symptom_of=(API_CAUSE, ETCD_QUORUM_CAUSE))
+
+    return run
+
+
+def workload_cause(workload: object) -> str:
+    """Return the cause that all findings about the workload `namespace/name` share."""
+    return f"workload {workload}"
+
+
+def report(code: str, kind: str, name: Reference, message: str, **fields: Any) -> Finding:
+    """Return a finding about an object, with the command that describes it."""
+    defaults: dict[str, Any] = {
+        "diagnose": (name.kubectl("describe", kind),),
+        "namespace": name.namespace,
+    }
+    return Finding(code, str(name), message, **defaults | fields)
+
+
+def seconds_since(ctx: HealthContext, moment: datetime) -> float:
+    """Return how long ago a moment was when the cluster was queried."""
+    return (ctx.now - moment).total_seconds()
+
+
+def is_recent(ctx: HealthContext, moment: datetime) -> bool:
+    """Return whether something that began at that moment is still within its normal time."""
+    return seconds_since(ctx, moment) < ctx.limits.transition
+
+
+def has_lasted(ctx: HealthContext, state: str) -> bool:
+    """Record a state, and return whether the runs have seen it for longer than a transition."""
+    return ctx.measure_duration(state).total_seconds() >= ctx.limits.transition
+
+
+def escalate(ctx: HealthContext, seconds: float) -> Level:
+    """Return the level of a problem that is a warning until it has been neglected."""
+    return Level.FAIL if seconds > ctx.limits.neglected else Level.WARN
+
+
+def format_duration(seconds: float) -> str:
+    """Return a duration in the largest unit that it holds at least twice."""
+    for unit, size in (("days", 86400), ("hours", 3600), ("minutes", 60)):
+        if seconds >= 2 * size:
+            return f"{seconds // size:.0f} {unit}"
+    return f"{seconds:.0f} seconds"

@@ -1,0 +1,216 @@
+"""H33 and H36: the cluster has capacity to spare, and deleted namespaces disappear."""
+
+from __future__ import annotations
+
+from collections import Counter
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, ClassVar
+
+from msgspec import field
+
+from rke2_acceptance.applylog.health.results import (
+    Finding,
+    Level,
+    Measurement,
+    Urgency,
+    node_cause,
+)
+from rke2_acceptance.health.api_findings import (
+    escalate,
+    format_duration,
+    has_lasted,
+    is_recent,
+    needs_api,
+    report,
+    seconds_since,
+    workload_cause,
+)
+from rke2_acceptance.health.queries.nodes import KubeNode, get_nodes
+from rke2_acceptance.health.queries.objects import (
+    Object,
+    Reference,
+    Status,
+    Struct,
+    get_objects,
+    request_list,
+    request_lists,
+)
+from rke2_acceptance.health.queries.pods import PODS, get_pods, parse_quantity
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from rke2_acceptance.asking.requests import Request
+    from rke2_acceptance.health.context import HealthContext
+    from rke2_acceptance.inventory.cluster import Cluster
+
+
+class _QuotaStatus(Struct, frozen=True):
+    hard: dict[str, str | float] = field(default_factory=dict)
+    used: dict[str, str | float] = field(default_factory=dict)
+
+
+class _Quota(Object, frozen=True):
+    path: ClassVar[str] = "/api/v1/resourcequotas"
+    status: _QuotaStatus = _QuotaStatus()
+
+
+class _AutoscalerSpec(Struct, frozen=True):
+    scale_target_ref: Reference = Reference()
+    min_replicas: int = 1
+    max_replicas: int = 0
+
+
+class _AutoscalerStatus(Status, frozen=True):
+    current_replicas: int = 0
+    desired_replicas: int = 0
+    last_scale_time: datetime | None = None
+
+
+class _Autoscaler(Object, frozen=True):
+    path: ClassVar[str] = "/apis/autoscaling/v2/horizontalpodautoscalers"
+    spec: _AutoscalerSpec = _AutoscalerSpec()
+    status: _AutoscalerStatus = _AutoscalerStatus()
+
+
+class _BudgetStatus(Status, frozen=True):
+    current_healthy: int = 0
+    desired_healthy: int = 0
+    expected_pods: int | None = None
+
+
+class _Budget(Object, frozen=True):
+    path: ClassVar[str] = "/apis/policy/v1/poddisruptionbudgets"
+    status: _BudgetStatus = _BudgetStatus()
+
+
+class _Namespace(Object, frozen=True):
+    path: ClassVar[str] = "/api/v1/namespaces"
+    status: Status = Status()
+
+
+def list_requests(cluster: Cluster) -> Iterable[Request]:
+    """Return the first requests of these checks."""
+    return [
+        *request_lists(cluster, _Quota, _Autoscaler, _Budget, _Namespace, KubeNode),
+        request_list(cluster, PODS),
+    ]
+
+
+@needs_api
+def check_node_capacity(ctx: HealthContext) -> Iterator[Finding]:
+    """Warn if a node is full of pods, or if the requests would not fit after losing a node."""
+    nodes, pods = get_nodes(ctx), [pod for pod in get_pods(ctx) if not pod.finished]
+    counts = Counter(pod.node for pod in pods)
+    for name, node in nodes.items():
+        capacity = parse_quantity(node.status.allocatable.get("pods", 0))
+        if capacity and 100 * counts[name] / capacity > ctx.limits.node_pods_percent:
+            message = f"{name} runs {counts[name]} of at most {capacity:.0f} pods"
+            yield _warn("H33.pods", "node", node.metadata, message)
+    for resource in ("cpu", "memory"):
+        sizes = [parse_quantity(n.status.allocatable.get(resource, 0)) for n in nodes.values()]
+        if not (total := sum(sizes)):
+            continue
+        requested = 100 * sum(getattr(pod, resource) for pod in pods) / total
+        limit = 100 * (1 - max(sizes) / total) or 100
+        ctx.record(Measurement(f"{resource}_requested", requested, "percent", maximum=limit))
+        if requested > limit:
+            message = f"pods request {requested:.0f} % of the cluster's {resource}"
+            expected = f"expected at most {limit:.0f} %, so that they fit when a node fails"
+            yield _warn_cluster("H33.overcommit", resource, message, expected, "describe nodes")
+        promised = 100 * _sum_quotas(ctx, resource) / total
+        if promised > (limit := ctx.limits.quota_overcommit_percent):
+            message = f"quotas promise {promised:.0f} % of the cluster's {resource}"
+            expected = f"expected at most {limit:g} %"
+            yield _warn_cluster("H33.quota-overcommit", resource, message, expected, "get quota -A")
+
+
+def _sum_quotas(ctx: HealthContext, resource: str) -> float:
+    """Return the sum over all namespaces of the lowest quota for a resource."""
+    lowest: dict[str, float] = {}
+    for quota in get_objects(ctx, _Quota):
+        for key in quota.status.hard.keys() & {resource, f"requests.{resource}"}:
+            hard, namespace = parse_quantity(quota.status.hard[key]), quota.metadata.namespace
+            lowest[namespace] = min(hard, lowest.get(namespace, hard))
+    return sum(lowest.values())
+
+
+@needs_api
+def check_quotas(ctx: HealthContext) -> Iterator[Finding]:
+    """Warn of quotas that are almost used up. A quota of zero forbids a resource on purpose."""
+    for quota in get_objects(ctx, _Quota):
+        for resource, limit in quota.status.hard.items():
+            used, hard = quota.status.used.get(resource, 0), parse_quantity(limit)
+            if hard and 100 * parse_quantity(used) / hard > ctx.limits.quota_used_percent:
+                message = f"{used} of the quota of {limit} for {resource} is in use"
+                yield _warn("H33.quota", "quota", quota.metadata, message)
+
+
+@needs_api
+def check_autoscalers(ctx: HealthContext) -> Iterator[Finding]:
+    """Warn of autoscalers that cannot scale, stay at their maximum, or miss their target."""
+    for autoscaler in get_objects(ctx, _Autoscaler):
+        name, spec, status = autoscaler.metadata, autoscaler.spec, autoscaler.status
+        current, desired = status.current_replicas, status.desired_replicas
+        broken = status.find("AbleToScale", "False") or status.find("ScalingActive", "False")
+        since = status.last_scale_time or name.creation_timestamp
+        if broken and broken.reason != "ScalingDisabled":
+            message, since = f"the autoscaler cannot scale: {broken}", broken.since
+        elif current == spec.max_replicas > spec.min_replicas:
+            message = f"the autoscaler is at its maximum of {current} replicas"
+        elif current != desired:
+            message = f"the autoscaler wants {desired} replicas but has {current}"
+        else:
+            continue
+        if not is_recent(ctx, since):
+            target = Reference(spec.scale_target_ref.name, name.namespace)
+            explanations = workload_cause(target), "H22.unavailable"
+            yield _warn("H33.autoscaler", "hpa", name, message, symptom_of=explanations)
+
+
+@needs_api
+def check_disruption_budgets(ctx: HealthContext) -> Iterator[Finding]:
+    """Warn of disruption budgets that have fewer healthy pods than they require."""
+    down = [node_cause(name) for name, node in get_nodes(ctx).items() if not node.ready]
+    for budget in get_objects(ctx, _Budget):
+        name, status = budget.metadata, budget.status
+        if status.current_healthy >= status.desired_healthy or status.expected_pods == 0:
+            continue
+        if has_lasted(ctx, f"budget {name}") or not is_recent(ctx, name.changed_at):
+            healthy = f"{status.current_healthy} of the {status.desired_healthy} healthy pods"
+            message = f"the disruption budget has {healthy} that it requires"
+            explanations = workload_cause(name), *down
+            yield _warn("H33.disruption-budget", "pdb", name, message, symptom_of=explanations)
+
+
+@needs_api
+def check_namespaces(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the namespaces that stay Terminating."""
+    deleted = [
+        (namespace, seconds_since(ctx, namespace.metadata.deletion_timestamp))
+        for namespace in get_objects(ctx, _Namespace)
+        if namespace.metadata.deletion_timestamp
+    ]
+    ctx.record(Measurement("terminating_namespaces", len(deleted)))
+    for namespace, age in deleted:
+        if age > ctx.limits.stuck_deletion:
+            yield report(
+                "H36.terminating",
+                "namespace",
+                namespace.metadata,
+                f"the namespace has been Terminating for {format_duration(age)}",
+                level=escalate(ctx, age),
+                urgency=Urgency.AT_RISK,
+                details=tuple(str(c) for c in namespace.status.conditions if c.status == "True"),
+                namespace=namespace.metadata.name,
+                symptom_of=("H22.unavailable",),
+            )
+
+
+def _warn(code: str, kind: str, name: Reference, message: str, **fields: Any) -> Finding:
+    return report(code, kind, name, message, level=Level.WARN, urgency=Urgency.AT_RISK, **fields)
+
+
+def _warn_cluster(code: str, resource: str, message: str, expected: str, command: str) -> Finding:
+    diagnose = (f"kubectl {command}",)
+    return Finding(code, resource, message, Level.WARN, Urgency.AT_RISK, expected, (), diagnose)

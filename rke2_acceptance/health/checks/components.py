@@ -1,0 +1,245 @@
+"""H34 and H35: the kubelets and the API servers respond, and their own metrics show no trouble."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final, TypeAlias
+
+from rke2_acceptance.applylog.health.results import (
+    API_CAUSE,
+    Finding,
+    Level,
+    Measurement,
+    Urgency,
+    node_cause,
+)
+from rke2_acceptance.asking.answers import Misread, succeeded
+from rke2_acceptance.asking.kube import objects
+from rke2_acceptance.asking.requests import KubeGet, Refusal, Response, Silence
+from rke2_acceptance.health import causes
+from rke2_acceptance.health.api_findings import needs_api
+from rke2_acceptance.health.queries.installation import localize
+from rke2_acceptance.health.queries.nodes import KubeNode, query_kubelets
+from rke2_acceptance.health.queries.objects import request_lists
+from rke2_acceptance.inventory.text import several
+from rke2_acceptance.subjects.nodes.api import local_readyz, local_readyz_from
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from rke2_acceptance.asking.requests import Answer, Request
+    from rke2_acceptance.health.context import HealthContext
+    from rke2_acceptance.inventory.cluster import Cluster, Node
+
+_Series: TypeAlias = list[tuple[str, str, float]]
+_SAMPLE: Final = re.compile(r"(?m)^(\w+)(\{.*\}|) (\S+)")
+_SERVER_ERROR: Final = r'\bcode="5\d\d"'
+# An API server has megabytes of metrics, so they are filtered on its node.
+_API_SERIES: Final = (
+    "apiserver_request_total|apiserver_request_terminations_total"
+    "|aggregator_unavailable_apiservice_total|rest_client_requests_total"
+)
+_COUNTERS: Final = (
+    ("H34.evictions", "kubelet_evictions", "pod eviction"),
+    (
+        "H34.client-certificate",
+        "kubelet_certificate_manager_client_expiration_renew_errors",
+        "failed client certificate renewal",
+    ),
+    (
+        "H34.server-certificate",
+        "kubelet_server_expiration_renew_errors",
+        "failed serving certificate renewal",
+    ),
+)
+_ETCD_CAUSES: Final = (causes.ETCD_QUORUM_CAUSE, causes.ETCD_NOSPACE_CAUSE)
+
+
+def list_requests(cluster: Cluster) -> Iterable[Request]:
+    """Return the first requests. The kubelets follow once it is known which nodes are Ready."""
+    return [
+        *request_lists(cluster, KubeNode),
+        _request_vip_readiness(cluster),
+        *(_request_readiness(cluster, node) for node in cluster.control_planes),
+        *(_request_metrics(cluster, node) for node in cluster.control_planes),
+    ]
+
+
+def _request_vip_readiness(cluster: Cluster) -> KubeGet:
+    return KubeGet("/readyz", cluster.limits.api_request)
+
+
+def _request_readiness(cluster: Cluster, node: Node) -> Request:
+    return localize(cluster, local_readyz(cluster, node.name))
+
+
+def _request_metrics(cluster: Cluster, node: Node) -> Request:
+    request = local_readyz(cluster, node.name)
+    command = f"{request.command.removesuffix('/readyz')}/metrics | grep -E '^({_API_SERIES})'"
+    return localize(cluster, replace(request, command=command))
+
+
+@needs_api
+def check_kubelets(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the Ready nodes whose kubelet is unreachable from the API server, or in trouble."""
+    answered = 0
+    for name, answer in query_kubelets(ctx, "metrics"):
+        answered += isinstance(answer, Response) and answer.status == 200
+        yield from ctx.isolate(name, _check_kubelet(ctx, name, answer))
+    ctx.record(Measurement("reachable_kubelets", answered))
+
+
+def _check_kubelet(ctx: HealthContext, name: str, answer: Answer) -> Iterator[Finding]:
+    # The API server has just listed the nodes, so a timeout is the kubelet's or its tunnel's.
+    if isinstance(answer, Silence) or (isinstance(answer, Response) and answer.status >= 500):
+        reason = objects.message(answer) if isinstance(answer, Response) else "no response"
+        yield Finding(
+            "H34.unreachable",
+            name,
+            "the API server cannot reach the kubelet, so `kubectl logs` and `exec` fail",
+            details=(reason,),
+            diagnose=(objects.by_hand(answer), _show_journal(name)),
+            symptom_of=(node_cause(name), API_CAUSE),
+        )
+        return
+    series, limits = objects.got(answer, _parse_metrics), ctx.limits
+    for code, metric, noun in _COUNTERS:
+        if growth := ctx.measure_growth(f"{code} {name}", int(_sum(series, metric))):
+            explanations = causes.full_disk_cause(name), causes.memory_cause(name)
+            yield _warn(code, name, f"{several(growth, noun)} in 24 hours", explanations)
+    for code, metric, seconds, what in (
+        ("H34.pleg", "kubelet_pleg_relist", limits.pleg_relist, "container listings (PLEG)"),
+        ("H34.pod-start", "kubelet_pod_worker", limits.pod_sync, "pod starts and updates"),
+    ):
+        counts = _count_slower(series, f"{metric}_duration_seconds_bucket", seconds)
+        message = f"of the kubelet's {what} took over {seconds:g} s"
+        yield from _check_share(ctx, code, name, counts, message, limit=limits.kubelet_slow_percent)
+    yield from _check_client(ctx, "H34.client-errors", name, series)
+
+
+def check_api_servers(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield a finding if the API is down at the VIP, and the problems of each API server."""
+    yield from ctx.isolate("cluster", _check_vip(ctx), symptom_of=(API_CAUSE, *_ETCD_CAUSES))
+    yield from ctx.for_each_node(ctx.cluster.control_planes, _check_api_server)
+
+
+def _check_vip(ctx: HealthContext) -> Iterator[Finding]:
+    request = _request_vip_readiness(ctx.cluster)
+    answer = ctx.asker.ask([request])[request]
+    if isinstance(answer, Refusal) or (isinstance(answer, Response) and answer.status >= 500):
+        yield Finding(
+            "H35.down",
+            "cluster",
+            f"the Kubernetes API is not ready at the VIP {ctx.cluster.network.vip}",
+            urgency=Urgency.CLUSTER_DOWN,
+            details=_list_failures(answer.body.decode(errors="replace"))
+            if isinstance(answer, Response)
+            else (answer.reason,),
+            diagnose=("kubectl get --raw '/readyz?verbose'",),
+            cause=API_CAUSE,
+            symptom_of=_ETCD_CAUSES,
+        )
+    elif objects.got(answer, str) != "ok":
+        raise Misread("/readyz did not answer `ok`")
+
+
+def _list_failures(readyz: str) -> tuple[str, ...]:
+    return tuple(re.findall(r"(?m)^\[-\](.*)", readyz))
+
+
+def _check_api_server(ctx: HealthContext, node: Node) -> Iterator[Finding]:
+    name, limits = node.name, ctx.limits
+    request = _request_readiness(ctx.cluster, node)
+    readyz = local_readyz_from(ctx.asker.ask([request])[request])
+    ctx.record(Measurement("api_server_ready", int(readyz.ready), subject=name, minimum=1))
+    if not readyz.ready:
+        yield Finding(
+            "H35.not-ready",
+            name,
+            f"its API server is not ready: {readyz}",
+            diagnose=(_show_journal(name),),
+            cause=f"workload kube-system/kube-apiserver-{name}",
+            symptom_of=(node_cause(name), *_ETCD_CAUSES, causes.etcd_member_cause(name), API_CAUSE),
+            waivable_as=(("H17", f"kube-system/kube-apiserver-{name}"),),
+        )
+        return
+    request = _request_metrics(ctx.cluster, node)
+    series = _parse_metrics(succeeded(ctx.asker.ask([request])[request]).text)
+    total = _sum(series, "apiserver_request_total")
+    counts = _sum(series, "apiserver_request_total", _SERVER_ERROR), total
+    message = "of its API server's responses were 5xx errors"
+    yield from _check_share(
+        ctx, "H35.errors", name, counts, message, limit=limits.api_error_percent
+    )
+    terminated = _sum(series, "apiserver_request_terminations_total")
+    counts, message = (terminated, total + terminated), "of its API requests were terminated"
+    limit = limits.api_terminated_percent
+    yield from _check_share(ctx, "H35.terminated", name, counts, message, limit=limit)
+    yield from _check_client(ctx, "H35.client-errors", name, series)
+    outages = int(_sum(series, "aggregator_unavailable_apiservice_total"))
+    if (growth := ctx.measure_growth(f"aggregated {name}", outages)) > limits.aggregated_api_errors:
+        message = f"aggregated APIs were unavailable {growth} times in 24 hours"
+        yield _warn("H35.aggregated", name, message, ("H22.unavailable",))
+
+
+def _check_client(ctx: HealthContext, code: str, name: str, series: _Series) -> Iterator[Finding]:
+    metric = "rest_client_requests_total"
+    counts = _sum(series, metric, _SERVER_ERROR), _sum(series, metric)
+    message = "of its requests as an API client got 5xx errors"
+    return _check_share(ctx, code, name, counts, message, limit=ctx.limits.api_error_percent)
+
+
+def _check_share(
+    ctx: HealthContext,
+    code: str,
+    name: str,
+    counts: tuple[float, float],
+    message: str,
+    *,
+    limit: float,
+) -> Iterator[Finding]:
+    """Warn if too many of the last day's events were bad. `counts` is the bad ones and all."""
+    if (baseline := ctx.exchange_sample(f"{code} {name}", counts)) is None:
+        return
+    bad, total = (now - before for now, before in zip(counts, baseline.values, strict=True))
+    if bad < 0 or total < 0:
+        # The process has restarted since, so its counters cover less than the whole day.
+        bad, total = counts
+    if total and (percent := 100 * bad / total) > limit:
+        yield _warn(code, name, f"{percent:.1f} % {message}, expected at most {limit:g} %")
+
+
+def _parse_metrics(text: str) -> _Series:
+    series = [(name, labels, float(value)) for name, labels, value in _SAMPLE.findall(text)]
+    if not series:
+        raise Misread("the answer has no metrics")
+    return series
+
+
+def _sum(series: _Series, metric: str, labels: str = "") -> float:
+    """Return the sum of a metric. Counters with labels are absent until they first increase."""
+    return sum(value for name, text, value in series if name == metric and re.search(labels, text))
+
+
+def _count_slower(series: _Series, metric: str, seconds: float) -> tuple[float, float]:
+    """Return how many observations took longer than that, and how many there are.
+
+    If no bucket is that large, the largest one decides.
+    """
+    buckets: dict[float, float] = {}
+    for _, labels, count in (sample for sample in series if sample[0] == metric):
+        bound = float(re.findall(r'\ble="([^"]+)"', labels)[0])
+        buckets[bound] = buckets.get(bound, 0) + count
+    total = buckets.pop(float("inf"), 0)
+    bound = min((bound for bound in buckets if bound >= seconds), default=max(buckets, default=0))
+    return total - buckets.get(bound, total), total
+
+
+def _warn(code: str, name: str, message: str, symptom_of: tuple[str, ...] = ()) -> Finding:
+    diagnose = (_show_journal(name),)
+    return Finding(code, name, message, Level.WARN, diagnose=diagnose, symptom_of=symptom_of)
+
+
+def _show_journal(name: str) -> str:
+    return f"on {name}: sudo journalctl -u 'rke2-*' -n 100"

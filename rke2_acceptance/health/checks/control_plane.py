@@ -1,0 +1,181 @@
+"""H18, H21 and H22: the leaders are working, and so is everything that the API server calls."""
+
+from __future__ import annotations
+
+from base64 import b64decode
+from typing import TYPE_CHECKING, ClassVar, Final
+
+from rke2_acceptance.applylog.health.results import (
+    Finding,
+    Level,
+    Measurement,
+    Urgency,
+    node_cause,
+)
+from rke2_acceptance.asking.answers import Misread
+from rke2_acceptance.asking.host import clocks
+from rke2_acceptance.health.api_findings import (
+    format_duration,
+    is_recent,
+    needs_api,
+    report,
+    workload_cause,
+)
+from rke2_acceptance.health.causes import ETCD_NOSPACE_CAUSE, ETCD_QUORUM_CAUSE
+from rke2_acceptance.health.queries.endpoints import EndpointSlice, get_endpoints
+from rke2_acceptance.health.queries.nodes import Lease, measure_age
+from rke2_acceptance.health.queries.objects import (
+    Object,
+    Reference,
+    Status,
+    Struct,
+    get_first_page,
+    get_objects,
+    request_lists,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from rke2_acceptance.asking.requests import Request
+    from rke2_acceptance.health.context import HealthContext
+    from rke2_acceptance.inventory.cluster import Cluster
+
+_ADMISSION: Final = "/apis/admissionregistration.k8s.io/v1"
+
+
+class _Backend(Struct, frozen=True):
+    service: Reference | None = None
+    ca_bundle: str = ""
+
+
+class _Webhook(Struct, frozen=True):
+    name: str
+    client_config: _Backend = _Backend()
+    failure_policy: str = "Fail"
+
+
+class _Validating(Object, frozen=True):
+    path: ClassVar[str] = f"{_ADMISSION}/validatingwebhookconfigurations"
+    webhooks: tuple[_Webhook, ...] = ()
+
+
+class _Mutating(_Validating, frozen=True):
+    path: ClassVar[str] = f"{_ADMISSION}/mutatingwebhookconfigurations"
+
+
+class _ApiService(Object, frozen=True):
+    path: ClassVar[str] = "/apis/apiregistration.k8s.io/v1/apiservices"
+    spec: _Backend = _Backend()
+    status: Status = Status()
+
+
+def list_requests(cluster: Cluster) -> Iterable[Request]:
+    """Return the first requests of these checks."""
+    return [
+        *request_lists(cluster, Lease, EndpointSlice, _Validating, _Mutating, _ApiService),
+        *(clocks.ask(cluster, node.name) for node in cluster.control_planes),
+    ]
+
+
+@needs_api
+def check_leader_leases(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the components without a leader. Their pods can be Running while they do nothing."""
+    leases = {lease.metadata.name: lease.spec for lease in get_objects(ctx, Lease)}
+    read_at = get_first_page(ctx, Lease.path).at
+    # A Lease names the host, which may have capitals or a domain that the node's name lacks.
+    servers = {_shorten(node.name): node.name for node in ctx.cluster.control_planes}
+    for name in ("kube-scheduler", "kube-controller-manager"):
+        lease, message = leases.get(name), "its Lease has no holder"
+        explanations = [ETCD_NOSPACE_CAUSE, ETCD_QUORUM_CAUSE]
+        if lease and lease.holder_identity and lease.renew_time:
+            holder = servers.get(_shorten(lease.holder_identity.partition("_")[0]), "")
+            age = max(0.0, measure_age(ctx, lease.renew_time, read_at, holder))
+            limit = max(ctx.limits.leader_lease_age, lease.lease_duration_seconds)
+            ctx.record(Measurement("lease_age", round(age), "seconds", name, maximum=limit))
+            if age <= limit:
+                continue
+            message = f"its Lease has not been renewed for {format_duration(age)}"
+            explanations.append(node_cause(holder))
+        yield Finding(
+            "H18.no-leader",
+            name,
+            f"{name} has no leader: {message}",
+            urgency=Urgency.CLUSTER_DOWN,
+            diagnose=(f"kubectl -n kube-system logs -l component={name}",),
+            symptom_of=tuple(explanations),
+        )
+
+
+def _shorten(host: str) -> str:
+    return host.lower().partition(".")[0]
+
+
+@needs_api
+def check_webhooks(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the admission webhooks that the API server cannot call, or soon cannot trust."""
+    endpoints = get_endpoints(ctx)
+    webhooks = [
+        (kind.path.rpartition("/")[2], configuration.metadata, webhook)
+        for kind in (_Validating, _Mutating)
+        for configuration in get_objects(ctx, kind)
+        for webhook in configuration.webhooks
+    ]
+    ctx.record(Measurement("webhooks", len(webhooks)))
+    for kind, name, webhook in webhooks:
+        service = webhook.client_config.service
+        is_served = not service or any(e.ready for e in endpoints.get(str(service), ()))
+        if service and not is_served and webhook.failure_policy != "Ignore":
+            yield Finding(
+                "H21.no-endpoint",
+                str(name),
+                f"webhook {webhook.name} has no ready endpoint",
+                details=("The API server rejects every request that the webhook matches.",),
+                diagnose=(service.kubectl("describe", "service"),),
+                cause=workload_cause(service),
+            )
+        if webhook.client_config.ca_bundle:
+            yield from ctx.isolate(str(name), _check_ca_bundle(ctx, kind, name, webhook))
+
+
+def _check_ca_bundle(
+    ctx: HealthContext, kind: str, name: Reference, webhook: _Webhook
+) -> Iterator[Finding]:
+    # The library is slow to import, and most runs that collect this module never need it.
+    from cryptography import x509  # noqa: PLC0415
+
+    certificates = x509.load_pem_x509_certificates(b64decode(webhook.client_config.ca_bundle))
+    # After a rotation the bundle holds the old CA as well, so the newest one counts.
+    expiry = max(certificate.not_valid_after_utc for certificate in certificates)
+    if (days := (expiry - ctx.now).total_seconds() / 86400) < ctx.limits.webhook_ca_days:
+        verb = "expired" if days < 0 else "expires"
+        yield report(
+            "H21.ca-bundle",
+            kind,
+            name,
+            f"the caBundle of webhook {webhook.name} {verb} on {expiry:%F}",
+            level=Level.WARN if webhook.failure_policy == "Ignore" else Level.FAIL,
+            urgency=Urgency.DEGRADED if days < 0 else Urgency.AT_RISK,
+            fix=("Renew the webhook's CA and certificate with the tool that installed it.",),
+        )
+
+
+@needs_api
+def check_api_services(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the APIServices that are unavailable. One of them blocks all namespace deletions."""
+    services = get_objects(ctx, _ApiService)
+    if not services:
+        raise Misread("the list has no APIService, although the built-in ones always exist")
+    unavailable = [item for item in services if not item.status.find("Available", "True")]
+    ctx.record(Measurement("unavailable_api_services", len(unavailable), maximum=0))
+    for item in unavailable:
+        condition, backend = item.status.find("Available"), item.spec.service
+        if not is_recent(ctx, condition.since if condition else item.metadata.creation_timestamp):
+            yield report(
+                "H22.unavailable",
+                "apiservice",
+                item.metadata,
+                "the APIService is not Available",
+                details=(str(condition),) if condition else (),
+                symptom_of=(workload_cause(backend),) if backend else (),
+            )

@@ -1,0 +1,177 @@
+"""H19 and H32: RKE2's charts are installed, and Jobs and CronJobs succeed."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import TYPE_CHECKING, ClassVar, Final
+
+from rke2_acceptance.applylog.health.results import Finding, Level, Measurement, Urgency
+from rke2_acceptance.health.api_findings import (
+    escalate,
+    format_duration,
+    is_recent,
+    needs_api,
+    report,
+    seconds_since,
+    workload_cause,
+)
+from rke2_acceptance.health.queries.objects import (
+    Object,
+    Reference,
+    Status,
+    Struct,
+    get_objects,
+    request_lists,
+)
+from rke2_acceptance.inventory.text import several
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Sequence
+
+    from rke2_acceptance.asking.requests import Request
+    from rke2_acceptance.health.context import HealthContext
+    from rke2_acceptance.inventory.cluster import Cluster
+
+_INSTALLER: Final = "helm-install-"
+
+
+class HelmChart(Object, frozen=True):
+    """A chart that RKE2's Helm controller installs."""
+
+    path: ClassVar[str] = "/apis/helm.cattle.io/v1/helmcharts"
+    status: Status = Status()
+
+
+class _Spec(Struct, frozen=True):
+    suspend: bool = False
+    active_deadline_seconds: int | None = None
+
+
+class _JobStatus(Status, frozen=True):
+    succeeded: int = 0
+    start_time: datetime | None = None
+
+
+class _Job(Object, frozen=True):
+    path: ClassVar[str] = "/apis/batch/v1/jobs"
+    spec: _Spec = _Spec()
+    status: _JobStatus = _JobStatus()
+
+    @property
+    def started(self) -> datetime:
+        return self.status.start_time or self.metadata.creation_timestamp
+
+    @property
+    def failed(self) -> bool:
+        return self.status.find("Failed", "True") is not None
+
+    @property
+    def complete(self) -> bool:
+        return self.status.find("Complete", "True") is not None
+
+    @property
+    def installs_chart(self) -> bool:
+        return str(self.metadata).startswith(f"kube-system/{_INSTALLER}")
+
+
+class _CronJobStatus(Struct, frozen=True):
+    last_successful_time: datetime | None = None
+
+
+class _CronJob(Object, frozen=True):
+    path: ClassVar[str] = "/apis/batch/v1/cronjobs"
+    spec: _Spec = _Spec()
+    status: _CronJobStatus = _CronJobStatus()
+
+
+def list_requests(cluster: Cluster) -> Iterable[Request]:
+    """Return the first requests of these checks."""
+    return request_lists(cluster, HelmChart, _Job, _CronJob)
+
+
+@needs_api
+def check_charts(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the charts whose installation failed or is stuck. RKE2 itself does not report it."""
+    charts = get_objects(ctx, HelmChart)
+    ctx.record(Measurement("charts", len(charts)))
+    for chart in charts:
+        if failure := chart.status.find("Failed", "True"):
+            installer = f"{chart.metadata.namespace}/{_INSTALLER}{chart.metadata.name}"
+            yield report(
+                "H19.failed",
+                "helmchart",
+                chart.metadata,
+                "the chart's installation failed",
+                details=(str(failure),),
+                cause=workload_cause(installer),
+            )
+    for job in get_objects(ctx, _Job):
+        is_overdue = job.failed or not is_recent(ctx, job.started)
+        if job.installs_chart and is_overdue and not (job.status.succeeded or job.complete):
+            logs = Reference(f"job/{job.metadata.name}", job.metadata.namespace).kubectl("logs")
+            yield Finding(
+                "H19.incomplete",
+                str(job.metadata),
+                "the Job that installs the chart has not completed",
+                diagnose=(logs,),
+                cause=workload_cause(job.metadata),
+            )
+
+
+@needs_api
+def check_jobs(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the Jobs that failed or run too long, and the CronJobs whose last runs all failed."""
+    cron_jobs = {str(item.metadata): item for item in get_objects(ctx, _CronJob)}
+    jobs = [job for job in get_objects(ctx, _Job) if not job.installs_chart]
+    ctx.record(Measurement("failed_jobs", sum(job.failed for job in jobs)))
+    runs: dict[Reference, list[_Job]] = {}
+    for job in jobs:
+        parents = [owner.name for owner in job.metadata.owner_references if owner.kind == "CronJob"]
+        name = Reference(parents[0] if parents else job.metadata.name, job.metadata.namespace)
+        duration = seconds_since(ctx, job.started)
+        is_running = job.status.start_time and not (job.failed or job.complete or job.spec.suspend)
+        if is_running and duration > (job.spec.active_deadline_seconds or ctx.limits.job_duration):
+            message = f"Job {job.metadata.name} has been running for {format_duration(duration)}"
+            yield _report("H32.running", name, job, message)
+        if parents:
+            runs.setdefault(name, []).append(job)
+        elif job.failed:
+            yield _report("H32.failed", name, job, "the Job failed")
+    for name, history in runs.items():
+        yield from _check_cron_job(ctx, name, cron_jobs.get(str(name)), history)
+
+
+def _check_cron_job(
+    ctx: HealthContext, name: Reference, cron_job: _CronJob | None, jobs: Sequence[_Job]
+) -> Iterator[Finding]:
+    successes = [job.started for job in jobs if job.complete]
+    if cron_job and cron_job.status.last_successful_time:
+        successes.append(cron_job.status.last_successful_time)
+    last_success = max(successes, default=None)
+    failures = [j for j in jobs if j.failed and (not last_success or j.started > last_success)]
+    if not failures or (cron_job and cron_job.spec.suspend):
+        return
+    failures.sort(key=lambda job: job.started)
+    # Kubernetes keeps only the last failed Job by default, so earlier runs are remembered here.
+    observed = ctx.measure_duration(f"{name} fails").total_seconds()
+    failing_for = max(observed, seconds_since(ctx, failures[0].started))
+    since = f"since its last success on {last_success:%F}" if last_success else "and none succeeded"
+    message = f"the CronJob has {several(len(failures), 'failed run')} {since}"
+    yield _report("H32.cron-job", name, failures[-1], message, escalate(ctx, failing_for))
+
+
+def _report(
+    code: str, name: Reference, job: _Job, message: str, level: Level = Level.WARN
+) -> Finding:
+    failure = job.status.find("Failed", "True")
+    return Finding(
+        code,
+        str(name),
+        message,
+        level,
+        Urgency.AT_RISK,
+        details=(str(failure),) if failure else (),
+        diagnose=(job.metadata.kubectl("describe", "job"),),
+        cause=workload_cause(name),
+        namespace=name.namespace,
+    )

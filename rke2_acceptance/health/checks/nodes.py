@@ -1,0 +1,151 @@
+"""H16: every node is registered, Ready, schedulable and free of bad conditions."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Any, Final
+
+from rke2_acceptance.applylog.health.results import (
+    Finding,
+    Level,
+    Measurement,
+    Urgency,
+    node_cause,
+)
+from rke2_acceptance.asking.host import clocks
+from rke2_acceptance.health import causes
+from rke2_acceptance.health.api_findings import format_duration, is_recent, needs_api, report
+from rke2_acceptance.health.queries.nodes import KubeNode, NodeLease, get_nodes, measure_age
+from rke2_acceptance.health.queries.objects import (
+    Reference,
+    get_first_page,
+    get_objects,
+    request_lists,
+)
+from rke2_acceptance.subjects.nodes.readiness import NOT_READY_TAINTS
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+    from datetime import datetime
+
+    from rke2_acceptance.asking.requests import Request
+    from rke2_acceptance.health.context import HealthContext
+    from rke2_acceptance.inventory.cluster import Cluster
+
+# By convention a node's condition names a problem. These endings name the good state instead.
+_GOOD_WHEN_TRUE: Final = re.compile(r"(?<!Not)(Ready|Healthy|Available|Voter|Valid|Up|OK)$")
+_CONDITION_CAUSES: Final = {
+    "DiskPressure": causes.full_disk_cause,
+    "MemoryPressure": causes.memory_cause,
+    "ReadonlyFilesystem": causes.read_only_disk_cause,
+    "EtcdIsVoter": causes.etcd_member_cause,
+    "NetworkUnavailable": node_cause,
+}
+
+
+def list_requests(cluster: Cluster) -> Iterable[Request]:
+    """Return the first requests of this check."""
+    return [
+        *request_lists(cluster, KubeNode, NodeLease),
+        *(clocks.ask(cluster, node.name) for node in cluster.nodes),
+    ]
+
+
+@needs_api
+def check_nodes(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the problems of all nodes, including those that the inventory does not list."""
+    nodes, listed = get_nodes(ctx), {node.name for node in ctx.cluster.nodes}
+    ready = sum(node.ready for node in nodes.values())
+    ctx.record(Measurement("ready_nodes", ready, minimum=len(listed | nodes.keys())))
+    for name in sorted(listed - nodes.keys()):
+        yield _report_down("H16.missing", name, "is not registered with the cluster")
+    for name, node in nodes.items():
+        if name not in listed:
+            yield report(
+                "H16.unlisted",
+                "node",
+                node.metadata,
+                f"{name} is registered but not in the inventory",
+                level=Level.WARN,
+                urgency=Urgency.AT_RISK,
+                fix=("Add it to the inventory; until then it is checked through the API only.",),
+                waivable_as=(("H16", "nodes"),),
+            )
+        if name in listed or not is_recent(ctx, node.metadata.creation_timestamp):
+            yield from _check_node(ctx, node)
+
+
+def _check_node(ctx: HealthContext, node: KubeNode) -> Iterator[Finding]:
+    name, ready = node.metadata.name, node.status.find("Ready")
+    if ready is None or ready.status != "True":
+        details = (str(ready or "its kubelet has never reported"),)
+        yield _report_down("H16.not-ready", name, "is NotReady", details=details)
+    elif taints := [taint.key for taint in node.spec.taints if taint.key in NOT_READY_TAINTS]:
+        yield _report_down("H16.not-ready", name, f"is Ready but has the taint {taints[0]}")
+    else:
+        yield from _check_flapping(ctx, node, ready.since)
+    if node.spec.unschedulable:
+        yield report(
+            "H16.cordoned",
+            "node",
+            node.metadata,
+            f"{name} is cordoned",
+            urgency=Urgency.AT_RISK,
+            fix=("Find out who cordoned it, and then:", node.metadata.kubectl("uncordon")),
+            symptom_of=(node_cause(name),),
+        )
+    for condition in node.status.conditions:
+        bad = "False" if _GOOD_WHEN_TRUE.search(condition.type) else "True"
+        if condition.type != "Ready" and condition.status == bad:
+            cause = _CONDITION_CAUSES.get(condition.type)
+            yield report(
+                "H16.condition",
+                "node",
+                node.metadata,
+                f"{name} has the condition {condition}",
+                cause=cause(name) if cause else "",
+                symptom_of=(node_cause(name),),
+            )
+
+
+def _check_flapping(ctx: HealthContext, node: KubeNode, ready_since: datetime) -> Iterator[Finding]:
+    """Count the runs that find the node Ready since another time than the run before."""
+    name = node.metadata.name
+    counter, state = f"recoveries {name}", f"{name} Ready since {ready_since:%FT%TZ}"
+    previous = ctx.history.counters.get(counter)
+    total = previous.value + (state not in ctx.history.states) if previous else 0
+    ctx.measure_duration(state)
+    if (flaps := ctx.measure_growth(counter, total)) > ctx.limits.node_flaps:
+        message = f"{name} is flapping: it became Ready again {flaps} times in 24 hours"
+        yield report("H16.flapping", "node", node.metadata, message, level=Level.WARN)
+
+
+@needs_api
+def check_heartbeats(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the nodes that still count as Ready although their kubelet has gone silent."""
+    renewed = {lease.metadata.name: lease.spec.renew_time for lease in get_objects(ctx, NodeLease)}
+    read_at = get_first_page(ctx, NodeLease.path).at
+    for name in (name for name, node in get_nodes(ctx).items() if node.ready):
+        if (written := renewed.get(name)) is None:
+            yield _report_down("H16.heartbeat", name, "is Ready but has never renewed its Lease")
+        elif (age := measure_age(ctx, written, read_at, name)) > ctx.limits.lease_age:
+            message = f"is Ready but has not renewed its Lease for {format_duration(age)}"
+            yield _report_down("H16.heartbeat", name, message)
+
+
+def _report_down(code: str, name: str, message: str, **fields: Any) -> Finding:
+    describe = Reference(name).kubectl("describe", "node")
+    return Finding(
+        code,
+        name,
+        f"{name} {message}",
+        urgency=Urgency.NODE_DOWN,
+        diagnose=(describe, f"on {name}: sudo journalctl -u 'rke2-*' -n 100"),
+        cause=node_cause(name),
+        symptom_of=(
+            causes.ETCD_NOSPACE_CAUSE,
+            causes.full_disk_cause(name),
+            causes.read_only_disk_cause(name),
+        ),
+        **fields,
+    )

@@ -1,0 +1,244 @@
+"""H14 and H17: pods are running, are not restarting or OOM-killed, and no static pod is missing."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from typing import TYPE_CHECKING, Any, Final
+
+from rke2_acceptance.applylog.health.results import (
+    Finding,
+    Level,
+    Measurement,
+    node_cause,
+)
+from rke2_acceptance.asking.answers import succeeded
+from rke2_acceptance.asking.requests import HostCommand
+from rke2_acceptance.health import causes
+from rke2_acceptance.health.api_findings import (
+    format_duration,
+    is_recent,
+    needs_api,
+    workload_cause,
+)
+from rke2_acceptance.health.queries.nodes import KubeNode, get_nodes
+from rke2_acceptance.health.queries.objects import request_list
+from rke2_acceptance.health.queries.pods import PODS, get_pods
+from rke2_acceptance.inventory.text import several
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Mapping
+
+    from rke2_acceptance.asking.requests import Request
+    from rke2_acceptance.health.context import HealthContext
+    from rke2_acceptance.health.queries.pods import Container, Pod
+    from rke2_acceptance.inventory.cluster import Cluster, Node
+
+_ALL_RESTARTS: Final = "restarts:*"
+# The kubelet resets its back-off once a container has run for this long.
+_BACK_OFF_RESET: Final = timedelta(minutes=10)
+# Each static pod of a server, with the role that has it and the flag that disables it.
+_SERVER_PODS: Final = (
+    ("etcd", "etcd", "etcd"),
+    ("kube-apiserver", "control-plane", "apiserver"),
+    ("kube-controller-manager", "control-plane", "controller-manager"),
+    ("kube-scheduler", "control-plane", "scheduler"),
+)
+
+
+def list_requests(cluster: Cluster) -> Iterable[Request]:
+    """Return the first requests of these checks."""
+    return [
+        *(request_list(cluster, path) for path in (PODS, KubeNode.path)),
+        *(_request_oom_kills(cluster, node) for node in cluster.nodes),
+    ]
+
+
+def _request_oom_kills(cluster: Cluster, node: Node) -> HostCommand:
+    return HostCommand(node.name, "grep oom_kill /proc/vmstat", cluster.limits.command)
+
+
+def check_kernel_oom_kills(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield a warning for each node whose kernel killed a process in the last 24 hours."""
+    return ctx.for_each_node(ctx.cluster.nodes, _check_kernel)
+
+
+def _check_kernel(ctx: HealthContext, node: Node) -> Iterator[Finding]:
+    request = _request_oom_kills(ctx.cluster, node)
+    _, total = succeeded(ctx.asker.ask([request])[request]).text.split()
+    kills = ctx.measure_growth(node.name, int(total))
+    ctx.record(Measurement("kernel_oom_kills", kills, subject=node.name, maximum=0))
+    if kills:
+        yield Finding(
+            "H14.kernel",
+            node.name,
+            f"{several(kills, 'OOM kill')} in 24 hours",
+            Level.WARN,
+            diagnose=(f"on {node.name}: sudo journalctl -k -g oom",),
+            symptom_of=(causes.memory_cause(node.name),),
+        )
+
+
+@needs_api
+def check_container_oom_kills(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the containers that were OOM-killed in the last day. Only kube-system's fail."""
+    killed = [
+        (pod, container)
+        for pod in get_pods(ctx)
+        for container in pod.containers
+        for end in (container.state.terminated, container.last_state.terminated)
+        if end and end.reason == "OOMKilled" and (ctx.now - (end.finished_at or ctx.now)).days < 1
+    ]
+    ctx.record(Measurement("container_oom_kills", len(killed), maximum=0))
+    for pod, container in killed:
+        yield _report(
+            "H14.container",
+            pod,
+            f"container {container.name} of pod {pod.name} was OOM-killed",
+            level=Level.FAIL if pod.namespace == "kube-system" else Level.WARN,
+            fix=("Raise the container's memory limit, or find out why it needs more.",),
+        )
+
+
+@needs_api
+def check_pods(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the pods that are crash-looping, or are stuck starting or terminating."""
+    pods, nodes = get_pods(ctx), get_nodes(ctx)
+    problems = [(pod, problem) for pod in pods if (problem := _find_problem(ctx, pod))]
+    ctx.record(Measurement("pods", len(pods)))
+    ctx.record(Measurement("unhealthy_pods", len(problems), maximum=0))
+    for pod, (code, message) in problems:
+        states = [(c.name, c.state.waiting) for c in pod.containers if c.state.waiting]
+        details = [f"{name}: {s.reason} {s.message}".strip() for name, s in states]
+        fields: dict[str, Any] = {"details": tuple(filter(None, (pod.reason, *details)))}
+        if outside := find_outside_causes(pod, nodes):
+            fields |= {"symptom_of": outside, "namespace": ""}
+        yield _report(code, pod, f"pod {pod.name} {message}", **fields)
+
+
+def _find_problem(ctx: HealthContext, pod: Pod) -> tuple[str, str] | None:
+    if pod.deletion_due:
+        stuck = not is_recent(ctx, pod.deletion_due)
+        return ("H17.terminating", "is still Terminating after its grace period") if stuck else None
+    if pod.finished or pod.reason.startswith("SchedulingGated"):
+        return None
+    for container in pod.containers:
+        if _is_crash_looping(ctx, container):
+            return "H17.crash-loop", f"is crash-looping (container {container.name})"
+    # A Job need never become Ready, and its init containers may work for a long time.
+    is_working = pod.runs_to_completion and any(c.state.running for c in pod.containers)
+    if pod.ready or is_working or is_recent(ctx, pod.since):
+        return None
+    duration = format_duration(ctx.limits.transition)
+    return "H17.not-ready", f"is {pod.phase or 'Pending'} and not Ready for over {duration}"
+
+
+def _is_crash_looping(ctx: HealthContext, container: Container) -> bool:
+    if container.state.waiting and container.state.waiting.reason == "CrashLoopBackOff":
+        return True
+    # Between two back-offs, the container is briefly running or terminated.
+    end = container.state.terminated or container.last_state.terminated
+    if container.ready or not (end and end.exit_code and end.started_at and end.finished_at):
+        return False
+    return (
+        container.restart_count > ctx.limits.pod_restarts
+        and end.finished_at - end.started_at < _BACK_OFF_RESET
+        and ctx.now - end.finished_at < _BACK_OFF_RESET
+    )
+
+
+def find_outside_causes(pod: Pod, nodes: Mapping[str, KubeNode]) -> tuple[str, ...]:
+    """Return the problems of its node, the network or storage that would explain a broken pod."""
+    node = nodes.get(pod.node)
+    if node and (not node.ready or node.status.find("NetworkUnavailable", "True")):
+        return (node_cause(pod.node),)
+    if node and not pod.ready and node.status.find("DiskPressure", "True"):
+        return (causes.full_disk_cause(pod.node),)
+    is_creating = any(
+        c.state.waiting and c.state.waiting.reason == "ContainerCreating" for c in pod.containers
+    )
+    if is_creating or "PersistentVolumeClaim" in pod.reason or "volume node" in pod.reason:
+        return tuple(f"claim {pod.namespace}/{claim}" for claim in pod.claims)
+    return ()
+
+
+@needs_api
+def check_restarts(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the containers that restarted in the last 24 hours. A few restarts are a warning."""
+    most, limit = 0, ctx.limits.pod_restarts
+    for pod in get_pods(ctx):
+        if pod.containers and not pod.finished and (restarts := _count_restarts(ctx, pod)):
+            most = max(most, restarts)
+            yield _report(
+                "H17.restarts",
+                pod,
+                f"a container of pod {pod.name} had {several(restarts, 'restart')} in 24 hours",
+                level=Level.FAIL if restarts > limit else Level.WARN,
+            )
+    ctx.measure_growth(_ALL_RESTARTS, 0)
+    ctx.record(Measurement("container_restarts", most, maximum=limit, trend=True))
+
+
+def _count_restarts(ctx: HealthContext, pod: Pod) -> int:
+    """Return the highest number of restarts of one container in the last 24 hours."""
+    # The API object of a static pod can be recreated while its containers keep their counts.
+    key, started = (str(pod), None) if pod.owner == "Node" else (pod.uid, pod.started)
+    counts = {c.name: c.restart_count for c in pod.containers if c.restart_count}
+    growth = [
+        ctx.measure_growth(f"restarts:{key}/{name}", count, started=started)
+        for name, count in counts.items()
+    ]
+    # Release 0.2 counted each pod's highest count under its UID. That counter is continued for
+    # as long as it holds restarts that the counters of the containers have not seen.
+    counters = ctx.history.counters
+    is_upgrade = "*" in counters and _ALL_RESTARTS not in counters
+    if counts and (is_upgrade or (pod.uid in counters and counters[pod.uid].growth)):
+        growth.append(ctx.measure_growth(pod.uid, max(counts.values())))
+    return max(growth, default=0)
+
+
+@needs_api
+def check_static_pods(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the static pods that a node lacks, given its roles and RKE2's flags."""
+    nodes = get_nodes(ctx)
+    present = {p.name for p in get_pods(ctx) if p.namespace == "kube-system" and not p.finished}
+    # Agents take this setting from the servers, so their own flags do not show it.
+    has_proxy = not any(node.disables("kube-proxy") for node in nodes.values())
+    # Several settings replace RKE2's cloud controller, so it is expected only where it is in use.
+    has_cloud = any(f"cloud-controller-manager-{name}" in present for name in nodes)
+    cloud = [("cloud-controller-manager", "control-plane", "cloud-controller")] * has_cloud
+    for name, node in nodes.items():
+        expected = [
+            component
+            for component, role, flag in (*_SERVER_PODS, *cloud)
+            if node.has_role(role) and not node.disables(flag)
+        ]
+        if has_proxy and node.metadata.labels.get("kubernetes.io/os") != "windows":
+            expected.append("kube-proxy")
+        if not node.ready and is_recent(ctx, node.metadata.creation_timestamp):
+            continue
+        for component in (c for c in expected if f"{c}-{name}" not in present):
+            unit = "rke2-server" if node.has_role("control-plane") else "'rke2-*'"
+            yield Finding(
+                "H17.static-pod",
+                f"kube-system/{component}-{name}",
+                f"{name} has no {component} pod",
+                diagnose=(f"on {name}: sudo journalctl -u {unit} -n 100",),
+                cause=workload_cause(f"kube-system/{component}-{name}"),
+                symptom_of=(node_cause(name), causes.etcd_member_cause(name)),
+            )
+
+
+def _report(code: str, pod: Pod, message: str, **fields: Any) -> Finding:
+    diagnose = [pod.kubectl("describe", "pod")]
+    if restarted := next((c for c in pod.containers if c.restart_count), None):
+        diagnose.append(pod.kubectl("logs", "--previous", "-c", restarted.name))
+    defaults: dict[str, Any] = {
+        "diagnose": tuple(diagnose),
+        "cause": workload_cause(pod.workload),
+        "namespace": pod.namespace,
+        "waivable_as": ((code.partition(".")[0], str(pod)),),
+    }
+    if pod.owner == "Node" and not pod.name.startswith("kube-proxy"):
+        etcd = causes.etcd_member_cause(pod.node), causes.ETCD_NOSPACE_CAUSE
+        defaults["symptom_of"] = (*etcd, causes.ETCD_QUORUM_CAUSE)
+    return Finding(code, pod.workload, message, **defaults | fields)

@@ -1,0 +1,247 @@
+"""H20: volumes are bound, attached and not full, and the Ceph driver is running."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, ClassVar, Final
+
+from rke2_acceptance.applylog.health.results import (
+    Finding,
+    Level,
+    Measurement,
+    Urgency,
+    node_cause,
+)
+from rke2_acceptance.asking.kube import objects
+from rke2_acceptance.asking.kube.pods import Everywhere
+from rke2_acceptance.health import api_findings
+from rke2_acceptance.health.api_findings import (
+    escalate,
+    has_lasted,
+    is_recent,
+    needs_api,
+    seconds_since,
+    workload_cause,
+)
+from rke2_acceptance.health.queries.nodes import KubeNode, query_kubelets
+from rke2_acceptance.health.queries.objects import (
+    Object,
+    Reference,
+    Status,
+    Struct,
+    decode,
+    get_objects,
+    request_list,
+    request_lists,
+)
+from rke2_acceptance.health.queries.pods import PODS, get_pods
+from rke2_acceptance.subjects.pods.components import NODE_PLUGIN, Components, csi_runs
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from rke2_acceptance.asking.requests import Answer, Request
+    from rke2_acceptance.health.context import HealthContext
+    from rke2_acceptance.inventory.cluster import Cluster
+
+_DRIVER: Final = "ceph-csi-rbd"
+_DRIVER_CAUSES: Final = tuple(
+    workload_cause(f"kube-system/{_DRIVER}-{part}") for part in ("provisioner", "nodeplugin")
+)
+
+
+class _StorageClass(Object, frozen=True):
+    path: ClassVar[str] = "/apis/storage.k8s.io/v1/storageclasses"
+    provisioner: str = ""
+    volume_binding_mode: str = ""
+
+
+class _Spec(Struct, frozen=True):
+    storage_class_name: str | None = None
+    access_modes: tuple[str, ...] = ()
+    persistent_volume_reclaim_policy: str = ""
+    node_name: str = ""
+
+
+class _Error(Struct, frozen=True):
+    message: str = ""
+
+
+class _Status(Status, frozen=True):
+    message: str = ""
+    last_phase_transition_time: datetime | None = None
+    attach_error: _Error | None = None
+    detach_error: _Error | None = None
+
+
+class _Claim(Object, frozen=True):
+    path: ClassVar[str] = "/api/v1/persistentvolumeclaims"
+    spec: _Spec = _Spec()
+    status: _Status = _Status()
+
+
+class _Volume(_Claim, frozen=True):
+    path: ClassVar[str] = "/api/v1/persistentvolumes"
+
+
+class _Attachment(_Claim, frozen=True):
+    path: ClassVar[str] = "/apis/storage.k8s.io/v1/volumeattachments"
+
+
+class _Usage(Struct, frozen=True):
+    pvc_ref: Reference | None = None
+    available_bytes: int = 0
+    used_bytes: int = 0
+    capacity_bytes: int = 0
+    inodes_free: int = 0
+    inodes_used: int = 0
+    inodes: int = 0
+
+
+class _PodStats(Struct, frozen=True):
+    volume: tuple[_Usage, ...] = ()
+
+
+class _Summary(Struct, frozen=True):
+    pods: tuple[_PodStats, ...]
+
+
+def list_requests(cluster: Cluster) -> Iterable[Request]:
+    """Return the first requests of this check."""
+    return [
+        *request_lists(cluster, _StorageClass, _Claim, _Volume, _Attachment, KubeNode),
+        request_list(cluster, PODS),
+        *Components.csi.requests(cluster),
+    ]
+
+
+@needs_api
+def check_volumes(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the claims that are not bound, and the volumes that cannot be attached or deleted."""
+    modes = {c.metadata.name: c.volume_binding_mode for c in get_objects(ctx, _StorageClass)}
+    claims = get_objects(ctx, _Claim)
+    ctx.record(Measurement("claims", len(claims)))
+    for claim in claims:
+        name, phase = claim.metadata, claim.status.phase or "Pending"
+        is_overdue = phase == "Pending" and not is_recent(ctx, name.creation_timestamp)
+        if is_overdue and modes.get(claim.spec.storage_class_name or "") == "WaitForFirstConsumer":
+            has_consumer = "volume.kubernetes.io/selected-node" in name.annotations
+            is_overdue = has_consumer and has_lasted(ctx, f"{name} is being provisioned")
+        if is_overdue or phase == "Lost":
+            fields = {"cause": f"claim {name}", "symptom_of": _DRIVER_CAUSES}
+            yield _report("H20.claim", "pvc", name, f"the claim is {phase}", **fields)
+    for volume in get_objects(ctx, _Volume):
+        yield from _check_volume(ctx, volume)
+    for attachment in get_objects(ctx, _Attachment):
+        if error := attachment.status.attach_error or attachment.status.detach_error:
+            verb = "attached" if attachment.status.attach_error else "detached"
+            yield _report(
+                "H20.attachment",
+                "volumeattachment",
+                attachment.metadata,
+                f"the volume cannot be {verb}: {error.message}",
+                symptom_of=(node_cause(attachment.spec.node_name), *_DRIVER_CAUSES),
+            )
+
+
+def _check_volume(ctx: HealthContext, volume: _Volume) -> Iterator[Finding]:
+    name, status = volume.metadata, volume.status
+    details = (status.message,) if status.message else ()
+    since = status.last_phase_transition_time or name.creation_timestamp
+    if status.phase == "Failed" or (status.phase == "Pending" and not is_recent(ctx, since)):
+        yield _report("H20.volume", "pv", name, f"the volume is {status.phase}", details=details)
+    is_due = status.phase == "Released" and volume.spec.persistent_volume_reclaim_policy == "Delete"
+    if is_due and (age := seconds_since(ctx, since)) > ctx.limits.stuck_deletion:
+        message = "the volume is Released but has not been deleted"
+        fields = {"level": escalate(ctx, age), "urgency": Urgency.AT_RISK}
+        yield _report("H20.released", "pv", name, message, details=details, **fields)
+
+
+@needs_api
+def check_ceph_driver(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield what is wrong with the Ceph driver's pods, if the cluster uses that driver."""
+    pods = ctx.query(Components).csi().pods
+    if not pods and all(
+        c.provisioner != "rbd.csi.ceph.com" for c in get_objects(ctx, _StorageClass)
+    ):
+        return
+    for pod in (pod for pod in pods if pod.finished):
+        yield Finding(
+            "H20.ended-pod",
+            _DRIVER,
+            f"pod {pod.name} has ended but was not removed",
+            Level.WARN,
+            Urgency.AT_RISK,
+            fix=(Reference(pod.name, pod.namespace).kubectl("delete", "pod"),),
+        )
+    listed = {node.name for node in ctx.cluster.nodes}
+    current = tuple(
+        pod
+        for pod in pods
+        if not pod.finished and (pod.node in listed or NODE_PLUGIN.label not in pod.labels)
+    )
+    unhealthy = [pod for pod in current if not pod.healthy]
+    is_starting = unhealthy and all(pod.since and is_recent(ctx, pod.since) for pod in unhealthy)
+    if not is_starting or has_lasted(ctx, "the driver is starting"):
+        yield from ctx.from_gate(
+            "H20.driver",
+            _DRIVER,
+            lambda: csi_runs(Everywhere(current), ctx.cluster),
+            symptom_of=_DRIVER_CAUSES,
+        )
+
+
+@needs_api
+def check_free_space(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the mounted volumes that are running out of space or inodes."""
+    nodes = {pod.node for pod in get_pods(ctx) if pod.claims and pod.phase == "Running"}
+    read_only = {
+        str(claim.metadata)
+        for claim in get_objects(ctx, _Claim)
+        if claim.spec.access_modes == ("ReadOnlyMany",)
+    }
+    lowest: dict[str, float] = {}
+
+    def check_node(answer: Answer) -> Iterator[Finding]:
+        summary = objects.got(answer, lambda text: decode(text, _Summary))
+        for usage in (usage for pod in summary.pods for usage in pod.volume):
+            if not (claim := usage.pvc_ref) or str(claim) in read_only:
+                continue
+            for what, free, used, total in (
+                ("space", usage.available_bytes, usage.used_bytes, usage.capacity_bytes),
+                ("inodes", usage.inodes_free, usage.inodes_used, usage.inodes),
+            ):
+                # Block volumes and some file systems report no usage.
+                if used and total:
+                    percent = 100 * free / total
+                    lowest[what] = min(percent, lowest.get(what, percent))
+                    yield from _check_percent_free(ctx, claim, what, percent)
+
+    for node, answer in query_kubelets(ctx, "stats/summary", nodes):
+        explanations = node_cause(node), f"H34.unreachable {node}"
+        yield from ctx.isolate(node, check_node(answer), symptom_of=explanations)
+    for what, percent in lowest.items():
+        limit = ctx.limits.volume_free_percent
+        ctx.record(Measurement(f"volume_{what}_free", percent, "percent", "", limit, trend=True))
+
+
+def _check_percent_free(
+    ctx: HealthContext, claim: Reference, what: str, percent: float
+) -> Iterator[Finding]:
+    warning, failure = ctx.limits.volume_free_warning_percent, ctx.limits.volume_free_percent
+    if percent < max(warning, failure):
+        yield _report(
+            "H20.space" if what == "space" else "H20.inodes",
+            "pvc",
+            claim,
+            f"the volume has {int(percent)} % of its {what} free",
+            level=Level.FAIL if percent < failure else Level.WARN,
+            expected=f"expected at least {warning:g} %",
+            fix=("Delete data, or request more storage:", claim.kubectl("edit", "pvc")),
+            cause=f"claim {claim}",
+        )
+
+
+def _report(code: str, kind: str, name: Reference, message: str, **fields: Any) -> Finding:
+    """Return a finding without a namespace, because storage problems count for tenants too."""
+    return api_findings.report(code, kind, name, message, namespace="", **fields)

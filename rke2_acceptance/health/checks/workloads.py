@@ -1,0 +1,255 @@
+"""H30 and H31: every controller has the pods that it should have, and cluster DNS is served."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, ClassVar, Final, NamedTuple
+
+from rke2_acceptance.applylog.health.results import Finding, Level, Measurement, Urgency
+from rke2_acceptance.health.api_findings import (
+    has_lasted,
+    is_recent,
+    needs_api,
+    report,
+    workload_cause,
+)
+from rke2_acceptance.health.causes import ETCD_NOSPACE_CAUSE
+from rke2_acceptance.health.checks.jobs import HelmChart
+from rke2_acceptance.health.checks.pods import find_outside_causes
+from rke2_acceptance.health.queries.endpoints import EndpointSlice, get_endpoints
+from rke2_acceptance.health.queries.nodes import KubeNode, get_nodes
+from rke2_acceptance.health.queries.objects import (
+    Object,
+    Status,
+    Struct,
+    get_objects,
+    request_list,
+    request_lists,
+)
+from rke2_acceptance.health.queries.pods import PODS, get_pods
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+    from rke2_acceptance.asking.requests import Request
+    from rke2_acceptance.health.context import HealthContext
+    from rke2_acceptance.health.queries.pods import Pod
+    from rke2_acceptance.inventory.cluster import Cluster
+
+_COREDNS: Final = "kube-system/rke2-coredns-rke2-coredns"
+# The main workload of each chart that RKE2 bundles.
+_ADD_ONS: Final = {
+    "rke2-calico": "tigera-operator/tigera-operator",
+    "rke2-cilium": "kube-system/cilium",
+    "rke2-coredns": _COREDNS,
+    "rke2-flannel": "kube-system/kube-flannel-ds",
+    "rke2-ingress-nginx": "kube-system/rke2-ingress-nginx-controller",
+} | {
+    f"rke2-{name}": f"kube-system/rke2-{name}"
+    for name in ("canal", "metrics-server", "multus", "snapshot-controller", "traefik")
+}
+_NO_LEADER: Final = "H18.no-leader kube-controller-manager"
+
+
+class _RollingUpdate(Struct, frozen=True):
+    partition: int = 0
+
+
+class _Strategy(Struct, frozen=True):
+    type: str = ""
+    rolling_update: _RollingUpdate = _RollingUpdate()
+
+
+class _Spec(Struct, frozen=True):
+    replicas: int = 1
+    paused: bool = False
+    update_strategy: _Strategy = _Strategy()
+
+
+class _Status(Status, frozen=True):
+    observed_generation: int | None = None
+    available_replicas: int | None = None
+    ready_replicas: int = 0
+    updated_replicas: int | None = None
+    current_revision: str = ""
+    update_revision: str = ""
+    desired_number_scheduled: int = 0
+    current_number_scheduled: int | None = None
+    updated_number_scheduled: int = 0
+    number_available: int = 0
+    number_misscheduled: int = 0
+
+
+class _Counts(NamedTuple):
+    desired: int
+    available: int
+    outdated: int
+
+
+class _Deployment(Object, frozen=True):
+    path: ClassVar[str] = "/apis/apps/v1/deployments"
+    kind_name: ClassVar[str] = "Deployment"
+    pod_owner: ClassVar[str] = "ReplicaSet"
+    spec: _Spec = _Spec()
+    status: _Status = _Status()
+
+    def count(self) -> _Counts:
+        desired, updated = self.spec.replicas, self.status.updated_replicas
+        outdated = 0 if updated is None or self.spec.paused else desired - updated
+        return _Counts(desired, self.status.available_replicas or 0, outdated)
+
+
+class _StatefulSet(_Deployment, frozen=True):
+    path: ClassVar[str] = "/apis/apps/v1/statefulsets"
+    kind_name: ClassVar[str] = "StatefulSet"
+    pod_owner: ClassVar[str] = "StatefulSet"
+
+    def count(self) -> _Counts:
+        spec, status = self.spec, self.status
+        to_update = spec.replicas - spec.update_strategy.rolling_update.partition
+        is_updating = status.current_revision != status.update_revision
+        outdated = to_update - (status.updated_replicas or 0) if is_updating else 0
+        return _Counts(spec.replicas, status.ready_replicas, outdated)
+
+
+class _DaemonSet(_Deployment, frozen=True):
+    path: ClassVar[str] = "/apis/apps/v1/daemonsets"
+    kind_name: ClassVar[str] = "DaemonSet"
+    pod_owner: ClassVar[str] = "DaemonSet"
+
+    def count(self) -> _Counts:
+        status, desired = self.status, self.status.desired_number_scheduled
+        scheduled = status.current_number_scheduled
+        available = min(status.number_available, desired if scheduled is None else scheduled)
+        return _Counts(desired, available, desired - status.updated_number_scheduled)
+
+
+_KINDS: Final = (_Deployment, _StatefulSet, _DaemonSet)
+
+
+def list_requests(cluster: Cluster) -> Iterable[Request]:
+    """Return the first requests of these checks."""
+    return [
+        *request_lists(cluster, *_KINDS, HelmChart, EndpointSlice, KubeNode),
+        request_list(cluster, PODS),
+    ]
+
+
+@needs_api
+def check_controllers(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the Deployments, StatefulSets and DaemonSets that differ from their desired state."""
+    owned: dict[tuple[str, str], list[Pod]] = {}
+    for pod in get_pods(ctx):
+        if pod.owner and not pod.finished:
+            owned.setdefault((pod.owner, pod.workload), []).append(pod)
+    nodes, desired, available = get_nodes(ctx), 0, 0
+    for controller in (item for kind in _KINDS for item in get_objects(ctx, kind)):
+        if controller.metadata.deletion_timestamp:
+            continue
+        pods = owned.get((controller.pod_owner, str(controller.metadata)), [])
+        counts = controller.count()
+        if controller.metadata.namespace == "kube-system":
+            # A status can be stale, so the cluster's own components must show their pods too.
+            counts = counts._replace(available=min(counts.available, sum(p.ready for p in pods)))
+        desired += counts.desired
+        available += min(counts.available, counts.desired)
+        yield from _check_controller(ctx, controller, counts, pods, nodes)
+    ctx.record(Measurement("available_replicas", available, minimum=desired))
+
+
+def _check_controller(
+    ctx: HealthContext,
+    controller: _Deployment,
+    counts: _Counts,
+    pods: Sequence[Pod],
+    nodes: Mapping[str, KubeNode],
+) -> Iterator[Finding]:
+    name, status = controller.metadata, controller.status
+    # Pods with a scheduling gate wait on purpose.
+    gated = sum(pod.reason.startswith("SchedulingGated") for pod in pods)
+    problem = _find_problem(controller, counts._replace(available=counts.available + gated))
+    if problem is None:
+        return
+    code, message, level = problem
+    failure = status.find("ReplicaFailure", "True") or status.find("Progressing", "False")
+    activity = [name.changed_at, *(pod.deletion_due or pod.since for pod in pods)]
+    activity += [condition.last_update_time or condition.since for condition in status.conditions]
+    # The state includes the progress, so that a long rollout that keeps advancing is not stuck.
+    is_stuck = has_lasted(ctx, f"{code} {name} {name.generation} {counts.outdated}")
+    if not (failure or is_stuck) and is_recent(ctx, max(activity)):
+        return
+    broken = [pod for pod in pods if not pod.ready or find_outside_causes(pod, nodes)]
+    outside = [find_outside_causes(pod, nodes) for pod in broken]
+    fields: dict[str, Any] = {"symptom_of": (ETCD_NOSPACE_CAUSE, _NO_LEADER)}
+    if outside and all(outside) and not failure:
+        explanations = dict.fromkeys(cause for found in outside for cause in found)
+        fields = {"symptom_of": tuple(explanations), "namespace": ""}
+    yield report(
+        code,
+        controller.kind_name.lower(),
+        name,
+        f"the {controller.kind_name} {message}",
+        level=level,
+        details=(str(failure),) if failure else (),
+        cause=workload_cause(name),
+        waivable_as=tuple(("H17", str(pod)) for pod in broken),
+        **fields,
+    )
+
+
+def _find_problem(controller: _Deployment, counts: _Counts) -> tuple[str, str, Level] | None:
+    """Return the code, the message and the level of the controller's most serious problem."""
+    status, (desired, available, outdated) = controller.status, counts
+    if available < desired:
+        return "H30.unavailable", f"has {available} of {desired} pods available", Level.FAIL
+    observed = status.observed_generation
+    if observed is not None and observed < controller.metadata.generation:
+        return "H30.generation", "was changed, but its controller has not reacted", Level.FAIL
+    is_manual = controller.spec.update_strategy.type == "OnDelete"
+    if status.find("Progressing", "False") or (outdated > 0 and not is_manual):
+        return "H30.rollout", "has a rollout that is stuck", Level.FAIL
+    if status.number_misscheduled:
+        return "H30.misscheduled", "has pods on nodes that should not run them", Level.WARN
+    return None
+
+
+@needs_api
+def check_add_ons(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the bundled charts whose workload was deleted or scaled to zero."""
+    wanted = {str(c.metadata): c.count().desired for k in _KINDS for c in get_objects(ctx, k)}
+    for chart in get_objects(ctx, HelmChart):
+        workload = _ADD_ONS.get(chart.metadata.name)
+        if not workload or wanted.get(workload) or is_recent(ctx, chart.metadata.changed_at):
+            continue
+        state = "is scaled to 0" if workload in wanted else "does not exist"
+        yield Finding(
+            "H30.add-on",
+            workload,
+            f"{workload} {state}, although the chart {chart.metadata.name} is enabled",
+            diagnose=(f"kubectl -n {workload.partition('/')[0]} get deployments,daemonsets",),
+            cause=workload_cause(workload),
+            symptom_of=(workload_cause(f"kube-system/helm-install-{chart.metadata.name}"),),
+        )
+
+
+@needs_api
+def check_dns(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield a finding unless the cluster's DNS Service has an endpoint with a Ready pod."""
+    services = get_endpoints(ctx)
+    endpoints = [*services.get(_COREDNS, ()), *services.get("kube-system/kube-dns", ())]
+    pods = [pod for pod in get_pods(ctx) if pod.namespace == "kube-system"]
+    running = {pod.name for pod in pods if pod.ready}
+    ready = sum(e.ready and (not e.target_ref or e.target_ref.name in running) for e in endpoints)
+    ctx.record(Measurement("dns_endpoints", ready, minimum=1))
+    if not ready:
+        yield Finding(
+            "H31.no-endpoint",
+            _COREDNS,
+            "CoreDNS has no ready endpoint, so pods cannot resolve names",
+            urgency=Urgency.CLUSTER_DOWN,
+            diagnose=(
+                "kubectl -n kube-system describe deployment rke2-coredns-rke2-coredns",
+                "kubectl -n kube-system get pods -l k8s-app=kube-dns -o wide",
+            ),
+            cause=workload_cause(_COREDNS),
+            waivable_as=tuple(("H17", str(pod)) for pod in pods if pod.workload == _COREDNS),
+        )

@@ -1,0 +1,203 @@
+"""Reads lists of Kubernetes objects page by page into small structs, once per run."""
+
+from __future__ import annotations
+
+import shlex
+from datetime import UTC, datetime
+from functools import lru_cache
+from typing import TYPE_CHECKING, Any, ClassVar, Final, Generic, Protocol, TypeVar, cast
+from urllib.parse import quote
+
+import msgspec
+
+from rke2_acceptance.asking.answers import Misread
+from rke2_acceptance.asking.kube import objects
+from rke2_acceptance.asking.requests import KubeGet
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from rke2_acceptance.asking.requests import Answer, Request
+    from rke2_acceptance.health.context import HealthContext
+    from rke2_acceptance.inventory.cluster import Cluster
+
+LONG_AGO: Final = datetime(1970, 1, 1, tzinfo=UTC)
+"""Stands for a missing timestamp, so that a missing one never excuses a bad state."""
+_PAGE_SIZE: Final = 500
+_MAX_PAGES: Final = 2000
+
+
+class Struct(msgspec.Struct, frozen=True, rename="camel", gc=False):
+    """A part of a Kubernetes object. Fields that are not declared are skipped while decoding."""
+
+
+class Reference(Struct, frozen=True):
+    """The name of an object."""
+
+    name: str = ""
+    namespace: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.namespace}/{self.name}".removeprefix("/")
+
+    def kubectl(self, *arguments: str) -> str:
+        """Return the kubectl command with these arguments, followed by the object's name."""
+        namespace = ("-n", self.namespace) if self.namespace else ()
+        return shlex.join(["kubectl", *namespace, *arguments, self.name])
+
+
+class Owner(Struct, frozen=True):
+    """An owner reference."""
+
+    kind: str = ""
+    name: str = ""
+
+
+class _Write(Struct, frozen=True):
+    time: datetime | None = None
+
+
+class Metadata(Reference, frozen=True):
+    """The metadata of an object."""
+
+    labels: dict[str, str] = {}
+    annotations: dict[str, str] = {}
+    generation: int = 0
+    creation_timestamp: datetime = LONG_AGO
+    deletion_timestamp: datetime | None = None
+    owner_references: tuple[Owner, ...] = ()
+    managed_fields: tuple[_Write, ...] = ()
+
+    @property
+    def changed_at(self) -> datetime:
+        """When the object or its status was last written."""
+        return max([self.creation_timestamp, *(w.time or LONG_AGO for w in self.managed_fields)])
+
+
+class Condition(Struct, frozen=True):
+    """A condition in an object's status."""
+
+    type: str
+    status: str
+    reason: str = ""
+    message: str = ""
+    last_transition_time: datetime | None = None
+    last_update_time: datetime | None = None
+
+    def __str__(self) -> str:
+        return ": ".join(filter(None, (f"{self.type}={self.status}", self.reason, self.message)))
+
+    @property
+    def since(self) -> datetime:
+        """When the condition got its status."""
+        return self.last_transition_time or LONG_AGO
+
+
+class Status(Struct, frozen=True):
+    """The status of an object."""
+
+    phase: str = ""
+    conditions: tuple[Condition, ...] = ()
+
+    def find(self, kind: str, *statuses: str) -> Condition | None:
+        """Return the condition of that type, if it has one of the statuses or none is given."""
+        found = next((item for item in self.conditions if item.type == kind), None)
+        return found if found and (not statuses or found.status in statuses) else None
+
+
+class Object(Struct, frozen=True):
+    """An object of the list at `path`."""
+
+    path: ClassVar[str]
+    metadata: Metadata
+
+
+StructT = TypeVar("StructT", bound=Struct)
+ObjectT = TypeVar("ObjectT", bound=Object)
+
+
+class _ListMetadata(Struct, frozen=True):
+    token: str = msgspec.field(name="continue", default="")
+
+
+class _Page(Struct, Generic[StructT], frozen=True):
+    kind: str
+    items: list[StructT]
+    metadata: _ListMetadata = _ListMetadata()
+
+
+class Pager(Protocol):
+    """A client that can read the later pages of a list without holding on to them."""
+
+    def __hash__(self) -> int:
+        """Make the client usable as a cache key."""
+
+    def once(self, request: Request) -> Answer:
+        """Send a request without keeping its answer, either for reuse or as evidence."""
+
+
+def request_list(cluster: Cluster, path: str) -> KubeGet:
+    """Return the request for the first page of a list."""
+    return KubeGet(f"{path}?limit={_PAGE_SIZE}", cluster.limits.kubectl)
+
+
+def request_lists(cluster: Cluster, *kinds: type[Object]) -> list[Request]:
+    """Return the requests for the first pages of these lists."""
+    return [request_list(cluster, kind.path) for kind in kinds]
+
+
+def get_first_page(ctx: HealthContext, path: str) -> Answer:
+    """Return the first page of a list. Only this page becomes evidence."""
+    request = request_list(ctx.cluster, path)
+    return ctx.asker.ask([request])[request]
+
+
+def get_objects(ctx: HealthContext, kind: type[ObjectT]) -> list[ObjectT]:
+    """Return all objects of a kind. The list is shared between checks and must not be changed."""
+    return _read_all(cast("Pager", ctx.asker), get_first_page(ctx, kind.path), cast("Any", kind))
+
+
+@lru_cache(maxsize=32)
+def _read_all(asker: Pager, first_page: Answer, kind: type[Object]) -> list[Any]:
+    return list(read_pages(asker, first_page, kind))
+
+
+def read_pages(asker: Pager, answer: Answer, kind: type[StructT]) -> Iterator[StructT]:
+    """Yield the objects of a list, starting with its first page. One page is held at a time."""
+    first = cast("KubeGet", answer.request)
+    page_type = cast("Any", _Page)[kind]
+    tokens: set[str] = set()
+
+    def parse(text: str) -> _Page[StructT]:
+        page: _Page[StructT] = decode(text, page_type)
+        if not page.kind.endswith("List"):
+            raise Misread("the answer is not a list")
+        if page.metadata.token in tokens or len(tokens) >= _MAX_PAGES:
+            raise Misread("the list does not end")
+        return page
+
+    while True:
+        page = objects.got(answer, parse)
+        yield from page.items
+        if not (token := page.metadata.token):
+            return
+        tokens.add(token)
+        path = f"{first.path}&continue={quote(token, safe='')}"
+        answer = asker.once(KubeGet(path, first.limit))
+
+
+def decode(text: str, kind: type[StructT]) -> StructT:
+    """Decode JSON as that type. Go writes some empty values as null, which counts as absent."""
+    try:
+        try:
+            return msgspec.json.decode(text, type=kind)
+        except msgspec.ValidationError:
+            return msgspec.convert(_drop_nulls(msgspec.json.decode(text)), kind)
+    except (msgspec.DecodeError, RecursionError) as error:
+        raise Misread(str(error)) from None
+
+
+def _drop_nulls(value: object) -> object:
+    if isinstance(value, dict):
+        return {key: _drop_nulls(item) for key, item in value.items() if item is not None}
+    return list(map(_drop_nulls, value)) if isinstance(value, list) else value

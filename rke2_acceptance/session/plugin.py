@@ -30,6 +30,8 @@ from rke2_acceptance.session.state import (
 if TYPE_CHECKING:
     from collections.abc import Generator
 
+    from rke2_acceptance.session.run import Run
+
 
 LOG_BROKEN = 3
 
@@ -205,11 +207,22 @@ def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
         # A test that is neither gate nor check may have failed beside them.
         status = status or int(bool(session.testsfailed))
         if not status and session.config.option.rke2_fail_on == "warning":
-            status = run.fail_on_warnings()
+            status = _fail_on_warnings(run)
+        run.recorder.flush_if_incomplete()
         run.unlock()
         run.close_log(status)
+        if health_selection.is_health_only(session.config):
+            run.ledger.save_checkpoint()
         session.exitstatus = LOG_BROKEN if run.broken_log else status
         run.close()
+
+
+def _fail_on_warnings(run: Run) -> int:
+    """Return the exit status that `--fail-on=warning` gives to a run that otherwise passed."""
+    run.failed_on_warnings = any(record.facts.get("remarks") for record in run.records)
+    if run.failed_on_warnings:
+        run.note("the exit status is 1 because there are warnings and --fail-on=warning is set")
+    return int(run.failed_on_warnings)
 
 
 def pytest_unconfigure(config: pytest.Config) -> None:

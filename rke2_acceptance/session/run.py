@@ -21,11 +21,12 @@ from rke2_acceptance.gates import Phase, carries
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.verdicts import Undecided, Verdict
 from rke2_acceptance.session.batch import asked_ahead
+from rke2_acceptance.session.health.recorder import Recorder
 from rke2_acceptance.session.leftovers import objects, unfinished_drills
 from rke2_acceptance.session.order import attesting, blocked
 from rke2_acceptance.session.order.prerequisites import by_role
 from rke2_acceptance.session.output.live import LiveLine
-from rke2_acceptance.session.records import record_of, record_of_undo
+from rke2_acceptance.session.records import record_of_undo
 from rke2_acceptance.subjects.nodes.identity import Identity, asked_first
 
 if TYPE_CHECKING:
@@ -63,6 +64,7 @@ class Run:
     kept: set[str] = field(default_factory=set)
     drilling: Drilling = field(init=False)
     life: Life = field(init=False)
+    recorder: Recorder = field(init=False)
     notes: list[str] = field(default_factory=list)
     told: int = 0
     status: int = 0
@@ -82,7 +84,7 @@ class Run:
     _swept: bool = False
 
     def __post_init__(self) -> None:
-        self.life = Life(self.ledger.folder, self.ledger.run)
+        self.life, self.recorder = Life(self.ledger.folder, self.ledger.run), Recorder(self)
 
     @property
     def mode(self) -> str:
@@ -262,16 +264,13 @@ class Run:
 
     def finish(self, attempt: Attempt) -> GateRecord:
         """Decide the gate, once, and write its line."""
-        record = record_of(attempt, self.cluster, self.identity, self.ledger.folder)
+        record = self.recorder.record(attempt)
         self.verdicts[attempt.key] = record.verdict
-        self.records.append(record)
         if record.verdict.supersedes and not attempt.gate.own:
             self._facts[attempt.key] = record.facts
             if self.identity is None:
                 # No later run may build on it; the rest of this phase may.
                 self._unidentified[attempt.key] = record.verdict
-        kind = Kind.CHECK if attempt.gate.own else Kind.GATE
-        self.write(kind, identity=self.identity, **record.fields())
         self.current = None
         return record
 
@@ -282,15 +281,6 @@ class Run:
         self.write(Kind.GATE, identity=self.identity, **record.fields())
         return record
 
-    def fail_on_warnings(self) -> int:
-        """Return the exit status that `--fail-on=warning` gives to a run that otherwise passed."""
-        self.failed_on_warnings = any(record.facts.get("remarks") for record in self.records)
-        if self.failed_on_warnings:
-            self.note(
-                "the exit status is 1 because there are warnings and --fail-on=warning is set"
-            )
-        return int(self.failed_on_warnings)
-
     def close_log(self, status: int) -> None:
         """Record how the run ended."""
         self.status = status
@@ -299,6 +289,6 @@ class Run:
             self.notes += self.asker.noise()
         counts = Counter(map(str, self.verdicts.values()))
         found = {each.value: counts[each] for each in Verdict if counts[each]}
-        self.write(Kind.RUN_END, status=status, verdicts=found)
+        self.recorder.write_end(status=status, verdicts=found)
         if self.phase is not None or self.identity:
             self.anchor()

@@ -54,6 +54,7 @@ def of_session(config: pytest.Config, gates: list[pytest.Item], signals: Interru
         return sections(cluster, gates)
 
     run.stated = {gate: attesting.made(gate, text, run.operator) for gate, text in texts.items()}
+    run.recorder.is_unchanged = bool(option.rke2_scheduled)
     run.adoption = config.stash.get(adopting.ADOPTION, {})
     window = seconds_of(option.window) if option.window else cluster.limits.authorization_window
     run.drilling = Drilling(
@@ -66,6 +67,8 @@ def _record_start(run: Run, report: str | None) -> None:
     run.command = shlex.join([COMMAND.gates, *sys.argv[1:]])
     run.notes += run.ledger.notes
     for earlier in history.unfinished(run.ledger.read().lines):
+        if earlier.lines[-1].seq <= run.ledger.resumed_at:
+            continue  # The health run that wrote the checkpoint has reported it.
         who = earlier.start and earlier.start.fields.get("operator")
         run.note(f"run {earlier.id} of {who} did not end: it was killed, or still runs")
     run.life.begin()

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import os
 import re
-from contextlib import contextmanager
-from datetime import UTC, datetime
+from contextlib import contextmanager, suppress
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -14,6 +14,7 @@ import pytest
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.redaction import environment_secrets
 from rke2_acceptance.session.arguments import choice, refusals
+from rke2_acceptance.session.health.selection import is_health_only
 from rke2_acceptance.session.order import adopting
 from rke2_acceptance.session.state import CLUSTER, SOURCE, TAKEN
 
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster
 
 
+DEFAULT_REPORT: pytest.StashKey[Path] = pytest.StashKey()
 _LEDGER: pytest.StashKey[Ledger] = pytest.StashKey()
 
 
@@ -55,8 +57,8 @@ def ledger(config: pytest.Config) -> Ledger:
 
     if _LEDGER not in config.stash:
         with refusing(LedgerError):
-            reports = Path(config.option.reports)
-            config.stash[_LEDGER] = Ledger.open(reports, config.stash[CLUSTER].name)
+            reports, name = Path(config.option.reports), config.stash[CLUSTER].name
+            config.stash[_LEDGER] = Ledger.open(reports, name, resume=is_health_only(config))
     return config.stash[_LEDGER]
 
 
@@ -99,7 +101,30 @@ def _place_report(config: pytest.Config, cluster: str) -> None:
     option = config.option
     chosen = "adopt" if option.adopt else ",".join(option.gate) or option.markexpr
     name = "-".join(re.findall(r"[\w.]+", chosen))[:60] or "all"
-    option.htmlpath = str(folder / f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{name}.html")
+    path = config.stash[DEFAULT_REPORT] = _reserve_report(folder, name)
+    option.htmlpath = str(path)
+    config.add_cleanup(lambda: _remove_if_empty(config.invocation_params.dir / path))
+
+
+def _reserve_report(folder: Path, name: str) -> Path:
+    """Create an empty report. If another run has taken this second, use the next free one."""
+    moment = datetime.now(UTC)
+    while True:
+        path = folder / f"{moment:%Y%m%dT%H%M%SZ}-{name}.html"
+        try:
+            path.touch(0o600, exist_ok=False)
+        except FileExistsError:
+            moment += timedelta(seconds=1)
+            continue
+        except OSError:
+            pass  # Opening the log in the same directory reports the cause.
+        return path
+
+
+def _remove_if_empty(path: Path) -> None:
+    with suppress(OSError):
+        if not path.stat().st_size:
+            path.unlink()
 
 
 def _try_to_write(switch: str, named: str) -> None:

@@ -3,8 +3,10 @@
 import sys
 from collections import deque
 from dataclasses import dataclass, field
+from operator import attrgetter
 
 from rke2_acceptance.applylog.counting.drill_history import GOOD, steps_of
+from rke2_acceptance.applylog.health.compact import is_compact
 from rke2_acceptance.applylog.record import Kind, Line
 
 NEWEST = 4_000  # lines: ten times the whole runbook
@@ -18,12 +20,14 @@ class Excerpt:
 
     Of older lines stay: the first, every latch, each gate's last of each verdict, the last restore,
     and the steps of a run that was killed, had trouble, or cleared up after another one.
+    Of the scheduled runs in which nothing changed, only the latest stays.
     """
 
     most: int | None = NEWEST  # how many of the newest stay; None is all
     own: str | None = None  # the run of which every line stays
     cut: bool = False  # whether lines were left out
     _newest: deque[Line] = field(default_factory=deque)
+    _unchanged: list[Line] = field(default_factory=list)
     _open: dict[str, _OfARun] = field(default_factory=dict)
     _lasting: dict[object, _OfARun] = field(default_factory=dict)
 
@@ -33,7 +37,12 @@ class Excerpt:
         if line.kind is Kind.CHECK:
             fields.pop("facts", None)
         self._newest.append(Line(line.seq, line.at, line.run, line.kind, "", line.hash, fields))
-        if self.most and len(self._newest) > self.most and self._newest[0].run != self.own:
+        if is_compact(line):
+            self._set_aside(line.run)
+        # The checks that a compact line stands for are about to be set aside with it.
+        if line.kind is Kind.CHECK:
+            return
+        while self.most and len(self._newest) > self.most and self._newest[0].run != self.own:
             self.cut = True
             self._age(self._newest.popleft())
 
@@ -42,7 +51,19 @@ class Excerpt:
         """Oldest first."""
         parts = [*self._lasting.values(), *self._open.values()]
         older = {line.seq: line for ends, rest in parts for line in (*ends, *rest)}
-        return [*(older[seq] for seq in sorted(older)), *self._newest]
+        lines = [*older.values(), *self._newest, *self._unchanged]
+        return sorted(lines, key=attrgetter("seq"))
+
+    def _set_aside(self, run: str) -> None:
+        """Make this the one unchanged run that stays, so that such runs displace no others."""
+        tail: list[Line] = []
+        while self._newest and not (
+            tail and (tail[-1].run, tail[-1].kind) == (run, Kind.RUN_START)
+        ):
+            tail.append(self._newest.pop())
+        self._unchanged = [line for line in reversed(tail) if line.run == run]
+        self._newest.extend(line for line in reversed(tail) if line.run != run)
+        self._open.pop(run, None)
 
     def _age(self, line: Line) -> None:
         (ends, steps), said = self._open.setdefault(line.run, ([], [])), line.fields.get

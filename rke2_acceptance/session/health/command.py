@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from rke2_acceptance.inventory.health.catalog import CHECKS, find_check
-from rke2_acceptance.inventory.installation import PROGRAM
+from rke2_acceptance.inventory.installation import PACKAGE, PROGRAM
 from rke2_acceptance.session.arguments.options import HEALTH_OPTIONS, add_prefixes
 from rke2_acceptance.session.commands import anywhere
 
@@ -22,6 +22,7 @@ Check a running cluster without changing it. CHECK is the id or the name of a ch
 PATH holds custom checks that are marked `health`. pytest's options, such as -v, work too.
 Exit status: 0 healthy; 1 a check failed or could not run; 2 interrupted or past the deadline;
 3 the log cannot be written; 4 the run was refused."""
+_PRINTED_FILES: Final = {"--print-schema": "schema.json", "--print-alert-rules": "alerts.yaml"}
 _TAKE_A_VALUE: Final = {"--inventory", "--reports", "--scenario", "--operator", "-k"} | {
     name for name, settings in HEALTH_OPTIONS.items() if "metavar" in settings
 }
@@ -31,6 +32,9 @@ def main(arguments: list[str]) -> int:
     """Run the health checks and return the exit status."""
     if {"-h", "--help"} & set(arguments):
         print(_format_help())
+        return 0
+    if len(arguments) == 1 and arguments[0] in _PRINTED_FILES:
+        print((PACKAGE / "monitoring" / _PRINTED_FILES[arguments[0]]).read_text("utf-8"), end="")
         return 0
     return anywhere.main(translate(arguments))
 
@@ -74,4 +78,6 @@ def _format_help() -> str:
     parser.add_argument("--reports", metavar="DIR", help="where the log and the reports are kept")
     for name, settings in HEALTH_OPTIONS.items():
         parser.add_argument(name, **settings)
+    parser.add_argument("--print-schema", action="store_true", help="print the JSON Schema")
+    parser.add_argument("--print-alert-rules", action="store_true", help="print Prometheus rules")
     return parser.format_help().rstrip()

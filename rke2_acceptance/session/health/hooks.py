@@ -6,7 +6,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from rke2_acceptance.session.arguments import choice
 from rke2_acceptance.session.arguments.options import HEALTH_OPTIONS, add_prefixes
+from rke2_acceptance.session.health import settings
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -23,17 +25,25 @@ def pytest_load_initial_conftests(
         early_config.known_args_namespace.file_or_dir = paths
     yield
     args[:] = add_prefixes(args, parser._opt2dest)
+    if {word.partition("=")[0] for word in args} & set(add_prefixes(HEALTH_OPTIONS)):
+        # pytest would refuse them before the metrics and the webhook can be told about it.
+        unknown = [word for word in parser.parse_known_and_unknown_args(args)[1] if word[:1] == "-"]
+        early_config.stash[settings.UNKNOWN_OPTIONS] = unknown
+        args[:] = [word for word in args if word not in unknown]
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_cmdline_main(config: pytest.Config) -> Generator[None, int, int]:
-    """Make any health option imply `-m health`."""
-    if list_given_options(config) and not config.option.markexpr:
+    """Monitor a health run. Any health option implies `-m health`."""
+    given = settings.list_given_options(config)
+    if given and not config.option.markexpr:
         config.option.markexpr = "health"
-    return (yield)
+    notifies = settings.has_webhook(config) and settings.selects_health(config)
+    if hasattr(config, "workerinput") or not (given or (notifies and choice.meant(config))):
+        return (yield)
+    if not settings.runs_checks(config):
+        settings.validate(config)
+        return (yield)
+    from rke2_acceptance.session.health.monitor import Monitor
 
-
-def list_given_options(config: pytest.Config) -> list[str]:
-    """Return the short names of the health options that were given."""
-    names = zip(HEALTH_OPTIONS, add_prefixes(HEALTH_OPTIONS), strict=True)
-    return [name for name, registered in names if config.getoption(registered) is not None]
+    return (yield from Monitor(config).wrap_session())

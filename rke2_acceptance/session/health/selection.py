@@ -10,6 +10,9 @@ import pytest
 from rke2_acceptance.inventory.health.catalog import CHECKS, find_check
 from rke2_acceptance.inventory.installation import PROGRAM
 from rke2_acceptance.inventory.text import shown
+from rke2_acceptance.session.health import settings
+from rke2_acceptance.session.marks import claim_of
+from rke2_acceptance.session.state import SELECTED
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -19,6 +22,13 @@ def get_check_id(item: pytest.Item) -> str | None:
     """Return the id of the built-in health check that a test runs, if it runs one."""
     marker = item.get_closest_marker("health_check")
     return str(marker.args[0]) if marker else None
+
+
+def is_health_only(config: pytest.Config) -> bool:
+    """Return whether this is a health run without a gate or a drill."""
+    claims = map(claim_of, config.stash.get(SELECTED, []))
+    only_checks = all(claim and claim.own and not claim.authorized for claim in claims)
+    return SELECTED in config.stash and settings.selects_health(config) and only_checks
 
 
 def resolve_checks(values: Iterable[str] | None) -> set[str]:

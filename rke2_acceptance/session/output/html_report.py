@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from rke2_acceptance.session.state import CLUSTER, REPORT_TROUBLE, RUN
-from rke2_acceptance.session.target import drop_report
+from rke2_acceptance.session.target import DEFAULT_REPORT, drop_report
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -50,15 +50,34 @@ def pytest_runtestloop(session: pytest.Session) -> None:
     run = session.config.stash.get(RUN, None)
     if run is None:
         return
+    from rke2_acceptance.applylog.counting import history
     from rke2_acceptance.applylog.errors import LedgerError
     from rke2_acceptance.report.pages import render
 
+    # This reads the whole log, so a health run does it only for a run that was killed just before.
+    unfinished = history.unfinished(run.ledger.read().lines)
+    if all(r.id == run.ledger.run or r.lines[-1].seq <= run.ledger.resumed_at for r in unfinished):
+        return
     try:
         render.unreported(
             run.ledger.folder, run.ledger.read(), datetime.now(UTC), running=run.ledger.run
         )
     except LedgerError as error:
         session.config.stash[REPORT_TROUBLE].append(str(error))
+
+
+@pytest.hookimpl(wrapper=True, specname="pytest_runtestloop")
+def pytest_runtestloop_drop_report(session: pytest.Session) -> Generator[None, object, object]:
+    """Write no report for a scheduled run in which nothing has changed, unless `--html` is set."""
+    outcome, config = (yield), session.config
+    if (
+        RUN in config.stash
+        and config.stash[RUN].recorder.is_unchanged
+        and DEFAULT_REPORT in config.stash
+    ):
+        drop_report(config)
+        config.option.htmlpath = None
+    return outcome
 
 
 # Innermost, so that pytest's own summary is still printed when a report cannot be written.
@@ -84,7 +103,8 @@ def _finish(config: pytest.Config, run: Run, trouble: list[str]) -> None:
     try:
         if path and (report := config.pluginmanager.getplugin("rke2-gate-report")):
             report.rewrite(Path(os.path.expandvars(path)).expanduser(), run)
-        render.cumulative(run.ledger.folder, run.ledger.read(), datetime.now(UTC))
+        if not run.recorder.is_unchanged:
+            render.cumulative(run.ledger.folder, run.ledger.read(), datetime.now(UTC))
     except LedgerError as error:
         trouble.append(str(error))
     except OSError as error:

@@ -1,0 +1,1 @@
+"""The result of a health run for other programs: JSON, Prometheus metrics and a webhook."""

@@ -1,0 +1,161 @@
+"""The result of a health run. These classes define the JSON output and its schema."""
+
+from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime
+from typing import Any, Final, Literal, cast
+
+import msgspec
+
+from rke2_acceptance.applylog.health import results
+from rke2_acceptance.applylog.record import GateRecord, list_in
+from rke2_acceptance.applylog.visible import one_line
+from rke2_acceptance.inventory.health.catalog import find_check
+from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.report.health.causes import group_by_cause
+
+Level = Literal["WARN", "FAIL", "UNKNOWN"]
+Status = Literal["PASS", "WARN", "FAIL", "UNKNOWN"]
+_WORST_FIRST: Final[tuple[Status, ...]] = ("FAIL", "UNKNOWN", "WARN", "PASS")
+
+
+class Value(msgspec.Struct):
+    """A number that a check measured, with the limits that apply to it."""
+
+    name: str
+    subject: str
+    value: float
+    unit: str
+    minimum: float | None
+    maximum: float | None
+
+
+class Check(msgspec.Struct):
+    """The result of one selected check. A check that the run did not reach is UNKNOWN."""
+
+    id: str
+    name: str
+    status: Status
+    summary: str
+    values: list[Value]
+
+
+class Finding(msgspec.Struct):
+    """One problem. Its `id` is the same in every run; `cause` is the id of its main finding."""
+
+    id: str
+    check: str
+    code: str
+    subject: str
+    level: Level
+    message: str
+    cause: str
+    details: list[str]
+    diagnose: list[str]
+    fix: list[str]
+    since: str | None
+    waived: bool
+    notify: bool
+
+
+class Result(msgspec.Struct):
+    """The result of a health run. `error` says why it was refused or did not complete."""
+
+    schema_version: Literal[1]
+    cluster: str | None
+    status: Status
+    exit_code: int
+    error: str | None
+    run: str | None
+    started: datetime
+    duration_seconds: float
+    report: str | None
+    checks: list[Check]
+    findings: list[Finding]
+    notes: list[str]
+
+
+def build_schema() -> dict[str, Any]:
+    """Return the JSON Schema of the output."""
+    dialect = {"$schema": "https://json-schema.org/draft/2020-12/schema"}
+    return dialect | msgspec.json.schema(Result)
+
+
+def build_result(
+    selected: Mapping[str, GateRecord | None],
+    *,
+    cluster: str | None,
+    exit_code: int,
+    started: datetime,
+    error: str | None = None,
+    run: str | None = None,
+    report: str | None = None,
+    notes: Sequence[str] = (),
+) -> Result:
+    """Return the result for the selected checks and their redacted records, if they have one."""
+    checks, owners = [], {}
+    for key, record in selected.items():
+        findings = _list_findings(key, record) if record else []
+        owners |= dict.fromkeys(findings, key)
+        checks.append(_build_check(key, record, findings))
+    statuses = {check.status for check in checks} | ({"UNKNOWN"} if error or not checks else set())
+    return Result(
+        schema_version=1,
+        cluster=cluster,
+        status=next(status for status in _WORST_FIRST if status in statuses),
+        exit_code=exit_code,
+        error=error,
+        run=run,
+        started=started,
+        duration_seconds=round((datetime.now(UTC) - started).total_seconds(), 3),
+        report=report,
+        checks=checks,
+        findings=[
+            _build_finding(finding, owners[finding], problem.main.id)
+            for problem in group_by_cause(owners)
+            for finding in (*problem.findings, *problem.symptoms)
+        ],
+        notes=list(notes),
+    )
+
+
+def _list_findings(key: str, record: GateRecord) -> list[results.Finding]:
+    """Return the findings of a record. A custom or a crashed check has only its summary."""
+    findings = results.get_findings(record)
+    if not record.verdict.satisfies and all(f.level is results.Level.WARN for f in findings):
+        level = results.Level.FAIL if record.verdict is Verdict.FAIL else results.Level.UNKNOWN
+    elif not findings and list_in(record.facts.get("remarks")):
+        level = results.Level.WARN
+    else:
+        return findings
+    return [results.Finding(f"{key}.{level.lower()}", "", record.summary, level), *findings]
+
+
+def _build_check(key: str, record: GateRecord | None, findings: list[results.Finding]) -> Check:
+    name = check.name if (check := find_check(key)) else key
+    if record is None:
+        return Check(key, name, "UNKNOWN", "the run ended before this check", [])
+    levels = {"PASS", *(finding.level.value for finding in findings)}
+    values = [
+        Value(row.name, row.subject, row.value, row.unit, row.minimum, row.maximum)
+        for row in results.get_measurements(record)
+    ]
+    status = next(status for status in _WORST_FIRST if status in levels)
+    return Check(key, name, status, one_line(record.summary), values)
+
+
+def _build_finding(finding: results.Finding, check: str, cause: str) -> Finding:
+    return Finding(
+        id=finding.id.strip(),
+        check=check,
+        code=finding.code,
+        subject=finding.subject,
+        level=cast("Level", finding.level.value),
+        message=one_line(finding.headline),
+        cause=cause.strip(),
+        details=list(finding.details),
+        diagnose=list(finding.diagnose),
+        fix=list(finding.fix),
+        since=finding.since or None,
+        waived=finding.waived,
+        notify=finding.notify,
+    )

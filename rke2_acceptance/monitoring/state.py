@@ -1,0 +1,107 @@
+"""What the metrics and the webhook remember from one run to the next.
+
+It is kept outside the cluster's directory, because it is needed most when that directory cannot be
+used, or when a broken inventory hides the cluster's name.
+"""
+
+import fcntl
+import re
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from rke2_acceptance.applylog.errors import LedgerError
+from rke2_acceptance.applylog.folder import Folder
+from rke2_acceptance.monitoring.result import Result
+
+DIRECTORY: Final = "_monitoring"
+"""The name of the directory below `--reports`. No cluster's name starts with an underscore."""
+
+
+class OpenFinding(msgspec.Struct, frozen=True):
+    """A finding that has not cleared. `delivered` says whether the webhook has accepted it."""
+
+    check: str
+    code: str
+    subject: str
+    level: str
+    message: str
+    notify: bool = True
+    delivered: bool = False
+
+
+class State(msgspec.Struct):
+    """The state of one cluster.
+
+    Attributes:
+        inventory: The inventory of the last run. It identifies the cluster when it is broken.
+        guessed: Whether `cluster` is only the inventory's file name, since it never loaded.
+        open: The findings that the metrics show, by id.
+        announced: The findings that the webhook has been told about, or is still due, by id.
+    """
+
+    cluster: str
+    inventory: str
+    guessed: bool = False
+    open: dict[str, OpenFinding] = {}
+    announced: dict[str, OpenFinding] = {}
+
+
+def update_findings(previous: dict[str, OpenFinding], result: Result) -> dict[str, OpenFinding]:
+    """Return the run's findings, and the earlier ones whose check did not run completely."""
+    completed = {check.id for check in result.checks if check.status != "UNKNOWN"}
+    completed -= {finding.check for finding in result.findings if finding.level == "UNKNOWN"}
+    ran = {finding.check for finding in result.findings}
+    current: dict[str, OpenFinding] = {}
+    for f in result.findings:
+        current.setdefault(
+            f.id, OpenFinding(f.check, f.code, f.subject, f.level, f.message, f.notify)
+        )
+    for key, finding in previous.items():
+        # An UNKNOWN finding describes an attempt, so the next attempt replaces it.
+        replaced = finding.level == "UNKNOWN" and finding.check in ran
+        if finding.check not in completed and not replaced:
+            current.setdefault(key, finding)
+    return current
+
+
+def load(reports: Path, cluster: str | None, inventory: str) -> State:
+    """Return the cluster's state. If its name is unknown, use the last one of this inventory."""
+    folder, states = Folder(reports / DIRECTORY), []
+    with suppress(OSError, LedgerError):
+        for name in (name for name in folder.names() if name.endswith(".json")):
+            with suppress(msgspec.DecodeError, UnicodeError):
+                state = msgspec.json.decode(folder.read(name) or b"", type=State)
+                states += [state] if name == f"{state.cluster}.json" else []
+    same_inventory = [state for state in states if state.inventory == inventory]
+    if cluster is None:
+        name = re.sub(r"[^A-Za-z0-9._-]", "_", Path(inventory).stem)[:100] or "unknown"
+        candidates = same_inventory + [state for state in states if state.cluster == name]
+        return next(iter(candidates), State(name, inventory, guessed=True))
+    state = next((state for state in states if state.cluster == cluster), State(cluster, inventory))
+    for other in same_inventory:
+        if other.guessed and other is not state:
+            state.announced |= other.announced
+            folder.remove(f"{other.cluster}.json")
+    state.inventory, state.guessed = inventory, False
+    return state
+
+
+def save(reports: Path, state: State) -> None:
+    """Write the state atomically."""
+    folder = Folder(reports / DIRECTORY)
+    folder.prepare()
+    folder.replace(f"{state.cluster}.json", msgspec.json.encode(state))
+
+
+def lock(reports: Path, cluster: str, stack: ExitStack) -> bool:
+    """Hold the cluster's lock for scheduled runs until `stack` closes, or return False."""
+    folder = Folder(reports / DIRECTORY)
+    folder.prepare()
+    handle = stack.enter_context(folder.file(f"{cluster}.lock"))
+    with suppress(BlockingIOError):
+        fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        return True
+    return False

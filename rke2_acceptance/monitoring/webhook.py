@@ -1,0 +1,138 @@
+"""Notifies a Slack or Mattermost webhook when the findings change.
+
+The URL is a secret, so no error message here quotes it or the text of another exception.
+"""
+
+import html
+import json
+import os
+import queue
+import ssl
+import threading
+import urllib.request
+from collections.abc import Sequence
+from typing import Final
+from urllib.error import HTTPError
+
+from msgspec.structs import replace
+
+from rke2_acceptance.applylog.redaction.redact import REDACTOR
+from rke2_acceptance.applylog.visible import one_line
+from rke2_acceptance.inventory.text import several
+from rke2_acceptance.monitoring.result import Result
+from rke2_acceptance.monitoring.state import OpenFinding, State, update_findings
+
+URL_VARIABLE: Final = "RKE2_WEBHOOK_URL"
+TIMEOUT_SECONDS: Final = 10.0
+_MAX_URL_BYTES: Final = 4096
+_MAX_LINES: Final = 10
+_MAX_LINE_LENGTH: Final = 300
+_RUN: Final = "run"
+"""The id of the finding that stands for a run that was refused or did not complete."""
+
+
+class WebhookError(Exception):
+    """The notification was not delivered."""
+
+
+def read_url(file: str | None) -> str:
+    """Return the URL from the file or else the environment, and redact it from now on."""
+    url = os.environ.get(URL_VARIABLE, "").strip()
+    if file is not None:
+        try:
+            # Without O_NONBLOCK, a named pipe that has no writer would block forever.
+            with os.fdopen(os.open(file, os.O_RDONLY | os.O_NONBLOCK), "rb") as source:
+                os.set_blocking(source.fileno(), True)
+                url = source.read(_MAX_URL_BYTES).decode("utf-8-sig", "replace").strip()
+        except OSError as error:
+            raise WebhookError(f"--webhook-file cannot be read: {error.strerror}") from None
+    REDACTOR.learn(url)
+    if not url.startswith(("http://", "https://")) or not url.isascii() or url.split() != [url]:
+        source_name = f"${URL_VARIABLE}" if file is None else "--webhook-file"
+        raise WebhookError(f"{source_name} must hold one http:// or https:// URL, in UTF-8")
+    return url
+
+
+def notify(url: str, result: Result, state: State) -> None:
+    """Send what has changed since the last delivery, and update `state.announced`."""
+    known = state.announced
+    findings = update_findings({k: f for k, f in known.items() if k != _RUN}, result)
+    if result.error:
+        message = f"the health run did not complete: {result.error}"
+        run = OpenFinding("", _RUN, "", f"EXIT {result.exit_code}", message)
+        findings = {_RUN: run} | findings
+    current = {key: finding for key, finding in findings.items() if finding.notify}
+    new = {
+        key: finding
+        for key, finding in current.items()
+        if key not in known or not known[key].delivered or known[key].level != finding.level
+    }
+    passed = {""} | {check.id for check in result.checks if check.status in {"PASS", "WARN"}}
+    gone = [key for key in known if key not in current]
+    resolved = [key for key in gone if known[key].check in passed and key not in findings]
+    if not new and not gone:
+        return
+    # If the delivery fails, the next run reports these even if they have cleared by then.
+    state.announced = known | new
+    causes = {finding.id for finding in result.findings if finding.id == finding.cause}
+    summary = several(len(current), "open finding") if current else "no open findings"
+    lines = [
+        f"Health of {_quote(state.cluster)}: {summary}",
+        *_format_section(
+            "New", [new[k] for k in sorted(new, key=lambda k: k not in {_RUN, *causes})]
+        ),
+        *_format_section("Resolved", [known[key] for key in resolved]),
+        *_format_section(
+            "No longer reported, because it is waived or its check still has other findings",
+            [known[key] for key in gone if key not in resolved],
+        ),
+    ]
+    post(url, "\n".join(lines))
+    state.announced = {key: replace(finding, delivered=True) for key, finding in current.items()}
+
+
+def _format_section(title: str, findings: Sequence[OpenFinding]) -> list[str]:
+    lines = [f"• {f.level} {_quote(f'{f.code}: {f.message}')}" for f in findings[:_MAX_LINES]]
+    if omitted := len(findings[_MAX_LINES:]):
+        lines.append(f"• and {omitted} more")
+    return [f"{title}:", *lines] if lines else []
+
+
+def _quote(text: str) -> str:
+    """Return the text as inline code, in which it can neither mention people nor form a link."""
+    escaped = html.escape(one_line(text).replace("`", "'"), quote=False).replace("@", "@\u200b")
+    return f"`{escaped[:_MAX_LINE_LENGTH]}{'…' * (len(escaped) > _MAX_LINE_LENGTH)}`"
+
+
+def post(url: str, text: str) -> None:
+    """Send the text. A thread bounds the whole request, including DNS and a slow response."""
+    errors: queue.SimpleQueue[str] = queue.SimpleQueue()
+    threading.Thread(target=lambda: errors.put(_try_post(url, text)), daemon=True).start()
+    try:
+        error = errors.get(timeout=TIMEOUT_SECONDS)
+    except queue.Empty:
+        error = f"it timed out after {TIMEOUT_SECONDS:g} s"
+    if error:
+        raise WebhookError(error)
+
+
+def _try_post(url: str, text: str) -> str:
+    """Return why the request failed, or an empty string."""
+    # There is no handler for redirects: urllib would follow one with a GET and lose the message.
+    opener = urllib.request.OpenerDirector()
+    for name in ("Proxy", "HTTP", "HTTPS", "HTTPDefaultError"):
+        opener.add_handler(getattr(urllib.request, f"{name}Handler")())
+    opener.add_handler(urllib.request.HTTPErrorProcessor())
+    headers = {"Content-Type": "application/json", "User-Agent": "rke2-acceptance"}
+    try:
+        request = urllib.request.Request(url, json.dumps({"text": text}).encode(), headers)  # noqa: S310
+        opener.open(request, timeout=2 * TIMEOUT_SECONDS).close()
+    except HTTPError as error:
+        error.close()
+        return f"the server responded with HTTP status {error.code}"
+    except Exception as error:
+        cause = getattr(error, "reason", error)
+        if isinstance(cause, ssl.SSLError):
+            return f"the TLS handshake failed ({cause.reason})"
+        return getattr(cause, "strerror", None) or f"the request failed ({type(cause).__name__})"
+    return ""

@@ -22,7 +22,7 @@ from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.verdicts import Undecided, Verdict
 from rke2_acceptance.session.batch import asked_ahead
 from rke2_acceptance.session.health.recorder import Recorder
-from rke2_acceptance.session.leftovers import objects, unfinished_drills
+from rke2_acceptance.session.leftovers import objects, other_runs, unfinished_drills
 from rke2_acceptance.session.order import attesting, blocked
 from rke2_acceptance.session.order.prerequisites import by_role
 from rke2_acceptance.session.output.live import LiveLine
@@ -286,7 +286,7 @@ class Run:
         self.status = status
         self.notes += attesting.not_used(sorted(self.stated.keys() - self.kept), self.verdicts)
         if "asker" in self.__dict__:
-            self.notes += self.asker.noise()
+            self.notes += [*other_runs.describe_remote_drill(self), *self.asker.noise()]
         counts = Counter(map(str, self.verdicts.values()))
         found = {each.value: counts[each] for each in Verdict if counts[each]}
         self.recorder.write_end(status=status, verdicts=found)

@@ -14,13 +14,13 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.applylog.counting import history
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.record import Kind
 from rke2_acceptance.inventory.installation import COMMAND, INSTALLED, PACKAGE, PROGRAM
 from rke2_acceptance.session import target
 from rke2_acceptance.session.arguments.wording import gate_ids
 from rke2_acceptance.session.changes.drills import Drilling, seconds_of
+from rke2_acceptance.session.leftovers import other_runs
 from rke2_acceptance.session.marks import claim_of, key_of, node_of
 from rke2_acceptance.session.order import adopting, attesting
 from rke2_acceptance.session.run import Run
@@ -66,11 +66,7 @@ def of_session(config: pytest.Config, gates: list[pytest.Item], signals: Interru
 def _record_start(run: Run, report: str | None) -> None:
     run.command = shlex.join([COMMAND.gates, *sys.argv[1:]])
     run.notes += run.ledger.notes
-    for earlier in history.unfinished(run.ledger.read().lines):
-        if earlier.lines[-1].seq <= run.ledger.resumed_at:
-            continue  # The health run that wrote the checkpoint has reported it.
-        who = earlier.start and earlier.start.fields.get("operator")
-        run.note(f"run {earlier.id} of {who} did not end: it was killed, or still runs")
+    run.notes += other_runs.describe_local_runs(run)
     run.life.begin()
     run.ledger.append(
         Kind.RUN_START,

@@ -69,7 +69,7 @@ def _literals() -> str:
     strings: set[str] = set()
     for path in source_files():
         try:
-            strings.update(_strings_in(SourceFileLoader(path.stem, str(path)).get_code(None)))
+            strings.update(_strings_in(SourceFileLoader(path.stem, str(path)).get_code(path.stem)))
         except (OSError, SyntaxError, ValueError):
             # A broken file only means that more is redacted. pytest reports the file itself.
             continue

@@ -133,7 +133,7 @@ def _redact_report(report: pytest.TestReport | pytest.CollectReport) -> None:
         if (cleaned := sanitize(text)) != text:
             report.longrepr = cleaned
     if reason := getattr(report, "wasxfail", ""):
-        report.wasxfail = sanitize(reason)
+        vars(report)["wasxfail"] = sanitize(reason)
     report.sections = [(title, sanitize(text)) for title, text in report.sections]
 
 

@@ -29,9 +29,12 @@ BELOW = {
     "short_lived": ["drills"],
     **{upper: [lower] for lower, upper in pairwise(["short_lived", *SUBJECTS])},
     "health": [SUBJECTS[-1], "applylog"],
-    "session": ["health", "report"],
+    "monitoring": ["report"],
+    "compat": [],
+    "compat.adapters": ["session"],
+    "session": ["health", "monitoring", "compat"],
     "cli": ["session"],
-    "lab": ["inventory"],
+    "lab": ["inventory", "compat"],
     "machines": ["inventory"],
     "fixtures": ["session"],
     "tests": ["health"],
@@ -77,6 +80,7 @@ def test_imports_point_one_way():
     for module in modules():
         part = part_of(module)
         allowed = may_import(part) | ({"session.marks"} if part == "tests" else set())
+        allowed |= {"compat"} if module == "rke2_acceptance" else set()
         against = [name for name in own(module) if not any(within(name, each) for each in allowed)]
         if against:
             wrong[module] = sorted(against)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.health.checks import argocd, cilium
 from rke2_acceptance.session.marks import check
 from rke2_acceptance.subjects.health import (
     addons,
@@ -16,6 +17,7 @@ from rke2_acceptance.subjects.health import (
 )
 
 if TYPE_CHECKING:
+    from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.subjects.health.look import Look
 
 
@@ -161,21 +163,21 @@ def test_keepalived(look: Look) -> None:
 
 
 @check("H25")
-def test_cilium(look: Look) -> None:
-    """Cilium is well, and has identities and addresses left."""
-    look.require(addons.cilium(look), addons.identities(look))
+def test_cilium(health: HealthContext) -> None:
+    """Cilium runs, connects all nodes, and has addresses and identities left."""
+    health.require(cilium.check_cilium(health))
 
 
 @check("H26")
-def test_hubble(look: Look) -> None:
-    """Events that Hubble lost are counted."""
-    look.require(addons.lost_events(look))
+def test_hubble(health: HealthContext) -> None:
+    """Events that Hubble has lost are reported."""
+    health.require(cilium.check_lost_events(health))
 
 
 @check("H27")
-def test_argocd(look: Look) -> None:
-    """Every Application is Synced and Healthy."""
-    look.require(addons.applications(look))
+def test_argocd(health: HealthContext) -> None:
+    """Argo CD keeps every Application synced and healthy."""
+    health.require(argocd.check_applications(health))
 
 
 @check("H29")

@@ -52,9 +52,20 @@ CHECKS: Final = (
     Check("H21", "webhooks", "control_plane"),
     Check("H22", "api-services", "control_plane"),
     Check("H24", "keepalived", "keepalived"),
-    Check("H25", "cilium", "cilium"),
-    Check("H26", "hubble", "cilium"),
-    Check("H27", "argocd", "argocd"),
+    Check(
+        "H25",
+        "cilium",
+        "cilium",
+        "missing error warning addresses identities pod-network probes-disabled",
+    ),
+    Check("H26", "hubble", "cilium", "lost-events"),
+    Check(
+        "H27",
+        "argocd",
+        "argocd",
+        "not-installed missing stale deleting error warning unhealthy suspended out-of-sync "
+        "sync-stuck sync-failed",
+    ),
     Check("H29", "secrets-encryption", "encryption"),
 )
 _BY_ID_OR_NAME: Final = {key.lower(): check for check in CHECKS for key in (check.id, check.name)}

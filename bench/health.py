@@ -1,49 +1,117 @@
-"""What a health run costs: `python -m bench.health`."""
+"""What a health run costs, on a new log and after a year: `python -m bench.health`."""
 
 from __future__ import annotations
 
+import argparse
+import resource
+import shutil
 import subprocess
 import sys
 import time
+from datetime import UTC, datetime, timedelta
 from statistics import median
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from bench.figures import ROUND_TRIP
+from bench.health_log import RUNS_PER_DAY, generate
 from bench.stand import stand
+from rke2_acceptance.applylog.counting.log import Log
+from rke2_acceptance.applylog.reading import read
+from rke2_acceptance.health.batch import collect_requests
+from rke2_acceptance.inventory.health.catalog import CHECKS
 from rke2_acceptance.reach.asker import RemoteAsker
 from rke2_acceptance.reach.ssh.bastion import BastionLink
-from rke2_acceptance.subjects.health.questions import questions
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
+    from bench.relay import RelayProcess
     from bench.stand import Stand
 
-
-def main() -> None:
-    """Round trips of the batch over open links, and whole runs on 6 and 60 nodes."""
-    with stand(6, 0.0, "g") as (near, _), stand(6, ROUND_TRIP, "g") as (far, _):
-        trips = (_batch(far) - _batch(near)) / ROUND_TRIP
-        with stand(60, ROUND_TRIP, "g") as (large, _):
-            six, sixty = (median(_run(each) for _ in range(3)) for each in (far, large))
-    print(f"health: {trips:.1f} round trips; 6 nodes {six:.2f} s, 60 nodes {sixty / six:.2f} times")
+_MAX_ROUND_TRIPS: Final = 15
+_MAX_CPU_RATIO: Final = 1.5
+_MAX_BYTES: Final = 10**9
+_COMMAND: Final = (sys.executable, "-c", "import rke2_acceptance.cli as c; exit(c.main())")
 
 
-def _batch(built: Stand) -> float:
-    asker, seconds = RemoteAsker(built.cluster, BastionLink(built.cluster)), []
-    for _ in range(8):
+def main() -> int:
+    """Print the figures, and return 1 if one of them misses its target."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--runs", type=int, default=35_000, help="scheduled runs in the long log")
+    parser.add_argument("--history-only", action="store_true", help="skip the other figures")
+    options = parser.parse_args()
+    with stand(6, 0.0, "g") as (near, relay):
+        results = [_measure_history(near, options.runs)]
+        if not options.history_only:
+            results.append(_count_round_trips(near, relay))
+            _measure_duration()
+    return int(not all(results))
+
+
+def _count_round_trips(lab: Stand, relay: RelayProcess) -> bool:
+    asker = RemoteAsker(lab.cluster, BastionLink(lab.cluster))
+
+    def send_batch() -> None:
         asker.forget()
-        started = time.perf_counter()
-        asker.ask_ahead(questions(built.cluster))
-        seconds.append(time.perf_counter() - started)
+        asker.ask_ahead(collect_requests(lab.cluster, [check.id for check in CHECKS]))
+
+    send_batch()
+    # Load on the machine can only raise a count.
+    counts = [relay.count_round_trips(send_batch) for _ in range(3)]
     asker.close()
-    return median(seconds[1:])
+    print(f"health: {min(counts)} round trips (highest count {max(counts)})")
+    return min(counts) <= _MAX_ROUND_TRIPS
 
 
-def _run(built: Stand) -> float:
-    target = [f"--inventory={built.inventory}", f"--reports={built.folder}"]
-    started = time.perf_counter()
-    subprocess.check_output([sys.executable, "-m", "pytest", "-m", "health", *target])
-    return time.perf_counter() - started
+def _measure_duration() -> None:
+    seconds = []
+    for nodes in (6, 60):
+        with stand(nodes, ROUND_TRIP, "g") as (lab, _):
+            seconds.append(median(_run(_health(lab, lab.folder))[0] for _ in range(3)))
+    print(f"health: 6 nodes take {seconds[0]:.2f} s, 60 nodes {seconds[1] / seconds[0]:.2f} times")
+
+
+def _measure_history(lab: Stand, runs: int) -> bool:
+    new, old, name = lab.folder / "new", lab.folder / "old", lab.cluster.name
+    _run(_health(lab, new))
+    lines = list(read(new / name))
+    shutil.copytree(new, old)
+    generate(
+        old,
+        name,
+        list(Log.of(lines).checks.values()),
+        runs,
+        first_day=datetime.now(UTC) - timedelta(days=runs / RUNS_PER_DAY),
+        lines={line.kind: line.fields for line in lines},
+        report=next((new / name).glob("*-health.html")),
+    )
+    size = sum(path.stat().st_size for path in old.rglob("*"))
+    print(f"health: {runs:,} scheduled runs take {size / 1e6:.0f} MB")
+    ratios = []
+    commands = {
+        "a run with a report": lambda reports: _health(lab, reports),
+        "an unchanged scheduled run": lambda reports: [*_health(lab, reports), "--scheduled"],
+        "status": lambda reports: ["log", "status", f"--reports={reports}"],
+    }
+    for title, build in commands.items():
+        pairs = [[_run(build(reports))[1] for reports in (new, old)] for _ in range(3)]
+        before, after = (min(column) for column in zip(*pairs, strict=True))
+        ratios.append(after / before)
+        print(f"health: {title} takes {after:.2f} CPU s, {ratios[-1]:.2f} times that on a new log")
+    return size < _MAX_BYTES and max(ratios) <= _MAX_CPU_RATIO
+
+
+def _health(lab: Stand, reports: Path) -> list[str]:
+    return ["health", f"--inventory={lab.inventory}", f"--reports={reports}"]
+
+
+def _run(arguments: list[str]) -> tuple[float, float]:
+    """Run the command, and return its duration and its CPU time in seconds."""
+    started, before = time.perf_counter(), sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
+    subprocess.check_output([*_COMMAND, *arguments])
+    cpu = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - before
+    return time.perf_counter() - started, cpu
 
 
 if __name__ == "__main__":
-    main()
+    sys.exit(main())

@@ -25,6 +25,7 @@ class Excerpt:
 
     most: int | None = NEWEST  # how many of the newest stay; None is all
     own: str | None = None  # the run of which every line stays
+    pinned: str | None = None  # a run that stays even if nothing changed in it
     cut: bool = False  # whether lines were left out
     _newest: deque[Line] = field(default_factory=deque)
     _unchanged: list[Line] = field(default_factory=list)
@@ -37,7 +38,7 @@ class Excerpt:
         if line.kind is Kind.CHECK:
             fields.pop("facts", None)
         self._newest.append(Line(line.seq, line.at, line.run, line.kind, "", line.hash, fields))
-        if is_compact(line):
+        if is_compact(line) and line.run != self.pinned:
             self._set_aside(line.run)
         # The checks that a compact line stands for are about to be set aside with it.
         if line.kind is Kind.CHECK:

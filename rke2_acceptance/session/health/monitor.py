@@ -68,6 +68,10 @@ class Monitor:
                 message = redact("\n".join(map(str, error.args)))
                 self._report(_REFUSED, message)
                 raise pytest.UsageError(message) from None
+            except Exception as error:
+                self._error = f"internal error: {error!r}"
+                self._report(int(pytest.ExitCode.TESTS_FAILED))
+                raise
             except KeyboardInterrupt:
                 status = _INTERRUPTED
             return self._report(int(status))

@@ -39,7 +39,7 @@ class Recorder:
             record = replace(
                 record, summary=redact(record.summary), facts=REDACTOR.fields(record.facts)
             )
-            if compact.is_unchanged(run.ledger.read().checks.get(record.key), record):
+            if compact.is_unchanged(self._find_previous(record.key), record):
                 self._held.append((attempt, record))
                 run.records.append(record)
                 return record
@@ -71,6 +71,13 @@ class Recorder:
             )
         except LedgerError as error:
             self.run.broken_log = str(error)
+
+    def _find_previous(self, key: str) -> GateRecord | None:
+        try:
+            return self.run.ledger.read().checks.get(key)
+        except LedgerError as error:
+            self.run.broken_log = str(error)
+            return None
 
     def _write(self, attempt: Attempt, identity: str | None) -> GateRecord:
         run = self.run

@@ -1,0 +1,141 @@
+"""Compact records and the checkpoint give the same answers as full records and a full read."""
+
+import os
+import shutil
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from bench.health_log import generate
+from rke2_acceptance.applylog import reading
+from rke2_acceptance.applylog.counting import checkpoint
+from rke2_acceptance.applylog.counting.log import Log, Reader
+from rke2_acceptance.applylog.errors import LedgerError
+from rke2_acceptance.applylog.health import compact
+from rke2_acceptance.applylog.ledger import Ledger
+from rke2_acceptance.applylog.record import Kind
+from rke2_acceptance.report import command
+from selftests.monitoring.results import record
+
+VALUES = st.recursive(
+    st.none() | st.integers(0, 2) | st.sampled_from("ab"),
+    lambda inner: st.lists(inner, max_size=2) | st.dictionaries(st.sampled_from("01a"), inner),
+    max_leaves=6,
+)
+
+
+def write_log(reports, runs=7):
+    generate(reports, "prod", [record()], runs, runs_per_day=4)
+    return reports / "prod"
+
+
+def summarize(log):
+    return log.health, log.checks, log.lines, log.now.bound, log.undos
+
+
+def run_command(folder, *words):
+    return command.main([*words, f"--reports={folder.parent}"])
+
+
+@given(VALUES, VALUES)
+def test_patch_reverses_diff(old, new):
+    assert compact.patch(old, compact.diff(old, new)) == new
+
+
+@given(VALUES, VALUES)
+def test_patch_accepts_changes_that_do_not_fit(old, changes):
+    before = repr(old)
+    compact.patch(old, changes)
+    assert repr(old) == before
+
+
+def test_compact_runs_extend_the_trends_and_keep_when_a_finding_began(tmp_path):
+    folder = write_log(tmp_path)
+    stored = list(reading.read(folder))
+    assert sum(line.kind is Kind.CHECK for line in stored) == 2
+    log = Log.of(stored)
+    history = log.health.get(None, "H11")
+    assert len({value for _, value in history.trends["disk_free rke-cp01"].points}) > 6
+    assert [finding.since[:16] for finding in history.findings.values()] == ["2026-01-02T00:00"]
+    assert summarize(log) == summarize(Log.of(compact.expand_all(stored)))
+
+
+def test_resuming_gives_what_a_full_read_gives(tmp_path):
+    folder = write_log(tmp_path)
+    Ledger.open(tmp_path, "prod").append(Kind.CHECK, **record().fields())
+    resumed = Reader(folder, "").read_from_checkpoint()
+    assert summarize(resumed) == summarize(Reader(folder, "").read())
+
+
+@pytest.mark.parametrize("damage", ["missing", "cut", "flipped", "foreign", "ahead", "code"])
+def test_an_invalid_checkpoint_is_ignored(tmp_path, damage):
+    folder = write_log(tmp_path / "reports")
+    path = folder / checkpoint.CHECKPOINT
+    content, call = path.read_bytes(), b"cos\nmkdir\n(V%s\ntR." % bytes(tmp_path / "ran")
+    if damage == "missing":
+        path.unlink()
+    elif damage in {"foreign", "ahead"}:
+        shutil.copy(write_log(tmp_path / "other", 9 if damage == "ahead" else 3) / path.name, path)
+    else:
+        changed = {
+            "cut": content[:-9],
+            "flipped": content.replace(b"rke-cp01", b"rke-cp02"),
+            "code": checkpoint._digest(call) + call,
+        }
+        path.write_bytes(changed[damage])
+    ledger = Ledger.open(folder.parent, "prod", resume=True)
+    assert not ledger.resumed_at
+    assert not (tmp_path / "ran").exists()
+    assert summarize(ledger.read()) == summarize(Reader(folder, "").read())
+
+
+def test_a_checkpoint_of_other_code_is_ignored(tmp_path, monkeypatch):
+    folder = write_log(tmp_path)
+    monkeypatch.setattr(checkpoint, "_hash_sources", lambda: b"another release")
+    assert checkpoint.load(folder) is None
+
+
+def test_damage_before_the_checkpoint_is_found_by_a_full_read(tmp_path):
+    folder = write_log(tmp_path)
+    path = folder / reading.LOG
+    path.write_bytes(path.read_bytes().replace(b'summary"', b'summarY"', 1))
+    assert Ledger.open(tmp_path, "prod", resume=True).resumed_at
+    assert [run_command(folder, name) for name in ("status", "verify")] == [0, 1]
+    for resume in (False, True):
+        with pytest.raises(LedgerError, match="cannot be trusted"):
+            Ledger.open(tmp_path, "prod", resume=resume)
+
+
+def test_status_finds_a_log_that_was_cut_after_the_checkpoint(tmp_path):
+    folder = write_log(tmp_path)
+    size = (folder / reading.LOG).stat().st_size
+    Ledger.open(tmp_path, "prod").append(Kind.CHECK, **record().fields())
+    os.truncate(folder / reading.LOG, size)
+    assert run_command(folder, "status") == 1
+
+
+def test_show_and_render_expand_compact_runs(tmp_path, capsys):
+    folder = write_log(tmp_path)
+    assert run_command(folder, "show", "--gate=H11") == 0
+    assert capsys.readouterr().out.count("    values: ") == 7
+    run = next(line.run for line in reading.read(folder) if compact.is_compact(line))
+    assert run_command(folder, "render", f"--run={run}") == 0
+    assert "H11" in (folder / f"{run}.html").read_text()
+
+
+def test_unchanged_runs_do_not_accumulate_in_memory(tmp_path):
+    assert len(Reader(write_log(tmp_path, 4), "").read().lines) == 2 * 4
+
+
+@pytest.mark.parametrize("ending", [b"", b"\n"])
+def test_a_line_of_three_gigabytes_is_refused(tmp_path, capsys, ending):
+    folder = write_log(tmp_path, 1)
+    with (folder / reading.LOG).open("r+b") as file:
+        file.truncate(3 << 30)
+        file.seek(0, os.SEEK_END)
+        file.write(ending)
+    assert run_command(folder, "status") == 1
+    assert "longer than 64 MiB" in capsys.readouterr().err
+    with pytest.raises(LedgerError, match="longer than 64 MiB"):
+        Ledger.open(tmp_path, "prod")

@@ -4,14 +4,23 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.health.checks import argocd, cilium
+from rke2_acceptance.health.checks import (
+    argocd,
+    certificates,
+    cilium,
+    encryption,
+    etcd,
+    etcd_performance,
+    keepalived,
+    kernel,
+    resources,
+    snapshots,
+    system,
+    versions,
+)
 from rke2_acceptance.session.marks import check
 from rke2_acceptance.subjects.health import (
-    addons,
-    certificates,
-    etcd,
     nodes,
-    snapshots,
     volumes,
     workloads,
 )
@@ -22,84 +31,90 @@ if TYPE_CHECKING:
 
 
 @check("H1")
-def test_leaf_certificates(look: Look) -> None:
-    """No certificate of a node ends within 30 days."""
-    look.require(look.on_each(look.cluster.nodes, certificates.leaves))
+def test_leaf_certificates(health: HealthContext) -> None:
+    """No certificate of a node is about to expire."""
+    health.require(health.for_each_node(health.cluster.nodes, certificates.check_node_certificates))
 
 
 @check("H2")
-def test_served_certificate(look: Look) -> None:
-    """The certificate of each supervisor has 30 days left."""
-    look.require(look.on_each(look.cluster.control_planes, certificates.served))
+def test_served_certificate(health: HealthContext) -> None:
+    """No supervisor's certificate is about to expire."""
+    health.require(
+        health.for_each_node(
+            health.cluster.control_planes, certificates.check_supervisor_certificate
+        )
+    )
 
 
 @check("H3")
-def test_authorities(look: Look) -> None:
-    """Each certificate authority has a year left."""
-    look.require(look.on_each(look.cluster.control_planes, certificates.authorities))
+def test_authorities(health: HealthContext) -> None:
+    """No certificate in a CA's chain is about to expire."""
+    health.require(
+        health.for_each_node(health.cluster.control_planes, certificates.check_ca_certificates)
+    )
 
 
 @check("H4")
-def test_kubeconfig(look: Look) -> None:
-    """The kubeconfig on the bastion has 30 days left."""
-    look.require(certificates.kubeconfig(look))
+def test_kubeconfig(health: HealthContext) -> None:
+    """The kubeconfig on the bastion is not about to expire."""
+    health.require(certificates.check_kubeconfig_certificate(health))
 
 
 @check("H5")
-def test_snapshots(look: Look) -> None:
-    """Each server has a sound snapshot of the last 13 hours."""
-    look.require(snapshots.scheduled(look))
+def test_snapshots(health: HealthContext) -> None:
+    """Every server has an intact snapshot that is as recent as its schedule requires."""
+    health.require(snapshots.check_snapshots(health))
 
 
 @check("H6")
-def test_copy_and_token(look: Look) -> None:
-    """Today's snapshot has a copy, and one token opens all."""
-    look.require(snapshots.copied(look))
+def test_copy_and_token(health: HealthContext) -> None:
+    """A recent snapshot has an off-node copy, and the newest snapshots share one token."""
+    health.require(snapshots.check_snapshot_copies(health))
 
 
 @check("H7")
-def test_etcd_size(look: Look) -> None:
-    """Each etcd is below 80 % of its quota, without an alarm."""
-    look.require(look.on_each(look.cluster.control_planes, etcd.room))
+def test_etcd_size(health: HealthContext) -> None:
+    """Every etcd member is well under its quota and has no alarm."""
+    health.require(etcd.check_quota(health))
 
 
 @check("H8")
-def test_etcd_agrees(look: Look) -> None:
-    """The members of etcd have one leader and hold the same."""
-    look.require(etcd.agreement(look))
+def test_etcd_agrees(health: HealthContext) -> None:
+    """The etcd members agree on the leader and on their data."""
+    health.require(etcd.check_consistency(health))
 
 
 @check("H9")
-def test_etcd_speed(look: Look) -> None:
-    """The disks of etcd are fast enough, and its leader stays."""
-    look.require(look.on_each(look.cluster.control_planes, etcd.speed))
+def test_etcd_speed(health: HealthContext) -> None:
+    """The disks and the network of etcd are fast enough, and its leader is stable."""
+    health.require(etcd_performance.check_performance(health))
 
 
 @check("H10")
-def test_etcd_voters(look: Look) -> None:
-    """Each control plane has a started voter."""
-    look.require(etcd.voters(look))
+def test_etcd_voters(health: HealthContext) -> None:
+    """Every server has a healthy, voting etcd member."""
+    health.require(etcd.check_members(health))
 
 
 @check("H11")
-def test_disk_inodes_memory(look: Look) -> None:
-    """Each node has 10 % of disk, inodes and memory free."""
-    look.require(
-        look.on_each(look.cluster.nodes, nodes.disks),
-        look.on_each(look.cluster.nodes, nodes.memory),
+def test_disk_inodes_memory(health: HealthContext) -> None:
+    """Every node has writable disks with free space and inodes, and available memory."""
+    health.require(
+        health.for_each_node(health.cluster.nodes, resources.check_disks),
+        health.for_each_node(health.cluster.nodes, resources.check_memory),
     )
 
 
 @check("H12")
-def test_clocks(look: Look) -> None:
+def test_clocks(health: HealthContext) -> None:
     """Every clock is synchronized."""
-    look.require(look.on_each(look.cluster.nodes, nodes.clock))
+    health.require(health.for_each_node(health.cluster.nodes, system.check_clock))
 
 
 @check("H13")
-def test_units(look: Look) -> None:
-    """RKE2 and keepalived run, restarted at most twice in 24 hours."""
-    look.require(look.on_each(look.cluster.nodes, nodes.units))
+def test_units(health: HealthContext) -> None:
+    """RKE2 and keepalived are running, are enabled at boot, and are not crash-looping."""
+    health.require(health.for_each_node(health.cluster.nodes, system.check_services))
 
 
 @check("H14")
@@ -109,9 +124,9 @@ def test_oom_kills(look: Look) -> None:
 
 
 @check("H15")
-def test_versions(look: Look) -> None:
-    """One set of versions runs everywhere, the inventory's."""
-    look.require(nodes.versions(look))
+def test_versions(health: HealthContext) -> None:
+    """Every node runs the inventory's versions, and has the same RKE2 on its disk."""
+    health.require(versions.check_versions(health))
 
 
 @check("H16")
@@ -157,9 +172,9 @@ def test_apiservices(look: Look) -> None:
 
 
 @check("H24")
-def test_keepalived(look: Look) -> None:
-    """One node holds the VIP, and keepalived is as designed."""
-    look.require(nodes.vip(look))
+def test_keepalived(health: HealthContext) -> None:
+    """The right server holds the VIP, and keepalived is configured as designed."""
+    health.require(keepalived.check_keepalived(health))
 
 
 @check("H25")
@@ -181,6 +196,24 @@ def test_argocd(health: HealthContext) -> None:
 
 
 @check("H29")
-def test_encryption(look: Look) -> None:
-    """Secrets are encrypted at rest on every server."""
-    look.require(addons.encryption(look))
+def test_encryption(health: HealthContext) -> None:
+    """Every server encrypts Secrets at rest with its configured provider."""
+    health.require(encryption.check_encryption(health))
+
+
+@check("H40")
+def test_kernel_tables(health: HealthContext) -> None:
+    """No node is running out of conntrack entries, PIDs or file descriptors."""
+    health.require(health.for_each_node(health.cluster.nodes, kernel.check_kernel_tables))
+
+
+@check("H41")
+def test_devices(health: HealthContext) -> None:
+    """RAID arrays and bonds are complete, and network interfaces have few errors."""
+    health.require(health.for_each_node(health.cluster.nodes, kernel.check_devices))
+
+
+@check("H42")
+def test_load(health: HealthContext) -> None:
+    """No node's CPUs, memory or disks are saturated."""
+    health.require(health.for_each_node(health.cluster.nodes, kernel.check_load))

@@ -29,21 +29,31 @@ class Check(NamedTuple):
 
 
 CHECKS: Final = (
-    Check("H1", "node-certificates", "certificates"),
-    Check("H2", "supervisor-certificate", "certificates"),
-    Check("H3", "ca-certificates", "certificates"),
-    Check("H4", "kubeconfig-certificate", "certificates"),
-    Check("H5", "snapshots", "snapshots"),
-    Check("H6", "snapshot-copies", "snapshots"),
-    Check("H7", "etcd-quota", "etcd"),
-    Check("H8", "etcd-consistency", "etcd"),
-    Check("H9", "etcd-performance", "etcd"),
-    Check("H10", "etcd-members", "etcd"),
-    Check("H11", "disks-and-memory", "resources"),
-    Check("H12", "clocks", "system"),
-    Check("H13", "services", "system"),
+    Check("H1", "node-certificates", "certificates", "not-yet-valid expiry"),
+    Check("H2", "supervisor-certificate", "certificates", "expiry"),
+    Check("H3", "ca-certificates", "certificates", "expiry"),
+    Check("H4", "kubeconfig-certificate", "certificates", "expiry"),
+    Check("H5", "snapshots", "snapshots", "older failed disabled overdue missing corrupt"),
+    Check("H6", "snapshot-copies", "snapshots", "upload no-copy token"),
+    Check("H7", "etcd-quota", "etcd", "nospace quota growth fragmented error alarm"),
+    Check("H8", "etcd-consistency", "etcd", "no-leader diverged member alarm"),
+    Check(
+        "H9",
+        "etcd-performance",
+        "etcd_performance",
+        "fsync commit peer-latency slow-requests failed-requests elections proposals",
+    ),
+    Check("H10", "etcd-members", "etcd", "stopped quorum member alarm"),
+    Check(
+        "H11",
+        "disks-and-memory",
+        "resources",
+        "read-only memory disk inodes disk-filling inodes-filling",
+    ),
+    Check("H12", "clocks", "system", "skew unsynchronized"),
+    Check("H13", "services", "system", "failed-unit crash-loop stopped disabled restarts"),
     Check("H14", "oom-kills", "pods"),
-    Check("H15", "versions", "versions"),
+    Check("H15", "versions", "versions", "mixed inventory binary static-pod rollout"),
     Check("H16", "nodes", "nodes"),
     Check("H17", "pods", "pods"),
     Check("H18", "leader-leases", "control_plane"),
@@ -51,7 +61,7 @@ CHECKS: Final = (
     Check("H20", "volumes", "volumes"),
     Check("H21", "webhooks", "control_plane"),
     Check("H22", "api-services", "control_plane"),
-    Check("H24", "keepalived", "keepalived"),
+    Check("H24", "keepalived", "keepalived", "vip configuration"),
     Check(
         "H25",
         "cilium",
@@ -66,7 +76,15 @@ CHECKS: Final = (
         "not-installed missing stale deleting error warning unhealthy suspended out-of-sync "
         "sync-stuck sync-failed",
     ),
-    Check("H29", "secrets-encryption", "encryption"),
+    Check("H29", "secrets-encryption", "encryption", "encryption"),
+    Check("H40", "kernel-tables", "kernel", "pids file-descriptors conntrack"),
+    Check(
+        "H41",
+        "raid-and-network",
+        "kernel",
+        "bond receive-errors transmit-errors raid-degraded raid-disk",
+    ),
+    Check("H42", "load", "kernel", "load cpu page-faults disk-queue"),
 )
 _BY_ID_OR_NAME: Final = {key.lower(): check for check in CHECKS for key in (check.id, check.name)}
 

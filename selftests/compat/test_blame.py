@@ -1,0 +1,22 @@
+"""An exception in a user's gate names the user's line and does not blame the suite."""
+
+import re
+
+import pytest
+
+from rke2_acceptance.gates import lookup
+from rke2_acceptance.session.outcomes import message
+
+
+def test_an_attribute_error_names_the_line_in_the_test():
+    with pytest.raises(AttributeError) as caught:
+        _ = lookup("0.7").nonesuch
+    assert re.fullmatch(
+        r"the test raised AttributeError: .*test_blame.py:\d+\)", message(caught.value)
+    )
+
+
+def test_an_error_inside_the_package_is_a_defect():
+    with pytest.raises(KeyError) as caught:
+        lookup("nonesuch")
+    assert message(caught.value).startswith("a defect of this suite")

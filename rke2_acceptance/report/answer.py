@@ -14,8 +14,9 @@ from rke2_acceptance.inventory.health.catalog import CHECKS
 from rke2_acceptance.inventory.text import several, times
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report import advice
-from rke2_acceptance.report.cards import RED, Card, cards, named
+from rke2_acceptance.report.cards import RED, Card, advice_rows, cards, named
 from rke2_acceptance.report.findings import listed
+from rke2_acceptance.report.freshness import describe_date, split_checks
 from rke2_acceptance.report.health.cards import has_cards, make_cards
 
 if TYPE_CHECKING:
@@ -97,7 +98,7 @@ def _green(records: Sequence[GateRecord], log: Log) -> Card:
         card.word, card.about = "GREEN", named(each for each in records if each.key in held)
     if remarks := sum(len(listed(each.facts.get("remarks"))) for each in records):
         card.headline += f" {several(remarks, 'warning' if what == 'health' else 'remark')}."
-    step = advice.next_step(found, log) if noun != "check" else None
+    step = advice.advise(found, log) if noun != "check" else None
     if due:
         shown = {each.gate.id for each in found if each.shown or each.caveat}
         drills = [
@@ -106,14 +107,14 @@ def _green(records: Sequence[GateRecord], log: Log) -> Card:
             if e and e.id not in shown and advice.possible(e, running=log.now.running)
         ]
         card.headline += f" {_due(drills) if drills else several(len(due), 'drill') + ' not run.'}"
-        if drills and not advice.worst(found, log):
-            step = advice.typing_for(log)(*advice.options(drills))
+        if drills and not (advice.worst(found, log) or advice.after_drills(log)):
+            step = advice.Advice(advice.typing_for(log)(*advice.options(drills)))
         why = [one_line(each.summary) for each in due.values()]
         if not held:
             card = Card("UNAUTHORIZED", ", ".join(due), why[0])
         elif "--authorize=NAME" not in why[0]:
             card.rows["why"] = why[:1]
-    card.rows |= {"next": [step]} if step else {}
+    card.rows |= advice_rows(step)
     return card
 
 
@@ -131,10 +132,15 @@ def _due(drills: Sequence[gates.Gate]) -> str:
 
 
 def of_log(log: Log, found: Sequence[Standing]) -> list[Card]:
-    """What is open in the whole log."""
-    return _make_red_cards(
-        [*advice.worst(found, log), *(e for e in log.checks.values() if e.verdict in RED)], log
-    )
+    """Return a dated card for everything that is open on the cluster that runs now."""
+    checks, _ = split_checks(log)
+    red = [*advice.worst(found, log), *(check for check in checks if check.verdict in RED)]
+    open_cards = _make_red_cards(red, log)
+    for card in open_cards:
+        # The card of an undo states its own times.
+        for record in card.records[:1] if card.word not in {"FROZEN", "NOT UNDONE"} else ():
+            card.rows = {"as of": [describe_date(record, log)]} | card.rows
+    return open_cards
 
 
 def rows_met(found: Done) -> str:

@@ -6,28 +6,30 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.health.checks import (
     argocd,
+    capacity,
     certificates,
     cilium,
+    components,
+    control_plane,
     encryption,
     etcd,
     etcd_performance,
+    jobs,
     keepalived,
     kernel,
+    pods,
     resources,
     snapshots,
     system,
     versions,
-)
-from rke2_acceptance.session.marks import check
-from rke2_acceptance.subjects.health import (
-    nodes,
     volumes,
     workloads,
 )
+from rke2_acceptance.health.checks import nodes as kube_nodes
+from rke2_acceptance.session.marks import check
 
 if TYPE_CHECKING:
     from rke2_acceptance.health.context import HealthContext
-    from rke2_acceptance.subjects.health.look import Look
 
 
 @check("H1")
@@ -118,9 +120,9 @@ def test_units(health: HealthContext) -> None:
 
 
 @check("H14")
-def test_oom_kills(look: Look) -> None:
-    """Nothing of kube-system ran out of memory in 24 hours."""
-    look.require(look.on_each(look.cluster.nodes, nodes.oom_kills), workloads.oom_kills(look))
+def test_oom_kills(health: HealthContext) -> None:
+    """No container of kube-system was OOM-killed in the last day."""
+    health.require(pods.check_container_oom_kills(health), pods.check_kernel_oom_kills(health))
 
 
 @check("H15")
@@ -130,45 +132,51 @@ def test_versions(health: HealthContext) -> None:
 
 
 @check("H16")
-def test_nodes(look: Look) -> None:
-    """Every node is Ready, under no pressure, and not cordoned."""
-    look.require(nodes.conditions(look))
+def test_nodes(health: HealthContext) -> None:
+    """Every node is registered, Ready and schedulable, and has no bad condition."""
+    health.require(kube_nodes.check_nodes(health), kube_nodes.check_heartbeats(health))
 
 
 @check("H17")
-def test_pods(look: Look) -> None:
-    """No pod is stuck, or restarted again and again."""
-    look.require(workloads.pods(look))
+def test_pods(health: HealthContext) -> None:
+    """No pod is crash-looping, stuck or restarting, and no static pod is missing."""
+    health.require(
+        pods.check_pods(health), pods.check_restarts(health), pods.check_static_pods(health)
+    )
 
 
 @check("H18")
-def test_scheduler_and_controller_manager(look: Look) -> None:
-    """Scheduler and controller-manager renew their Leases."""
-    look.require(workloads.leaders(look))
+def test_scheduler_and_controller_manager(health: HealthContext) -> None:
+    """The scheduler and the controller manager renew their Leases."""
+    health.require(control_plane.check_leader_leases(health))
 
 
 @check("H19")
-def test_charts(look: Look) -> None:
-    """RKE2's own charts are installed."""
-    look.require(workloads.charts(look))
+def test_charts(health: HealthContext) -> None:
+    """RKE2's charts are installed."""
+    health.require(jobs.check_charts(health))
 
 
 @check("H20")
-def test_volumes(look: Look) -> None:
-    """Volumes are bound, attached and not full."""
-    look.require(volumes.volumes(look), volumes.room_in_volumes(look))
+def test_volumes(health: HealthContext) -> None:
+    """Volumes are bound and attached, and have free space and inodes."""
+    health.require(
+        volumes.check_volumes(health),
+        volumes.check_ceph_driver(health),
+        volumes.check_free_space(health),
+    )
 
 
 @check("H21")
-def test_webhooks(look: Look) -> None:
-    """Each webhook that must be asked has a ready endpoint."""
-    look.require(workloads.webhooks(look))
+def test_webhooks(health: HealthContext) -> None:
+    """Every required admission webhook has a ready endpoint and a valid CA."""
+    health.require(control_plane.check_webhooks(health))
 
 
 @check("H22")
-def test_apiservices(look: Look) -> None:
+def test_apiservices(health: HealthContext) -> None:
     """Every APIService is Available."""
-    look.require(workloads.apiservices(look))
+    health.require(control_plane.check_api_services(health))
 
 
 @check("H24")
@@ -217,3 +225,50 @@ def test_devices(health: HealthContext) -> None:
 def test_load(health: HealthContext) -> None:
     """No node's CPUs, memory or disks are saturated."""
     health.require(health.for_each_node(health.cluster.nodes, kernel.check_load))
+
+
+@check("H30")
+def test_controllers(health: HealthContext) -> None:
+    """Every Deployment, StatefulSet, DaemonSet and add-on has its desired pods."""
+    health.require(workloads.check_controllers(health), workloads.check_add_ons(health))
+
+
+@check("H31")
+def test_dns(health: HealthContext) -> None:
+    """CoreDNS has a ready endpoint."""
+    health.require(workloads.check_dns(health))
+
+
+@check("H32")
+def test_jobs(health: HealthContext) -> None:
+    """No CronJob keeps failing."""
+    health.require(jobs.check_jobs(health))
+
+
+@check("H33")
+def test_capacity(health: HealthContext) -> None:
+    """Nodes, quotas, autoscalers and disruption budgets are checked for spare capacity."""
+    health.require(
+        capacity.check_node_capacity(health),
+        capacity.check_quotas(health),
+        capacity.check_autoscalers(health),
+        capacity.check_disruption_budgets(health),
+    )
+
+
+@check("H34")
+def test_kubelets(health: HealthContext) -> None:
+    """The API server reaches the kubelet of every Ready node."""
+    health.require(components.check_kubelets(health))
+
+
+@check("H35")
+def test_api_servers(health: HealthContext) -> None:
+    """The API is ready at the VIP and on every server."""
+    health.require(components.check_api_servers(health))
+
+
+@check("H36")
+def test_namespaces(health: HealthContext) -> None:
+    """No namespace is stuck in Terminating."""
+    health.require(capacity.check_namespaces(health))

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from typing import Self
+
 
 class Seconds(float):
     """A number of seconds from the inventory's `limits` table; `key` is `limits.command`."""
 
     key: str
 
-    def __new__(cls, value: float, key: str = "") -> Seconds:
+    def __new__(cls, value: float, key: str = "") -> Self:
         """Create the number; `key` has a default because `copy` passes only the value."""
         seconds = super().__new__(cls, value)
         seconds.key = key

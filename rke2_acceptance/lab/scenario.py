@@ -14,6 +14,7 @@ from rke2_acceptance.lab.faults.registry import FaultError
 from rke2_acceptance.lab.marked_yaml import Marked, ScenarioError, read
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.world import World
+from rke2_acceptance.lab.relative_times import resolve_times
 from rke2_acceptance.lab.replies import Reply
 
 __all__ = ["Scenario", "ScenarioError", "load"]
@@ -180,7 +181,7 @@ def _object(marked: Marked) -> Callable[[World], None]:
                 metadata["uid"], version = world.seed.uuid(*key), _KINDS[kind].group_version
                 store.put({"apiVersion": version, "kind": kind, "metadata": metadata})
             if store.peek(*key):
-                store.merge(*key, merge)
+                store.merge(*key, resolve_times(merge, world.now()))
 
     return change
 

@@ -1,4 +1,4 @@
-"""Any day, read-only, one batch: `pytest -m health` (docs/a-cluster-that-runs.md)."""
+"""Any day, read-only, one batch: `pytest -m health` (docs/health.md)."""
 
 from __future__ import annotations
 
@@ -209,24 +209,6 @@ def test_encryption(health: HealthContext) -> None:
     health.require(encryption.check_encryption(health))
 
 
-@check("H40")
-def test_kernel_tables(health: HealthContext) -> None:
-    """No node is running out of conntrack entries, PIDs or file descriptors."""
-    health.require(health.for_each_node(health.cluster.nodes, kernel.check_kernel_tables))
-
-
-@check("H41")
-def test_devices(health: HealthContext) -> None:
-    """RAID arrays and bonds are complete, and network interfaces have few errors."""
-    health.require(health.for_each_node(health.cluster.nodes, kernel.check_devices))
-
-
-@check("H42")
-def test_load(health: HealthContext) -> None:
-    """No node's CPUs, memory or disks are saturated."""
-    health.require(health.for_each_node(health.cluster.nodes, kernel.check_load))
-
-
 @check("H30")
 def test_controllers(health: HealthContext) -> None:
     """Every Deployment, StatefulSet, DaemonSet and add-on has its desired pods."""
@@ -272,3 +254,21 @@ def test_api_servers(health: HealthContext) -> None:
 def test_namespaces(health: HealthContext) -> None:
     """No namespace is stuck in Terminating."""
     health.require(capacity.check_namespaces(health))
+
+
+@check("H40")
+def test_kernel_tables(health: HealthContext) -> None:
+    """No node is running out of conntrack entries, PIDs or file descriptors."""
+    health.require(health.for_each_node(health.cluster.nodes, kernel.check_kernel_tables))
+
+
+@check("H41")
+def test_devices(health: HealthContext) -> None:
+    """RAID arrays and bonds are complete, and network interfaces have few errors."""
+    health.require(health.for_each_node(health.cluster.nodes, kernel.check_devices))
+
+
+@check("H42")
+def test_load(health: HealthContext) -> None:
+    """No node's CPUs, memory or disks are saturated."""
+    health.require(health.for_each_node(health.cluster.nodes, kernel.check_load))

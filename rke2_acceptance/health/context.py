@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from datetime import datetime
 
     from rke2_acceptance.applylog.health.history import CheckHistory, Sample
+    from rke2_acceptance.applylog.running import RunningDrill
     from rke2_acceptance.asking.question import Observer
     from rke2_acceptance.asking.requests import Asker
     from rke2_acceptance.inventory.cluster import Cluster, Limits, Node
@@ -47,6 +48,7 @@ class HealthContext:
         facts: What goes into the check's row in the log.
         previous_facts: What its previous row holds.
         drills: How many drills so far may have increased its counters.
+        running_drills: The drills that other runs are performing right now.
     """
 
     cluster: Cluster
@@ -57,6 +59,7 @@ class HealthContext:
     previous_facts: Mapping[str, Any]
     history: CheckHistory
     drills: int = 0
+    running_drills: Sequence[RunningDrill] = ()
 
     @property
     def limits(self) -> Limits:
@@ -146,5 +149,6 @@ class HealthContext:
             for part in parts
             for finding in self.isolate("cluster", part)
         ]
+        findings = [policy.attribute_to_drill(finding, self.running_drills) for finding in findings]
         findings = policy.summarize_tenants(findings, self.cluster.platform_namespaces)
         verdict.conclude(policy.merge(findings), self.facts, self.history, self.now)

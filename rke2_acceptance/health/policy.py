@@ -7,13 +7,14 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from rke2_acceptance.applylog.health.results import Finding, Level, Urgency
+from rke2_acceptance.applylog.health.results import Finding, Level, Urgency, node_cause
 from rke2_acceptance.inventory.text import first_of, several
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
     from datetime import date
 
+    from rke2_acceptance.applylog.running import RunningDrill
     from rke2_acceptance.inventory.cluster import Accepted
 
 TENANTS: Final = "tenants"
@@ -43,6 +44,19 @@ def apply_waivers(finding: Finding, waivers: Sequence[Accepted], today: date) ->
         return replace(finding, details=(note, *finding.details))
     details = (f"waived by {waiver.who} until {waiver.until}", *finding.details)
     return replace(finding, level=Level.WARN, waived=True, notify=False, details=details)
+
+
+def attribute_to_drill(finding: Finding, drills: Sequence[RunningDrill]) -> Finding:
+    """Name the running drill that disrupts the finding's node, and advise no repair meanwhile."""
+    for drill in drills:
+        causes = {node_cause(node) for node in drill.nodes}
+        if finding.subject in drill.nodes or causes & {finding.cause, *finding.symptom_of}:
+            return replace(
+                finding,
+                details=(str(drill), *finding.details),
+                fix=(f"Wait for drill {drill.gate} to end. It undoes its own changes.",),
+            )
+    return finding
 
 
 def summarize_tenants(findings: Iterable[Finding], platform: Sequence[str] | None) -> list[Finding]:

@@ -17,13 +17,13 @@ class Runs:
     def __init__(self, **inventory):
         self.cluster = replace(wetopi(), **inventory)
         self.story = Story().add(Kind.RUN_START, cluster="lab", mode="lab", operator="test")
-        self.log = self.story.log
+        self.log, self.running = self.story.log, []
 
     def check(self, check, body, *, hours=0.0, identity=IDENTITY):
         """Run `body(ctx)` as that check, so many hours after the start, and return its row."""
         now = AT + timedelta(hours=hours)
         history, drills = self.log.health.get(identity, check), self.log.health.count_drills(check)
-        ctx = HealthContext(self.cluster, None, check, now, {}, {}, history, drills)
+        ctx = HealthContext(self.cluster, None, check, now, {}, {}, history, drills, self.running)
         verdict = Verdict.UNKNOWN
         with suppress(Undecided):
             try:

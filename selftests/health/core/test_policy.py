@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from rke2_acceptance.applylog.health.results import Finding, Level, get_findings
+from rke2_acceptance.applylog.running import RunningDrill
 from rke2_acceptance.inventory.cluster import Accepted
 from selftests.health.core.runs import Runs
 
@@ -69,6 +70,16 @@ def test_a_part_that_cannot_be_parsed_hides_nothing_of_the_others():
     record = Runs().check("H11", lambda ctx: ctx.for_each_node(ctx.cluster.control_planes, parse))
     levels = {finding.subject: finding.level for finding in get_findings(record)}
     assert levels == {"rke-cp01": "UNKNOWN", "rke-cp02": "FAIL", "rke-cp03": "FAIL"}
+
+
+def test_a_failure_on_the_node_of_a_running_drill_names_the_drill_and_advises_no_repair():
+    runs = Runs()
+    runs.running = [RunningDrill("C.6", ("rke-cp01",), "the test", "one")]
+    stopped = Finding("H13.stopped", "rke-cp01", "rke2-server is stopped", fix=("start it",))
+    drilled, other = get_findings(runs.find(stopped, replace(stopped, subject="rke-cp02")))
+    assert drilled.details[0].startswith("drill C.6 is running on rke-cp01")
+    assert drilled.fix[0].startswith("Wait for drill C.6")
+    assert (other.details, other.fix) == ((), ("start it",))
 
 
 def test_a_row_is_bounded_and_says_what_it_omits():

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
-from typing import Any, Final, Literal, cast
+from typing import Any, Final, Literal
 
 import msgspec
 
@@ -92,7 +92,8 @@ def build_result(
     notes: Sequence[str] = (),
 ) -> Result:
     """Return the result for the selected checks and their redacted records, if they have one."""
-    checks, owners = [], {}
+    checks = []
+    owners: dict[results.Finding, str] = {}
     for key, record in selected.items():
         findings = _list_findings(key, record) if record else []
         owners |= dict.fromkeys(findings, key)
@@ -149,7 +150,7 @@ def _build_finding(finding: results.Finding, check: str, cause: str) -> Finding:
         check=check,
         code=finding.code,
         subject=finding.subject,
-        level=cast("Level", finding.level.value),
+        level=finding.level.value,
         message=one_line(finding.headline),
         cause=cause.strip(),
         details=list(finding.details),

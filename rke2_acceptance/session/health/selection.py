@@ -26,9 +26,10 @@ def get_check_id(item: pytest.Item) -> str | None:
 
 def is_health_only(config: pytest.Config) -> bool:
     """Return whether this is a health run without a gate or a drill."""
-    claims = map(claim_of, config.stash.get(SELECTED, []))
-    only_checks = all(claim and claim.own and not claim.authorized for claim in claims)
-    return SELECTED in config.stash and settings.selects_health(config) and only_checks
+    if SELECTED not in config.stash or not settings.selects_health(config):
+        return False
+    claims = map(claim_of, config.stash[SELECTED])
+    return all(claim and claim.own and not claim.authorized for claim in claims)
 
 
 def resolve_checks(values: Iterable[str] | None) -> set[str]:

@@ -52,7 +52,7 @@ def _parser() -> argparse.ArgumentParser:
         "--fault",
         action="append",
         default=[],
-        help="only this fault, or plans, testinfra, seal, drills, workers or ceph; repeatable",
+        help="only this fault or plans, testinfra, seal, drills, workers, ceph, health; repeatable",
     )
     accept.add_argument("--keep", action="store_true", help="leave the lab up")
     plans = add("plans", "plans of the real OpenTofu, judged by the suite; needs no lab")

@@ -14,6 +14,8 @@ from machines import (
     ceph_secret,
     dirs,
     faults,
+    health,
+    health_faults,
     lab,
     leg,
     plan,
@@ -35,7 +37,6 @@ from machines.expectations import (
     BEFORE_B,
     BEFORE_SECRET,
     EXPECTATIONS,
-    HEALTH,
     HEALTHY,
     IN_ETCD,
     IN_TURN,
@@ -71,6 +72,9 @@ PLANS: Final = "plans"
 
 TESTINFRA: Final = "testinfra"
 """Chosen like a fault: a Molecule-style file, run by the suite and by plain testinfra."""
+
+HEALTH: Final = "health"
+"""Chosen like a fault: the health command under five real faults. A full run leaves it out."""
 
 CEPH: Final = "ceph"
 """Chosen like a fault: the workers, then the nodes' way to Ceph."""
@@ -116,6 +120,16 @@ class Acceptance:
                 testinfra_comparison.compare(self.folder / TESTINFRA)
         if chosen == [TESTINFRA]:
             return
+        if chosen != [HEALTH]:
+            self._runbook(chosen)
+        if HEALTH in chosen:
+            health_faults.run(self.folder, self.score.step)
+        with self.score.step("no secret value is in what was written or printed"):
+            if found := planted.shown(self.folder, planted.values()):
+                raise UnexpectedError("\n".join(found))
+
+    def _runbook(self, chosen: list[str]) -> None:
+        """Run the runbook's phases in order, with the chosen drills and faults."""
         wanted = [fault for fault in faults.FAULTS if not chosen or fault.name in chosen]
         if lab.reached() in {None, plan.Phase.ZERO}:
             self._preconditions()
@@ -139,9 +153,6 @@ class Acceptance:
             self._ceph()
         self._faults(of_ceph, (*ROUTED, *these("0.8", "F2.enc-ii")))
         self._faults(of_workers, (*JOINED, *these("F0.plan")))
-        with self.score.step("no secret value is in what was written or printed"):
-            if found := planted.shown(self.folder, planted.values()):
-                raise UnexpectedError("\n".join(found))
 
     def _plans(self) -> None:
         """What the real OpenTofu plans, judged by the suite."""
@@ -182,9 +193,11 @@ class Acceptance:
             self._all_pass("joined-control-planes", ALL_READ_ONLY)
         with self.score.step("joined: phase D and D2's real part PASS, exit 0"):
             self._all_pass("joined", JOINED)
-            suite.record_unasked(reports, UNASKED_D2)
-        with self.score.step(f"health: {HEALTH}"):
-            self._expect(HEALTH, reports=self._copy("health"))
+            # E.6 counts only if it was recorded after the log saw the workers join.
+            suite.record_unasked(reports, ("E.6", *UNASKED_D2))
+        with self.score.step("health: every check except Cilium and Hubble passes, exit 0"):
+            health.prepare()
+            health.require_green(self._copy("health"))
         with self.score.step("drain and reboot of workers: every gate PASS, exit 0"):
             self._all_pass("workers-w", ("-m", "gate_w", AUTHORIZED))
         with self.score.step("the saved plan of the gateway's leg: PASS, its apply ATTESTED"):
@@ -262,7 +275,7 @@ def run(*, chosen: list[str], keep: bool) -> int:
     """
     started = time.monotonic()
     for name in chosen:
-        if name not in {DRILLS, PLANS, SEAL, TESTINFRA, WORKERS, CEPH}:
+        if name not in {DRILLS, PLANS, SEAL, TESTINFRA, WORKERS, CEPH, HEALTH}:
             faults.find(name)
     folder = dirs.make_private(dirs.cache()) / "acceptance"
     shutil.rmtree(folder, ignore_errors=True)

@@ -141,7 +141,9 @@ def kubectl(*arguments: str, stdin: str | None = None, limit: float = 30.0) -> s
     return Container(plan.CONTROL_PLANES[0]).do(*argv, stdin=stdin, limit=limit)
 
 
-def etcdctl(container: Container, *arguments: str, limit: float = 20.0) -> str:
+def etcdctl(
+    container: Container, *arguments: str, stdin: str | None = None, limit: float = 20.0
+) -> str:
     """Run etcdctl inside a control plane with its client certificate; stdout.
 
     Raises:
@@ -154,6 +156,7 @@ def etcdctl(container: Container, *arguments: str, limit: float = 20.0) -> str:
         f"--cert={_TLS}/etcd/client.crt",
         f"--key={_TLS}/etcd/client.key",
         *arguments,
+        stdin=stdin,
         limit=limit,
     )
 

@@ -263,13 +263,3 @@ STATED: Final = ("0.3", "0.6", "F0.apply", "F1.a", "F1.b")
 
 IN_TURN: Final = frozenset({"secrets-in-plaintext"})
 """Faults whose runs go on with one log; those of the others run side by side, each on a copy."""
-
-
-HEALTH: Final = Expectation(
-    "health",
-    ("-m", "health"),
-    {f"H{number}": PASS for number in (1, 2, 3, 4, 7, 8, 10, 13, 16, 18, 21, 24, 29)}
-    # The disk under this lab may really be slow or full.
-    | dict.fromkeys(("H9", "H11"), PASS | FAIL),
-)
-"""What of a health run has something real to ask here."""

@@ -1,26 +1,28 @@
-"""`crictl pods -o json`: the static pods whose containers run, by the UIDs the kubelet knows."""
+"""A stand-in for `crictl`: it lists the static pods and containers, and runs etcdctl in etcd's."""
 
 from __future__ import annotations
 
 import json
+import re
+import subprocess
 import sys
 import time
 from typing import TYPE_CHECKING, Any, Final
 
 from . import containers
+from .paths import PROGRAMS
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
 _SOCKET: Final = "unix:///run/k3s/containerd/containerd.sock"
-_WANTED: Final = (f"--runtime-endpoint {_SOCKET} pods -o json").split()
 
 
 def command(arguments: Sequence[str]) -> int:
-    """Its exit status. Without any container there is no containerd either."""
-    if list(arguments) != _WANTED:
-        sys.stderr.write(f"crictl: this stand-in knows only `crictl {' '.join(_WANTED)}`\n")
-        return 1
+    """Run one command and return its exit status. Without any container, containerd is down."""
+    endpoint, words = list(arguments[:2]), list(arguments[2:])
+    if endpoint != ["--runtime-endpoint", _SOCKET]:
+        return _refuse()
     states = containers.states()
     if "active" not in states.values():
         path = _SOCKET.removeprefix("unix://")
@@ -32,6 +34,56 @@ def command(arguments: Sequence[str]) -> int:
             'connection refused\\""\n'
         )
         return 1
+    running = {
+        _get_container_id(manifest): manifest
+        for component, manifest in containers.manifests().items()
+        if states[component] == "active"
+    }
+    match words:
+        case ["pods", "-o", "json"]:
+            return _list_pods(states)
+        case ["ps", "-q", "--name", pattern, "--label", label]:
+            return _list_containers(running, pattern, label)
+        case ["exec", container, program, *options]:
+            return _execute(running, container, program, options)
+    return _refuse()
+
+
+def _refuse() -> int:
+    sys.stderr.write(
+        f"crictl: this stand-in needs `--runtime-endpoint {_SOCKET}` and knows only "
+        "`pods -o json`, `ps -q --name PATTERN --label KEY=VALUE` and `exec ID etcdctl`\n"
+    )
+    return 1
+
+
+def _get_container_id(manifest: dict[str, Any]) -> str:
+    return containers.uid({"container": containers.uid(manifest)}) * 2
+
+
+def _list_containers(running: dict[str, dict[str, Any]], pattern: str, label: str) -> int:
+    key, _, value = label.partition("=")
+    for container, manifest in running.items():
+        name, labels = manifest["spec"]["containers"][0]["name"], _get_labels(manifest)
+        if re.search(pattern, name) and labels.get(key) == value:
+            sys.stdout.write(f"{container}\n")
+    return 0
+
+
+def _execute(
+    running: dict[str, dict[str, Any]], container: str, program: str, options: Sequence[str]
+) -> int:
+    """Run etcdctl on the node itself. Like RKE2's etcd image, the container has no shell."""
+    if container not in running:
+        sys.stderr.write(f'crictl: container "{container}" was not found\n')
+        return 1
+    if (running[container]["spec"]["containers"][0]["name"], program) != ("etcd", "etcdctl"):
+        sys.stderr.write(f'exec: "{program}": executable file not found in $PATH\n')
+        return 1
+    return subprocess.run([PROGRAMS / program, *options], check=False).returncode
+
+
+def _list_pods(states: dict[str, str]) -> int:
     sandboxes = [
         _sandbox(manifest, running=states[component] == "active")
         for component, manifest in containers.manifests().items()
@@ -48,12 +100,15 @@ def _sandbox(manifest: dict[str, Any], *, running: bool) -> dict[str, Any]:
         "metadata": {"name": name, "uid": uid, "namespace": namespace, "attempt": 0},
         "state": "SANDBOX_READY" if running else "SANDBOX_NOTREADY",
         "createdAt": str(time.time_ns()),
-        "labels": {
-            **metadata["labels"],
-            "io.kubernetes.pod.name": name,
-            "io.kubernetes.pod.namespace": namespace,
-            "io.kubernetes.pod.uid": uid,
-        },
+        "labels": {**metadata["labels"], **_get_labels(manifest)},
         "annotations": {"kubernetes.io/config.hash": uid, "kubernetes.io/config.source": "file"},
         "runtimeHandler": "",
+    }
+
+
+def _get_labels(manifest: dict[str, Any]) -> dict[str, str]:
+    return {
+        "io.kubernetes.pod.name": manifest["metadata"]["name"],
+        "io.kubernetes.pod.namespace": manifest["metadata"]["namespace"],
+        "io.kubernetes.pod.uid": containers.uid(manifest),
     }

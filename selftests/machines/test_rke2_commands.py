@@ -169,7 +169,7 @@ def test_the_encryption_status_is_the_node_s_own(serving, form, capsys):
 
 def test_crictl_knows_the_static_pods_by_their_manifests(node, monkeypatch, capsys):
     del node
-    words = crictl._WANTED
+    words = ["--runtime-endpoint", crictl._SOCKET, "pods", "-o", "json"]
     for pod in components.of_server(CONFIG)[:2]:
         containers.write(pod, FIRST.name)
     monkeypatch.setattr(
@@ -183,6 +183,28 @@ def test_crictl_knows_the_static_pods_by_their_manifests(node, monkeypatch, caps
     monkeypatch.setattr(containers, "states", lambda: {"etcd": "inactive"})
     assert commands.main(["crictl", *words]) == 1
     assert "containerd.sock: connect: connection refused" in capsys.readouterr().err
+
+
+def test_crictl_finds_the_etcd_container_and_runs_only_etcdctl_in_it(
+    node, monkeypatch, capfd, tmp_path
+):
+    del node
+    for pod in components.of_server(CONFIG)[:2]:
+        containers.write(pod, FIRST.name)
+    monkeypatch.setattr(
+        containers, "states", lambda: {"etcd": "active", "kube-apiserver": "active"}
+    )
+    (tmp_path / "etcdctl").symlink_to("/bin/echo")
+    monkeypatch.setattr(crictl, "PROGRAMS", tmp_path)
+    prefix = ["crictl", "--runtime-endpoint", crictl._SOCKET]
+    label = "io.kubernetes.pod.namespace=kube-system"
+
+    assert commands.main([*prefix, "ps", "-q", "--name", "^etcd$", "--label", label]) == 0
+    (container,) = capfd.readouterr().out.split()
+    assert commands.main([*prefix, "exec", container, "etcdctl", "alarm", "list"]) == 0
+    assert capfd.readouterr().out == "alarm list\n"
+    assert commands.main([*prefix, "exec", container, "sh"]) == 1
+    assert commands.main([*prefix, "exec", "", "etcdctl"]) == 1
 
 
 def test_a_container_s_log_is_in_containerd_s_form(node):

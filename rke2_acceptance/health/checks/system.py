@@ -69,9 +69,8 @@ def check_clock(ctx: HealthContext, node: Node) -> Iterator[Finding]:
     # The measurement is only exact to half a round trip, so record the offset that is certain.
     offset = max(abs(skew.ahead) - skew.within, 0)
     ctx.record(Measurement("clock_offset", offset, "seconds", node.name, maximum=limit))
-    report = partial(
-        Finding, diagnose=(f"on {node.name}: timedatectl",), cause=f"clock {node.name}"
-    )
+    # Nodes share their time source, so several wrong clocks are one problem.
+    report = partial(Finding, diagnose=(f"on {node.name}: timedatectl",), cause="clocks")
     if skew.beyond(limit):
         message = f"the clock differs from this machine's by {skew.ahead:+.0f} s"
         yield report("H12.skew", node.name, message, expected=f"expected at most {limit:g} s")

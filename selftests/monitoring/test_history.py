@@ -16,7 +16,8 @@ from rke2_acceptance.applylog.health import compact
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import Kind
 from rke2_acceptance.report import command
-from selftests.monitoring.results import record
+from rke2_acceptance.report.pages import render
+from selftests.monitoring.results import DISK, NOW, record
 
 VALUES = st.recursive(
     st.none() | st.integers(0, 2) | st.sampled_from("ab"),
@@ -122,6 +123,17 @@ def test_show_and_render_expand_compact_runs(tmp_path, capsys):
     run = next(line.run for line in reading.read(folder) if compact.is_compact(line))
     assert run_command(folder, "render", f"--run={run}") == 0
     assert "H11" in (folder / f"{run}.html").read_text()
+
+
+def test_a_killed_run_gets_its_report_after_a_resumed_read(tmp_path):
+    folder = write_log(tmp_path)
+    killed = Ledger.open(tmp_path, "prod", resume=True)
+    killed.append(Kind.RUN_START, gates=["H11", "H12"])
+    killed.append(Kind.CHECK, **record(DISK).fields())
+    log = Reader(folder, "").read_from_checkpoint()
+    (page,) = render.unreported(folder, log, NOW, running="next")
+    assert "H11" in page.read_text()
+    assert "it was killed" in page.read_text()
 
 
 def test_unchanged_runs_do_not_accumulate_in_memory(tmp_path):

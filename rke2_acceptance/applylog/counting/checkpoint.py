@@ -1,7 +1,8 @@
 """The checkpoint: what reading the log up to some line has produced, so that it can be resumed.
 
 It is only a cache. It is ignored unless its digest is right, the same code wrote it, and the log
-has the line that it ends with at the same offset. Gates, drills and `verify` never use it.
+has the line that it ends with at the same offset. No verdict of a gate or a drill depends on
+it, and `verify` does not use it.
 """
 
 import hashlib

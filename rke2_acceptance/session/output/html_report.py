@@ -54,7 +54,7 @@ def pytest_runtestloop(session: pytest.Session) -> None:
     from rke2_acceptance.applylog.errors import LedgerError
     from rke2_acceptance.report.pages import render
 
-    # This reads the whole log, so a health run does it only for a run that was killed just before.
+    # This opens every report, so a health run does it only for a run that was killed just before.
     unfinished = history.unfinished(run.ledger.read().lines)
     if all(r.id == run.ledger.run or r.lines[-1].seq <= run.ledger.resumed_at for r in unfinished):
         return

@@ -125,8 +125,7 @@ def _find_problem(ctx: HealthContext, pod: Pod) -> tuple[str, str] | None:
         if _is_crash_looping(ctx, container):
             return "H17.crash-loop", f"is crash-looping (container {container.name})"
     # A Job need never become Ready, and its init containers may work for a long time.
-    is_working = pod.runs_to_completion and any(c.state.running for c in pod.containers)
-    if pod.ready or is_working or is_recent(ctx, pod.since):
+    if pod.ready or pod.working or is_recent(ctx, pod.since):
         return None
     duration = format_duration(ctx.limits.transition)
     return "H17.not-ready", f"is {pod.phase or 'Pending'} and not Ready for over {duration}"

@@ -70,6 +70,7 @@ class Pod(Reference, frozen=True, kw_only=True):
         workload: `namespace/name` of its Deployment, CronJob or other controller. A static pod
             and a pod without a controller stand for themselves.
         owner: The kind of its direct owner, which is `Node` for a static pod.
+        working: Whether it is meant to end, as a Job's pod is, and has a running container.
         since: When its readiness last changed, or else when it was created.
         deletion_due: The end of its grace period, if it is terminating.
         reason: Why it is not scheduled or not running, in Kubernetes' words.
@@ -84,7 +85,7 @@ class Pod(Reference, frozen=True, kw_only=True):
     node: str
     phase: str
     ready: bool
-    runs_to_completion: bool
+    working: bool
     started: datetime | None
     since: datetime
     deletion_due: datetime | None
@@ -173,6 +174,7 @@ def _summarize(pod: _Pod) -> Pod:
     reason = "SchedulingGated" if spec.scheduling_gates else status.reason
     if condition and not reason and condition.type == "PodScheduled":
         reason = ": ".join(filter(None, (condition.reason, condition.message)))
+    containers = status.init_container_statuses + status.container_statuses
     requests = [container.resources.requests for container in spec.containers]
     return Pod(
         name=metadata.name,
@@ -185,14 +187,15 @@ def _summarize(pod: _Pod) -> Pod:
         ready=is_ready
         and status.phase == "Running"
         and all(container.ready for container in status.container_statuses),
-        runs_to_completion=owner.kind == "Job" or spec.restart_policy != "Always",
+        working=(owner.kind == "Job" or spec.restart_policy != "Always")
+        and any(container.state.running for container in containers),
         started=status.start_time,
         since=(condition and condition.last_transition_time) or created,
         deletion_due=metadata.deletion_timestamp,
         reason=reason,
         containers=tuple(
             container
-            for container in status.init_container_statuses + status.container_statuses
+            for container in containers
             if container.restart_count
             or not container.ready
             or container.last_state.terminated

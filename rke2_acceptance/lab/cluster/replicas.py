@@ -24,7 +24,7 @@ _TOLERATED = (taints.NOT_READY, taints.UNREACHABLE, taints.UNSCHEDULABLE, *_PRES
 def reconcile(world: World, kind: str, namespace: str, name: str) -> None:
     """Make up for what is missing, remove what is too much, count what is there."""
     owner = world.objects.get(kind, namespace, name)
-    if owner is None or is_going(owner):
+    if owner is None or is_going(owner) or not _has_template(owner):
         return
     if kind == "Deployment":
         _deploy(world, owner)
@@ -35,10 +35,16 @@ def reconcile(world: World, kind: str, namespace: str, name: str) -> None:
         world.objects.merge(kind, namespace, name, {"status": status})
 
 
+def _has_template(owner: Object) -> bool:
+    """Return whether it can make pods. One that a scenario only sketches stays as it is."""
+    return "template" in owner.get("spec", {})
+
+
 def short(world: World) -> Iterator[tuple[str, str, str]]:
     """The controllers that have too few pods now: a scenario has taken them away."""
     store = world.objects
-    yield from (key_of(owner) for owner in store.each("DaemonSet") if _uncovered(world, owner))
+    daemon_sets = filter(_has_template, store.each("DaemonSet"))
+    yield from (key_of(owner) for owner in daemon_sets if _uncovered(world, owner))
     for owner in (*store.each("ReplicaSet"), *store.each("StatefulSet")):
         if len(_live(world, owner)) < owner["spec"].get("replicas", 1):
             yield key_of(owner)

@@ -16,6 +16,21 @@ RENAMED_FIXTURES: Final = {
 _SCENE: Final = {"scene": "context"}
 
 RENAMES: Final = Renames(
+    modules={
+        "subjects.health": "health",
+        "subjects.health.addons": "compat.adapters.health",
+        "subjects.health.certificates": "compat.adapters.health",
+        "subjects.health.etcd": "compat.adapters.health",
+        "subjects.health.look": "compat.adapters.health",
+        "subjects.health.nodes": "compat.adapters.health",
+        "subjects.health.snapshots": "compat.adapters.health",
+        "subjects.health.volumes": "compat.adapters.health",
+        "subjects.health.workloads": "compat.adapters.health",
+    },
+    names={
+        "subjects.health.nodes": {"oom_kills": "kernel_oom_kills"},
+        "subjects.health.workloads": {"oom_kills": "container_oom_kills"},
+    },
     keywords={
         "drills.run_drill:Drill.__init__": _SCENE,
         "gates.gate:Gate.__init__": {"asks": None},

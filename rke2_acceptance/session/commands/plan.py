@@ -9,10 +9,10 @@ from rke2_acceptance.asking.requests import KUBERNETES, ApiGet, HostCommand, Tcp
 from rke2_acceptance.drills.placeholders import shown
 from rke2_acceptance.drills.plan import Asked, Remark
 from rke2_acceptance.gates import COVERS, below
+from rke2_acceptance.health.batch import collect_requests
 from rke2_acceptance.session.commands.dry_run import Section, sections
 from rke2_acceptance.session.marks import CHECK, gate_of, key_of
 from rke2_acceptance.session.state import CLUSTER
-from rke2_acceptance.subjects.health.questions import questions
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -48,9 +48,10 @@ def lines(config: pytest.Config, items: Sequence[pytest.Item]) -> Iterator[str]:
         items = [item for item in items if item not in stated]
         yield f"stated, and not run: {', '.join(map(key_of, stated))}"
     health = [item for item in items if item.get_closest_marker("health_check")]
-    batch = (
-        [Section(None, "health", questions(config.stash[CLUSTER]), whole=False)] if health else []
-    )
+    batch = []
+    if health:
+        requests = collect_requests(config.stash[CLUSTER], [key_of(item) for item in health])
+        batch.append(Section(None, "health", requests, whole=False))
     for section in (*sections(config.stash[CLUSTER], items), *batch):
         yield ""
         yield from _section(section)

@@ -1,1 +1,0 @@
-"""The checks of `-m health`: what a cluster that runs dies of in silence."""

@@ -1,0 +1,50 @@
+"""No health check passes when the hosts and the API refuse to answer, or answer with garbage."""
+
+import runpy
+from types import SimpleNamespace
+
+import pytest
+
+from rke2_acceptance.applylog.health.history import CheckHistory
+from rke2_acceptance.asking.requests import HostCommand, Response
+from rke2_acceptance.health.context import HealthContext
+from rke2_acceptance.inventory.verdicts import Undecided
+from selftests.subjects.world import AT, ROOT, Reply, answer, wetopi
+
+CHECKS = {
+    mark.args[0]: function
+    for function in runpy.run_path(str(ROOT / "tests/health/test_health.py")).values()
+    for mark in getattr(function, "pytestmark", ())
+    if mark.name == "health_check"
+}
+
+
+class UniformAsker(SimpleNamespace):
+    """Answers every request with the same `reply`, and every API request with one `status`."""
+
+    __hash__ = object.__hash__
+
+    def once(self, request):
+        if isinstance(request, HostCommand):
+            return answer(request, self.reply)
+        return Response(request, self.status, self.reply.stdout.encode(), AT, 0.1)
+
+    def ask(self, requests):
+        return {request: self.once(request) for request in requests}
+
+    refresh = ask
+
+
+@pytest.mark.parametrize("check", CHECKS)
+@pytest.mark.parametrize(
+    ("reply", "status"),
+    [
+        pytest.param(Reply(stderr="sudo: a password is required\n", rc=1), 403, id="refused"),
+        pytest.param(Reply("<html>\n"), 200, id="html"),
+        pytest.param(Reply("{}\n"), 200, id="empty-object"),
+    ],
+)
+def test_an_unreadable_answer_is_unknown(check, reply, status):
+    asker = UniformAsker(reply=reply, status=status)
+    with pytest.raises(Undecided):
+        CHECKS[check](HealthContext(wetopi(), asker, check, AT, {}, {}, CheckHistory()))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from importlib import import_module
-from importlib.util import find_spec
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.inventory.health.catalog import CHECKS
@@ -20,6 +19,5 @@ def collect_requests(cluster: Cluster, check_ids: Collection[str]) -> list[Reque
     """Return the first requests of those checks and of the cluster's identity, each once."""
     requests = list(asked_first(cluster))
     for module in dict.fromkeys(check.module for check in CHECKS if check.id in check_ids):
-        if find_spec(f"{__package__}.checks.{module}"):
-            requests += import_module(f"{__package__}.checks.{module}").list_requests(cluster)
+        requests += import_module(f"{__package__}.checks.{module}").list_requests(cluster)
     return list(dict.fromkeys(requests))

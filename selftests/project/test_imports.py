@@ -15,7 +15,7 @@ SUBJECTS = [
     f"subjects.{name}"
     for name in (
         *("nodes", "pods", "etcd", "vip", "control_plane", "workers", "preconditions"),
-        *("cilium", "argocd", "secrets", "ceph", "restore", "health"),
+        *("cilium", "argocd", "secrets", "ceph", "restore"),
     )
 ]
 BELOW = {

@@ -103,28 +103,34 @@ def _place_report(config: pytest.Config, cluster: str) -> None:
     name = "-".join(re.findall(r"[\w.]+", chosen))[:60] or "all"
     path = config.stash[DEFAULT_REPORT] = _reserve_report(folder, name)
     option.htmlpath = str(path)
-    config.add_cleanup(lambda: _remove_if_empty(config.invocation_params.dir / path))
+    config.add_cleanup(lambda: _release_report(config.invocation_params.dir / path))
 
 
 def _reserve_report(folder: Path, name: str) -> Path:
-    """Create an empty report. If another run has taken this second, use the next free one."""
+    """Reserve a report's name. If another run has taken this second, use the next free one."""
     moment = datetime.now(UTC)
     while True:
         path = folder / f"{moment:%Y%m%dT%H%M%SZ}-{name}.html"
+        moment += timedelta(seconds=1)
         try:
-            path.touch(0o600, exist_ok=False)
+            _get_marker(path).touch(0o600, exist_ok=False)
         except FileExistsError:
-            moment += timedelta(seconds=1)
             continue
         except OSError:
-            pass  # Opening the log in the same directory reports the cause.
-        return path
+            return path  # Opening the log in the same directory reports the cause.
+        if not path.exists():
+            return path
+        _release_report(path)
 
 
-def _remove_if_empty(path: Path) -> None:
+def _release_report(path: Path) -> None:
     with suppress(OSError):
-        if not path.stat().st_size:
-            path.unlink()
+        _get_marker(path).unlink()
+
+
+def _get_marker(report: Path) -> Path:
+    """Return the file that holds the name of a report until its run has ended."""
+    return report.with_name(f".{report.name}.reserved")
 
 
 def _try_to_write(switch: str, named: str) -> None:

@@ -15,6 +15,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
+import yaml
+
 from rke2_acceptance.lab.api.objects import copied
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.scenario import Scenario
@@ -58,7 +60,6 @@ def main() -> None:
 
 def _serve(reports: Path, pods: int, sender: Connection) -> None:
     def add_pods(world: World) -> None:
-        world.limits |= _TIMEOUTS
         model = world.objects.select("Pod", "kube-system", {"k8s-app": "kube-dns"})[0]
         del model["metadata"]["ownerReferences"]
         for number in range(pods):
@@ -69,7 +70,11 @@ def _serve(reports: Path, pods: int, sender: Connection) -> None:
 
     async def serve() -> None:
         scenario = Scenario(Path("pods"), "many pods", {}, Phase.G, (), (), (add_pods,), ())
-        sender.send(await Lab(Settings(reports, (scenario,))).start())
+        inventory = await Lab(Settings(reports, (scenario,))).start()
+        # An earlier release refuses the limits that it does not know.
+        document = yaml.safe_load(inventory.read_text()) | {"limits": _TIMEOUTS}
+        inventory.write_text(yaml.safe_dump(document))
+        sender.send(inventory)
         await asyncio.Event().wait()
 
     asyncio.run(serve())

@@ -30,10 +30,18 @@ def not_found_container(name: str) -> NotStartedError:
     )
 
 
+def find_host(world: World, pod: Object) -> Host | None:
+    """Return the pod's host. A node that the inventory lacks is a copy of the first server."""
+    name = pod["spec"].get("nodeName", "")
+    if name not in world.hosts and world.objects.peek("Node", "", name):
+        return world.first_control_plane
+    return world.hosts.get(name)
+
+
 def located(world: World, pod: Object, container: str) -> Host:
     """The host whose kubelet runs the container; a NotStartedError if the API finds none."""
     name = pod["metadata"]["name"]
-    host = world.hosts.get(pod["spec"].get("nodeName", ""))
+    host = find_host(world, pod)
     if container not in [each["name"] for each in pod["spec"]["containers"]]:
         text = f"container {container} is not valid for pod {name}"
         raise NotStartedError(text, 400, "BadRequest")
@@ -94,7 +102,7 @@ async def in_pod(call: Call) -> int:
     images = (image_of(each["image"]) for each in pod["spec"]["containers"])
     image = next(image for image in images if image and call.name in image.plays)
     inside = call.shell.child()
-    inside.host = world.hosts[pod["spec"]["nodeName"]]
+    inside.host = find_host(world, pod) or inside.host
     return await _play(Call(inside, call.argv, call.streams), pod, image.plays[call.name])
 
 

@@ -13,6 +13,7 @@ from rke2_acceptance.lab.subjects.cilium.cilium import SYSTEM, is_ready, pods_of
 from rke2_acceptance.lab.subjects.cilium.cli.command import objects
 from rke2_acceptance.lab.subjects.cilium.networks import on_pod_network
 from rke2_acceptance.lab.subjects.imitation import go_flags
+from rke2_acceptance.lab.subjects.pods.in_container import find_host
 from rke2_acceptance.lab.tools.clocks import duration
 
 if TYPE_CHECKING:
@@ -120,7 +121,7 @@ class _Status:
 
     def _ask_agent(self, world: World, pod: Object) -> None:
         """The CLI runs `cilium-dbg status` in each agent; this is a part of its answer."""
-        name, host = pod["metadata"]["name"], world.hosts.get(pod["spec"].get("nodeName", ""))
+        name, host = pod["metadata"]["name"], find_host(world, pod)
         if host is None or not host.posts or not is_ready(pod):
             crashing = "CrashLoopBackOff" in json.dumps(pod["status"].get("containerStatuses"))
             state = "is in CrashLoopBackOff, exited with code 1" if crashing else "is not running"

@@ -57,21 +57,20 @@ class Look(Observer):
     facts: dict[str, Any]
     earlier: Mapping[str, Any]
     growth: Callable[[str, int], int]
-    history: CheckHistory = field(default_factory=CheckHistory)
-    drills: int = 0
+    _context: HealthContext | None = None
     _results: dict[_Check, list[Finding]] = field(default_factory=dict, init=False)
 
     @classmethod
     def from_context(cls, ctx: HealthContext) -> Look:
         """Return the `Look` that records into the same row as this context."""
         shared = ctx.cluster, ctx.asker, ctx.check, ctx.now, ctx.facts, ctx.previous_facts
-        return cls(*shared, ctx.measure_growth, ctx.history, ctx.drills)
+        return cls(*shared, ctx.measure_growth, ctx)
 
     @property
     def context(self) -> HealthContext:
         """The context for today's checks."""
         shared = self.cluster, self.asker, self.check, self.now, self.facts, self.earlier
-        return HealthContext(*shared, self.history, self.drills)
+        return self._context or HealthContext(*shared, CheckHistory())
 
     def items(self, listed: str, kind: type[Any]) -> Iterator[Any]:
         """Return the objects of the list at that path of the API."""

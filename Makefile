@@ -33,7 +33,7 @@ test: .venv/.stamp ## the suite's own tests that need nothing but Python
 thorough: .venv/.stamp ## the long selftests: every drill scenario, a runner killed at every step
 	@.ci/step 'thorough selftests' $(selftests) $(workers) -m 'thorough and not external' $(if $(JUNIT),--junitxml='$(JUNIT)')
 
-external: .venv/.bench ## the selftests that need Chromium, OpenSSH or Ansible
+external: .venv/.bench ## the selftests that need Chromium, OpenSSH, Ansible, promtool or systemd
 	@.ci/step 'external selftests' $(selftests) -m external $(if $(JUNIT),--junitxml='$(JUNIT)')
 
 machines: .venv/.stamp ## as root on Linux: build the machines lab, run what it covers, stop it
@@ -43,9 +43,10 @@ bench: .venv/.bench ## round trips, milliseconds and memory on 6, 24 and 100 nod
 	@.ci/step 'benchmark' $(python) -m bench
 	@.ci/step 'a health run' $(python) -m bench.health
 
-docs: .venv/.stamp ## write docs/gates.md and docs/limits.md from the code
+docs: .venv/.stamp ## write the pages of gates, limits and alerts from the code
 	@.ci/step 'docs/gates.md' $(python) docs/gate_list.py
 	@.ci/step 'docs/limits.md' $(python) docs/limit_list.py
+	@.ci/step 'docs/alerts.md' $(python) docs/alert_list.py
 
 lock: ## write the lock files anew from pyproject.toml (UPGRADE=1 moves versions)
 	@.ci/step 'lock files' .ci/lock "$$(.ci/find-python '$(PYTHON)')"

@@ -6,7 +6,8 @@ import runpy
 import pytest
 import yaml
 
-from docs import gate_list, limit_list
+from docs import alert_list, gate_list, limit_list
+from rke2_acceptance.inventory.health.catalog import CHECKS
 from selftests.project.tree import ROOT
 
 FILES = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")])
@@ -39,9 +40,20 @@ def test_named_targets_of_make_exist():
         assert page != "README.md" or {"rehearse", "check"} <= named
 
 
-@pytest.mark.parametrize("written", [gate_list, limit_list])
+@pytest.mark.parametrize("written", [alert_list, gate_list, limit_list])
 def test_a_page_made_from_the_code_is_up_to_date(written):
     assert written.TARGET.read_text("utf-8") == written.render(), "run `make docs`"
+
+
+def test_the_table_of_alerts_is_complete():
+    alerts = alert_list.load_alerts()
+    assert len({entry["alert"] for entry in alerts}) == len(alerts) == 89
+    assert sum("finding" in entry for entry in alerts) >= 55
+
+
+def test_each_health_check_is_in_the_manual():
+    listed = re.findall(r"(?m)^\| (H\d+) \| ([\w-]+) \|", PAGES["docs/health.md"])
+    assert listed == [(check.id, check.name) for check in CHECKS]
 
 
 def test_each_decision_has_a_number_of_its_own():

@@ -6,12 +6,19 @@ import signal
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from hypothesis import settings
+from hypothesis import HealthCheck, settings
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-settings.register_profile("seeded", derandomize=True, deadline=None, database=None)
+# On a busy machine, slow generation says nothing about the test.
+settings.register_profile(
+    "seeded",
+    derandomize=True,
+    deadline=None,
+    database=None,
+    suppress_health_check=[HealthCheck.too_slow],
+)
 settings.load_profile("seeded")
 
 _AS_A_TERMINAL_GIVES_THEM: Mapping[signal.Signals, Callable[..., Any] | signal.Handlers] = {

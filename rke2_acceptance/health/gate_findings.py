@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.applylog.health.results import Finding, node_cause
+from rke2_acceptance.applylog.health.results import Finding, Level, node_cause
 from rke2_acceptance.asking.findings import Finding as GateFinding
 
 if TYPE_CHECKING:
@@ -25,7 +25,8 @@ def convert_message(
         text = part.removesuffix(part.look)
         named = [node.name for node in cluster.nodes if node.name in text]
         node = min(named, key=lambda name: (text.index(name), -len(name)), default=None)
-        place = node or subject
+        # What could not be checked is never waived, so it can be named where it happened.
+        place = node or (fields.get("level") is Level.UNKNOWN and part.where) or subject
         has_own_place = part.where not in {"", place} and part.where not in part.seen
         defaults: dict[str, Any] = {
             "expected": part.right,

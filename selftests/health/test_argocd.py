@@ -5,7 +5,7 @@ from datetime import date, timedelta
 
 import pytest
 
-from rke2_acceptance.health.checks.argocd import check_applications
+from rke2_acceptance.health.checks.addons.argocd import check_applications
 from rke2_acceptance.inventory.cluster import Accepted
 from selftests.health.harness import delete, fault, merge, timestamp
 from selftests.subjects.captured import titled

@@ -5,10 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.health.checks import (
-    argocd,
     capacity,
     certificates,
-    cilium,
     components,
     control_plane,
     encryption,
@@ -26,6 +24,7 @@ from rke2_acceptance.health.checks import (
     workloads,
 )
 from rke2_acceptance.health.checks import nodes as kube_nodes
+from rke2_acceptance.health.checks.addons import argocd, cilium
 from rke2_acceptance.session.marks import check
 
 if TYPE_CHECKING:

@@ -11,7 +11,6 @@ from rke2_acceptance.asking.answers import Unknown
 from rke2_acceptance.asking.findings import Finding as GateFinding
 from rke2_acceptance.asking.question import Observer
 from rke2_acceptance.health.checks import (
-    argocd,
     certificates,
     control_plane,
     etcd,
@@ -23,11 +22,12 @@ from rke2_acceptance.health.checks import (
     snapshots,
     system,
 )
-from rke2_acceptance.health.checks import cilium as cilium_checks
 from rke2_acceptance.health.checks import encryption as encryption_checks
 from rke2_acceptance.health.checks import pods as pod_checks
 from rke2_acceptance.health.checks import versions as version_checks
 from rke2_acceptance.health.checks import volumes as volume_checks
+from rke2_acceptance.health.checks.addons import argocd
+from rke2_acceptance.health.checks.addons import cilium as cilium_checks
 from rke2_acceptance.health.context import HealthContext
 from rke2_acceptance.health.gate_findings import convert_message
 from rke2_acceptance.health.queries.objects import get_first_page, read_pages

@@ -72,14 +72,14 @@ CHECKS: Final = (
     Check(
         "H25",
         "cilium",
-        "cilium",
+        "addons.cilium",
         "missing error warning addresses identities pod-network probes-disabled",
     ),
-    Check("H26", "hubble", "cilium", "lost-events"),
+    Check("H26", "hubble", "addons.cilium", "lost-events"),
     Check(
         "H27",
         "argocd",
-        "argocd",
+        "addons.argocd",
         "not-installed missing stale deleting error warning unhealthy suspended out-of-sync "
         "sync-stuck sync-failed",
     ),

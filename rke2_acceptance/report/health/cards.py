@@ -41,6 +41,7 @@ def make_cards(records: Sequence[GateRecord], log: Log) -> list[Card]:
         selection = [f"--check={','.join(checks)}"] if len(checks) <= _MAX_NAMED_CHECKS else []
         rows = _make_rows(problem, checks)
         if main.level is not Level.WARN:
+            rows["fix"] = rows["fix"] or [advice.REPAIR_FIRST]
             rows["re-run"] = [format_command("-m", "health", *selection)]
         cards.append(
             Card(
@@ -58,6 +59,8 @@ def _make_rows(problem: Problem, checks: Sequence[str]) -> dict[str, list[str]]:
     main = problem.main
     everything = [*problem.findings, *problem.symptoms]
     others = [finding for finding in problem.findings[1:] if finding.level is not Level.UNKNOWN]
+    if main.level is Level.UNKNOWN and not main.cause:
+        others = [finding for finding in problem.findings if finding.subject != main.subject]
     symptoms = [finding for finding in problem.symptoms if finding.level is not Level.UNKNOWN]
     unchecked = _unique(finding.check for finding in everything if finding.level is Level.UNKNOWN)
     if checks[1:] and unchecked:
@@ -92,7 +95,8 @@ def _summarize(findings: Iterable[Finding], beside: Finding | None = None) -> li
 
 
 def _get_kind(finding: Finding) -> tuple[str, str]:
-    return finding.code, finding.message.replace(finding.subject, "")
+    code = "" if finding.level is Level.UNKNOWN else finding.code
+    return code, finding.message.replace(finding.subject, "")
 
 
 def _unique(texts: Iterable[str]) -> list[str]:

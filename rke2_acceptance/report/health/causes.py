@@ -51,7 +51,9 @@ def group_by_cause(findings: Iterable[Finding]) -> list[Problem]:
 
 def _get_cause(finding: Finding) -> str:
     """Return the stated cause. Without one, the same problem on several nodes is one cause."""
-    return finding.cause or (finding.headline if finding.level is Level.UNKNOWN else finding.code)
+    if finding.level is Level.UNKNOWN:
+        return finding.cause or finding.message.replace(finding.subject, "")
+    return finding.cause or finding.code
 
 
 def _find_root(finding: Finding, by_name: Mapping[str, Finding]) -> Finding:

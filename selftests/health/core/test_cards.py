@@ -43,6 +43,16 @@ def test_the_same_problem_on_several_nodes_is_one_card():
     assert card.rows["observed"] == ["the same on rke-cp02, rke-cp03"]
 
 
+def test_the_same_obstacle_on_several_nodes_is_one_card():
+    groups = [
+        [Finding(f"{check}.unknown", node, f"{node}: timed out", Level.UNKNOWN) for node in "xy"]
+        for check in ("H1", "H11")
+    ]
+    (card,) = cards_of(*groups)
+    assert card.rows["observed"] == ["the same on y"]
+    assert "repair" in card.rows["fix"][0]
+
+
 def test_a_failure_does_not_disappear_into_a_warning():
     cards = cards_of([replace(DOWN, level=Level.WARN)], [symptom("H30.replicas", "a/b")])
     assert [(card.word, card.about) for card in cards] == [("FAIL", "H30.replicas")]

@@ -1,0 +1,1 @@
+"""The checks of add-ons that have a status of their own."""

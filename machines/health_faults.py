@@ -136,7 +136,7 @@ def _has_quorum(server: Container) -> bool:
 def _follow_nospace_advice(reports: Path) -> None:
     """Run each command of the advice unchanged, as the SSH user, and check that etcd recovers."""
     findings = json.loads(health.run(reports, "--format=json").stdout)["findings"]
-    steps = next((f["fix"] for f in findings if f["check"] == "H7" and f["fix"]), [])
+    steps: list[str] = next((f["fix"] for f in findings if f["check"] == "H7" and f["fix"]), [])
     defragmented = []
     for match in filter(None, (re.fullmatch(r"on (\S+): (.+)", step) for step in steps)):
         node, command = match.groups()

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 import yaml
 
+from rke2_acceptance.report.health.causes import group_by_cause
 from selftests.health.harness import ROOT, fault, merge, reply
 from selftests.health.node_changes import (
     DAY,
@@ -110,3 +111,10 @@ def test_alert_is_detected(lab, alert):
     for reading in earlier:
         assert not lab.run(check, reading, ago=DAY).findings
     assert FINDINGS[alert] in lab.run(check, change).codes
+
+
+def test_unsynchronized_clocks_on_several_nodes_are_one_problem(lab):
+    changes = [reply(node, "NTPSynchronized", "no\n") for node in ("rke-cp01", "rke-cp02")]
+    findings = lab.run("H12", *changes).findings
+    assert len(findings) == 2
+    assert len(group_by_cause(findings)) == 1

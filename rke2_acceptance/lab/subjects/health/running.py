@@ -50,7 +50,7 @@ def equip_stranger(world: World, name: str) -> None:
     model = world.first_control_plane.name
     for pod in world.objects.select("Pod", on=model):
         metadata = pod["metadata"]
-        owner = next(iter(metadata.get("ownerReferences", ())), {})
+        owner: dict[str, Any] = next(iter(metadata.get("ownerReferences", ())), {})
         if owner.get("kind") in {"Node", "DaemonSet"}:
             metadata["name"] = f"{metadata['name'].removesuffix(f'-{model}')}-{name}"
             metadata["uid"] = world.seed.uuid("pod", metadata["name"])

@@ -10,10 +10,10 @@ workers := -n 4 --dist=worksteal
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help rehearse check lint types test external thorough machines bench docs lock clean stale
+.PHONY: help rehearse check lint types test external thorough machines machines-full bench docs lock clean stale
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "make %-10s %s\n", $$1, $$2 }' Makefile
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-14s %s\n", $$1, $$2 }' Makefile
 
 rehearse: .venv/.stamp ## decide every built gate against the embedded lab, drills included, and write a report
 	@.ci/step 'rehearsal on the embedded lab' .ci/rehearse
@@ -39,9 +39,13 @@ external: .venv/.bench ## the selftests that need Chromium, OpenSSH, Ansible, pr
 machines: .venv/.stamp ## as root on Linux: build the machines lab, run what it covers, stop it
 	@.ci/step 'machines lab' .ci/machines
 
+machines-full: .venv/.stamp ## as root on Linux: the longer proofs on the machines lab, which CI leaves out
+	@.ci/step 'health under real faults' $(python) -m machines acceptance --fault health
+
 bench: .venv/.bench ## round trips, milliseconds and memory on 6, 24 and 100 nodes, beside testinfra's backends and ansible
 	@.ci/step 'benchmark' $(python) -m bench
 	@.ci/step 'a health run' $(python) -m bench.health
+	@.ci/step 'a health run on 50,000 pods' $(python) -m bench.health_pods
 
 docs: .venv/.stamp ## write the pages of gates, limits and alerts from the code
 	@.ci/step 'docs/gates.md' $(python) docs/gate_list.py

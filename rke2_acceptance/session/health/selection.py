@@ -28,7 +28,7 @@ def is_health_only(config: pytest.Config) -> bool:
     """Return whether this is a health run without a gate or a drill."""
     if SELECTED not in config.stash or not settings.selects_health(config):
         return False
-    claims = map(claim_of, config.stash[SELECTED])
+    claims = [claim_of(item) for item in config.stash[SELECTED]]
     return all(claim and claim.own and not claim.authorized for claim in claims)
 
 

@@ -122,7 +122,8 @@ def test_impersonation_reviews_and_dry_runs(folder):
             (
                 (
                     "review = client.AuthenticationV1Api(kube).create_self_subject_review\n "
-                    "assert review({}, _headers=NOBODY).status.user_info.username in NOBODY.values()"
+                    "assert review({}, _headers=NOBODY).status.user_info.username"
+                    " in NOBODY.values()"
                 ),
                 "PASS",
             ),

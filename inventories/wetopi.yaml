@@ -183,6 +183,7 @@ tofu:
 
 # Every time-out, retry and budget; seconds unless the name says otherwise. In brackets: where the
 # number comes from; [suite] is a number that neither the runbook nor the handbook states.
+# The thresholds of the health checks can be set here too; docs/limits.md lists them.
 limits:
   connect: 10                  # [suite] TCP, SSH handshake and authentication with one host
   command: 15                  # [suite] one command on one host, where nothing else is named here
@@ -227,6 +228,7 @@ limits:
   journal_quiet: 120           # [suite] an error that was not logged for so long has ceased
 
   cilium_status: 300           # [suite] cilium status until every agent answers
+  cilium_status_call: 30       # [suite] one call of cilium status, which can deadlock
   worker_registered: 600       # [runbook D] a worker registers, 60 tries ...
   worker_registered_poll: 10   # [runbook D] ... 10 s apart
   nodes_ready: 600             # [runbook D2] 6/6 Ready, 60 tries ...

@@ -96,8 +96,8 @@ def test_real_reports(lab, title, failure, cause):
             "H25.missing kube-system/cilium",
             "FAIL",
         ),
-        (reply(BASTION, "cilium status", rc=124), "H25.unknown cilium", "UNKNOWN"),
-        (reply(BASTION, "cilium-health", rc=1), "H25.unknown cilium", "UNKNOWN"),
+        (reply(BASTION, "cilium status", rc=124), f"H25.unknown {BASTION}", "UNKNOWN"),
+        (reply(BASTION, "cilium-health", rc=1), f"H25.unknown {BASTION}", "UNKNOWN"),
     ],
 )
 def test_each_problem_gives_one_finding(lab, change, finding, level):

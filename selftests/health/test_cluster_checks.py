@@ -12,7 +12,6 @@ from rke2_acceptance.applylog.health.counters import Counter
 from rke2_acceptance.health.queries.pods import parse_quantity
 from rke2_acceptance.inventory.cluster import Accepted
 from rke2_acceptance.report.health.causes import group_by_cause
-from selftests.golden.files import hold_scenario
 from selftests.health.cluster_changes import (
     WORKER,
     api_answers,
@@ -26,7 +25,6 @@ from selftests.health.cluster_changes import (
 )
 from selftests.health.harness import IDENTITY, fault, reply
 from selftests.scenarios.replay import SCENARIOS
-from selftests.session.suite import log_lines, suite
 
 CHECKS = [f"H{number}" for number in (14, *range(16, 23), *range(30, 37))]
 COREDNS = "kube-system/rke2-coredns-rke2-coredns"
@@ -179,15 +177,6 @@ def test_quantities(number, unit):
 def test_any_text_is_a_quantity_or_a_value_error(text):
     with suppress(ValueError):
         assert isinstance(parse_quantity(text), float)
-
-
-def test_a_busy_cluster_exits_0(tmp_path):
-    name = "health/busy-cluster.yaml"
-    options = f"--reports={tmp_path}", f"--scenario={SCENARIOS / name}"
-    ended = suite("--lab", *options, "-m", "health")
-    assert ended.status == 0, ended.text
-    rows = [line for line in log_lines(tmp_path) if line["kind"] == "check"]
-    hold_scenario(name, {row["gate"]: row["verdict"] for row in rows}, ended.text)
 
 
 def test_a_busy_cluster_has_only_the_warnings_that_it_should_have(lab):

@@ -170,7 +170,8 @@ def test_limits_of_the_runbook(wetopi):
 
 def test_the_limits_table_is_complete_commented_and_in_order(wetopi):
     text = PATH.read_text(encoding="utf-8")
-    assert tuple(yaml.safe_load(text)["limits"]) == Limits.names()
+    # The inherited fields are the thresholds of health, which the runbook does not use.
+    assert tuple(yaml.safe_load(text)["limits"]) == tuple(Limits.__annotations__)
     assert wetopi.limits == Limits()
     lines = text[text.index("\nlimits:") :].splitlines()[2:]
     for line in filter(None, lines):

@@ -71,7 +71,7 @@ def make(*words):
 
 def test_make_alone_lists_every_target():
     makefile = (ROOT / "Makefile").read_text("utf-8")
-    targets = set(re.findall(r"^([a-z]+):.*## ", makefile, re.MULTILINE))
+    targets = set(re.findall(r"^([a-z-]+):.*## ", makefile, re.MULTILINE))
     assert {line.split()[1] for line in make().splitlines()} == targets
 
 

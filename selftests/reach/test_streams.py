@@ -120,7 +120,8 @@ def client_of(stream, keep=1):
 
 
 def ask(stream, *, keep):
-    return (*client_of(stream, keep).check("/readyz", Deadline(5)), stream.kept)
+    status, body, _ = client_of(stream, keep).check("/readyz", Deadline(5))
+    return status, body, stream.kept
 
 
 def test_neither_path_nor_header_adds_a_line_to_a_request():

@@ -199,7 +199,7 @@ def test_nothing_of_pytests_own_stands_around_a_command_or_a_refusal(tmp_path, w
 def test_a_changed_host_key_is_not_lost_among_many_causes(tmp_path):
     text = run(tmp_path, "nodes-we-may-not-enter", "-m", "health").text
     assert "THE HOST KEY OF rke-cp03" in text
-    assert text.count("UNKNOWN  no SSH login on rke-cp02") == 1
+    assert len(re.findall(r"(?m)^UNKNOWN .*rke-cp02 .*refuses to log", text)) == 1
 
 
 def test_a_refusing_api_is_one_cause(tmp_path):

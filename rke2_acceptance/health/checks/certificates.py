@@ -20,7 +20,7 @@ from rke2_acceptance.health.queries.installation import (
     query_localized,
 )
 from rke2_acceptance.inventory.cluster import Node, Role
-from rke2_acceptance.inventory.text import first_of, several
+from rke2_acceptance.inventory.text import several
 from rke2_acceptance.reach.kube import config
 from rke2_acceptance.subjects.ceph.site import named
 
@@ -113,7 +113,8 @@ def check_node_certificates(ctx: HealthContext, node: Node) -> Iterator[Finding]
     if expiries:
         first = min(expiries.values())
         names = [name for name, expiry in expiries.items() if (expiry - first).days == 0]
-        yield from _check_renewable(ctx, "H1.expiry", node, first_of(names, 1), first)
+        name = f"{names[0]}, like {len(names) - 1} more," if names[1:] else names[0]
+        yield from _check_renewable(ctx, "H1.expiry", node, name, first)
     # RKE2 exits 0 whatever it finds, and leaves out the files that it cannot read.
     if missing := sorted(_REQUIRED_FILES[node.role] - expiries.keys()):
         message = f"`rke2 certificate check` does not list {', '.join(missing)}"

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.applylog.record import GateRecord
 
 # The plot area within the chart's viewBox of 360 by 150.
-LEFT: Final = 62
+LEFT: Final = 76
 RIGHT: Final = 352
 TOP: Final = 10
 BOTTOM: Final = 126

@@ -6,6 +6,7 @@ import re
 import shutil
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.report.advice import is_command
 from rke2_acceptance.report.findings import Omitted, findings_of
 
@@ -20,7 +21,7 @@ _CARDS: Final = 4
 _HEADLINES: Final = 8
 _HOST_KEY = re.compile(r"\S+ [\w@.-]+ AAAA\S+")
 _STEP_COMMAND = re.compile(r"(on [^:]+: |kubectl |sudo )")
-_WORD = re.compile(r"\S*`[^`]{1,200}`\S*|\S+")
+_WORD = re.compile(r"\S*`[^`]{1,2000}`\S*|\S+")
 
 
 def width() -> int:
@@ -39,6 +40,9 @@ def wrapped(margin: str, text: str, *, typed: bool = False, room: int = 100) -> 
         words = [e for step in steps for e in re.split(r"^(on [^:]+:) ", step) if e]
     elif " | " in text and not margin:
         words = [e for part in re.split(r"(?<= \|) ", text) for e in _pieces(part, room)]
+    elif own := re.search(rf"(?<= ){re.escape(COMMAND.gates)} -[^`]*$", text):
+        # The suite's own command ends the sentence, and must be copied as one line.
+        words = [*text[: own.start()].split(), own[0]]
     lines = [margin + "".join(words[:1])]
     for word in words[1:]:
         # A command that is too long for any line stays behind a short word such as `or:`.

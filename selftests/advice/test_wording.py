@@ -12,6 +12,7 @@ from rke2_acceptance.report import layout
 from rke2_acceptance.report.cards import cards
 from rke2_acceptance.report.command_line import add_target
 from rke2_acceptance.report.console import status_lines
+from rke2_acceptance.report.layout import wrapped
 from rke2_acceptance.session.output.reporting import explained
 from rke2_acceptance.session.output.rows import Rows
 from rke2_acceptance.session.records import in_parts
@@ -117,3 +118,10 @@ def test_a_card_counts_the_findings_that_the_log_does_not_keep():
     lines = list(layout.card_lines(card))
     shown = sum("crash-looping" in line for line in lines)
     assert f"and {132 - shown} more: see the report" in "\n".join(lines)
+
+
+@pytest.mark.parametrize(("template", "typed"), [("ask them; then: {}", False), ("or: `{}`", True)])
+def test_a_long_command_within_a_sentence_stays_on_one_line(template, typed):
+    command = f'pytest --release-lock="NAME: reason" --inventory=/{"x" * 99} --reports=/{"y" * 99}'
+    lines = wrapped("  next    ", template.format(command), typed=typed)
+    assert any(command in line for line in lines), lines

@@ -50,7 +50,9 @@ def restored(before: Marker, first: Marker | None, second: Marker | None) -> Fin
         found.append(_stop("somebody made the snapshot's marker again", other))
     if second is not None:
         stays = f"marker {second.name} from after the snapshot is still there"
-        found.append(_stop("nothing was restored, as by a reset without its restore path", stays))
+        found.append(
+            _stop("the snapshot was not restored, as by a reset without its restore path", stays)
+        )
     return tuple(found)
 
 

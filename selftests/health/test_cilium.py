@@ -132,7 +132,9 @@ def test_a_broken_tunnel_is_reported_for_the_node_that_is_cut_off(lab, node):
 
 def test_a_failed_probe_from_before_the_agent_was_ready_is_no_finding(lab):
     ready = {"type": "Ready", "status": "True", "lastTransitionTime": timestamp(seconds=0)}
-    restarted = agent_on_worker({"status": {"conditions": [ready]}})
+    # Any agent may be the one that probes, the worker's own included, so all are restarted.
+    patch = {"status": {"conditions": [ready]}}
+    restarted = merge("Pod", patch, namespace="kube-system", labels={"k8s-app": "cilium"})
     assert h25(lab, fault("tunnel-blocked", node=WORKER), restarted).findings == []
 
 

@@ -193,6 +193,8 @@ def test_one_outage_is_measured_right_within_one_interval(begin, length, interva
             ".xx...x......",
             [Allowance("the stop", 0.1, 3, 0.5), Allowance("the return", 1.4, 3, 0.5)],
         ),
+        # An election, as a real API server shows it: /readyz repeats a cached `ok` at first.
+        ("...t...t...tt" + "5" * 17 + "....", after()),
         # Nothing was felt of the stop; the return's gap is measured from the return.
         (
             ".........xx....",
@@ -214,6 +216,9 @@ def test_what_a_drill_allows(new, allowances):
     [
         ("." + "x" * 41 + "..", None, after(), "10.25 s after the stop of rke-cp02, allowed 10 s"),
         (".x.x..", None, after(), "2 times after the stop of rke-cp02, allowed once"),
+        (".t.....t..", None, after(), "2 times after the stop of rke-cp02, allowed once"),
+        (".t...55.55..", None, after(), "2 times after the stop of rke-cp02, allowed once"),
+        ("." + "t..." * 11 + ".", None, after(), "10.25 s after the stop of rke-cp02, allowed 10"),
         ("." + "x" * 5, None, after(), "did not come back after the stop"),
         ("." * 50 + "x" * 20 + ".", None, after(), "came back 17.40 s after the stop"),
         ("." * 70 + "x.", None, after(), "0.25 s at a time no drill allows"),

@@ -9,27 +9,27 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from bench import opening
+from bench import page_load
 from bench.contestants import CONTESTANTS, BenchError
 from bench.figures import (
-    ACTIONS,
-    GROWTH,
-    ROUND_TRIP,
-    SUITE,
-    Figures,
-    growth,
-    growth_range,
-    missed,
-    table,
+    ACTION_LABELS,
+    GROWTH_LIMITS,
+    ROUND_TRIP_SECONDS,
+    SUITE_NAME,
+    Measurements,
+    check_performance_goals,
+    compute_growth,
+    compute_growth_range,
+    format_table,
 )
-from bench.stand import Stand, StandError, stand
-from bench.turn import from_nothing, take_turn
+from bench.lab_testbed import BenchLab, BenchLabError, start_bench_lab
+from bench.turn import measure_cold_start, run_turn
 
 if TYPE_CHECKING:
     from bench.relay import RelayProcess
 
-_SIZES = (6, 24, 100)
-_COMMANDS = 5
+_CLUSTER_SIZES = (6, 24, 100)
+_COMMAND_REPETITIONS = 5
 
 
 def main() -> int:
@@ -38,70 +38,72 @@ def main() -> int:
     parser.add_argument("--rounds", type=int, default=3, help="turns (others on over 6 nodes: 1)")
     parser.add_argument("--only-suite", action="store_true", help="no other contestant, no page")
     parser.add_argument("--pages", action="store_true", help="only the apply log's page")
-    parser.add_argument("--nodes", type=int, nargs="+", default=_SIZES, help="cluster sizes")
+    parser.add_argument(
+        "--nodes", type=int, nargs="+", default=_CLUSTER_SIZES, help="cluster sizes"
+    )
     options = parser.parse_args()
     # `ssh` ends its jump by SIGHUP: ignored, as under nohup, the jump would stay for ever.
     if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
         signal.signal(signal.SIGHUP, lambda *_: None)
     if options.pages:
-        return _ended(_pages())
-    sizes: dict[int, list[Figures]] = {}
+        return _report_goals(_measure_pages())
+    sizes: dict[int, list[Measurements]] = {}
     try:
         for nodes in options.nodes:
             sizes[nodes] = _measure(nodes, options.rounds, only_suite=options.only_suite)
-    except (StandError, BenchError) as error:
+    except (BenchLabError, BenchError) as error:
         print(f"bench: {error}", file=sys.stderr)
         return 1
     print("\nmedians; in brackets: times the suite's\n")
     for nodes, figures in sizes.items():
-        print(f"{table(nodes, figures)}\n")
-    _tell_growth(sizes)
-    missing = missed({nodes: figures[0] for nodes, figures in sizes.items()})
-    missing += [] if options.only_suite else _pages()
-    return _ended(missing)
+        print(f"{format_table(nodes, figures)}\n")
+    _print_growth(sizes)
+    missing = check_performance_goals({nodes: figures[0] for nodes, figures in sizes.items()})
+    missing += [] if options.only_suite else _measure_pages()
+    return _report_goals(missing)
 
 
-def _ended(missing: list[str]) -> int:
-    for goal in missing:
+def _report_goals(missed_goals: list[str]) -> int:
+    for goal in missed_goals:
         print(f"goal missed: {goal}")
-    if not missing:
+    if not missed_goals:
         print("every goal is reached")
-    return 1 if missing else 0
+    return 1 if missed_goals else 0
 
 
-def _pages() -> list[str]:
+def _measure_pages() -> list[str]:
     """Open the pages of a short log and a long one; the goals that the long one misses."""
-    pages = opening.measured()
+    pages = page_load.measure_pages()
     if pages is None:
         print("apply-log.html is not opened: chromium is not installed")
         return []
     few, many = pages
-    print("\n".join(opening.told(few, many)))
-    return opening.missed(many)
+    print("\n".join(page_load.format_comparison(few, many)))
+    return page_load.check_page_goals(many)
 
 
-def _tell_growth(sizes: dict[int, list[Figures]]) -> None:
+def _print_growth(sizes: dict[int, list[Measurements]]) -> None:
     """How each contestant grows with the cluster."""
     if len(sizes) < 2:
         return
     smallest, largest = sizes[min(sizes)], sizes[max(sizes)]
-    for action in GROWTH:
+    for action in GROWTH_LIMITS:
         grown = ", ".join(
-            f"{small.name} {growth(small, large, action):.1f}x "
-            + "({:.1f} to {:.1f})".format(*growth_range(small, large, action))
+            f"{small.name} {compute_growth(small, large, action):.1f}x "
+            + "({:.1f} to {:.1f})".format(*compute_growth_range(small, large, action))
             for small, large in zip(smallest, largest, strict=True)
         )
-        print(f"{ACTIONS[action]}, {max(sizes)} nodes instead of {min(sizes)}: {grown}")
+        print(f"{ACTION_LABELS[action]}, {max(sizes)} nodes instead of {min(sizes)}: {grown}")
 
 
-def _contestants(*, only_suite: bool) -> list[str]:
-    found = [SUITE]
+def _list_contestants(*, only_suite: bool) -> list[str]:
+    found = [SUITE_NAME]
     if only_suite:
         return found
     if shutil.which("ssh") is None:
         print("only the suite is measured: the others reach a node through the `ssh` command")
         return found
-    found += [name for name in CONTESTANTS if name not in (SUITE, "ansible")]
+    found += [name for name in CONTESTANTS if name not in (SUITE_NAME, "ansible")]
     if Path(sys.executable).with_name("ansible").exists():
         found.append("ansible")
     else:
@@ -109,47 +111,51 @@ def _contestants(*, only_suite: bool) -> list[str]:
     return found
 
 
-def _measure(nodes: int, rounds: int, *, only_suite: bool) -> list[Figures]:
+def _measure(nodes: int, rounds: int, *, only_suite: bool) -> list[Measurements]:
     """Turns of all contestants one after the other, so that a busy moment meets each."""
-    with stand(nodes, 0.0) as near, stand(nodes, ROUND_TRIP) as far:
+    with start_bench_lab(nodes, 0.0) as near, start_bench_lab(nodes, ROUND_TRIP_SECONDS) as far:
         print(f"{nodes} nodes")
-        figures = {name: Figures(name) for name in _contestants(only_suite=only_suite)}
-        _count_round_trips(*near, figures[SUITE])
+        figures = {name: Measurements(name) for name in _list_contestants(only_suite=only_suite)}
+        _count_round_trips(*near, figures[SUITE_NAME])
         for number in range(1, rounds + 1):
-            for round_trip, (built, relay) in ((0.0, near), (ROUND_TRIP, far)):
+            for round_trip, (built, relay) in ((0.0, near), (ROUND_TRIP_SECONDS, far)):
                 print(f"  round {number} of {rounds}, +{round_trip * 1000:.0f} ms", flush=True)
                 for each in figures.values():
                     # The others need minutes for one turn on a large cluster.
-                    if number == 1 or each.name == SUITE or nodes <= min(_SIZES):
-                        _turn(built, relay, each, round_trip)
+                    if number == 1 or each.name == SUITE_NAME or nodes <= min(_CLUSTER_SIZES):
+                        _record_turn(built, relay, each, round_trip)
     return list(figures.values())
 
 
-def _count_round_trips(built: Stand, relay: RelayProcess, figures: Figures) -> None:
+def _count_round_trips(testbed: BenchLab, relay: RelayProcess, figures: Measurements) -> None:
     """Let the relay count the round trips of each action, over connections that are open."""
-    contestant = CONTESTANTS[figures.name](built)
+    contestant = CONTESTANTS[figures.name](testbed)
     try:
         contestant.connect()
         for action in ("command", "quorum", "state", "every_node", "whole"):
             run = getattr(contestant, action)
-            figures.of(action).round_trips += [relay.count_round_trips(run) for _ in range(3)]
+            figures.get_samples(action).round_trips += [
+                relay.count_round_trips(run) for _ in range(3)
+            ]
     finally:
         contestant.close()
 
 
-def _turn(built: Stand, relay: RelayProcess, figures: Figures, round_trip: float) -> None:
-    actions = [*["command"] * _COMMANDS, "quorum", "state", "every_node"]
-    if figures.name == SUITE:
+def _record_turn(
+    testbed: BenchLab, relay: RelayProcess, figures: Measurements, round_trip: float
+) -> None:
+    actions = [*["command"] * _COMMAND_REPETITIONS, "quorum", "state", "every_node"]
+    if figures.name == SUITE_NAME:
         actions.append("whole")
     relay.take_connections()
-    answer = take_turn(built, figures.name, actions)
+    answer = run_turn(testbed, figures.name, actions)
     for action, seconds in answer["seconds"].items():
-        figures.of(action).at(round_trip).extend(seconds)
-    figures.mib.append(answer["mib"])
+        figures.get_samples(action).get_timings(round_trip).extend(seconds)
+    figures.peak_memory_mib.append(answer["mib"])
     figures.connections.append(relay.take_connections())
-    for cold in GROWTH:
-        seconds = from_nothing(built, figures.name, cold.removeprefix("cold "))
-        figures.of(cold).at(round_trip).append(seconds)
+    for cold in GROWTH_LIMITS:
+        seconds = measure_cold_start(testbed, figures.name, cold.removeprefix("cold "))
+        figures.get_samples(cold).get_timings(round_trip).append(seconds)
 
 
 if __name__ == "__main__":

@@ -19,20 +19,20 @@ from websocket import WebSocketTimeoutException, create_connection
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-_LIMIT: Final = 60.0
-_OPTIONS: Final = (
+_TIMEOUT_SECONDS: Final = 60.0
+_CHROMIUM_OPTIONS: Final = (
     "--headless --no-sandbox --disable-gpu --disable-background-networking --no-first-run "
     "--disable-component-update --disable-sync --disable-default-apps --mute-audio "
     "--no-proxy-server --remote-debugging-port=0 --remote-allow-origins=* about:blank"
 )
-KEYS: Final = {"Tab": 9, "Enter": 13, "Escape": 27, " ": 32, "ArrowDown": 40}
+KEY_CODES: Final = {"Tab": 9, "Enter": 13, "Escape": 27, " ": 32, "ArrowDown": 40}
 
 
 class BrowserError(Exception):
     """The browser is not there, or did not do it."""
 
 
-def installed() -> str | None:
+def find_chromium() -> str | None:
     """The browser's program; None if there is none."""
     return shutil.which("chromium") or shutil.which("chromium-browser")
 
@@ -41,15 +41,15 @@ class Browser:
     """One tab.
 
     Attributes:
-        requested: every address that was asked for since the tab was opened.
-        complaints: what its console said, refused scripts among it.
+        requested_urls: every address that was asked for since the tab was opened.
+        console_messages: what its console said, refused scripts among it.
     """
 
     def __init__(self, address: str) -> None:
-        self.requested: list[str] = []
-        self.complaints: list[str] = []
-        self._numbers = itertools.count(1)
-        self._socket = create_connection(address, timeout=_LIMIT, suppress_origin=True)
+        self.requested_urls: list[str] = []
+        self.console_messages: list[str] = []
+        self._message_ids = itertools.count(1)
+        self._socket = create_connection(address, timeout=_TIMEOUT_SECONDS, suppress_origin=True)
         for domain in ("Page", "Runtime", "Network", "Log"):
             self.send(f"{domain}.enable")
 
@@ -63,7 +63,7 @@ class Browser:
         Raises:
             BrowserError: it was refused, or not answered in time.
         """
-        number = next(self._numbers)
+        number = next(self._message_ids)
         self._socket.send(json.dumps({"id": number, "method": method, "params": parameters}))
         while True:
             message = self._receive(method)
@@ -77,23 +77,25 @@ class Browser:
         try:
             message: dict[str, Any] = json.loads(self._socket.recv())
         except WebSocketTimeoutException:
-            raise BrowserError(f"{waiting_for}: not answered within {_LIMIT:g} s") from None
+            raise BrowserError(
+                f"{waiting_for}: not answered within {_TIMEOUT_SECONDS:g} s"
+            ) from None
         told = message.get("params", {})
         if message.get("method") == "Network.requestWillBeSent":
-            self.requested.append(told["request"]["url"])
+            self.requested_urls.append(told["request"]["url"])
         elif message.get("method") == "Log.entryAdded":
-            self.complaints.append(told["entry"]["text"])
+            self.console_messages.append(told["entry"]["text"])
         elif message.get("method") == "Runtime.consoleAPICalled":
-            self.complaints += [str(each.get("value")) for each in told["args"]]
+            self.console_messages += [str(each.get("value")) for each in told["args"]]
         return message
 
     def open(self, page: Path | str) -> None:
         """Go there, and come back when it has loaded."""
         self.send("Page.navigate", url=page if isinstance(page, str) else page.as_uri())
-        until = time.monotonic() + _LIMIT
+        until = time.monotonic() + _TIMEOUT_SECONDS
         while self.evaluate("document.readyState") != "complete":
             if time.monotonic() > until:
-                raise BrowserError(f"{page}: not loaded within {_LIMIT:g} s")
+                raise BrowserError(f"{page}: not loaded within {_TIMEOUT_SECONDS:g} s")
             time.sleep(0.01)
 
     def evaluate(self, expression: str) -> Any:
@@ -110,8 +112,8 @@ class Browser:
         return answer["result"].get("value")
 
     def press(self, key: str, *, shift: bool = False) -> None:
-        """Press and release a key of `KEYS`, or type a character."""
-        code = KEYS.get(key)
+        """Press and release a key of `KEY_CODES`, or type a character."""
+        code = KEY_CODES.get(key)
         text = {"Enter": "\r"}.get(key, key) if len(key) == 1 or key == "Enter" else ""
         pressed = {"key": key, "modifiers": 8 if shift else 0}
         if code:
@@ -119,7 +121,9 @@ class Browser:
         self.send("Input.dispatchKeyEvent", type="keyDown", text=text, **pressed)
         self.send("Input.dispatchKeyEvent", type="keyUp", **pressed)
 
-    def screen(self, width: int, height: int, *, phone: bool = False, dark: bool = False) -> None:
+    def set_viewport(
+        self, width: int, height: int, *, phone: bool = False, dark: bool = False
+    ) -> None:
         """Show pages on a screen of that size from now on."""
         self.send(
             "Emulation.setDeviceMetricsOverride",
@@ -132,11 +136,11 @@ class Browser:
         features = [{"name": "prefers-color-scheme", "value": scheme}]
         self.send("Emulation.setEmulatedMedia", features=features)
 
-    def picture(self) -> bytes:
+    def take_screenshot(self) -> bytes:
         """What the screen shows, as PNG."""
         return base64.b64decode(self.send("Page.captureScreenshot", format="png")["data"])
 
-    def paper(self) -> bytes:
+    def print_to_pdf(self) -> bytes:
         """What a printer would get, as PDF on A4."""
         printed = self.send(
             "Page.printToPDF", printBackground=False, paperWidth=8.27, paperHeight=11.69
@@ -145,26 +149,26 @@ class Browser:
 
 
 @contextmanager
-def browser() -> Iterator[Browser]:
+def start_browser() -> Iterator[Browser]:
     """A browser with a profile of its own; it ends with the block.
 
     Raises:
         BrowserError: there is none, or it does not start.
     """
-    program = installed()
+    program = find_chromium()
     if program is None:
         raise BrowserError("chromium is not installed")
     with (
         tempfile.TemporaryDirectory(prefix="rke2-browser-", ignore_cleanup_errors=True) as profile,
         subprocess.Popen(
-            [program, *_OPTIONS.split(), f"--user-data-dir={profile}"],
+            [program, *_CHROMIUM_OPTIONS.split(), f"--user-data-dir={profile}"],
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
         ) as process,
     ):
         try:
-            tab = Browser(_tab(Path(profile) / "DevToolsActivePort", process))
+            tab = Browser(_wait_for_debugger_url(Path(profile) / "DevToolsActivePort", process))
             try:
                 yield tab
             finally:
@@ -177,13 +181,13 @@ def browser() -> Iterator[Browser]:
                 process.kill()
 
 
-def _tab(told: Path, process: subprocess.Popen[bytes]) -> str:
+def _wait_for_debugger_url(port_file: Path, process: subprocess.Popen[bytes]) -> str:
     """The address of the first tab's protocol."""
-    until = time.monotonic() + _LIMIT
+    until = time.monotonic() + _TIMEOUT_SECONDS
     while time.monotonic() < until and process.poll() is None:
-        port = told.read_text().partition("\n")[0] if told.is_file() else ""
+        port = port_file.read_text().partition("\n")[0] if port_file.is_file() else ""
         if port:
-            with urlopen(f"http://127.0.0.1:{port}/json/list", timeout=_LIMIT) as answer:
+            with urlopen(f"http://127.0.0.1:{port}/json/list", timeout=_TIMEOUT_SECONDS) as answer:
                 tabs = [each for each in json.load(answer) if each["type"] == "page"]
             if tabs:
                 return str(tabs[0]["webSocketDebuggerUrl"])

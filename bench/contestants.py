@@ -9,16 +9,16 @@ import warnings
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
-from rke2_acceptance.asking.requests import HostCommand, KubeGet, Output, Response
+from rke2_acceptance.queries.requests import CommandResult, HostCommand, HttpResponse, KubeGet
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
-    from bench.stand import Stand
-    from rke2_acceptance.asking.requests import Answer, Request
+    from bench.lab_testbed import BenchLab
+    from rke2_acceptance.queries.requests import Request, Result
 
-_ONE = "hostname"
-_LISTS = ("nodes", "pods -A", "leases -n kube-node-lease", "ciliumnodes")
+_SAMPLE_COMMAND = "hostname"
+_KUBECTL_RESOURCES = ("nodes", "pods -A", "leases -n kube-node-lease", "ciliumnodes")
 """What the API answers to D2's read-only gates, as the runbook's kubectl asks it on cp01."""
 
 
@@ -48,72 +48,81 @@ class Contestant(Protocol):
         """End every connection."""
 
 
-class Suite:
+class SuiteContestant:
     """One bastion connection, everything at once."""
 
-    def __init__(self, stand: Stand) -> None:
+    def __init__(self, testbed: BenchLab) -> None:
         # Here, so that the memory of others is not that of what they don't use.
-        from rke2_acceptance.reach.asker import RemoteAsker  # noqa: PLC0415
-        from rke2_acceptance.reach.ssh.bastion import BastionLink  # noqa: PLC0415
+        from rke2_acceptance.transport.remote_client import RemoteClient  # noqa: PLC0415
+        from rke2_acceptance.transport.ssh.bastion import BastionTransport  # noqa: PLC0415
 
-        self._stand = stand
-        self._asker = RemoteAsker(stand.cluster, BastionLink(stand.cluster))
+        self._testbed = testbed
+        self._client = RemoteClient(testbed.cluster, BastionTransport(testbed.cluster))
 
     def connect(self) -> None:
         """Reach the bastion and every node, and read the kubeconfig."""
-        cluster = self._stand.cluster
-        hosts = [HostCommand(node.name, _ONE, cluster.limits.command) for node in cluster.nodes]
-        self._ask([*hosts, KubeGet("/version", cluster.limits.kubectl)])
+        cluster = self._testbed.cluster
+        hosts = [
+            HostCommand(node.name, _SAMPLE_COMMAND, cluster.limits.command)
+            for node in cluster.nodes
+        ]
+        self._send([*hosts, KubeGet("/version", cluster.limits.kubectl)])
 
     def command(self) -> None:
         """Ask one control plane one thing, anew."""
-        cluster = self._stand.cluster
-        self._ask([HostCommand(cluster.first_control_plane.name, _ONE, cluster.limits.command)])
+        cluster = self._testbed.cluster
+        self._send(
+            [HostCommand(cluster.first_control_plane.name, _SAMPLE_COMMAND, cluster.limits.command)]
+        )
 
     def quorum(self) -> None:
         """Ask everything in one batch, `/readyz` through the VIP included."""
-        self._ask(self._stand.quorum)
+        self._send(self._testbed.quorum_requests)
 
     def state(self) -> None:
         """Ask for every list at once, page by page."""
-        self._ask([each for each in self._stand.validation if isinstance(each, KubeGet)])
+        self._send(
+            [each for each in self._testbed.validation_requests if isinstance(each, KubeGet)]
+        )
 
     def every_node(self) -> None:
         """Ask all at once, eight on the wire."""
-        self._ask([each for each in self._stand.validation if isinstance(each, HostCommand)])
+        self._send(
+            [each for each in self._testbed.validation_requests if isinstance(each, HostCommand)]
+        )
 
-    def whole(self) -> None:
+    def all_d2_queries(self) -> None:
         """Ask everything that D2's read-only gates need in one batch."""
-        self._ask(self._stand.validation)
+        self._send(self._testbed.validation_requests)
 
     def close(self) -> None:
         """End the bastion connection."""
-        self._asker.close()
+        self._client.close()
 
-    def _ask(self, requests: Iterable[Request]) -> None:
-        _answered(self._asker.refresh(list(requests)))
+    def _send(self, requests: Iterable[Request]) -> None:
+        _require_all_succeeded(self._client.refresh(list(requests)))
 
 
-class Testinfra:
+class TestinfraContestant:
     """A backend of testinfra: one command after the other.
 
     It asks less than the suite: `/readyz` through the VIP needs a channel that it can't open.
 
     Args:
-        stand: what is asked.
+        testbed: what is asked.
         backend: `ssh` or `paramiko`.
         shared: with one control socket a host, and one for the bastion.
     """
 
-    def __init__(self, stand: Stand, backend: str, *, shared: bool = False) -> None:
+    def __init__(self, testbed: BenchLab, backend: str, *, shared: bool = False) -> None:
         import testinfra  # noqa: PLC0415
 
-        self._stand = stand
-        self._sockets = stand.sockets if shared else None
-        config = stand.shared_config if shared else stand.ssh_config
+        self._testbed = testbed
+        self._sockets = testbed.socket_directory if shared else None
+        config = testbed.shared_config if shared else testbed.ssh_config
         self._hosts = {}
-        for node in stand.cluster.nodes:
-            more = {"controlpath": str(stand.sockets / node.name)} if shared else {}
+        for node in testbed.cluster.nodes:
+            more = {"controlpath": str(testbed.socket_directory / node.name)} if shared else {}
             self._hosts[node.name] = testinfra.get_host(
                 f"{backend}://{node.name}", ssh_config=str(config), **more
             )
@@ -121,26 +130,29 @@ class Testinfra:
     def connect(self) -> None:
         """Reach every node, where the backend keeps a connection."""
         for name in self._hosts:
-            self._run(name, _ONE)
+            self._run(name, _SAMPLE_COMMAND)
 
     def command(self) -> None:
         """Ask one control plane one thing."""
-        self._run(self._stand.cluster.first_control_plane.name, _ONE)
+        self._run(self._testbed.cluster.first_control_plane.name, _SAMPLE_COMMAND)
 
     def quorum(self) -> None:
         """Run the commands of the gates one by one."""
-        for request in self._stand.quorum:
+        for request in self._testbed.quorum_requests:
             if isinstance(request, HostCommand):
                 self._run(request.host, request.command)
 
     def state(self) -> None:
         """Run kubectl on the first control plane, a list a time."""
-        for what in _LISTS:
-            self._run(self._stand.cluster.first_control_plane.name, self._stand.listing(what))
+        for what in _KUBECTL_RESOURCES:
+            self._run(
+                self._testbed.cluster.first_control_plane.name,
+                self._testbed.build_list_command(what),
+            )
 
     def every_node(self) -> None:
         """Log in to one node after the other."""
-        for request in self._stand.validation:
+        for request in self._testbed.validation_requests:
             if isinstance(request, HostCommand):
                 self._run(request.host, request.command)
 
@@ -150,7 +162,7 @@ class Testinfra:
             if client := vars(host.backend).pop("client", None):
                 client.close()
         if self._sockets is not None:
-            _end_masters(self._sockets)
+            _close_control_masters(self._sockets)
 
     def _run(self, host: str, command: str) -> None:
         with warnings.catch_warnings():
@@ -161,34 +173,37 @@ class Testinfra:
             raise BenchError(f"{host}: `{command}` ended with rc {result.rc}: {result.stderr}")
 
 
-class Ansible:
+class AnsibleContestant:
     """`ansible` ad-hoc with its own defaults: five hosts at a time, a kept connection to each."""
 
-    def __init__(self, stand: Stand) -> None:
-        self._stand = stand
+    def __init__(self, testbed: BenchLab) -> None:
+        self._testbed = testbed
 
     def connect(self) -> None:
         """Reach every node; the masters stay for a minute."""
-        self._run("all", _ONE)
+        self._run("all", _SAMPLE_COMMAND)
 
     def command(self) -> None:
         """Ask one control plane one thing."""
-        self._run(self._stand.cluster.first_control_plane.name, _ONE)
+        self._run(self._testbed.cluster.first_control_plane.name, _SAMPLE_COMMAND)
 
     def quorum(self) -> None:
         """Run the commands of the gates one by one, each on all hosts that it is for."""
-        self._grouped(self._stand.quorum)
+        self._run_grouped_by_command(self._testbed.quorum_requests)
 
     def state(self) -> None:
         """Run kubectl on the first control plane, a list a time."""
-        for what in _LISTS:
-            self._run(self._stand.cluster.first_control_plane.name, self._stand.listing(what))
+        for what in _KUBECTL_RESOURCES:
+            self._run(
+                self._testbed.cluster.first_control_plane.name,
+                self._testbed.build_list_command(what),
+            )
 
     def every_node(self) -> None:
         """Run the command of each kind of node on all of that kind."""
-        self._grouped(self._stand.validation)
+        self._run_grouped_by_command(self._testbed.validation_requests)
 
-    def _grouped(self, requests: Iterable[Request]) -> None:
+    def _run_grouped_by_command(self, requests: Iterable[Request]) -> None:
         hosts: dict[str, list[str]] = {}
         for request in requests:
             if isinstance(request, HostCommand):
@@ -198,15 +213,15 @@ class Ansible:
 
     def close(self) -> None:
         """End the masters that stayed."""
-        _end_masters(self._stand.sockets)
+        _close_control_masters(self._testbed.socket_directory)
 
     def _run(self, pattern: str, command: str) -> None:
         ended = subprocess.run(
             [
                 *(Path(sys.executable).with_name("ansible"), pattern, "-m", "raw", "-a", command),
-                *("-i", str(self._stand.ansible_hosts)),
+                *("-i", str(self._testbed.ansible_hosts)),
             ],
-            env=self._stand.ansible_environment,
+            env=self._testbed.ansible_environment,
             capture_output=True,
             text=True,
             check=False,
@@ -218,17 +233,17 @@ class Ansible:
             )
 
 
-CONTESTANTS: dict[str, Callable[[Stand], Contestant]] = {
-    "this suite": Suite,
-    "testinfra ssh": lambda stand: Testinfra(stand, "ssh"),
-    "testinfra ssh, shared": lambda stand: Testinfra(stand, "ssh", shared=True),
-    "testinfra paramiko": lambda stand: Testinfra(stand, "paramiko"),
-    "ansible": Ansible,
+CONTESTANTS: dict[str, Callable[[BenchLab], Contestant]] = {
+    "this suite": SuiteContestant,
+    "testinfra ssh": lambda stand: TestinfraContestant(stand, "ssh"),
+    "testinfra ssh, shared": lambda stand: TestinfraContestant(stand, "ssh", shared=True),
+    "testinfra paramiko": lambda stand: TestinfraContestant(stand, "paramiko"),
+    "ansible": AnsibleContestant,
 }
 """By the name in the table; each is made for one stand."""
 
 
-def _end_masters(folder: Path) -> None:
+def _close_control_masters(folder: Path) -> None:
     for socket in folder.iterdir():
         with contextlib.suppress(OSError):
             subprocess.run(
@@ -238,10 +253,10 @@ def _end_masters(folder: Path) -> None:
             )
 
 
-def _answered(answers: Mapping[Request, Answer]) -> None:
-    for answer in answers.values():
-        if isinstance(answer, Response) and answer.status == 200:
+def _require_all_succeeded(results: Mapping[Request, Result]) -> None:
+    for answer in results.values():
+        if isinstance(answer, HttpResponse) and answer.status == 200:
             continue
-        if isinstance(answer, Output) and answer.rc == 0:
+        if isinstance(answer, CommandResult) and answer.rc == 0:
             continue
         raise BenchError(f"not answered as hoped: {answer}")

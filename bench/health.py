@@ -12,21 +12,21 @@ from datetime import UTC, datetime, timedelta
 from statistics import median
 from typing import TYPE_CHECKING, Final
 
-from bench.figures import ROUND_TRIP
-from bench.health_log import RUNS_PER_DAY, generate
-from bench.stand import stand
-from rke2_acceptance.applylog.counting.log import Log
-from rke2_acceptance.applylog.reading import read
+from bench.figures import ROUND_TRIP_SECONDS
+from bench.health_log import RUNS_PER_DAY, generate_health_log
+from bench.lab_testbed import start_bench_lab
+from rke2_acceptance.applylog.chain import read_log_lines
+from rke2_acceptance.applylog.state.log_state import LogState
 from rke2_acceptance.health.batch import collect_requests
 from rke2_acceptance.inventory.health.catalog import CHECKS
-from rke2_acceptance.reach.asker import RemoteAsker
-from rke2_acceptance.reach.ssh.bastion import BastionLink
+from rke2_acceptance.transport.remote_client import RemoteClient
+from rke2_acceptance.transport.ssh.bastion import BastionTransport
 
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from bench.lab_testbed import BenchLab
     from bench.relay import RelayProcess
-    from bench.stand import Stand
 
 _MAX_ROUND_TRIPS: Final = 15
 _MAX_CPU_RATIO: Final = 1.5
@@ -40,7 +40,7 @@ def main() -> int:
     parser.add_argument("--runs", type=int, default=35_000, help="scheduled runs in the long log")
     parser.add_argument("--history-only", action="store_true", help="skip the other figures")
     options = parser.parse_args()
-    with stand(6, 0.0, "g") as (near, relay):
+    with start_bench_lab(6, 0.0, "g") as (near, relay):
         results = [_measure_history(near, options.runs)]
         if not options.history_only:
             results.append(_count_round_trips(near, relay))
@@ -48,17 +48,17 @@ def main() -> int:
     return int(not all(results))
 
 
-def _count_round_trips(lab: Stand, relay: RelayProcess) -> bool:
-    asker = RemoteAsker(lab.cluster, BastionLink(lab.cluster))
+def _count_round_trips(lab: BenchLab, relay: RelayProcess) -> bool:
+    client = RemoteClient(lab.cluster, BastionTransport(lab.cluster))
 
     def send_batch() -> None:
-        asker.forget()
-        asker.ask_ahead(collect_requests(lab.cluster, [check.id for check in CHECKS]))
+        client.clear_cache()
+        client.prefetch(collect_requests(lab.cluster, [check.id for check in CHECKS]))
 
     send_batch()
     # Load on the machine can only raise a count.
     counts = [relay.count_round_trips(send_batch) for _ in range(3)]
-    asker.close()
+    client.close()
     print(f"health: {min(counts)} round trips (highest count {max(counts)})")
     return min(counts) <= _MAX_ROUND_TRIPS
 
@@ -66,20 +66,22 @@ def _count_round_trips(lab: Stand, relay: RelayProcess) -> bool:
 def _measure_duration() -> None:
     seconds = []
     for nodes in (6, 60):
-        with stand(nodes, ROUND_TRIP, "g") as (lab, _):
-            seconds.append(median(_run(_health(lab, lab.folder))[0] for _ in range(3)))
+        with start_bench_lab(nodes, ROUND_TRIP_SECONDS, "g") as (lab, _):
+            seconds.append(
+                median(_time_command(_build_health_arguments(lab, lab.folder))[0] for _ in range(3))
+            )
     print(f"health: 6 nodes take {seconds[0]:.2f} s, 60 nodes {seconds[1] / seconds[0]:.2f} times")
 
 
-def _measure_history(lab: Stand, runs: int) -> bool:
+def _measure_history(lab: BenchLab, runs: int) -> bool:
     new, old, name = lab.folder / "new", lab.folder / "old", lab.cluster.name
-    _run(_health(lab, new))
-    lines = list(read(new / name))
+    _time_command(_build_health_arguments(lab, new))
+    lines = list(read_log_lines(new / name))
     shutil.copytree(new, old)
-    generate(
+    generate_health_log(
         old,
         name,
-        list(Log.of(lines).checks.values()),
+        list(LogState.from_lines(lines).checks.values()),
         runs,
         first_day=datetime.now(UTC) - timedelta(days=runs / RUNS_PER_DAY),
         lines={line.kind: line.fields for line in lines},
@@ -89,23 +91,26 @@ def _measure_history(lab: Stand, runs: int) -> bool:
     print(f"health: {runs:,} scheduled runs take {size / 1e6:.0f} MB")
     ratios = []
     commands = {
-        "a run with a report": lambda reports: _health(lab, reports),
-        "an unchanged scheduled run": lambda reports: [*_health(lab, reports), "--scheduled"],
+        "a run with a report": lambda reports: _build_health_arguments(lab, reports),
+        "an unchanged scheduled run": lambda reports: [
+            *_build_health_arguments(lab, reports),
+            "--scheduled",
+        ],
         "status": lambda reports: ["log", "status", f"--reports={reports}"],
     }
     for title, build in commands.items():
-        pairs = [[_run(build(reports))[1] for reports in (new, old)] for _ in range(3)]
+        pairs = [[_time_command(build(reports))[1] for reports in (new, old)] for _ in range(3)]
         before, after = (min(column) for column in zip(*pairs, strict=True))
         ratios.append(after / before)
         print(f"health: {title} takes {after:.2f} CPU s, {ratios[-1]:.2f} times that on a new log")
     return size < _MAX_BYTES and max(ratios) <= _MAX_CPU_RATIO
 
 
-def _health(lab: Stand, reports: Path) -> list[str]:
+def _build_health_arguments(lab: BenchLab, reports: Path) -> list[str]:
     return ["health", f"--inventory={lab.inventory}", f"--reports={reports}"]
 
 
-def _run(arguments: list[str]) -> tuple[float, float]:
+def _time_command(arguments: list[str]) -> tuple[float, float]:
     """Run the command, and return its duration and its CPU time in seconds."""
     started, before = time.perf_counter(), sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
     subprocess.check_output([*_COMMAND, *arguments])

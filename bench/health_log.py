@@ -9,13 +9,13 @@ from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, Final
 from unittest.mock import patch
 
-from rke2_acceptance.applylog.canonical import instant
+from rke2_acceptance.applylog.canonical_json import format_timestamp
 from rke2_acceptance.applylog.health import compact
 from rke2_acceptance.applylog.health.results import RESULTS, VALUES, Finding, Level
 from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.applylog.record import Kind, list_in, table_in
+from rke2_acceptance.applylog.record import LineKind, dict_or_empty, list_or_empty
 from rke2_acceptance.applylog.redaction.redact import REDACTOR
-from rke2_acceptance.health.verdict import encode
+from rke2_acceptance.health.verdict import encode_for_log
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -27,7 +27,7 @@ RUNS_PER_DAY: Final = 96
 _FIRST_DAY: Final = datetime(2026, 1, 1, tzinfo=UTC)
 
 
-def generate(
+def generate_health_log(
     reports: Path,
     cluster: str,
     records: Sequence[GateRecord],
@@ -35,7 +35,7 @@ def generate(
     *,
     runs_per_day: int = RUNS_PER_DAY,
     first_day: datetime = _FIRST_DAY,
-    lines: Mapping[Kind, Mapping[str, Any]] | None = None,
+    lines: Mapping[LineKind, Mapping[str, Any]] | None = None,
     report: Path | None = None,
 ) -> None:
     """Append runs in which every value drifts and one finding changes daily.
@@ -53,37 +53,37 @@ def generate(
     ledger, generator = Ledger.open(reports, cluster), random.Random(0)  # noqa: S311
     previous: dict[str, GateRecord] = {}
     # Syncing and redacting again what is already redacted would only make this slower.
-    with patch("os.fsync"), patch.object(REDACTOR, "fields", dict):
+    with patch("os.fsync"), patch.object(REDACTOR, "redact_fields", dict):
         for number in range(runs):
             now = first_day + timedelta(days=number / runs_per_day)
             ledger.run = f"{now:%Y%m%dT%H%M%SZ}-{number:06x}"
-            current = [_drift(record, now, generator) for record in records]
+            current = [_randomize_values(record, now, generator) for record in records]
             current[0] = _add_daily_finding(current[0], now)
-            for kind in (Kind.RUN_START, Kind.IDENTITY):
+            for kind in (LineKind.RUN_START, LineKind.IDENTITY):
                 ledger.append(kind, **(lines or {}).get(kind, {}))
             end: dict[str, Any] = {"status": 0, "verdicts": {"PASS": len(current)}}
             if all(compact.is_unchanged(previous.get(row.key), row) for row in current):
-                end[compact.UNCHANGED] = compact.encode(current, previous)
+                end[compact.UNCHANGED_FIELD] = compact.encode_unchanged(current, previous)
             else:
                 for row in current:
-                    ledger.append(Kind.CHECK, identity=row.identity, **row.fields())
+                    ledger.append(LineKind.CHECK, identity=row.identity, **row.to_fields())
                 if report:
                     shutil.copy(report, ledger.folder / f"{ledger.run}-health.html")
-            ledger.append(Kind.RUN_END, **end)
+            ledger.append(LineKind.RUN_END, **end)
             previous = {row.key: row for row in current}
     Ledger.open(reports, cluster).save_checkpoint()
 
 
-def _drift(record: GateRecord, now: datetime, generator: random.Random) -> GateRecord:
+def _randomize_values(record: GateRecord, now: datetime, generator: random.Random) -> GateRecord:
     values = [
         row | {"value": round(generator.uniform(20, 80), 4), "trend": row.get("trend", not index)}
-        for index, row in enumerate(map(table_in, list_in(record.facts.get(VALUES))))
+        for index, row in enumerate(map(dict_or_empty, list_or_empty(record.facts.get(VALUES))))
     ]
     facts = {**record.facts, VALUES: values}
     return replace(record, started=now, seconds=round(generator.random(), 3), facts=facts)
 
 
 def _add_daily_finding(record: GateRecord, now: datetime) -> GateRecord:
-    since = instant(now.replace(hour=0, minute=0, second=0, microsecond=0))
+    since = format_timestamp(now.replace(hour=0, minute=0, second=0, microsecond=0))
     finding = Finding(f"{record.gate}.daily", f"{now:%F}", "it changed", Level.WARN, since=since)
-    return replace(record, facts={**record.facts, RESULTS: [encode(finding)]})
+    return replace(record, facts={**record.facts, RESULTS: [encode_for_log(finding)]})

@@ -17,10 +17,10 @@ from typing import TYPE_CHECKING
 
 import yaml
 
-from rke2_acceptance.lab.api.objects import copied
+from rke2_acceptance.lab.api.objects import copy_json
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.scenario import Scenario
-from rke2_acceptance.lab.server import Lab, Settings
+from rke2_acceptance.lab.server import Lab, LabSettings
 
 if TYPE_CHECKING:
     from multiprocessing.connection import Connection
@@ -63,14 +63,14 @@ def _serve(reports: Path, pods: int, sender: Connection) -> None:
         model = world.objects.select("Pod", "kube-system", {"k8s-app": "kube-dns"})[0]
         del model["metadata"]["ownerReferences"]
         for number in range(pods):
-            pod = copied(model)
+            pod = copy_json(model)
             pod["metadata"] |= {"name": f"app-{number}", "namespace": "default"}
             pod["metadata"] |= {"uid": f"00000000-0000-4000-8000-{number:012}", "labels": {}}
             world.objects.put(pod)
 
     async def serve() -> None:
         scenario = Scenario(Path("pods"), "many pods", {}, Phase.G, (), (), (add_pods,), ())
-        inventory = await Lab(Settings(reports, (scenario,))).start()
+        inventory = await Lab(LabSettings(reports, (scenario,))).start()
         # An earlier release refuses the limits that it does not know.
         document = yaml.safe_load(inventory.read_text()) | {"limits": _TIMEOUTS}
         inventory.write_text(yaml.safe_dump(document))

@@ -22,8 +22,8 @@ from typing import IO, TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-_CHUNK = 65536
-SILENCE = 0.1
+_CHUNK_BYTES = 65536
+SILENCE_SECONDS = 0.1
 """Seconds without traffic after which both sides are assumed to be waiting for each other."""
 
 
@@ -39,7 +39,7 @@ class Relay:
     connections: int = 0
     round_trips: int = 0
     silence: float = 0.0
-    _held_replies: list[tuple[asyncio.StreamWriter, bytes]] = field(default_factory=list)
+    _buffered_replies: list[tuple[asyncio.StreamWriter, bytes]] = field(default_factory=list)
     _timer: asyncio.TimerHandle | None = None
 
     async def serve(self) -> asyncio.Server:
@@ -71,24 +71,24 @@ class Relay:
         end: socket.socket = sink.get_extra_info("socket")
         end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         with contextlib.suppress(ConnectionError):
-            while (piece := await source.read(_CHUNK)) and not sink.is_closing():
+            while (piece := await source.read(_CHUNK_BYTES)) and not sink.is_closing():
                 self._send(sink, piece, hold=replies)
                 await sink.drain()
         self._send(sink, b"", hold=replies)
 
     def _send(self, sink: asyncio.StreamWriter, piece: bytes, *, hold: bool) -> None:
         if hold and self.silence:
-            self._held_replies.append((sink, piece))
+            self._buffered_replies.append((sink, piece))
         else:
             _write(sink, piece)
         if self._timer is not None:
             self._timer.cancel()
-        if self._held_replies:
+        if self._buffered_replies:
             loop = asyncio.get_running_loop()
             self._timer = loop.call_later(self.silence, self._deliver_replies)
 
     def _deliver_replies(self) -> None:
-        replies, self._held_replies = self._held_replies, []
+        replies, self._buffered_replies = self._buffered_replies, []
         self.round_trips += any(piece for _, piece in replies)
         for sink, piece in replies:
             _write(sink, piece)
@@ -127,13 +127,15 @@ class RelayProcess:
             stdout=subprocess.PIPE,
             text=True,
         )
-        self.port = self._number()
+        self.port = self._read_number()
 
     def take_connections(self) -> int:
         """Return the number of connections accepted since the last call."""
         return self._query("connections")
 
-    def count_round_trips(self, action: Callable[[], object], silence: float = SILENCE) -> int:
+    def count_round_trips(
+        self, action: Callable[[], object], silence: float = SILENCE_SECONDS
+    ) -> int:
         """Call `action` and return the number of round trips that it waited for.
 
         The relay slows the action down, so do not time it in the same call.
@@ -147,19 +149,19 @@ class RelayProcess:
 
     def close(self) -> None:
         """End the process."""
-        _pipe(self._process.stdin).close()
+        _require_pipe(self._process.stdin).close()
         self._process.wait(timeout=10)
-        _pipe(self._process.stdout).close()
+        _require_pipe(self._process.stdout).close()
 
     def _query(self, line: str) -> int:
-        print(line, file=_pipe(self._process.stdin), flush=True)
-        return self._number()
+        print(line, file=_require_pipe(self._process.stdin), flush=True)
+        return self._read_number()
 
-    def _number(self) -> int:
-        return int(_pipe(self._process.stdout).readline())
+    def _read_number(self) -> int:
+        return int(_require_pipe(self._process.stdout).readline())
 
 
-def _pipe(pipe: IO[str] | None) -> IO[str]:
+def _require_pipe(pipe: IO[str] | None) -> IO[str]:
     assert pipe is not None
     return pipe
 

@@ -15,12 +15,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from bench.contestants import CONTESTANTS, BenchError
-from bench.stand import Stand
+from bench.lab_testbed import BenchLab
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-_MIB = 1024
+_KIB_PER_MIB = 1024
 
 
 def main() -> int:
@@ -31,26 +31,26 @@ def main() -> int:
     parser.add_argument("actions", nargs="+", help="methods of the contestant, in order")
     parser.add_argument("--cold", action="store_true", help="connect to no more than is asked")
     options = parser.parse_args()
-    contestant = CONTESTANTS[options.contestant](Stand.at(options.inventory))
+    contestant = CONTESTANTS[options.contestant](BenchLab.from_inventory(options.inventory))
     seconds: dict[str, list[float]] = {}
     try:
         if not options.cold:
             contestant.connect()
         for action in options.actions:
-            seconds.setdefault(action, []).append(_timed(getattr(contestant, action)))
+            seconds.setdefault(action, []).append(_measure_seconds(getattr(contestant, action)))
     except BenchError as error:
         print(error, file=sys.stderr)
         return 1
     finally:
         contestant.close()
-    print(json.dumps({"seconds": seconds, "mib": _memory()}))
+    print(json.dumps({"seconds": seconds, "mib": _get_peak_memory_mib()}))
     return 0
 
 
-def take_turn(built: Stand, name: str, words: list[str]) -> dict[str, Any]:
+def run_turn(testbed: BenchLab, name: str, arguments: list[str]) -> dict[str, Any]:
     """Start that process, and read what it prints."""
     ended = subprocess.run(
-        [sys.executable, "-m", "bench.turn", name, str(built.inventory), *words],
+        [sys.executable, "-m", "bench.turn", name, str(testbed.inventory), *arguments],
         capture_output=True,
         text=True,
         check=False,
@@ -61,24 +61,24 @@ def take_turn(built: Stand, name: str, words: list[str]) -> dict[str, Any]:
     return answer
 
 
-def from_nothing(built: Stand, name: str, action: str) -> float:
+def measure_cold_start(testbed: BenchLab, name: str, action: str) -> float:
     """Seconds from the start of that process to its end, logging in included."""
-    return _timed(lambda: take_turn(built, name, ["--cold", action]))
+    return _measure_seconds(lambda: run_turn(testbed, name, ["--cold", action]))
 
 
-def _timed(action: Callable[[], object]) -> float:
+def _measure_seconds(action: Callable[[], object]) -> float:
     started = time.perf_counter()
     action()
     return time.perf_counter() - started
 
 
-def _memory() -> float:
+def _get_peak_memory_mib() -> float:
     """Peak of this process and of the largest it started, in MiB."""
-    peaks = (resource.getrusage(each).ru_maxrss for each in _WHOSE)
-    return sum(peaks) / _MIB
+    peaks = (resource.getrusage(each).ru_maxrss for each in _RUSAGE_TARGETS)
+    return sum(peaks) / _KIB_PER_MIB
 
 
-_WHOSE = (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN)
+_RUSAGE_TARGETS = (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN)
 
 
 if __name__ == "__main__":

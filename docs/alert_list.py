@@ -7,7 +7,7 @@ import yaml
 from rke2_acceptance.inventory.health.catalog import CHECKS
 
 TARGET = Path(__file__).with_name("alerts.md")
-_HEAD = """\
+_PAGE_HEADER = """\
 # Common alerts and their checks
 
 Written by `make docs` from `docs/alerts/`.
@@ -40,7 +40,7 @@ def render() -> str:
         for entry in alerts
     ]
     covered = sum("finding" in entry for entry in alerts)
-    return _HEAD.format(total=len(alerts), covered=covered) + "".join(rows)
+    return _PAGE_HEADER.format(total=len(alerts), covered=covered) + "".join(rows)
 
 
 if __name__ == "__main__":

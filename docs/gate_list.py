@@ -3,10 +3,17 @@
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from rke2_acceptance.gates import GATES, Each, Gate, Phase, barrier, of_phase
+from rke2_acceptance.gates import (
+    GATES,
+    Gate,
+    GateScope,
+    Phase,
+    list_phase_gates,
+    list_phase_prerequisites,
+)
 
 TARGET = Path(__file__).with_name("gates.md")
-_HEAD = """\
+_PAGE_HEADER = """\
 # The gates
 
 Written by `make docs` from `rke2_acceptance/gates/`. A red gate's report has the runbook's STOP.
@@ -31,42 +38,42 @@ server is stopped P1 and P3 are proved again if they are older than their [limit
 
 def render() -> str:
     """The whole page, from the table as it is now."""
-    lines = [_HEAD, *(line for phase in Phase for line in _phase(phase))]
+    lines = [_PAGE_HEADER, *(line for phase in Phase for line in _render_phase(phase))]
     lines.append("## Where a gate differs from the runbook\n")
     for why in dict.fromkeys(gate.deviation for gate in GATES if gate.deviation):
         ids = [gate.id for gate in GATES if gate.deviation == why]
-        lines.append(f"- {_listed(ids)}: {why}.")
+        lines.append(f"- {_format_gate_ids(ids)}: {why}.")
     return "\n".join(lines) + "\n"
 
 
-def _phase(phase: Phase) -> Iterator[str]:
+def _render_phase(phase: Phase) -> Iterator[str]:
     yield f"## Phase {phase.value} (`-m {phase.marker}`)\n"
-    if needed := barrier(phase):
-        yield f"Needs {_listed([gate.id for gate in needed])}.\n"
+    if needed := list_phase_prerequisites(phase):
+        yield f"Needs {_format_gate_ids([gate.id for gate in needed])}.\n"
     yield "| gate | claim | also needs |\n|---|---|---|"
-    yield from map(_row, of_phase(phase))
+    yield from map(_render_row, list_phase_gates(phase))
     yield ""
 
 
-def _row(gate: Gate) -> str:
+def _render_row(gate: Gate) -> str:
     marks = {
         "drill": gate.drill,
-        "authorized": gate.authorized and not gate.drill,
+        "authorized": gate.needs_authorization and not gate.drill,
         "creates": gate.creates,
-        "attested": gate.attested and not gate.authorized,
+        "attested": gate.attested and not gate.needs_authorization,
         "measured or attested": gate.attestable,
-        "CLEANUP STOP": gate.remedied,
+        "CLEANUP STOP": gate.has_cleanup_stop,
         "may be deferred": gate.deferrable,
-        "per node": gate.each is not Each.CLUSTER,
+        "per node": gate.scope is not GateScope.CLUSTER,
     }
     marked = ", ".join(mark for mark, applies in marks.items() if applies)
     claim = gate.title.replace("|", r"\|") + (marked and f" (**{marked}**)")
-    return f"| {gate.id} | {claim} | {_listed(gate.after)} |"
+    return f"| {gate.id} | {claim} | {_format_gate_ids(gate.depends_on)} |"
 
 
-def _listed(ids: Sequence[str]) -> str:
+def _format_gate_ids(ids: Sequence[str]) -> str:
     for phase in Phase:
-        if list(ids) == [gate.id for gate in of_phase(phase)]:
+        if list(ids) == [gate.id for gate in list_phase_gates(phase)]:
             return f"all of phase {phase.value}"
     return ", ".join(ids)
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from rke2_acceptance.inventory.limits import Limits
 
 TARGET = Path(__file__).with_name("limits.md")
-_HEAD = """\
+_PAGE_HEADER = """\
 # The limits
 
 Written by `make docs` from the limits in `rke2_acceptance/inventory/`.
@@ -19,7 +19,7 @@ A default is the suite's own choice unless its row names the runbook or its hand
 | limit | default | for |
 |---|---|---|
 """
-_OWN_CHOICE = re.compile(r"^(Suite|Design|gates\.md)[^:]*: ")
+_SOURCE_PREFIX = re.compile(r"^(Suite|Design|gates\.md)[^:]*: ")
 
 
 def render() -> str:
@@ -28,9 +28,9 @@ def render() -> str:
     said = dict(re.findall(r'(\w+): .+\n +"""((?s:.+?))"""', source))
     rows = []
     for each in sorted(fields(Limits), key=lambda field: field.kw_only is True):
-        meaning = _OWN_CHOICE.sub("", " ".join(said[each.name].split()))
+        meaning = _SOURCE_PREFIX.sub("", " ".join(said[each.name].split()))
         rows.append(f"| `{each.name}` | {str(each.default).removesuffix('.0')} | {meaning} |\n")
-    return _HEAD + "".join(rows)
+    return _PAGE_HEADER + "".join(rows)
 
 
 if __name__ == "__main__":

@@ -11,26 +11,30 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
-from bench.browser import Browser, browser
+from bench.browser import Browser, start_browser
 
 _IMAGES: Final = Path(__file__).with_name("images")
-_RED: Final = "lab/scenarios/c-two-holders.yaml"
+_FAILING_SCENARIO: Final = "lab/scenarios/c-two-holders.yaml"
 _WIDTH: Final = 1240
 
 
 def main() -> None:
     """Rehearse phases 0 to C, once with a fault, and take both pictures."""
-    with tempfile.TemporaryDirectory(prefix="rke2-pictures-") as folder, browser() as tab:
+    with tempfile.TemporaryDirectory(prefix="rke2-pictures-") as folder, start_browser() as tab:
         reports = Path(folder) / "reports"
-        _run(reports, "-m", "gate_0 or gate_b", "--attest=0.3=seen in the repository's settings")
-        red = _run(reports, "-m", "gate_c and not drill", f"--scenario={_RED}", status=1)
-        _run(reports, "-m", "gate_c and not drill")
-        drill = _run(reports, "--gate=C.5", "--authorize=rehearsal")
-        _take(tab, red, "report", height=900)
-        _take(tab, drill, "drill", height=860)
+        _run_suite(
+            reports, "-m", "gate_0 or gate_b", "--attest=0.3=seen in the repository's settings"
+        )
+        red = _run_suite(
+            reports, "-m", "gate_c and not drill", f"--scenario={_FAILING_SCENARIO}", status=1
+        )
+        _run_suite(reports, "-m", "gate_c and not drill")
+        drill = _run_suite(reports, "--gate=C.5", "--authorize=rehearsal")
+        _save_screenshot(tab, red, "report", height=900)
+        _save_screenshot(tab, drill, "drill", height=860)
 
 
-def _run(reports: Path, *arguments: str, status: int = 0) -> Path:
+def _run_suite(reports: Path, *arguments: str, status: int = 0) -> Path:
     """One run on the lab that ends as it must; the report it wrote."""
     before = set(reports.glob("*/2*.html"))
     command = [sys.executable, "-m", "pytest", "--lab", f"--reports={reports}", *arguments]
@@ -41,12 +45,12 @@ def _run(reports: Path, *arguments: str, status: int = 0) -> Path:
     return report
 
 
-def _take(tab: Browser, page: Path, name: str, *, height: int) -> None:
-    tab.screen(_WIDTH, height)
+def _save_screenshot(tab: Browser, page: Path, name: str, *, height: int) -> None:
+    tab.set_viewport(_WIDTH, height)
     tab.send("Emulation.setScrollbarsHidden", hidden=True)
     tab.open("about:blank")
     tab.open(page)
-    (_IMAGES / f"{name}.png").write_bytes(tab.picture())
+    (_IMAGES / f"{name}.png").write_bytes(tab.take_screenshot())
 
 
 if __name__ == "__main__":

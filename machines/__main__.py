@@ -7,9 +7,9 @@ import os
 import signal
 import sys
 
-from machines import acceptance, cgroups, dirs, faults, lab, network, plan, tofu_trial
-from machines.build import build, require_root
-from machines.console import say
+from machines import acceptance, cgroups, dirs, faults, lab, network, tofu_verification, topology
+from machines.build import build_layers, require_root
+from machines.console import print_line
 from machines.container import Container
 from machines.errors import LabError
 from machines.tofu_cases import CASES
@@ -17,7 +17,7 @@ from machines.tofu_cases import CASES
 
 def main(arguments: list[str] | None = None) -> int:
     """Run one command; its exit status: 0, 1 when the lab says no, 130 when interrupted."""
-    options = _parser().parse_args(arguments)
+    options = _build_parser().parse_args(arguments)
     try:
         status: int = options.run(options)
     except LabError as reason:
@@ -29,18 +29,18 @@ def main(arguments: list[str] | None = None) -> int:
     return status
 
 
-def _parser() -> argparse.ArgumentParser:
+def _build_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="python -m machines", description=__doc__)
     commands = parser.add_subparsers(required=True, metavar="COMMAND")
 
     def add(name: str, summary: str) -> argparse.ArgumentParser:
         made = commands.add_parser(name, help=summary, description=summary)
-        made.set_defaults(run=_COMMANDS[name])
+        made.set_defaults(run=_HANDLERS[name])
         return made
 
     add("build", "make what the cache lacks: programs, image, RKE2 layer")
     add("up", "start the lab, or find it healthy").add_argument(
-        "--phase", type=plan.Phase, choices=list(plan.Phase), default=plan.Phase.C
+        "--phase", type=topology.Phase, choices=list(topology.Phase), default=topology.Phase.C
     )
     add("down", "stop the lab and leave nothing behind")
     add("status", "what runs, and what is wrong with it")
@@ -67,118 +67,131 @@ def _parser() -> argparse.ArgumentParser:
     return parser
 
 
-def _build(options: argparse.Namespace) -> int:
+def _handle_build(options: argparse.Namespace) -> int:
     del options
-    with lab.exclusive():
-        layers = build()
-    say(f"built: {layers.image} and {layers.rke2}")
+    with lab.lock_lab():
+        layers = build_layers()
+    print_line(f"built: {layers.image} and {layers.rke2}")
     return 0
 
 
-def _up(options: argparse.Namespace) -> int:
-    with lab.exclusive():
-        lab.up(options.phase)
+def _handle_up(options: argparse.Namespace) -> int:
+    with lab.lock_lab():
+        lab.start_lab(options.phase)
     return 0
 
 
-def _down(options: argparse.Namespace) -> int:
+def _handle_down(options: argparse.Namespace) -> int:
     del options
-    with lab.exclusive():
-        lab.down()
-    say("the lab is down")
+    with lab.lock_lab():
+        lab.stop_lab()
+    print_line("the lab is down")
     return 0
 
 
-def _status(options: argparse.Namespace) -> int:
+def _handle_status(options: argparse.Namespace) -> int:
     del options
     require_root()
-    facts = lab.Facts.load()
-    for machine in plan.running(facts.phase):
+    facts = lab.LabState.load()
+    for machine in topology.list_running_machines(facts.phase):
         container = Container(machine)
-        state = f"pid {container.init}" if container.running else "not running"
-        say(f"{machine.name:16} {machine.address!s:12} {machine.kind:14} {state}")
-    found = lab.complaints(facts.phase)
-    say(f"phase {facts.phase}, inventory {lab.inventory_path()}")
-    say("\n".join(found) or "healthy")
+        state = f"pid {container.init_pid}" if container.is_running else "not running"
+        print_line(f"{machine.name:16} {machine.address!s:12} {machine.kind:14} {state}")
+    found = lab.check_lab_healthy(facts.phase)
+    print_line(f"phase {facts.phase}, inventory {lab.get_inventory_path()}")
+    print_line("\n".join(found) or "healthy")
     return 1 if found else 0
 
 
-def _faults(options: argparse.Namespace) -> int:
+def _handle_faults(options: argparse.Namespace) -> int:
     del options
     for fault in faults.FAULTS:
-        say(f"{'in force' if fault.active else '':9} {fault.name:22} {fault.summary}")
+        print_line(f"{'in force' if fault.is_active else '':9} {fault.name:22} {fault.summary}")
     return 0
 
 
-def _break(options: argparse.Namespace) -> int:
-    with lab.exclusive():
-        faults.find(options.fault).break_()
+def _handle_break(options: argparse.Namespace) -> int:
+    with lab.lock_lab():
+        faults.get_fault(options.fault).activate()
     return 0
 
 
-def _mend(options: argparse.Namespace) -> int:
-    with lab.exclusive():
-        faults.find(options.fault).mend()
+def _handle_mend(options: argparse.Namespace) -> int:
+    with lab.lock_lab():
+        faults.get_fault(options.fault).deactivate()
     return 0
 
 
-def _acceptance(options: argparse.Namespace) -> int:
-    with lab.exclusive():
-        return acceptance.run(chosen=options.fault, keep=options.keep)
+def _handle_acceptance(options: argparse.Namespace) -> int:
+    with lab.lock_lab():
+        return acceptance.run_acceptance(selected=options.fault, keep_lab=options.keep)
 
 
-def _plans(options: argparse.Namespace) -> int:
-    with lab.exclusive():
-        layer, folder = build().rke2, dirs.cache() / "plans"
-        tofu_trial.make(folder, layer)
-        wrong = tofu_trial.judge(folder, layer, *(["--record"] if options.record else []))
-    say(
+def _handle_plans(options: argparse.Namespace) -> int:
+    with lab.lock_lab():
+        layer, folder = build_layers().rke2, dirs.get_cache_dir() / "plans"
+        tofu_verification.create_plans(folder, layer)
+        wrong = tofu_verification.check_plan_verdicts(
+            folder, layer, *(["--record"] if options.record else [])
+        )
+    print_line(
         "\n".join(wrong) or f"the right verdict on each of {len(CASES)} plans; they are in {folder}"
     )
     return 1 if wrong else 0
 
 
-def _shell(options: argparse.Namespace) -> int:
-    return _become([*Container(plan.find(options.machine)).enter(), "/bin/bash", "-l"])
+def _handle_shell(options: argparse.Namespace) -> int:
+    return _replace_process(
+        [
+            *Container(topology.get_machine(options.machine)).build_nsenter_prefix(),
+            "/bin/bash",
+            "-l",
+        ]
+    )
 
 
-def _exec(options: argparse.Namespace) -> int:
-    command = _command(options.command)
-    return _become([*Container(plan.find(options.machine)).enter(), *command])
+def _handle_exec(options: argparse.Namespace) -> int:
+    command = _parse_command(options.command)
+    return _replace_process(
+        [*Container(topology.get_machine(options.machine)).build_nsenter_prefix(), *command]
+    )
 
 
-def _run(options: argparse.Namespace) -> int:
+def _handle_run(options: argparse.Namespace) -> int:
     require_root()
-    command = [*network.enter(network.CONTROLLER), *_command(options.command)]
-    cgroups.enter("controller")
-    return _become(command)
+    command = [
+        *network.build_nsenter_prefix(network.WORKSTATION_NAMESPACE),
+        *_parse_command(options.command),
+    ]
+    cgroups.join_cgroups("controller")
+    return _replace_process(command)
 
 
-def _command(words: list[str]) -> list[str]:
-    command = words[1:] if words[:1] == ["--"] else words
+def _parse_command(arguments: list[str]) -> list[str]:
+    command = arguments[1:] if arguments[:1] == ["--"] else arguments
     if not command:
         raise LabError("name the command to run")
     return command
 
 
-def _become(argv: list[str]) -> int:
+def _replace_process(argv: list[str]) -> int:
     require_root()
     os.execvp(argv[0], argv)  # noqa: S606 the command takes this process's place, streams and all
 
 
-_COMMANDS = {
-    "build": _build,
-    "up": _up,
-    "down": _down,
-    "status": _status,
-    "faults": _faults,
-    "break": _break,
-    "mend": _mend,
-    "acceptance": _acceptance,
-    "shell": _shell,
-    "exec": _exec,
-    "plans": _plans,
-    "run": _run,
+_HANDLERS = {
+    "build": _handle_build,
+    "up": _handle_up,
+    "down": _handle_down,
+    "status": _handle_status,
+    "faults": _handle_faults,
+    "break": _handle_break,
+    "mend": _handle_mend,
+    "acceptance": _handle_acceptance,
+    "shell": _handle_shell,
+    "exec": _handle_exec,
+    "plans": _handle_plans,
+    "run": _handle_run,
 }
 
 

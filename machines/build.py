@@ -12,12 +12,12 @@ from pathlib import Path
 from typing import Final
 
 from machines import dirs, gobuild, image, layer
-from machines.commands import run
-from machines.console import say, step
+from machines.commands import run_command
+from machines.console import print_line, progress_step
 from machines.errors import LabError
 
 # Program → Debian package that has it.
-_TOOLS: Final = {
+_PACKAGES_BY_TOOL: Final = {
     "debootstrap": "debootstrap",
     "systemd-nspawn": "systemd-container",
     "ip": "iproute2",
@@ -28,7 +28,7 @@ _TOOLS: Final = {
     "chroot": "coreutils",
     "git": "git",
 }
-_KEPT: Final = 7 * 24 * 3600.0
+_CACHE_RETENTION_SECONDS: Final = 7 * 24 * 3600.0
 """Seconds that a layer stays in the cache after it was used last."""
 _GO_HINT: Final = "install Go 1.26 or newer (go.dev/dl) and put it on PATH"
 
@@ -58,51 +58,53 @@ def require_root() -> None:
         raise LabError("the machines lab makes namespaces and mounts: run it as root (sudo)")
 
 
-def build() -> Layers:
+def build_layers() -> Layers:
     """Whatever is missing in the cache, made; seconds when nothing is.
 
     Raises:
         LabError: a tool or a build is missing; the text says which and how to get it.
     """
     require_root()
-    dirs.make_private(dirs.cache())
+    dirs.make_private_dir(dirs.get_cache_dir())
     _require_tools()
-    layers = Layers(image=image.build(), rke2=layer.build())
-    _drop_outdated(layers)
+    layers = Layers(image=image.build_image(), rke2=layer.build_rke2_layer())
+    _prune_cache(layers)
     return layers
 
 
 def _require_tools() -> None:
-    missing = sorted({_TOOLS[tool] for tool in _TOOLS if shutil.which(tool) is None})
+    missing = sorted(
+        {_PACKAGES_BY_TOOL[tool] for tool in _PACKAGES_BY_TOOL if shutil.which(tool) is None}
+    )
     if missing:
         if not Path("/etc/debian_version").exists():
             raise LabError(f"this host lacks {', '.join(missing)} (Debian package names)")
-        with step(f"installing {', '.join(missing)}"):
-            run(["apt-get", "update", "-qq"], limit=300.0)
-            run(
+        with progress_step(f"installing {', '.join(missing)}"):
+            run_command(["apt-get", "update", "-qq"], timeout=300.0)
+            run_command(
                 ["apt-get", "install", "-y", "-qq", "--no-install-recommends", *missing],
                 env={**os.environ, "DEBIAN_FRONTEND": "noninteractive"},
-                limit=600.0,
+                timeout=600.0,
             )
     if shutil.which("go") is None and any(
-        not module.built().is_dir() for module in gobuild.MODULES
+        not module.get_output_dir().is_dir() for module in gobuild.MODULES
     ):
         raise LabError(f"the Go compiler is missing: {_GO_HINT}")
 
 
-def _drop_outdated(layers: Layers) -> None:
+def _prune_cache(layers: Layers) -> None:
     """Drop what no checkout has used for long: several share the cache, each with its own."""
-    in_use = {layers.image, layers.rke2} | {module.built() for module in gobuild.MODULES}
+    in_use = {layers.image, layers.rke2} | {module.get_output_dir() for module in gobuild.MODULES}
     for folder in in_use:
         os.utime(folder)
-    if dirs.state().exists():
+    if dirs.get_state_dir().exists():
         return  # a running lab may stand on an older layer
     now = time.time()
-    candidates = [*dirs.cache().glob("image-*"), *dirs.cache().glob("layer-*")]
-    candidates += dirs.cache().glob("go/*")
+    candidates = [*dirs.get_cache_dir().glob("image-*"), *dirs.get_cache_dir().glob("layer-*")]
+    candidates += dirs.get_cache_dir().glob("go/*")
     for folder in candidates:
         # Another checkout's build may drop the same ones meanwhile.
         with suppress(FileNotFoundError):
-            if folder not in in_use and now - folder.stat().st_mtime > _KEPT:
-                say(f"  dropping outdated {folder.name} from the cache")
+            if folder not in in_use and now - folder.stat().st_mtime > _CACHE_RETENTION_SECONDS:
+                print_line(f"  dropping outdated {folder.name} from the cache")
                 shutil.rmtree(folder)

@@ -4,23 +4,25 @@ from __future__ import annotations
 
 from typing import Final
 
-from machines import gateway, network, plan
+from machines import gateway, network, topology
 from machines.container import Container
 from machines.fault import Fault
 
-_GATEWAY, _MONITOR = Container(plan.GATEWAY), Container(plan.MONITOR)
-_NODES: Final = tuple(Container(machine) for machine in (*plan.CONTROL_PLANES, *plan.WORKERS))
-_OVERLAPPED: Final = Container(plan.CONTROL_PLANES[2])
-_BARE: Final = Container(plan.WORKERS[1])
-_NETWORK: Final = "/usr/local/lib/machines-lab/network"
-_OVERLAP: Final = "192.168.104.0/21"
-_SIDE_DOOR: Final = ("eth1", "10.72.0.110/23")
-_MISSING: Final = (
-    (_BARE, "/usr/bin/traceroute"),
-    (_BARE, "/usr/bin/nc"),
+_GATEWAY, _MONITOR = Container(topology.GATEWAY), Container(topology.MONITOR)
+_NODES: Final = tuple(
+    Container(machine) for machine in (*topology.CONTROL_PLANES, *topology.WORKERS)
+)
+_NODE_WITH_OVERLAP: Final = Container(topology.CONTROL_PLANES[2])
+_NODE_WITHOUT_TOOLS: Final = Container(topology.WORKERS[1])
+_NETWORK_SCRIPT: Final = "/usr/local/lib/machines-lab/network"
+_OVERLAPPING_NETWORK: Final = "192.168.104.0/21"
+_MONITOR_LAN_INTERFACE: Final = ("eth1", "10.72.0.110/23")
+_TOOLS_TO_HIDE: Final = (
+    (_NODE_WITHOUT_TOOLS, "/usr/bin/traceroute"),
+    (_NODE_WITHOUT_TOOLS, "/usr/bin/nc"),
     (_GATEWAY, "/usr/bin/arping"),
 )
-_SHUT: Final = """
+_BLOCK_PORTS_RULESET: Final = """
 table inet shut {
     chain input {
         type filter hook input priority filter; policy accept;
@@ -31,171 +33,171 @@ table inet shut {
 """
 
 
-def _remove_rule() -> None:
-    rules = gateway.ruleset(ceph=True).splitlines(keepends=True)
-    kept = [line for line in rules if f'oifname "{plan.CEPH_LEG}"' not in line]
-    _GATEWAY.do("nft", "-f", "-", stdin="".join(kept))
+def _remove_forward_rule() -> None:
+    rules = gateway.render_ruleset(route_to_ceph=True).splitlines(keepends=True)
+    kept = [line for line in rules if f'oifname "{topology.CEPH_INTERFACE}"' not in line]
+    _GATEWAY.check_output("nft", "-f", "-", stdin="".join(kept))
 
 
-def _hide_everywhere() -> None:
-    rule = ("ip", "wetopi_nat", "postrouting", "ip", "saddr", str(plan.NODE_LAN), "masquerade")
-    _GATEWAY.do("nft", "add", "rule", *rule)
+def _masquerade_everywhere() -> None:
+    rule = ("ip", "wetopi_nat", "postrouting", "ip", "saddr", str(topology.NODE_LAN), "masquerade")
+    _GATEWAY.check_output("nft", "add", "rule", *rule)
 
 
-def _render(_: str) -> None:
-    gateway.render()
+def _restore_ruleset(_: str) -> None:
+    gateway.apply_ceph_ruleset()
 
 
 def _lower_mtu() -> None:
-    _GATEWAY.do("ip", "link", "set", plan.CEPH_LEG, "mtu", "1400")
+    _GATEWAY.check_output("ip", "link", "set", topology.CEPH_INTERFACE, "mtu", "1400")
 
 
-def _raise_mtu(_: str) -> None:
-    _GATEWAY.do("ip", "link", "set", plan.CEPH_LEG, "mtu", "1500")
+def _restore_mtu(_: str) -> None:
+    _GATEWAY.check_output("ip", "link", "set", topology.CEPH_INTERFACE, "mtu", "1500")
     for node in _NODES:
         # A node remembers for ten minutes what a router told it.
-        node.do("ip", "route", "flush", "cache")
+        node.check_output("ip", "route", "flush", "cache")
 
 
-def _take_address() -> None:
-    _GATEWAY.do("ip", "addr", "flush", "dev", plan.CEPH_LEG)
+def _remove_gateway_address() -> None:
+    _GATEWAY.check_output("ip", "addr", "flush", "dev", topology.CEPH_INTERFACE)
 
 
-def _configure(_: str) -> None:
-    gateway.configure()
+def _reconfigure_gateway(_: str) -> None:
+    gateway.configure_ceph_routing()
 
 
-def _claim_address() -> None:
-    _MONITOR.do("ip", "addr", "add", str(plan.CEPH_GATEWAY), "dev", "eth0")
+def _add_duplicate_address() -> None:
+    _MONITOR.check_output("ip", "addr", "add", str(topology.CEPH_GATEWAY), "dev", "eth0")
 
 
-def _release_address(_: str) -> None:
-    _MONITOR.do("ip", "addr", "del", str(plan.CEPH_GATEWAY), "dev", "eth0")
-    _MONITOR.do(_NETWORK)
+def _remove_duplicate_address(_: str) -> None:
+    _MONITOR.check_output("ip", "addr", "del", str(topology.CEPH_GATEWAY), "dev", "eth0")
+    _MONITOR.check_output(_NETWORK_SCRIPT)
 
 
-def _shut_ports() -> None:
-    _MONITOR.do("nft", "-f", "-", stdin=_SHUT)
+def _block_monitor_ports() -> None:
+    _MONITOR.check_output("nft", "-f", "-", stdin=_BLOCK_PORTS_RULESET)
 
 
-def _open_ports(_: str) -> None:
-    _MONITOR.do("nft", "flush", "ruleset")
+def _unblock_monitor_ports(_: str) -> None:
+    _MONITOR.check_output("nft", "flush", "ruleset")
 
 
 def _remove_return_route() -> None:
-    _MONITOR.do("ip", "route", "del", str(plan.NODE_LAN))
+    _MONITOR.check_output("ip", "route", "del", str(topology.NODE_LAN))
 
 
 def _restore_routes(_: str) -> None:
-    _MONITOR.do(_NETWORK)
+    _MONITOR.check_output(_NETWORK_SCRIPT)
 
 
-def _answer_by_another_way() -> None:
+def _add_asymmetric_route() -> None:
     """The monitor's answers reach the gateway on its interface in the node LAN."""
-    interface, address = _SIDE_DOOR
-    network.plug(_MONITOR.init, interface, network.LAN_BRIDGE)
+    interface, address = _MONITOR_LAN_INTERFACE
+    network.attach_interface(_MONITOR.init_pid, interface, network.LAN_BRIDGE)
     # Else it would ask for the gateway's hardware address in its own name of the other network,
     # and not even that would be answered.
-    _MONITOR.do("sysctl", "-q", "-w", f"net.ipv4.conf.{interface}.arp_announce=2")
-    _MONITOR.do("ip", "addr", "add", address, "dev", interface, "noprefixroute")
-    _MONITOR.do("ip", "link", "set", interface, "up")
-    way = ("via", str(plan.GATEWAY.address), "dev", interface, "onlink")
-    source = ("src", str(plan.MONITOR.address))
-    _MONITOR.do("ip", "route", "replace", str(plan.NODE_LAN), *way, *source)
+    _MONITOR.check_output("sysctl", "-q", "-w", f"net.ipv4.conf.{interface}.arp_announce=2")
+    _MONITOR.check_output("ip", "addr", "add", address, "dev", interface, "noprefixroute")
+    _MONITOR.check_output("ip", "link", "set", interface, "up")
+    way = ("via", str(topology.GATEWAY.address), "dev", interface, "onlink")
+    source = ("src", str(topology.MONITOR.address))
+    _MONITOR.check_output("ip", "route", "replace", str(topology.NODE_LAN), *way, *source)
 
 
-def _answer_by_the_gateway(_: str) -> None:
-    _MONITOR.call(["ip", "link", "del", _SIDE_DOOR[0]])
-    _MONITOR.do(_NETWORK)
+def _remove_asymmetric_route(_: str) -> None:
+    _MONITOR.run(["ip", "link", "del", _MONITOR_LAN_INTERFACE[0]])
+    _MONITOR.check_output(_NETWORK_SCRIPT)
 
 
-def _overlap() -> None:
-    _OVERLAPPED.do("ip", "route", "add", _OVERLAP, "dev", "eth0")
+def _add_overlapping_route() -> None:
+    _NODE_WITH_OVERLAP.check_output("ip", "route", "add", _OVERLAPPING_NETWORK, "dev", "eth0")
 
 
-def _separate(_: str) -> None:
-    _OVERLAPPED.do("ip", "route", "del", _OVERLAP)
+def _remove_overlapping_route(_: str) -> None:
+    _NODE_WITH_OVERLAP.check_output("ip", "route", "del", _OVERLAPPING_NETWORK)
 
 
 def _hide_tools() -> None:
-    for container, path in _MISSING:
-        container.do("mv", path, f"{path}.away")
+    for container, path in _TOOLS_TO_HIDE:
+        container.check_output("mv", path, f"{path}.away")
 
 
-def _bring_tools_back(_: str) -> None:
-    for container, path in _MISSING:
-        container.do("sh", "-c", f"[ ! -e {path}.away ] || mv {path}.away {path}")
+def _restore_tools(_: str) -> None:
+    for container, path in _TOOLS_TO_HIDE:
+        container.check_output("sh", "-c", f"[ ! -e {path}.away ] || mv {path}.away {path}")
 
 
 FAULTS: Final = (
     Fault(
         "ceph-rule-missing",
         "the gateway has no rule that lets the nodes' packets into Ceph's network",
-        _remove_rule,
-        _render,
-        phase=plan.Phase.F,
+        _remove_forward_rule,
+        _restore_ruleset,
+        phase=topology.Phase.F,
     ),
     Fault(
         "nat-everywhere",
         "the gateway hides the nodes from Ceph's network as well",
-        _hide_everywhere,
-        _render,
-        phase=plan.Phase.F,
+        _masquerade_everywhere,
+        _restore_ruleset,
+        phase=topology.Phase.F,
     ),
     Fault(
         "ceph-mtu-lowered",
         "packets into Ceph's network may have 1400 bytes only",
         _lower_mtu,
-        _raise_mtu,
-        phase=plan.Phase.F,
+        _restore_mtu,
+        phase=topology.Phase.F,
     ),
     Fault(
         "ceph-leg-bare",
         "the gateway's leg into Ceph's network has lost its address",
-        _take_address,
-        _configure,
-        phase=plan.Phase.F,
+        _remove_gateway_address,
+        _reconfigure_gateway,
+        phase=topology.Phase.F,
     ),
     Fault(
         "ceph-address-claimed",
         "another machine has the gateway's address in Ceph's network",
-        _claim_address,
-        _release_address,
-        phase=plan.Phase.F,
+        _add_duplicate_address,
+        _remove_duplicate_address,
+        phase=topology.Phase.F,
     ),
     Fault(
         "monitor-ports-shut",
         "the monitor refuses connections to 3300 and drops those to 6789",
-        _shut_ports,
-        _open_ports,
-        phase=plan.Phase.F,
+        _block_monitor_ports,
+        _unblock_monitor_ports,
+        phase=topology.Phase.F,
     ),
     Fault(
         "return-route-missing",
         "the monitor knows no way back to the nodes",
         _remove_return_route,
         _restore_routes,
-        phase=plan.Phase.F,
+        phase=topology.Phase.F,
     ),
     Fault(
         "answers-another-way",
         "the monitor's answers come to the gateway by the node LAN",
-        _answer_by_another_way,
-        _answer_by_the_gateway,
-        phase=plan.Phase.F,
+        _add_asymmetric_route,
+        _remove_asymmetric_route,
+        phase=topology.Phase.F,
     ),
     Fault(
         "ceph-route-overlaps",
-        f"{_OVERLAPPED.machine.name} has a route of its own to a part of Ceph's network",
-        _overlap,
-        _separate,
-        phase=plan.Phase.F,
+        f"{_NODE_WITH_OVERLAP.machine.name} has a route of its own to a part of Ceph's network",
+        _add_overlapping_route,
+        _remove_overlapping_route,
+        phase=topology.Phase.F,
     ),
     Fault(
         "tools-missing",
-        f"{_BARE.machine.name} has neither traceroute nor nc, the gateway no arping: others do",
+        f"{_NODE_WITHOUT_TOOLS.machine.name} has neither traceroute nor nc, the gateway no arping: others do",
         _hide_tools,
-        _bring_tools_back,
-        phase=plan.Phase.F,
+        _restore_tools,
+        phase=topology.Phase.F,
     ),
 )

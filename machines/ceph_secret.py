@@ -9,11 +9,11 @@ from machines import cluster
 
 NAME: Final = "csi-rbd-secret"
 NAMESPACE: Final = "kube-system"
-KEY: Final = "planted-key-of-the-ceph-user"
+CEPH_USER_KEY: Final = "planted-key-of-the-ceph-user"
 """Of no Ceph user; looked for in reports."""
 
 
-def make() -> None:
+def recreate_ceph_secret() -> None:
     """Make it anew, by the first control plane's API server.
 
     Raises:
@@ -25,6 +25,6 @@ def make() -> None:
         "apiVersion": "v1",
         "kind": "Secret",
         "metadata": {"name": NAME, "namespace": NAMESPACE},
-        "stringData": {"userID": "kubernetes", "userKey": KEY},
+        "stringData": {"userID": "kubernetes", "userKey": CEPH_USER_KEY},
     }
     cluster.kubectl("create", "--filename=-", stdin=json.dumps(made))

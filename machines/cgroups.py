@@ -15,82 +15,87 @@ from typing import Final
 
 from machines.errors import LabError
 
-_NAME: Final = "rke2-acceptance"
-_MOUNT: Final = Path("/sys/fs/cgroup")
-_WAIT: Final = 15.0
+_ROOT_CGROUP: Final = "rke2-acceptance"
+_CGROUP_MOUNT: Final = Path("/sys/fs/cgroup")
+_KILL_TIMEOUT_SECONDS: Final = 15.0
 # What a group that goes away answers: before it is opened, and afterwards.
-_GONE: Final = {errno.ENOENT, errno.ENODEV}
+_CGROUP_REMOVED_ERRNOS: Final = {errno.ENOENT, errno.ENODEV}
 
 
-def hierarchies() -> tuple[Path, ...]:
+def list_hierarchies() -> tuple[Path, ...]:
     """The trees in which systemd keeps its groups: one, or two on a hybrid host.
 
     Raises:
         LabError: the host has none mounted.
     """
-    if (_MOUNT / "cgroup.controllers").exists():
-        return (_MOUNT,)
-    found = tuple(path for name in ("systemd", "unified") if (path := _MOUNT / name).is_dir())
+    if (_CGROUP_MOUNT / "cgroup.controllers").exists():
+        return (_CGROUP_MOUNT,)
+    found = tuple(
+        path for name in ("systemd", "unified") if (path := _CGROUP_MOUNT / name).is_dir()
+    )
     if not found:
-        raise LabError(f"no control group hierarchy is mounted at {_MOUNT}")
+        raise LabError(f"no control group hierarchy is mounted at {_CGROUP_MOUNT}")
     return found
 
 
-def groups(unit: str) -> tuple[Path, ...]:
+def get_cgroup_paths(unit: str) -> tuple[Path, ...]:
     """The groups of one part of the lab: a machine, or a namespace holder."""
-    return tuple(root / _NAME / unit for root in hierarchies())
+    return tuple(root / _ROOT_CGROUP / unit for root in list_hierarchies())
 
 
-def create(unit: str) -> tuple[Path, ...]:
+def create_cgroups(unit: str) -> tuple[Path, ...]:
     """Make the groups of `unit` and return them."""
-    made = groups(unit)
+    made = get_cgroup_paths(unit)
     for group in made:
         group.mkdir(parents=True, exist_ok=True)
     return made
 
 
-def enter(unit: str) -> None:
+def join_cgroups(unit: str) -> None:
     """Put this process, and so its children, into the groups of `unit`."""
-    for group in create(unit):
+    for group in create_cgroups(unit):
         (group / "cgroup.procs").write_text(f"{os.getpid()}\n")
 
 
-def processes(unit: str = "") -> set[int]:
+def list_pids(unit: str = "") -> set[int]:
     """The pids of `unit`; without a name, of the whole lab."""
     pids: set[int] = set()
-    for group in groups(unit):
+    for group in get_cgroup_paths(unit):
         # Groups go away while we look; `os.walk` passes over those that did.
         for folder, _, _ in os.walk(group):
-            pids.update(_listed(Path(folder) / "cgroup.procs"))
+            pids.update(_read_pids(Path(folder) / "cgroup.procs"))
     return pids
 
 
-def _listed(processes: Path) -> list[int]:
+def _read_pids(procs_file: Path) -> list[int]:
     try:
-        return [int(pid) for pid in processes.read_text().split()]
+        return [int(pid) for pid in procs_file.read_text().split()]
     except OSError as reason:
-        if reason.errno in _GONE:
+        if reason.errno in _CGROUP_REMOVED_ERRNOS:
             return []
         raise
 
 
-def units() -> list[str]:
+def list_units() -> list[str]:
     """The parts of the lab that have a group."""
     names = {
-        group.name for root in hierarchies() for group in (root / _NAME).glob("*") if group.is_dir()
+        group.name
+        for root in list_hierarchies()
+        for group in (root / _ROOT_CGROUP).glob("*")
+        if group.is_dir()
     }
     return sorted(names)
 
 
-def end(unit: str = "") -> int:
+def kill_processes(unit: str = "") -> int:
     """Kill every process of `unit` (or the whole lab), remove its groups; how many were killed.
 
     Raises:
         LabError: some process is still there after 15 s.
     """
     killed: set[int] = set()
-    deadline = time.monotonic() + _WAIT
-    while alive := processes(unit):
+    deadline = time.monotonic() + _KILL_TIMEOUT_SECONDS
+    while alive := list_pids(unit):
         if time.monotonic() > deadline:
             raise LabError(f"processes {sorted(alive)} of the lab do not end")
         for pid in alive:
@@ -100,12 +105,12 @@ def end(unit: str = "") -> int:
                 continue
         killed |= alive
         time.sleep(0.05)
-    for group in groups(unit):
-        _remove(group)
+    for group in get_cgroup_paths(unit):
+        _remove_cgroup(group)
     return len(killed)
 
 
-def _remove(group: Path) -> None:
+def _remove_cgroup(group: Path) -> None:
     if not group.is_dir():
         return
     for path in sorted(group.rglob("*"), key=lambda path: len(path.parts), reverse=True):

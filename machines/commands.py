@@ -13,32 +13,32 @@ if TYPE_CHECKING:
 
 _TAIL_LINES: Final = 15
 # Whatever the command starts and mounts ends with us, even if we are killed.
-_CONTAINED: Final = (
+_ISOLATION_PREFIX: Final = (
     *("setpriv", "--pdeathsig", "KILL", "--"),
     *("unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "--"),
 )
 
 
-def run(
+def run_command(
     argv: Sequence[str],
     *,
     stdin: str | None = None,
     cwd: Path | None = None,
     env: Mapping[str, str] | None = None,
-    limit: float = 60.0,
+    timeout: float = 60.0,
     check: bool = True,
-    contained: bool = False,
+    isolated: bool = False,
 ) -> subprocess.CompletedProcess[str]:
     """Run `argv` to its end, both streams captured as text.
 
-    With `contained` (root only) it leaves no process and no mount behind, whatever ends it.
+    With `isolated` (root only) it leaves no process and no mount behind, whatever ends it.
 
     Raises:
-        LabError: not there, not done within `limit` seconds or, with `check`, rc other than 0.
+        LabError: not there, not done within `timeout` seconds or, with `check`, rc other than 0.
     """
     try:
         done = subprocess.run(
-            [*_CONTAINED, *argv] if contained else argv,
+            [*_ISOLATION_PREFIX, *argv] if isolated else argv,
             input=stdin,
             stdin=subprocess.DEVNULL if stdin is None else None,
             capture_output=True,
@@ -46,21 +46,21 @@ def run(
             errors="backslashreplace",
             cwd=cwd,
             env=env,
-            timeout=limit,
+            timeout=timeout,
             check=False,
         )
     except FileNotFoundError as missing:
         raise LabError(f"{argv[0]} is not installed on this host ({missing})") from None
     except subprocess.TimeoutExpired:
-        raise LabError(f"`{' '.join(argv)}` did not end within {limit:.0f} s") from None
+        raise LabError(f"`{' '.join(argv)}` did not end within {timeout:.0f} s") from None
     if check and done.returncode != 0:
         raise LabError(
             f"`{' '.join(argv)}` ended with rc {done.returncode}:\n"
-            + tail(done.stderr or done.stdout)
+            + format_tail(done.stderr or done.stdout)
         )
     return done
 
 
-def tail(text: str, lines: int = _TAIL_LINES) -> str:
+def format_tail(text: str, lines: int = _TAIL_LINES) -> str:
     """The last `lines` lines, indented."""
     return "\n".join(f"    {line}" for line in text.rstrip().splitlines()[-lines:])

@@ -11,26 +11,26 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-_HEARTBEAT: Final = 15.0
+_HEARTBEAT_INTERVAL_SECONDS: Final = 15.0
 
 
-def say(text: str) -> None:
+def print_line(text: str) -> None:
     """Print one line at once, also into a pipe."""
     sys.stdout.write(f"{text}\n")
     sys.stdout.flush()
 
 
 @contextmanager
-def step(text: str) -> Iterator[None]:
-    """Announce `text`, say every 15 s that it still goes on, and close with its seconds."""
+def progress_step(description: str) -> Iterator[None]:
+    """Announce `description`, say every 15 s that it still goes on, and close with its seconds."""
     started = time.monotonic()
     done = threading.Event()
 
     def heartbeat() -> None:
-        while not done.wait(_HEARTBEAT):
-            say(f"    … {text}: {time.monotonic() - started:.0f} s so far")
+        while not done.wait(_HEARTBEAT_INTERVAL_SECONDS):
+            print_line(f"    … {description}: {time.monotonic() - started:.0f} s so far")
 
-    say(f"  {text}")
+    print_line(f"  {description}")
     watcher = threading.Thread(target=heartbeat, daemon=True)
     watcher.start()
     outcome = "failed after"
@@ -40,4 +40,4 @@ def step(text: str) -> Iterator[None]:
     finally:
         done.set()
         watcher.join()
-        say(f"    {outcome} {time.monotonic() - started:.1f} s")
+        print_line(f"    {outcome} {time.monotonic() - started:.1f} s")

@@ -5,16 +5,16 @@ from __future__ import annotations
 import json
 from typing import Final
 
-from machines import ceph_secret, cluster, plan
+from machines import ceph_secret, cluster, topology
 from machines.container import Container
 from machines.fault import Fault
 
-_SETTLE: Final = 90.0
-_FIRST, _SECOND = (Container(machine) for machine in plan.CONTROL_PLANES[:2])
-_API_SERVER: Final = "rke2-container@kube-apiserver.service"
+_SETTLE_TIMEOUT_SECONDS: Final = 90.0
+_FIRST_SERVER, _SECOND_SERVER = (Container(machine) for machine in topology.CONTROL_PLANES[:2])
+_API_SERVER_UNIT: Final = "rke2-container@kube-apiserver.service"
 
 
-def plaintext_first(configuration: str) -> str:
+def put_identity_provider_first(configuration: str) -> str:
     """The configuration with which Secrets are written as they are, and read in either form."""
     document = json.loads(configuration)
     for resource in document["resources"]:
@@ -22,60 +22,63 @@ def plaintext_first(configuration: str) -> str:
     return json.dumps(document)
 
 
-def _write_configuration(container: Container, content: str) -> None:
-    container.write(cluster.ENCRYPTION, content, mode=0o600)
+def _write_encryption_config(container: Container, content: str) -> None:
+    container.write_file(cluster.ENCRYPTION_CONFIG_PATH, content, mode=0o600)
 
 
 def _start_api_server_in_plaintext() -> None:
     """The API server reads its configuration at its start: what lies there then says otherwise."""
-    right = _FIRST.read(cluster.ENCRYPTION)
-    _write_configuration(_FIRST, plaintext_first(right))
+    right = _FIRST_SERVER.read_file(cluster.ENCRYPTION_CONFIG_PATH)
+    _write_encryption_config(_FIRST_SERVER, put_identity_provider_first(right))
     try:
         _restart_api_server()
     finally:
-        _write_configuration(_FIRST, right)
+        _write_encryption_config(_FIRST_SERVER, right)
 
 
 def _restart_api_server() -> None:
-    _FIRST.do("systemctl", "restart", _API_SERVER)
-    _FIRST.wait(
+    _FIRST_SERVER.check_output("systemctl", "restart", _API_SERVER_UNIT)
+    _FIRST_SERVER.wait_until(
         "API server that answers",
-        lambda: not cluster.complaints(plan.CONTROL_PLANES),
-        limit=_SETTLE,
-        journal_of=_API_SERVER,
+        lambda: not cluster.check_cluster_healthy(topology.CONTROL_PLANES),
+        timeout=_SETTLE_TIMEOUT_SECONDS,
+        journal_unit=_API_SERVER_UNIT,
     )
 
 
-def _mend_api_server(configuration: str) -> None:
-    _write_configuration(_FIRST, configuration)
+def _restore_api_server(configuration: str) -> None:
+    _write_encryption_config(_FIRST_SERVER, configuration)
     _restart_api_server()
 
 
-def _make_ceph_secret_in_plaintext() -> None:
+def _store_plaintext_ceph_secret() -> None:
     _start_api_server_in_plaintext()
-    ceph_secret.make()
+    ceph_secret.recreate_ceph_secret()
 
 
-def _make_ceph_secret_anew(configuration: str) -> None:
-    _mend_api_server(configuration)
-    ceph_secret.make()
+def _store_encrypted_ceph_secret(configuration: str) -> None:
+    _restore_api_server(configuration)
+    ceph_secret.recreate_ceph_secret()
 
 
 FAULTS: Final = (
     Fault(
         "encryption-off",
-        f"the encryption configuration of {_SECOND.machine.name} has plaintext first",
-        lambda: _write_configuration(_SECOND, plaintext_first(_SECOND.read(cluster.ENCRYPTION))),
-        lambda content: _write_configuration(_SECOND, content),
-        lambda: _SECOND.read(cluster.ENCRYPTION),
+        f"the encryption configuration of {_SECOND_SERVER.machine.name} has plaintext first",
+        lambda: _write_encryption_config(
+            _SECOND_SERVER,
+            put_identity_provider_first(_SECOND_SERVER.read_file(cluster.ENCRYPTION_CONFIG_PATH)),
+        ),
+        lambda content: _write_encryption_config(_SECOND_SERVER, content),
+        lambda: _SECOND_SERVER.read_file(cluster.ENCRYPTION_CONFIG_PATH),
     ),
     Fault(
         "secrets-in-plaintext",
-        f"the API server of {_FIRST.machine.name} writes Secrets as they are, the Ceph Secret "
+        f"the API server of {_FIRST_SERVER.machine.name} writes Secrets as they are, the Ceph Secret "
         "among them; its configuration on disk is right",
-        _make_ceph_secret_in_plaintext,
-        _make_ceph_secret_anew,
-        lambda: _FIRST.read(cluster.ENCRYPTION),
-        phase=plan.Phase.F,
+        _store_plaintext_ceph_secret,
+        _store_encrypted_ceph_secret,
+        lambda: _FIRST_SERVER.read_file(cluster.ENCRYPTION_CONFIG_PATH),
+        phase=topology.Phase.F,
     ),
 )

@@ -13,9 +13,9 @@ ATTESTED: Final = frozenset({"ATTESTED"})
 BLOCKED: Final = frozenset({"BLOCKED"})
 FAIL: Final = frozenset({"FAIL"})
 UNKNOWN: Final = frozenset({"UNKNOWN"})
-NOT_GREEN: Final = frozenset({"FAIL", "UNKNOWN"})
-UNDECIDED: Final = frozenset({"UNKNOWN", "BLOCKED"})
-EVERY: Final = "*"
+FAIL_OR_UNKNOWN: Final = frozenset({"FAIL", "UNKNOWN"})
+UNKNOWN_OR_BLOCKED: Final = frozenset({"UNKNOWN", "BLOCKED"})
+ALL_GATES: Final = "*"
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,31 +25,33 @@ class Expectation:
     Attributes:
         name: short, for file names and lines.
         selection: pytest's arguments.
-        gates: gate, `gate[node]`, phase or `EVERY` → the verdicts it may have.
-        statuses: the exit statuses allowed.
-        says: texts that the run must print.
-        undone: the lab must be healthy at once when the run has ended.
+        gates: gate, `gate[node]`, phase or `ALL_GATES` → the verdicts it may have.
+        exit_codes: the exit statuses allowed.
+        expected_texts: texts that the run must print.
+        expects_healthy_lab: the lab must be healthy at once when the run has ended.
     """
 
     name: str
     selection: tuple[str, ...]
     gates: Mapping[str, frozenset[str]] = field(default_factory=dict)
-    statuses: frozenset[int] = frozenset({1})
-    says: tuple[str, ...] = ()
-    undone: bool = False
+    exit_codes: frozenset[int] = frozenset({1})
+    expected_texts: tuple[str, ...] = ()
+    expects_healthy_lab: bool = False
 
     def __str__(self) -> str:
         """What is expected, in one line."""
         gates = ", ".join(f"{gate} {'/'.join(sorted(self.gates[gate]))}" for gate in self.gates)
-        return f"{gates or self.name}, exit {'/'.join(map(str, sorted(self.statuses)))}"
+        return f"{gates or self.name}, exit {'/'.join(map(str, sorted(self.exit_codes)))}"
 
-    def complaints(self, status: int, verdicts: Mapping[str, str], output: str) -> list[str]:
+    def check_run_matches(
+        self, exit_code: int, verdicts: Mapping[str, str], output: str
+    ) -> list[str]:
         """What of the run is not as expected; empty when all is."""
         found = []
-        if status not in self.statuses:
-            found.append(f"exit {status}, expected {sorted(self.statuses)}")
+        if exit_code not in self.exit_codes:
+            found.append(f"exit {exit_code}, expected {sorted(self.exit_codes)}")
         for gate, allowed in self.gates.items():
-            named = {name: seen for name, seen in verdicts.items() if _matches(gate, name)}
+            named = {name: seen for name, seen in verdicts.items() if _matches_gate(gate, name)}
             if not named:
                 found.append(f"{gate} has no verdict")
             found += [
@@ -57,16 +59,16 @@ class Expectation:
                 for name, seen in named.items()
                 if seen not in allowed
             ]
-        found += [f"nothing says {text!r}" for text in self.says if text not in output]
+        found += [f"nothing says {text!r}" for text in self.expected_texts if text not in output]
         if "Traceback (most recent call last)" in output:
             found.append("a traceback was shown")
         return found
 
 
-def _matches(wanted: str, gate: str) -> bool:
-    return wanted in {EVERY, gate, gate.partition("[")[0], gate.partition(".")[0]}
+def _matches_gate(pattern: str, gate: str) -> bool:
+    return pattern in {ALL_GATES, gate, gate.partition("[")[0], gate.partition(".")[0]}
 
 
-def these(*gates: str) -> tuple[str, ...]:
+def select_gates(*gates: str) -> tuple[str, ...]:
     """The arguments that select these gates."""
     return (f"--gate={','.join(gates)}",)

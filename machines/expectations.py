@@ -4,247 +4,307 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from machines import plan
+from machines import topology
 from machines.expectation import (
+    ALL_GATES,
     ATTESTED,
     BLOCKED,
-    EVERY,
     FAIL,
-    NOT_GREEN,
+    FAIL_OR_UNKNOWN,
     PASS,
-    UNDECIDED,
     UNKNOWN,
+    UNKNOWN_OR_BLOCKED,
     Expectation,
-    these,
+    select_gates,
 )
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-AUTHORIZED: Final = "--authorize=Machines Lab"
+AUTHORIZE_OPTION: Final = "--authorize=Machines Lab"
 
-_NO_PROXMOX: Final = ", ".join(machine.name for machine in plan.MACHINES)
-STATED_0: Final = (
+_MACHINE_NAMES: Final = ", ".join(machine.name for machine in topology.MACHINES)
+PHASE_0_ATTEST_OPTIONS: Final = (
     "--operator=Machines Lab",
     "--attest=0.3=nobody but the lab itself writes to the origin of its checkouts",
-    f"--attest=0.6=the lab has no Proxmox and no snapshots, of none of {_NO_PROXMOX}",
+    f"--attest=0.6=the lab has no Proxmox and no snapshots, of none of {_MACHINE_NAMES}",
 )
 """What of phase 0 a human states, and what is true of it here: nothing of it is measured."""
 
-MEASURED_0: Final = ("0.1", "0.2", "0.4", "0.5", "0.7", "0.9")
-ALL_READ_ONLY: Final = ("-m", "(gate_b or gate_c) and not drill")
-_PHASE_C: Final = ("-m", "gate_c and not drill")
-_PHASE_B: Final = ("-m", "gate_b")
+PHASE_0_MEASURED_GATES: Final = ("0.1", "0.2", "0.4", "0.5", "0.7", "0.9")
+READ_ONLY_SELECTION: Final = ("-m", "(gate_b or gate_c) and not drill")
+_PHASE_C_SELECTION: Final = ("-m", "gate_c and not drill")
+_PHASE_B_SELECTION: Final = ("-m", "gate_b")
 
-D: Final = ("D.1", "D.2", "D.3", "D.4", "D.5", "D.6")
-D2_READ_ONLY: Final = (
+PHASE_D_GATES: Final = ("D.1", "D.2", "D.3", "D.4", "D.5", "D.6")
+D2_READ_ONLY_GATES: Final = (
     *("D2.nodes", "D2.labels", "D2.coredns", "D2.autoscaler", "D2.metrics", "D2.operator"),
     *("D2.relay", "D2.agents", "D2.kube-proxy", "D2.ciliumnodes"),
 )
-D2_PODS: Final = ("D2.dns", "D2.dns-utils", "D2.sched")
-UNASKED_E: Final = ("E.0", "E.1", "E.2", "E.3", "E.4", "E.5", "E.6", "E.7")
-UNASKED_D2: Final = ("D2.netpol", "D2.status", "D2.connectivity", "D2.hubble", "D2.flows")
+D2_POD_GATES: Final = ("D2.dns", "D2.dns-utils", "D2.sched")
+UNSUPPORTED_E_GATES: Final = ("E.0", "E.1", "E.2", "E.3", "E.4", "E.5", "E.6", "E.7")
+UNSUPPORTED_D2_GATES: Final = ("D2.netpol", "D2.status", "D2.connectivity", "D2.hubble", "D2.flows")
 """What only a real Cilium, its tools and its network could answer; the embedded lab covers it."""
 
 
-JOINED: Final = these(*D, *D2_READ_ONLY, *D2_PODS)
+WORKERS_JOINED_SELECTION: Final = select_gates(*PHASE_D_GATES, *D2_READ_ONLY_GATES, *D2_POD_GATES)
 
-BEFORE_FLIP: Final = ("F1.a", "F1.b", "F1.nat", "F1.f")
-AFTER_FLIP: Final = (
+GATES_BEFORE_ROUTING: Final = ("F1.a", "F1.b", "F1.nat", "F1.f")
+GATES_AFTER_ROUTING: Final = (
     *("F1.c", "F1.d", "F1.e", "F1.gw", "F1.ping", "F1.trace"),
-    *(f"F1.{port}" for port in plan.CEPH_PORTS),
+    *(f"F1.{port}" for port in topology.CEPH_PORTS),
 )
-MEASURED_F1: Final = ("F1.nat", "F1.f", *AFTER_FLIP)
-ALLOCATED: Final = (
+F1_MEASURED_GATES: Final = ("F1.nat", "F1.f", *GATES_AFTER_ROUTING)
+F1_ADDRESS_ATTEST_OPTIONS: Final = (
     "--operator=Machines Lab",
-    f"--attest=F1.a={plan.CEPH_GATEWAY.ip} is allocated to {plan.GATEWAY.name} by the lab's plan",
+    f"--attest=F1.a={topology.CEPH_GATEWAY.ip} is allocated to {topology.GATEWAY.name} by the lab's plan",
 )
-_RETURNED: Final = (
-    f"--attest=F1.b=the route to {plan.NODE_LAN} is part of {plan.MONITOR.name}'s interfaces"
+_RETURN_ROUTE_ATTEST_OPTION: Final = f"--attest=F1.b=the route to {topology.NODE_LAN} is part of {topology.MONITOR.name}'s interfaces"
+CEPH_ROUTING_SELECTION: Final = (
+    *select_gates(*GATES_BEFORE_ROUTING, *GATES_AFTER_ROUTING),
+    *F1_ADDRESS_ATTEST_OPTIONS,
+    _RETURN_ROUTE_ATTEST_OPTION,
 )
-ROUTED: Final = (*these(*BEFORE_FLIP, *AFTER_FLIP), *ALLOCATED, _RETURNED)
 
 
-BEFORE_SECRET: Final = these("F2.enc-i")
-IN_ETCD: Final = these("F2.enc-ii")
+ENCRYPTION_STATUS_SELECTION: Final = select_gates("F2.enc-i")
+SECRET_IN_ETCD_SELECTION: Final = select_gates("F2.enc-ii")
 """The encryption gate, of the Secret with the Ceph user's key."""
 
-_ROTATED: Final = "--attest=F2.enc-ii=no Ceph user has the key; the lab planted it"
+_KEY_ROTATED_ATTEST_OPTION: Final = (
+    "--attest=F2.enc-ii=no Ceph user has the key; the lab planted it"
+)
 
 
-def _precondition(gate: str, says: str) -> Expectation:
+def _expect_failed_precondition(gate: str, expected_text: str) -> Expectation:
     """A row of phase 0 on which phase B stands."""
-    return Expectation("before-b", these(gate, "B.2"), {gate: FAIL, "B.2": BLOCKED}, says=(says,))
-
-
-def _both(
-    phase_c: Mapping[str, frozenset[str]],
-    phase_b: Mapping[str, frozenset[str]],
-    *says: str,
-) -> tuple[Expectation, ...]:
-    return (
-        Expectation("phase-c", _PHASE_C, phase_c, says=says),
-        Expectation("phase-b", _PHASE_B, phase_b, says=says),
+    return Expectation(
+        "before-b",
+        select_gates(gate, "B.2"),
+        {gate: FAIL, "B.2": BLOCKED},
+        expected_texts=(expected_text,),
     )
 
 
-_OF_0: Final[dict[str, frozenset[str]]] = {
-    **dict.fromkeys(MEASURED_0, PASS),
+def _expect_phases_c_and_b(
+    phase_c: Mapping[str, frozenset[str]],
+    phase_b: Mapping[str, frozenset[str]],
+    *expected_texts: str,
+) -> tuple[Expectation, ...]:
+    return (
+        Expectation("phase-c", _PHASE_C_SELECTION, phase_c, expected_texts=expected_texts),
+        Expectation("phase-b", _PHASE_B_SELECTION, phase_b, expected_texts=expected_texts),
+    )
+
+
+_PHASE_0_VERDICTS: Final[dict[str, frozenset[str]]] = {
+    **dict.fromkeys(PHASE_0_MEASURED_GATES, PASS),
     **dict.fromkeys(("0.3", "0.6"), ATTESTED),
 }
-BEFORE_B: Final = Expectation(
+EXPECTED_BEFORE_PHASE_B: Final = Expectation(
     "before-b",
-    ("-m", "gate_0", *STATED_0),
-    _OF_0 | {"0.8": frozenset({"DEFERRED"})},
-    statuses=frozenset({0}),
-    says=("RKE2 is applied on none of",),
+    ("-m", "gate_0", *PHASE_0_ATTEST_OPTIONS),
+    _PHASE_0_VERDICTS | {"0.8": frozenset({"DEFERRED"})},
+    exit_codes=frozenset({0}),
+    expected_texts=("RKE2 is applied on none of",),
 )
 """Phase 0 of machines without RKE2."""
 
-HEALTHY: Final = Expectation(
+EXPECTED_WHEN_HEALTHY: Final = Expectation(
     "healthy",
-    ("-m", "(gate_0 or gate_b or gate_c) and not drill", *STATED_0),
-    _OF_0 | {"0.8": PASS, "B": PASS, "C": PASS},
-    statuses=frozenset({0}),
+    ("-m", "(gate_0 or gate_b or gate_c) and not drill", *PHASE_0_ATTEST_OPTIONS),
+    _PHASE_0_VERDICTS | {"0.8": PASS, "B": PASS, "C": PASS},
+    exit_codes=frozenset({0}),
 )
 
 
-def _f1(
-    gates: Mapping[str, frozenset[str]], *says: str, status: int = 1
+def _expect_phase_f1(
+    gates: Mapping[str, frozenset[str]], *expected_texts: str, exit_code: int = 1
 ) -> tuple[Expectation, ...]:
     # A statement that met a red gate does not count any more.
-    stated = ALLOCATED if "F1.a" in gates else ()
-    statuses = frozenset({status})
-    return (Expectation("f1", (*these(*gates), *stated), gates, statuses, says),)
+    stated = F1_ADDRESS_ATTEST_OPTIONS if "F1.a" in gates else ()
+    statuses = frozenset({exit_code})
+    return (Expectation("f1", (*select_gates(*gates), *stated), gates, statuses, expected_texts),)
 
 
-EXPECTATIONS: Final[dict[str, tuple[Expectation, ...]]] = {
-    "keepalived-killed": _both({"C.3": FAIL}, {"B.2": FAIL, "B.3": FAIL}),
-    "vip-deleted": _both(
-        {"C.2": NOT_GREEN, "C.3": FAIL}, {"B.1": NOT_GREEN, "B.3": FAIL, "B.4": FAIL}
+EXPECTATIONS_BY_FAULT: Final[dict[str, tuple[Expectation, ...]]] = {
+    "keepalived-killed": _expect_phases_c_and_b({"C.3": FAIL}, {"B.2": FAIL, "B.3": FAIL}),
+    "vip-deleted": _expect_phases_c_and_b(
+        {"C.2": FAIL_OR_UNKNOWN, "C.3": FAIL}, {"B.1": FAIL_OR_UNKNOWN, "B.3": FAIL, "B.4": FAIL}
     ),
-    "etcd-member-stopped": _both({"C.1": FAIL}, {"B.5": FAIL}),
-    "etcd-learner": _both({"C.1": FAIL}, {"B.5": FAIL}),
-    "sshd-stopped": _both(
+    "etcd-member-stopped": _expect_phases_c_and_b({"C.1": FAIL}, {"B.5": FAIL}),
+    "etcd-learner": _expect_phases_c_and_b({"C.1": FAIL}, {"B.5": FAIL}),
+    "sshd-stopped": _expect_phases_c_and_b(
         {"C.1": UNKNOWN, "C.3[rke-cp02]": UNKNOWN},
         {"B.3": UNKNOWN, "B.5": UNKNOWN, "B.7": UNKNOWN, "B.8": UNKNOWN},
     ),
-    "bastion-rate-limited": _both({EVERY: UNDECIDED}, {EVERY: UNKNOWN}),
-    "host-key-changed": _both(
+    "bastion-rate-limited": _expect_phases_c_and_b(
+        {ALL_GATES: UNKNOWN_OR_BLOCKED}, {ALL_GATES: UNKNOWN}
+    ),
+    "host-key-changed": _expect_phases_c_and_b(
         {"C.1": UNKNOWN, "C.3[rke-cp02]": UNKNOWN},
         {"B.3": UNKNOWN, "B.5": UNKNOWN, "B.7": UNKNOWN, "B.8": UNKNOWN},
         "SHA256:",
     ),
-    "kubeconfig-expired": _both(
-        {"C.1": UNDECIDED, "C.2": UNDECIDED, "C.4": UNDECIDED, "C.7": UNDECIDED, "C.8": UNDECIDED},
+    "kubeconfig-expired": _expect_phases_c_and_b(
+        {
+            "C.1": UNKNOWN_OR_BLOCKED,
+            "C.2": UNKNOWN_OR_BLOCKED,
+            "C.4": UNKNOWN_OR_BLOCKED,
+            "C.7": UNKNOWN_OR_BLOCKED,
+            "C.8": UNKNOWN_OR_BLOCKED,
+        },
         {"B.1": UNKNOWN, "B.5": UNKNOWN, "B.6": UNKNOWN},
     ),
     "controller-disk-full": (
         Expectation(
             "refused",
-            ALL_READ_ONLY,
-            statuses=frozenset({4}),
-            says=("No space left on device",),
+            READ_ONLY_SELECTION,
+            exit_codes=frozenset({4}),
+            expected_texts=("No space left on device",),
         ),
     ),
     "controller-disk-fills": (
         Expectation(
             "stopped",
             # Its log is a new one.
-            ("-m", "(gate_0 or gate_b or gate_c) and not drill and not creates", *STATED_0),
-            statuses=frozenset({3}),
-            says=("No space left on device",),
+            (
+                "-m",
+                "(gate_0 or gate_b or gate_c) and not drill and not creates",
+                *PHASE_0_ATTEST_OPTIONS,
+            ),
+            exit_codes=frozenset({3}),
+            expected_texts=("No space left on device",),
         ),
     ),
-    "checkout-dirty": (_precondition("0.2", "main.yml"),),
-    "token-readable": (_precondition("0.4", "mode 0644"),),
-    "jump-missing": (_precondition("0.5", "rke-cp02"),),
+    "checkout-dirty": (_expect_failed_precondition("0.2", "main.yml"),),
+    "token-readable": (_expect_failed_precondition("0.4", "mode 0644"),),
+    "jump-missing": (_expect_failed_precondition("0.5", "rke-cp02"),),
     "encryption-off": (
-        Expectation("at-rest", these("0.8"), {"0.8": FAIL}, says=("rke-cp02", "not enabled")),
+        Expectation(
+            "at-rest",
+            select_gates("0.8"),
+            {"0.8": FAIL},
+            expected_texts=("rke-cp02", "not enabled"),
+        ),
     ),
     "secrets-in-plaintext": (
         Expectation(
-            "stop", IN_ETCD, {"F2.enc-ii": FAIL}, says=("CLEANUP STOP: etcd keeps", "PLAINTEXT")
+            "stop",
+            SECRET_IN_ETCD_SELECTION,
+            {"F2.enc-ii": FAIL},
+            expected_texts=("CLEANUP STOP: etcd keeps", "PLAINTEXT"),
         ),
         Expectation(
             "stands",
-            (*IN_ETCD, "--operator=Machines Lab", _ROTATED),
+            (*SECRET_IN_ETCD_SELECTION, "--operator=Machines Lab", _KEY_ROTATED_ATTEST_OPTION),
             {"F2.enc-ii": FAIL},
-            says=("CLEANUP STOP stands since", "Secret kube-system/csi-rbd-secret is there"),
+            expected_texts=(
+                "CLEANUP STOP stands since",
+                "Secret kube-system/csi-rbd-secret is there",
+            ),
         ),
         Expectation(
             "released",
-            (*IN_ETCD, AUTHORIZED, "--scope=F2.enc-ii"),
+            (*SECRET_IN_ETCD_SELECTION, AUTHORIZE_OPTION, "--scope=F2.enc-ii"),
             {"F2.enc-ii": UNKNOWN},
-            says=("as Machines Lab authorized, and gone", "CLEANUP STOP is released"),
+            expected_texts=("as Machines Lab authorized, and gone", "CLEANUP STOP is released"),
         ),
-        Expectation("at-rest", these("0.8"), {"0.8": FAIL}, says=("PLAINTEXT",)),
+        Expectation("at-rest", select_gates("0.8"), {"0.8": FAIL}, expected_texts=("PLAINTEXT",)),
     ),
     "plan-replaces-another": (
-        Expectation("f0", these("F0.plan"), {"F0.plan": FAIL}, says=("wetopi-ops01", "replaces")),
+        Expectation(
+            "f0",
+            select_gates("F0.plan"),
+            {"F0.plan": FAIL},
+            expected_texts=("wetopi-ops01", "replaces"),
+        ),
     ),
     "plan-cut-off": (
-        Expectation("f0", these("F0.plan"), {"F0.plan": UNKNOWN}, says=("not a valid zip file",)),
+        Expectation(
+            "f0",
+            select_gates("F0.plan"),
+            {"F0.plan": UNKNOWN},
+            expected_texts=("not a valid zip file",),
+        ),
     ),
     "label-removed": (
-        Expectation("d2", these("D2.labels"), {"D2.labels": FAIL}, says=("rke-platform02",)),
-        Expectation("d", these("D.2"), {"D.2": FAIL}, says=("rke-platform02",)),
+        Expectation(
+            "d2", select_gates("D2.labels"), {"D2.labels": FAIL}, expected_texts=("rke-platform02",)
+        ),
+        Expectation("d", select_gates("D.2"), {"D.2": FAIL}, expected_texts=("rke-platform02",)),
     ),
-    "taint-removed": (Expectation("d", these("D.3"), {"D.3": FAIL}, says=("rke-cp02",)),),
+    "taint-removed": (
+        Expectation("d", select_gates("D.3"), {"D.3": FAIL}, expected_texts=("rke-cp02",)),
+    ),
     "coredns-stopped": (
         Expectation(
             "d2",
-            these("D2.coredns", "D2.dns", "D2.dns-utils"),
+            select_gates("D2.coredns", "D2.dns", "D2.dns-utils"),
             {"D2.coredns": FAIL, "D2.dns": FAIL, "D2.dns-utils": FAIL},
         ),
     ),
     "reboot-ignored": (
-        Expectation("w-2", (*these("W-2"), AUTHORIZED), {"W-2": FAIL}, says=("was not rebooted",)),
+        Expectation(
+            "w-2",
+            (*select_gates("W-2"), AUTHORIZE_OPTION),
+            {"W-2": FAIL},
+            expected_texts=("was not rebooted",),
+        ),
     ),
     "eviction-forbidden": (
         Expectation(
             "w-1",
-            (*these("W-1"), AUTHORIZED),
+            (*select_gates("W-1"), AUTHORIZE_OPTION),
             {"W-1": FAIL},
-            says=("machines-lab/shop",),
-            undone=True,
+            expected_texts=("machines-lab/shop",),
+            expects_healthy_lab=True,
         ),
     ),
     "agent-stopped": (
-        Expectation("d2", these("D2.nodes"), {"D2.nodes": FAIL}, says=("rke-platform03",)),
         Expectation(
-            "d", these("D.1"), {"D.1[rke-platform03]": FAIL}, says=("rke2-agent", "inactive")
+            "d2", select_gates("D2.nodes"), {"D2.nodes": FAIL}, expected_texts=("rke-platform03",)
+        ),
+        Expectation(
+            "d",
+            select_gates("D.1"),
+            {"D.1[rke-platform03]": FAIL},
+            expected_texts=("rke2-agent", "inactive"),
         ),
     ),
-    "ceph-rule-missing": _f1({"F1.c": FAIL, "F1.ping": FAIL, "F1.3300": FAIL}, "timed out"),
-    "nat-everywhere": _f1({"F1.nat": FAIL, "F1.ping": PASS}),
-    "ceph-mtu-lowered": _f1({"F1.e": FAIL, "F1.ping": PASS}, "takes 1400 bytes at most"),
-    "ceph-leg-bare": _f1({"F1.gw": FAIL, "F1.3300": FAIL}, "no connected route"),
-    "ceph-address-claimed": _f1({"F1.a": FAIL}, "answers ARP"),
-    "monitor-ports-shut": _f1(
+    "ceph-rule-missing": _expect_phase_f1(
+        {"F1.c": FAIL, "F1.ping": FAIL, "F1.3300": FAIL}, "timed out"
+    ),
+    "nat-everywhere": _expect_phase_f1({"F1.nat": FAIL, "F1.ping": PASS}),
+    "ceph-mtu-lowered": _expect_phase_f1(
+        {"F1.e": FAIL, "F1.ping": PASS}, "takes 1400 bytes at most"
+    ),
+    "ceph-leg-bare": _expect_phase_f1({"F1.gw": FAIL, "F1.3300": FAIL}, "no connected route"),
+    "ceph-address-claimed": _expect_phase_f1({"F1.a": FAIL}, "answers ARP"),
+    "monitor-ports-shut": _expect_phase_f1(
         {"F1.ping": PASS, "F1.3300": FAIL, "F1.6789": FAIL},
         "port 3300: refused",
         "port 6789: timed out",
     ),
-    "return-route-missing": _f1({"F1.c": PASS, "F1.ping": FAIL, "F1.trace": FAIL}),
-    "answers-another-way": _f1({"F1.d": FAIL, "F1.ping": FAIL}, "reverse-path filter"),
-    "ceph-route-overlaps": _f1({"F1.f": FAIL}, "rke-cp03", "overlaps"),
+    "return-route-missing": _expect_phase_f1({"F1.c": PASS, "F1.ping": FAIL, "F1.trace": FAIL}),
+    "answers-another-way": _expect_phase_f1({"F1.d": FAIL, "F1.ping": FAIL}, "reverse-path filter"),
+    "ceph-route-overlaps": _expect_phase_f1({"F1.f": FAIL}, "rke-cp03", "overlaps"),
     # Other programs say the same.
-    "tools-missing": _f1(
-        {"F1.a": ATTESTED, "F1.trace": PASS, "F1.3300": PASS, "F1.6789": PASS}, status=0
+    "tools-missing": _expect_phase_f1(
+        {"F1.a": ATTESTED, "F1.trace": PASS, "F1.3300": PASS, "F1.6789": PASS}, exit_code=0
     ),
 }
 
-NOT_FLIPPED: Final = Expectation(
+EXPECTED_BEFORE_ROUTING: Final = Expectation(
     "before-the-flip",
-    ROUTED,
+    CEPH_ROUTING_SELECTION,
     {"F1.a": ATTESTED, "F1.b": ATTESTED, "F1.nat": PASS, "F1.f": PASS}
-    | dict.fromkeys(AFTER_FLIP, BLOCKED),
-    says=("before the flip",),
+    | dict.fromkeys(GATES_AFTER_ROUTING, BLOCKED),
+    expected_texts=("before the flip",),
 )
 
 
-def planned(sha256: str) -> Expectation:
+def build_f0_expectation(sha256: str) -> Expectation:
     """The saved plan of the gateway's leg, and the statement that it was applied.
 
     Args:
@@ -252,14 +312,18 @@ def planned(sha256: str) -> Expectation:
     """
     return Expectation(
         "f0",
-        (*these("F0.plan", "F0.apply"), STATED_0[0], f"--attest=F0.apply=applied {sha256}"),
+        (
+            *select_gates("F0.plan", "F0.apply"),
+            PHASE_0_ATTEST_OPTIONS[0],
+            f"--attest=F0.apply=applied {sha256}",
+        ),
         {"F0.plan": PASS, "F0.apply": ATTESTED},
-        statuses=frozenset({0}),
+        exit_codes=frozenset({0}),
     )
 
 
-STATED: Final = ("0.3", "0.6", "F0.apply", "F1.a", "F1.b")
+ATTESTED_GATES: Final = ("0.3", "0.6", "F0.apply", "F1.a", "F1.b")
 """What of the lab is stated to the suite, and by nothing measured."""
 
-IN_TURN: Final = frozenset({"secrets-in-plaintext"})
+SEQUENTIAL_FAULTS: Final = frozenset({"secrets-in-plaintext"})
 """Faults whose runs go on with one log; those of the others run side by side, each on a copy."""

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from machines import dirs, lab, plan
-from machines.console import say
+from machines import dirs, lab, topology
+from machines.console import print_line
 from machines.errors import LabError
 
 if TYPE_CHECKING:
@@ -20,8 +20,8 @@ class Fault:
 
     Attributes:
         inject: brings it about and waits until it shows.
-        undo: mends it, also if `inject` got only half way; is given what `remember` returned.
-        remember: what `undo` must know, read before anything is changed.
+        undo: mends it, also if `inject` got only half way; is given what `save_state` returned.
+        save_state: what `undo` must know, read before anything is changed.
         phase: how far the lab must be applied for it.
     """
 
@@ -29,43 +29,43 @@ class Fault:
     summary: str
     inject: Callable[[], None]
     undo: Callable[[str], None]
-    remember: Callable[[], str] = str
-    phase: plan.Phase = plan.Phase.C
+    save_state: Callable[[], str] = str
+    phase: topology.Phase = topology.Phase.C
 
     @property
-    def _record(self) -> Path:
-        return dirs.state() / "faults" / self.name
+    def _state_file(self) -> Path:
+        return dirs.get_state_dir() / "faults" / self.name
 
     @property
-    def active(self) -> bool:
+    def is_active(self) -> bool:
         """Whether it is in force."""
-        return self._record.exists()
+        return self._state_file.exists()
 
-    def break_(self) -> None:
+    def activate(self) -> None:
         """Bring the fault about, and wait until it shows.
 
         Raises:
             LabError: it is in force already, the lab is not up at its phase, or it does not show.
         """
-        if not lab.Facts.load().phase.reaches(self.phase):
+        if not lab.LabState.load().phase.includes(self.phase):
             raise LabError(
                 f"{self.name} needs more than is applied: `python -m machines up --phase "
                 f"{self.phase}`"
             )
-        if self.active:
+        if self.is_active:
             raise LabError(f"{self.name} is in force: `python -m machines mend {self.name}`")
-        dirs.make_private(self._record.parent)
-        dirs.write_private(self._record, self.remember())
+        dirs.make_private_dir(self._state_file.parent)
+        dirs.write_private_file(self._state_file, self.save_state())
         self.inject()
 
-    def mend(self) -> None:
+    def deactivate(self) -> None:
         """Undo the fault and wait until the machine has recovered. Fine when not in force.
 
         Raises:
             LabError: it does not recover; the text has the journal.
         """
-        if not self.active:
-            say(f"{self.name} is not in force")
+        if not self.is_active:
+            print_line(f"{self.name} is not in force")
             return
-        self.undo(self._record.read_text())
-        self._record.unlink()
+        self.undo(self._state_file.read_text())
+        self._state_file.unlink()

@@ -9,19 +9,19 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from machines import dirs, plan
-from machines.commands import run
-from machines.console import step
+from machines import dirs, topology
+from machines.commands import run_command
+from machines.console import progress_step
 from machines.errors import LabError
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-PROVIDER: Final = "terraform-provider-proxmox"
+PROXMOX_PROVIDER: Final = "terraform-provider-proxmox"
 
 # No inlining and no debug information: the programs are built for longer than they ever work.
-_QUICKLY: Final = "-gcflags=all=-l -dwarf=false"
-_BUILD_LIMIT: Final = 45 * 60.0
+_FAST_BUILD_FLAGS: Final = "-gcflags=all=-l -dwarf=false"
+_BUILD_TIMEOUT_SECONDS: Final = 45 * 60.0
 _VERSION_PACKAGE: Final = "k8s.io/component-base/version"
 
 
@@ -34,7 +34,7 @@ class Edit:
     old: str
     new: str
 
-    def made(self, text: str) -> str:
+    def apply_to(self, text: str) -> str:
         """The text with the change.
 
         Raises:
@@ -60,9 +60,9 @@ class GoModule:
     @property
     def folder(self) -> Path:
         """The folder with go.mod, go.sum and the module's own source, if it has any."""
-        return dirs.CHECKOUT / "machines" / "go" / self.name
+        return dirs.PROJECT_ROOT / "machines" / "go" / self.name
 
-    def key(self) -> str:
+    def compute_cache_key(self) -> str:
         """Changes whenever the programs would: sources' versions, flags or names."""
         digest = hashlib.sha256(repr((self.programs, self.ldflags, self.edits)).encode())
         for path in sorted(self.folder.glob("*.go")):
@@ -71,15 +71,15 @@ class GoModule:
             digest.update((self.folder / name).read_bytes())
         return digest.hexdigest()[:16]
 
-    def built(self) -> Path:
+    def get_output_dir(self) -> Path:
         """The folder in the cache that has, or will have, the programs."""
-        return dirs.cache() / "go" / f"{self.name}-{self.key()}"
+        return dirs.get_cache_dir() / "go" / f"{self.name}-{self.compute_cache_key()}"
 
 
-def _kubernetes_flags() -> str:
-    major, minor, _ = plan.RKE2_VERSION.removeprefix("v").split(".", 2)
+def _build_kubernetes_ldflags() -> str:
+    major, minor, _ = topology.RKE2_VERSION.removeprefix("v").split(".", 2)
     values = {
-        "gitVersion": plan.RKE2_VERSION,
+        "gitVersion": topology.RKE2_VERSION,
         "gitMajor": major,
         "gitMinor": minor,
         "gitTreeState": "clean",
@@ -87,42 +87,42 @@ def _kubernetes_flags() -> str:
     return "-s -w " + " ".join(f"-X {_VERSION_PACKAGE}.{key}={values[key]}" for key in values)
 
 
-def _of_kwok(file: str, old: str, new: str) -> Edit:
+def _build_kwok_edit(file: str, old: str, new: str) -> Edit:
     return Edit("sigs.k8s.io/kwok", file, old, new)
 
 
-_EXEC: Final = "pkg/kwok/server/debugging_exec.go"
+_KWOK_EXEC_SOURCE: Final = "pkg/kwok/server/debugging_exec.go"
 # As published, kwok runs what is exec'd wherever it runs itself, without a word of the pod; a
 # command's exit status becomes "Internal error occurred", where a kubelet carries it; its name is
 # another after each start, so that it waits for its own Lease to run out; and a pod that it sees
 # after it made that Lease and before it sees the Lease stays Pending for good.
-_EDITS_OF_KWOK: Final = (
-    _of_kwok(
+_KWOK_EDITS: Final = (
+    _build_kwok_edit(
         "pkg/kwok/controllers/controller.go",
         'return hostname + "_" + string(uuid.NewUUID()), nil',
         "_ = uuid.NewUUID\n\treturn hostname, nil",
     ),
-    _of_kwok(
+    _build_kwok_edit(
         "pkg/kwok/controllers/node_lease_controller.go",
         "if !ok || lease == nil || lease.Spec.HolderIdentity == nil {\n",
         "if !ok || lease == nil {\n\t\t_, trying := c.holdLeaseSet.Load(name)\n"
         "\t\treturn trying\n\t}\n\tif lease.Spec.HolderIdentity == nil {\n",
     ),
-    _of_kwok(_EXEC, '"fmt"\n', '"errors"\n\t"fmt"\n'),
-    _of_kwok(_EXEC, '"net/http"\n', '"net/http"\n\tosexec "os/exec"\n'),
-    _of_kwok(
-        _EXEC,
+    _build_kwok_edit(_KWOK_EXEC_SOURCE, '"fmt"\n', '"errors"\n\t"fmt"\n'),
+    _build_kwok_edit(_KWOK_EXEC_SOURCE, '"net/http"\n', '"net/http"\n\tosexec "os/exec"\n'),
+    _build_kwok_edit(
+        _KWOK_EXEC_SOURCE,
         'streaming/remotecommand"\n',
         'streaming/remotecommand"\n\tutilexec "k8s.io/utils/exec"\n',
     ),
-    _of_kwok(
-        _EXEC,
+    _build_kwok_edit(
+        _KWOK_EXEC_SOURCE,
         "\t// Set the environment variables.\n",
-        f'\tcmd = append([]string{{"{plan.IN_CONTAINER}", podNamespace, podName, container}}, '
+        f'\tcmd = append([]string{{"{topology.IN_CONTAINER_SCRIPT}", podNamespace, podName, container}}, '
         "cmd...)\n\n\t// Set the environment variables.\n",
     ),
-    _of_kwok(
-        _EXEC,
+    _build_kwok_edit(
+        _KWOK_EXEC_SOURCE,
         "cmd[1:]...)\n\tif err != nil {\n",
         "cmd[1:]...)\n\tif err != nil {\n\t\tvar exit *osexec.ExitError\n"
         "\t\tif errors.As(err, &exit) && exit.Exited() {\n"
@@ -144,7 +144,7 @@ MODULES: Final = (
         "kwok",
         {"kwok": "sigs.k8s.io/kwok/cmd/kwok"},
         "-s -w -X sigs.k8s.io/kwok/pkg/consts.Version=0.7.0",
-        _EDITS_OF_KWOK,
+        _KWOK_EDITS,
     ),
     GoModule(
         "kubernetes",
@@ -158,9 +158,9 @@ MODULES: Final = (
                 "kubectl",
             )
         },
-        _kubernetes_flags(),
+        _build_kubernetes_ldflags(),
     ),
-    GoModule(PROVIDER, {PROVIDER: f"rke2-acceptance.invalid/{PROVIDER}"}),
+    GoModule(PROXMOX_PROVIDER, {PROXMOX_PROVIDER: f"rke2-acceptance.invalid/{PROXMOX_PROVIDER}"}),
     # As in a release: otherwise it calls itself a development build.
     GoModule(
         "tofu",
@@ -170,31 +170,31 @@ MODULES: Final = (
 )
 
 
-def build(module: GoModule) -> Path:
+def build_go_module(module: GoModule) -> Path:
     """The folder with the module's programs, built first if the cache has none.
 
     Raises:
         LabError: `go` is missing, or the build failed; the text has the compiler's last lines.
     """
-    target = module.built()
+    target = module.get_output_dir()
     if target.is_dir():
         return target
-    with dirs.whole(target) as partial:
+    with dirs.build_atomically(target) as partial:
         partial.mkdir(parents=True)
-        with step(f"fetching the Go modules of {module.name}"):
-            _go(module, "mod", "download")
-        edited = _edited(module, partial)
+        with progress_step(f"fetching the Go modules of {module.name}"):
+            _run_go(module, "mod", "download")
+        edited = _prepare_edited_sources(module, partial)
         for program, package in module.programs.items():
-            with step(f"building {program}"):
-                _go(
+            with progress_step(f"building {program}"):
+                _run_go(
                     module,
-                    *("build", "-trimpath", _QUICKLY, "-ldflags", module.ldflags, *edited),
+                    *("build", "-trimpath", _FAST_BUILD_FLAGS, "-ldflags", module.ldflags, *edited),
                     *("-o", str(partial / program), package),
                 )
     return target
 
 
-def _go(module: GoModule, *arguments: str) -> str:
+def _run_go(module: GoModule, *arguments: str) -> str:
     env: Mapping[str, str] = {
         **os.environ,
         "CGO_ENABLED": "0",
@@ -204,10 +204,12 @@ def _go(module: GoModule, *arguments: str) -> str:
         "GOWORK": "off",
     }
     argv = ["go", *arguments]
-    return run(argv, cwd=module.folder, env=env, limit=_BUILD_LIMIT, contained=True).stdout
+    return run_command(
+        argv, cwd=module.folder, env=env, timeout=_BUILD_TIMEOUT_SECONDS, isolated=True
+    ).stdout
 
 
-def _edited(module: GoModule, folder: Path) -> list[str]:
+def _prepare_edited_sources(module: GoModule, folder: Path) -> list[str]:
     """The flag that builds with edited copies; Go's own cache of modules is never touched."""
     if not module.edits:
         return []
@@ -215,11 +217,11 @@ def _edited(module: GoModule, folder: Path) -> list[str]:
     for edit in module.edits:
         copy = folder / "edited" / edit.module
         if not copy.exists():
-            published = Path(_go(module, "list", "-m", "-f", "{{.Dir}}", edit.module).strip())
+            published = Path(_run_go(module, "list", "-m", "-f", "{{.Dir}}", edit.module).strip())
             shutil.copytree(published, copy, copy_function=shutil.copyfile)
             replaced[edit.module] = copy
         path = copy / edit.file
-        path.write_text(edit.made(path.read_text()))
+        path.write_text(edit.apply_to(path.read_text()))
     go_mod = folder / "edited" / "go.mod"
     lines = [f"replace {name} => {copy}\n" for name, copy in replaced.items()]
     go_mod.write_text("".join([(module.folder / "go.mod").read_text(), *lines]))

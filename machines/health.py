@@ -11,70 +11,72 @@ from typing import TYPE_CHECKING, Final
 
 import yaml
 
-from machines import cluster, commands, dirs, lab, network, plan, workers
-from machines.commands import tail
+from machines import cluster, commands, dirs, lab, network, topology, workers
+from machines.commands import format_tail
 from machines.container import Container
-from machines.suite import UnexpectedError
+from machines.suite import UnexpectedResultError
 
 if TYPE_CHECKING:
     import subprocess
 
-_SKIPPED: Final = frozenset({"cilium", "hubble"})
+_SKIPPED_CHECKS: Final = frozenset({"cilium", "hubble"})
 # The machines share the host's clock, disk and memory, and the lab cannot change their state.
-_WAIVED: Final = ("H12.unsynchronized", "H9.fsync", "H9.commit")
-_LIMITS: Final = {"disk_free_percent": 1, "memory_available_percent": 1}
-_CARD: Final = re.compile(r"(?m)^(?:FAIL|UNKNOWN)  (\S+)")
+_WAIVED_FINDINGS: Final = ("H12.unsynchronized", "H9.fsync", "H9.commit")
+_LIMIT_OVERRIDES: Final = {"disk_free_percent": 1, "memory_available_percent": 1}
+_CARD_CODE_PATTERN: Final = re.compile(r"(?m)^(?:FAIL|UNKNOWN)  (\S+)")
 
 
-def prepare() -> None:
+def prepare_for_health_run() -> None:
     """Create what RKE2's controllers and a backup job would: charts, snapshots and one copy."""
-    workers.apply("charts")
-    for machine in plan.CONTROL_PLANES:
+    workers.apply_manifest("charts")
+    for machine in topology.CONTROL_PLANES:
         server = Container(machine)
-        server.do("rke2", "etcd-snapshot", "save")
-        listing = server.do("rke2", "etcd-snapshot", "ls", "-o", "json")
+        server.check_output("rke2", "etcd-snapshot", "save")
+        listing = server.check_output("rke2", "etcd-snapshot", "ls", "-o", "json")
         cluster.kubectl("apply", "--server-side", "-f", "-", stdin=listing)
     newest = json.loads(listing)["items"][-1]["spec"]["location"].removeprefix("file://")
-    bastion, directory = Container(plan.BASTION), f"/home/{plan.SSH_USER}/rke2-snapshots"
-    bastion.do("install", "-d", f"--owner={plan.SSH_USER}", "-m", "0700", directory)
+    bastion, directory = Container(topology.BASTION), f"/home/{topology.SSH_USER}/rke2-snapshots"
+    bastion.check_output("install", "-d", f"--owner={topology.SSH_USER}", "-m", "0700", directory)
     copy = bastion.root / directory.lstrip("/") / Path(newest).name
     copy.write_bytes((server.root / newest.lstrip("/")).read_bytes())
 
 
 def _write_inventory() -> Path:
     """Write a copy of the lab's inventory that tolerates a busy host, and return its path."""
-    inventory = yaml.safe_load(lab.inventory_path().read_text())
+    inventory = yaml.safe_load(lab.get_inventory_path().read_text())
     until = (datetime.now(UTC) + timedelta(days=2)).date().isoformat()
     waiver = {"object": "*", "until": until, "who": "Machines Lab"}
-    inventory["health"] = {"accept": [{"check": code, **waiver} for code in _WAIVED]}
-    inventory["limits"] |= _LIMITS
-    path = lab.inventory_path().with_name("inventory-health.yaml")
-    dirs.write_private(path, yaml.safe_dump(inventory))
+    inventory["health"] = {"accept": [{"check": code, **waiver} for code in _WAIVED_FINDINGS]}
+    inventory["limits"] |= _LIMIT_OVERRIDES
+    path = lab.get_inventory_path().with_name("inventory-health.yaml")
+    dirs.write_private_file(path, yaml.safe_dump(inventory))
     return path
 
 
-def run(reports: Path, *options: str) -> subprocess.CompletedProcess[str]:
+def run_health_command(reports: Path, *options: str) -> subprocess.CompletedProcess[str]:
     """Run every check that needs no Cilium. The output is saved beside the reports directory."""
-    result = commands.run(
+    result = commands.run_command(
         [
-            *network.enter(network.CONTROLLER),
+            *network.build_nsenter_prefix(network.WORKSTATION_NAMESPACE),
             *(str(Path(sys.executable).with_name("rke2-acceptance")), "health"),
             *(f"--inventory={_write_inventory()}", f"--reports={reports}"),
-            *(f"--skip-check={','.join(sorted(_SKIPPED))}", *options),
+            *(f"--skip-check={','.join(sorted(_SKIPPED_CHECKS))}", *options),
         ],
-        cwd=dirs.CHECKOUT,
-        limit=300.0,
+        cwd=dirs.PROJECT_ROOT,
+        timeout=300.0,
         check=False,
     )
     reports.with_suffix(".txt").write_text(result.stdout + result.stderr)
     return result
 
 
-def require_green(reports: Path) -> None:
-    """Raise `UnexpectedError` unless the run exits with 0 and has at most warnings."""
-    result = run(reports, "--format=json")
+def require_health_passes(reports: Path) -> None:
+    """Raise `UnexpectedResultError` unless the run exits with 0 and has at most warnings."""
+    result = run_health_command(reports, "--format=json")
     if not result.stdout.startswith("{"):
-        raise UnexpectedError(f"exit {result.returncode}, no JSON:\n{tail(result.stderr)}")
+        raise UnexpectedResultError(
+            f"exit {result.returncode}, no JSON:\n{format_tail(result.stderr)}"
+        )
     document = json.loads(result.stdout)
     problems = [
         f"{finding['id']}: {finding['message']} {finding['details']}"
@@ -83,15 +85,15 @@ def require_green(reports: Path) -> None:
     ]
     if result.returncode or problems or not document["checks"]:
         summary = f"exit {result.returncode}: {document['error'] or document['status']}"
-        raise UnexpectedError("\n".join([summary, *problems]))
+        raise UnexpectedResultError("\n".join([summary, *problems]))
 
 
 def require_one_card(reports: Path, code: str, text: str) -> None:
-    """Raise `UnexpectedError` unless the only red card has this code and contains this text."""
-    result = run(reports)
-    cards = _CARD.findall(result.stdout)
+    """Raise `UnexpectedResultError` unless the only red card has this code and contains this text."""
+    result = run_health_command(reports)
+    cards = _CARD_CODE_PATTERN.findall(result.stdout)
     if result.returncode != 1 or cards != [code] or text not in result.stdout:
-        raise UnexpectedError(
+        raise UnexpectedResultError(
             f"exit {result.returncode} with the cards {cards}, expected exit 1 and only {code} "
-            f"with {text!r}\n{tail(result.stdout + result.stderr, 60)}"
+            f"with {text!r}\n{format_tail(result.stdout + result.stderr, 60)}"
         )

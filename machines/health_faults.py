@@ -9,24 +9,24 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from machines import cluster, health, lab, plan, workers
+from machines import cluster, health, lab, topology, workers
 from machines.container import Container
 from machines.errors import LabError
-from machines.suite import UnexpectedError
+from machines.suite import UnexpectedResultError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from contextlib import AbstractContextManager
     from pathlib import Path
 
-_SERVERS: Final = tuple(Container(machine) for machine in plan.CONTROL_PLANES)
-_WORKER: Final = Container(plan.WORKERS[0])
-_MOUNT: Final = f"{cluster.DATA}/agent/containerd"
-_COREDNS: Final = "rke2-coredns-rke2-coredns"
-_ETCD_CONFIG: Final = f"{cluster.DATA}/server/db/etcd/config"
-_ETCD_QUOTA: Final = 48 * 2**20
+_SERVERS: Final = tuple(Container(machine) for machine in topology.CONTROL_PLANES)
+_WORKER: Final = Container(topology.WORKERS[0])
+_MOUNT_POINT: Final = f"{cluster.DATA_DIR}/agent/containerd"
+_COREDNS_DEPLOYMENT: Final = "rke2-coredns-rke2-coredns"
+_ETCD_CONFIG_PATH: Final = f"{cluster.DATA_DIR}/server/db/etcd/config"
+_ETCD_QUOTA_BYTES: Final = 48 * 2**20
 _FILLER_KEY: Final = "/machines-lab/filler"
-_FILLER_SIZE: Final = 2**20
+_FILLER_BYTES: Final = 2**20
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,22 +44,24 @@ class HealthFault:
     text: str
     repair: Callable[[Path], None] | None = None
 
-    def check(self, directory: Path) -> None:
+    def verify(self, directory: Path) -> None:
         """Inject the fault, check its card, and remove it again."""
         with self.inject():
             health.require_one_card(directory / self.name, self.code, self.text)
             if self.repair:
                 self.repair(directory / f"{self.name}-advice")
-        lab.wait_healthy()
+        lab.wait_until_healthy()
 
 
 @contextmanager
 def _scale_coredns_to_zero() -> Iterator[None]:
-    scale = ("--namespace=kube-system", "scale", f"deployment/{_COREDNS}")
+    scale = ("--namespace=kube-system", "scale", f"deployment/{_COREDNS_DEPLOYMENT}")
     cluster.kubectl(*scale, "--replicas=0")
     try:
         pods = ("--namespace=kube-system", "pods", "--selector=k8s-app=kube-dns")
-        _SERVERS[0].wait("end of CoreDNS", lambda: not cluster.kubectl("get", *pods), limit=60)
+        _SERVERS[0].wait_until(
+            "end of CoreDNS", lambda: not cluster.kubectl("get", *pods), timeout=60
+        )
         yield
     finally:
         cluster.kubectl(*scale, "--replicas=2")
@@ -67,28 +69,28 @@ def _scale_coredns_to_zero() -> Iterator[None]:
 
 @contextmanager
 def _refuse_pods() -> Iterator[None]:
-    workers.apply("quota")
+    workers.apply_manifest("quota")
     try:
         stuck = ("deployment/refused", "--for=condition=Progressing=false", "--timeout=60s")
-        cluster.kubectl("--namespace=no-pods", "wait", *stuck, limit=70)
+        cluster.kubectl("--namespace=no-pods", "wait", *stuck, timeout=70)
         yield
     finally:
-        cluster.kubectl("delete", "namespace", "no-pods", limit=90)
+        cluster.kubectl("delete", "namespace", "no-pods", timeout=90)
 
 
 @contextmanager
 def _mount_tmpfs(options: str) -> Iterator[None]:
-    _WORKER.do("mount", "--mkdir", "-t", "tmpfs", "-o", options, "tmpfs", _MOUNT)
+    _WORKER.check_output("mount", "--mkdir", "-t", "tmpfs", "-o", options, "tmpfs", _MOUNT_POINT)
     try:
         yield
     finally:
-        _WORKER.do("umount", _MOUNT)
+        _WORKER.check_output("umount", _MOUNT_POINT)
 
 
 @contextmanager
 def _fill_mount() -> Iterator[None]:
     with _mount_tmpfs("size=1M"):
-        _WORKER.do("fallocate", "--length=1M", f"{_MOUNT}/filler")
+        _WORKER.check_output("fallocate", "--length=1M", f"{_MOUNT_POINT}/filler")
         yield
 
 
@@ -97,15 +99,15 @@ def _fill_etcd() -> Iterator[None]:
     """Lower etcd's quota, and rewrite one key until its old revisions raise the alarm."""
     first = _SERVERS[0]
     try:
-        _set_etcd_quota(_ETCD_QUOTA)
-        for _ in range(2 * _ETCD_QUOTA // _FILLER_SIZE):
+        _set_etcd_quota(_ETCD_QUOTA_BYTES)
+        for _ in range(2 * _ETCD_QUOTA_BYTES // _FILLER_BYTES):
             try:
-                cluster.etcdctl(first, "put", _FILLER_KEY, stdin="x" * _FILLER_SIZE)
+                cluster.etcdctl(first, "put", _FILLER_KEY, stdin="x" * _FILLER_BYTES)
             except LabError as error:
                 if "database space exceeded" not in str(error):
                     raise
                 break
-        first.wait("NOSPACE alarm", lambda: "NOSPACE" in _list_alarms(), limit=15)
+        first.wait_until("NOSPACE alarm", lambda: "NOSPACE" in _list_alarms(), timeout=15)
         yield
     finally:
         _set_etcd_quota(0)
@@ -120,13 +122,13 @@ def _list_alarms() -> str:
 def _set_etcd_quota(size: int) -> None:
     """Restart one member at a time with this quota. Zero stands for etcd's default."""
     for server in _SERVERS:
-        config = json.loads(server.read(_ETCD_CONFIG)) | {"quota-backend-bytes": size}
-        server.write(_ETCD_CONFIG, json.dumps(config), mode=0o600)
-        server.do("systemctl", "restart", "rke2-container@etcd.service", limit=60)
+        config = json.loads(server.read_file(_ETCD_CONFIG_PATH)) | {"quota-backend-bytes": size}
+        server.write_file(_ETCD_CONFIG_PATH, json.dumps(config), mode=0o600)
+        server.check_output("systemctl", "restart", "rke2-container@etcd.service", timeout=60)
         # `alarm list` needs a quorum, and unlike `endpoint health` it succeeds during an alarm.
-        server.wait("etcd member", partial(_has_quorum, server), limit=60)
+        server.wait_until("etcd member", partial(_has_quorum, server), timeout=60)
     if size:
-        lab.wait_healthy()
+        lab.wait_until_healthy()
 
 
 def _has_quorum(server: Container) -> bool:
@@ -135,38 +137,48 @@ def _has_quorum(server: Container) -> bool:
 
 def _follow_nospace_advice(reports: Path) -> None:
     """Run each command of the advice unchanged, as the SSH user, and check that etcd recovers."""
-    findings = json.loads(health.run(reports, "--format=json").stdout)["findings"]
+    findings = json.loads(health.run_health_command(reports, "--format=json").stdout)["findings"]
     steps: list[str] = next((f["fix"] for f in findings if f["check"] == "H7" and f["fix"]), [])
     defragmented = []
     for match in filter(None, (re.fullmatch(r"on (\S+): (.+)", step) for step in steps)):
         node, command = match.groups()
-        login = ("runuser", "--login", plan.SSH_USER, "--command", command)
-        Container(plan.find(node)).do(*login, limit=120)
+        login = ("runuser", "--login", topology.SSH_USER, "--command", command)
+        Container(topology.get_machine(node)).check_output(*login, timeout=120)
         if command.endswith(" defrag"):
             defragmented.append(node)
-    if sorted(defragmented) != [machine.name for machine in plan.CONTROL_PLANES]:
-        raise UnexpectedError(f"the advice defragmented {defragmented}, expected each member once")
-    lab.wait_healthy()
+    if sorted(defragmented) != [machine.name for machine in topology.CONTROL_PLANES]:
+        raise UnexpectedResultError(
+            f"the advice defragmented {defragmented}, expected each member once"
+        )
+    lab.wait_until_healthy()
     if alarms := _list_alarms().strip():
-        raise UnexpectedError(f"etcd still has an alarm after the advice was followed: {alarms}")
-    health.require_green(reports.with_name(f"{reports.name}-followed"))
+        raise UnexpectedResultError(
+            f"etcd still has an alarm after the advice was followed: {alarms}"
+        )
+    health.require_health_passes(reports.with_name(f"{reports.name}-followed"))
 
 
 FAULTS: Final = (
     HealthFault("coredns-scaled-to-zero", _scale_coredns_to_zero, "H31.no-endpoint", "DNS"),
     HealthFault("quota-refuses-pods", _refuse_pods, "H30.unavailable", "no-pods/refused"),
-    HealthFault("mount-full", _fill_mount, "H11.disk", _MOUNT),
-    HealthFault("mount-read-only", partial(_mount_tmpfs, "ro,size=1M"), "H11.read-only", _MOUNT),
+    HealthFault("mount-full", _fill_mount, "H11.disk", _MOUNT_POINT),
+    HealthFault(
+        "mount-read-only", partial(_mount_tmpfs, "ro,size=1M"), "H11.read-only", _MOUNT_POINT
+    ),
     HealthFault("etcd-nospace", _fill_etcd, "H7.nospace", "NOSPACE", _follow_nospace_advice),
 )
 
 
-def run(directory: Path, step: Callable[[str], AbstractContextManager[None]]) -> None:
+def verify_health_faults(
+    directory: Path, step: Callable[[str], AbstractContextManager[None]]
+) -> None:
     """Check that a healthy lab is green, and then check each fault. `step` counts the results."""
     with step("health: the lab is green before the faults"):
-        lab.up(plan.Phase.F if lab.reached() is plan.Phase.F else plan.Phase.D)
-        health.prepare()
-        health.require_green(directory / "health-before-faults")
+        lab.start_lab(
+            topology.Phase.F if lab.get_current_phase() is topology.Phase.F else topology.Phase.D
+        )
+        health.prepare_for_health_run()
+        health.require_health_passes(directory / "health-before-faults")
     for fault in FAULTS:
         with step(f"health: {fault.name} gives one card, {fault.code}"):
-            fault.check(directory)
+            fault.verify(directory)

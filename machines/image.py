@@ -5,14 +5,14 @@ from __future__ import annotations
 import hashlib
 from typing import TYPE_CHECKING, Final
 
-from machines import dirs, plan
-from machines.commands import run
-from machines.console import step
+from machines import dirs, topology
+from machines.commands import run_command
+from machines.console import progress_step
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-SUITE: Final = "bookworm"
+DEBIAN_SUITE: Final = "bookworm"
 PACKAGES: Final = (
     "bind9-dnsutils",
     "busybox",
@@ -39,7 +39,7 @@ PACKAGES: Final = (
     "traceroute",
     "xxd",
 )
-MONITOR: Final = (
+CEPH_MONITOR_PACKAGES: Final = (
     "ceph-mon",
     *("libboost-iostreams1.74.0", "libboost-thread1.74.0", "libfmt9", "libibverbs1"),
     *("libleveldb1d", "libnl-route-3-200", "librados2", "librdmacm1", "libsnappy1v5"),
@@ -49,16 +49,16 @@ packages, and units that would run on every machine."""
 
 # A clone must never share an identity: no machine id, no host key. Timers would only steal time
 # from the two cores that three control planes share.
-_FINISH: Final = f"""
-useradd --create-home --shell /bin/bash --uid 1000 {plan.SSH_USER}
+_POST_INSTALL_SCRIPT: Final = f"""
+useradd --create-home --shell /bin/bash --uid 1000 {topology.SSH_USER}
 passwd --lock root
-printf '%s ALL=(ALL) NOPASSWD:ALL\\n' {plan.SSH_USER} > /etc/sudoers.d/90-{plan.SSH_USER}
-chmod 0440 /etc/sudoers.d/90-{plan.SSH_USER}
+printf '%s ALL=(ALL) NOPASSWD:ALL\\n' {topology.SSH_USER} > /etc/sudoers.d/90-{topology.SSH_USER}
+chmod 0440 /etc/sudoers.d/90-{topology.SSH_USER}
 cat > /etc/ssh/sshd_config.d/10-lab.conf <<'END'
 PasswordAuthentication no
 KbdInteractiveAuthentication no
 PermitRootLogin no
-AllowUsers {plan.SSH_USER}
+AllowUsers {topology.SSH_USER}
 HostKey /etc/ssh/ssh_host_ed25519_key
 UseDNS no
 PrintMotd no
@@ -71,7 +71,7 @@ mkdir -p /var/log/journal
 apt-get update -qq
 mkdir /tmp/monitor
 cd /tmp/monitor
-apt-get download -qq {" ".join(MONITOR)}
+apt-get download -qq {" ".join(CEPH_MONITOR_PACKAGES)}
 for package in *.deb; do
     dpkg-deb --fsys-tarfile "$package" | tar --extract --keep-directory-symlink --directory=/
 done
@@ -83,39 +83,44 @@ rm -rf /var/lib/apt/lists/*
 """
 
 
-def key() -> str:
+def compute_cache_key() -> str:
     """Changes whenever the recipe does."""
-    recipe = repr((SUITE, PACKAGES, _FINISH))
+    recipe = repr((DEBIAN_SUITE, PACKAGES, _POST_INSTALL_SCRIPT))
     return hashlib.sha256(recipe.encode()).hexdigest()[:16]
 
 
-def built() -> Path:
+def get_image_dir() -> Path:
     """The folder in the cache that has, or will have, the root file system."""
-    return dirs.cache() / f"image-{key()}"
+    return dirs.get_cache_dir() / f"image-{compute_cache_key()}"
 
 
-def build() -> Path:
+def build_image() -> Path:
     """The base image's root folder, bootstrapped first if the cache has none.
 
     Raises:
         LabError: debootstrap or the finishing script failed; the text has their last lines.
     """
-    target = built()
+    target = get_image_dir()
     if target.is_dir():
         return target
-    with dirs.whole(target) as partial:
+    with dirs.build_atomically(target) as partial:
         partial.parent.mkdir(parents=True, exist_ok=True)
-        with step(f"bootstrapping Debian {SUITE} with {len(PACKAGES)} packages"):
-            run(
+        with progress_step(f"bootstrapping Debian {DEBIAN_SUITE} with {len(PACKAGES)} packages"):
+            run_command(
                 [
                     "debootstrap",
                     "--variant=minbase",
                     f"--include={','.join(PACKAGES)}",
-                    SUITE,
+                    DEBIAN_SUITE,
                     str(partial),
                 ],
-                limit=1200.0,
-                contained=True,
+                timeout=1200.0,
+                isolated=True,
             )
-            run(["chroot", str(partial), "sh", "-eu"], stdin=_FINISH, limit=300.0, contained=True)
+            run_command(
+                ["chroot", str(partial), "sh", "-eu"],
+                stdin=_POST_INSTALL_SCRIPT,
+                timeout=300.0,
+                isolated=True,
+            )
     return target

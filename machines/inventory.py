@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from machines import plan, render, switch, tofu
+from machines import ceph_routing, render, tofu, topology
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from machines.plan import Machine
+    from machines.topology import Machine
 
 LIMITS: Final = {
     "vip_holds": 2,
@@ -36,7 +36,7 @@ A gate's claim holds in this time or is FAIL: none becomes easier to pass, but f
 `journal_quiet`, `vip_holds` and `ready_holds`, which are how long the lab is watched."""
 
 OPERATIONS: Final = {
-    "infrastructure": f"~/{switch.CHECKOUT}",
+    "infrastructure": f"~/{ceph_routing.CHECKOUT_NAME}",
     "kubeconfig": "~/secrets/rke2-admin-kubeconfig",
     "bin": "~/bin",
 }
@@ -46,15 +46,15 @@ IMAGES: Final = {
     "dns_utils": "busybox:1.36",
 }
 
-_FIRST_VM: Final = 8001
+_FIRST_VM_ID: Final = 8001
 """Of the VMs that no configuration describes, so that no plan names them."""
 
 
-def text(
+def render_inventory(
     *,
     key: str,
     known_hosts: str,
-    controller: Mapping[str, str],
+    workstation_paths: Mapping[str, str],
     commits: Mapping[str, str],
     group_vars: Mapping[str, str],
     versions: Mapping[str, str],
@@ -65,70 +65,70 @@ def text(
     """
     vms = {
         machine.name: f"proxmox_node: hypervisor{number}, "
-        f"vm_id: {tofu.VM_IDS.get(machine.name, _FIRST_VM + number)}"
-        for number, machine in enumerate(plan.MACHINES)
+        f"vm_id: {tofu.VM_IDS.get(machine.name, _FIRST_VM_ID + number)}"
+        for number, machine in enumerate(topology.MACHINES)
     }
     nodes = "".join(
-        f"  - {{{_node(machine)}, {vms[machine.name]}}}\n"
-        for machine in plan.MACHINES
-        if machine.kind in {plan.Kind.CONTROL_PLANE, plan.Kind.WORKER}
+        f"  - {{{_format_node(machine)}, {vms[machine.name]}}}\n"
+        for machine in topology.MACHINES
+        if machine.kind in {topology.MachineRole.CONTROL_PLANE, topology.MachineRole.WORKER}
     )
-    gateway = plan.GATEWAY
+    gateway = topology.GATEWAY
     return f"""# Written by `python -m machines up`; gone with `python -m machines down`.
-name: {plan.CLUSTER}
+name: {topology.CLUSTER_NAME}
 rehearsal: true
 stop_method: killall
-versions: {_flow(versions)}
-bastion: {{{_bastion(key, known_hosts)}, {vms[plan.BASTION.name]}}}
+versions: {_format_flow_mapping(versions)}
+bastion: {{{_format_bastion(key, known_hosts)}, {vms[topology.BASTION.name]}}}
 nodes:
 {nodes}gateway: {{name: {gateway.name}, address: {gateway.address}, {vms[gateway.name]}}}
 network:
-  vip: {plan.VIP}
-  node_lan: {plan.NODE_LAN}
-  pods: {plan.PODS}
-  services: {plan.SERVICES}
-  ceph: {plan.CEPH_LAN}
-  tls_san: [{", ".join(map(str, plan.TLS_SAN))}]
-  api_port: {plan.API_PORT}
-  supervisor_port: {plan.SUPERVISOR_PORT}
+  vip: {topology.VIP}
+  node_lan: {topology.NODE_LAN}
+  pods: {topology.POD_NETWORK}
+  services: {topology.SERVICE_NETWORK}
+  ceph: {topology.CEPH_LAN}
+  tls_san: [{", ".join(map(str, topology.TLS_SAN))}]
+  api_port: {topology.API_PORT}
+  supervisor_port: {topology.SUPERVISOR_PORT}
 keepalived:
-  vrid: {plan.VRID}
+  vrid: {topology.VRID}
   interface: eth0
   advert_int: 1
-  script: {render.CHECK_SCRIPT}
+  script: {render.CHECK_SCRIPT_PATH}
   script_interval: 2
   fall: 3
   rise: 2
-worker_label: {plan.WORKER_LABEL}
-control_plane_taint: {plan.CONTROL_PLANE_TAINT}
-controller: {_flow(controller)}
-group_vars: {_flow(group_vars)}
-commits: {_flow({name: f'"{commit}"' for name, commit in commits.items()})}
-operations: {_flow(OPERATIONS)}
-images: {_flow(IMAGES)}
+worker_label: {topology.WORKER_LABEL}
+control_plane_taint: {topology.CONTROL_PLANE_TAINT}
+controller: {_format_flow_mapping(workstation_paths)}
+group_vars: {_format_flow_mapping(group_vars)}
+commits: {_format_flow_mapping({name: f'"{commit}"' for name, commit in commits.items()})}
+operations: {_format_flow_mapping(OPERATIONS)}
+images: {_format_flow_mapping(IMAGES)}
 ceph:
-  monitors: [{plan.MONITOR.address}]
-  ports: [{", ".join(map(str, plan.CEPH_PORTS))}]
-  gateway_interface: {plan.CEPH_LEG}
+  monitors: [{topology.MONITOR.address}]
+  ports: [{", ".join(map(str, topology.CEPH_PORTS))}]
+  gateway_interface: {topology.CEPH_INTERFACE}
   pool: kubernetes
   storage_class: ceph-rbd
-tofu: {_flow({name: f"'{value}'" for name, value in tofu.FACTS.items()})}
-limits: {_flow(LIMITS)}
+tofu: {_format_flow_mapping({name: f"'{value}'" for name, value in tofu.INVENTORY_VALUES.items()})}
+limits: {_format_flow_mapping(LIMITS)}
 """
 
 
-def _bastion(key: str, known_hosts: str) -> str:
+def _format_bastion(key: str, known_hosts: str) -> str:
     return (
-        f"name: {plan.BASTION.name}, address: {plan.WAN_BASTION.ip}, port: 22, "
-        f"user: {plan.SSH_USER}, lan_address: {plan.BASTION.address}, key: {key}, "
+        f"name: {topology.BASTION.name}, address: {topology.WAN_BASTION.ip}, port: 22, "
+        f"user: {topology.SSH_USER}, lan_address: {topology.BASTION.address}, key: {key}, "
         f"known_hosts: {known_hosts}"
     )
 
 
-def _node(machine: Machine) -> str:
+def _format_node(machine: Machine) -> str:
     priority = f", vip_priority: {machine.vip_priority}" if machine.vip_priority else ""
     return f"name: {machine.name}, address: {machine.address}, role: {machine.kind}{priority}"
 
 
-def _flow(values: Mapping[str, object]) -> str:
+def _format_flow_mapping(values: Mapping[str, object]) -> str:
     return "{" + ", ".join(f"{name}: {value}" for name, value in values.items()) + "}"

@@ -1,4 +1,4 @@
-"""The lab as a whole: its private facts on disk, `up` and `down`."""
+"""The lab as a whole: its private facts on disk, `start_lab` and `stop_lab`."""
 
 from __future__ import annotations
 
@@ -14,26 +14,26 @@ from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING, Final
 
 from machines import (
+    ceph_routing,
     cgroups,
     cluster,
-    controller,
     dirs,
-    furnishing,
     gateway,
+    gateway_plan,
     inventory,
-    leg,
     monitors,
     mounts,
     network,
-    plan,
-    switch,
+    provisioning,
+    topology,
     workers,
+    workstation,
 )
-from machines.build import build, require_root
-from machines.console import say, step
+from machines.build import build_layers, require_root
+from machines.console import print_line, progress_step
 from machines.container import Container
 from machines.errors import LabError
-from machines.pki import Authority, ClusterPki, Pair
+from machines.pki import CertificateAuthority, CertificatePair, ClusterPki
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -41,12 +41,12 @@ if TYPE_CHECKING:
 
     from machines.build import Layers
 
-INVENTORY: Final = "inventory.yaml"
-_FACTS: Final = "lab.json"
+INVENTORY_FILE_NAME: Final = "inventory.yaml"
+_STATE_FILE_NAME: Final = "lab.json"
 
 
 @dataclass(frozen=True, slots=True)
-class Facts:
+class LabState:
     """What of a running lab is nowhere else.
 
     Attributes:
@@ -55,27 +55,27 @@ class Facts:
         client_ca: the authority of the certificate in rke2.yaml; None before there is one.
     """
 
-    phase: plan.Phase
+    phase: topology.Phase
     layers: str
-    client_ca: Pair | None = None
+    client_ca: CertificatePair | None = None
 
     @classmethod
-    def load(cls) -> Facts:
+    def load(cls) -> LabState:
         """The running lab's facts.
 
         Raises:
             LabError: no lab is up, or what describes it is damaged.
         """
-        path = dirs.state() / _FACTS
+        path = dirs.get_state_dir() / _STATE_FILE_NAME
         if not path.exists():
             raise LabError("the lab is not up: `python -m machines up`")
         try:
             values = json.loads(path.read_text())
             authority = values["client_ca"]
             return cls(
-                phase=plan.Phase(values["phase"]),
+                phase=topology.Phase(values["phase"]),
                 layers=values["layers"],
-                client_ca=Pair(**authority) if authority else None,
+                client_ca=CertificatePair(**authority) if authority else None,
             )
         except (ValueError, KeyError, TypeError) as damage:
             raise LabError(
@@ -83,7 +83,7 @@ class Facts:
             ) from None
 
     @property
-    def client_authority(self) -> Authority:
+    def client_authority(self) -> CertificateAuthority:
         """The authority that signs what is in rke2.yaml.
 
         Raises:
@@ -91,21 +91,21 @@ class Facts:
         """
         if self.client_ca is None:
             raise LabError("RKE2 is not applied: `python -m machines up`")
-        return Authority.load(self.client_ca)
+        return CertificateAuthority.from_pair(self.client_ca)
 
     def save(self) -> None:
         """Write them, 0600: from here on the lab counts as up."""
-        dirs.write_private(dirs.state() / _FACTS, json.dumps(asdict(self)))
+        dirs.write_private_file(dirs.get_state_dir() / _STATE_FILE_NAME, json.dumps(asdict(self)))
 
 
-def inventory_path() -> Path:
-    """Where `up` writes the inventory."""
-    return dirs.state() / INVENTORY
+def get_inventory_path() -> Path:
+    """Where `start_lab` writes the inventory."""
+    return dirs.get_state_dir() / INVENTORY_FILE_NAME
 
 
 @contextlib.contextmanager
-def exclusive() -> Iterator[None]:
-    """Only one `up`, `down`, `break` or `mend` at a time.
+def lock_lab() -> Iterator[None]:
+    """Only one `start_lab`, `stop_lab`, `break` or `mend` at a time.
 
     Raises:
         LabError: another one is at work.
@@ -114,7 +114,7 @@ def exclusive() -> Iterator[None]:
     # Folders of a machine's disk are seen by its users whatever the umask of who runs the lab;
     # what is private says so itself.
     umask = os.umask(0o022)
-    lock = dirs.make_private(dirs.cache()) / "lab.lock"
+    lock = dirs.make_private_dir(dirs.get_cache_dir()) / "lab.lock"
     try:
         with lock.open("w") as stream:
             try:
@@ -126,7 +126,7 @@ def exclusive() -> Iterator[None]:
         os.umask(umask)
 
 
-def up(phase: plan.Phase) -> None:
+def start_lab(phase: topology.Phase) -> None:
     """Bring the lab to `phase`, or find it there and healthy already.
 
     From machines without RKE2 it goes on to any phase, from three healthy control planes on to any
@@ -134,148 +134,152 @@ def up(phase: plan.Phase) -> None:
 
     Raises:
         LabError: some machine failed; its journal is in the text. What was started stays for a
-            look until `down` or the next `up`.
+            look until `stop_lab` or the next `start_lab`.
     """
-    layers = build()
-    standing = _healthy_at(layers)
+    layers = build_layers()
+    standing = _get_phase_if_healthy(layers)
     if standing is phase:
-        say(f"the lab is up and healthy at phase {phase}; inventory: {inventory_path()}")
+        print_line(f"the lab is up and healthy at phase {phase}; inventory: {get_inventory_path()}")
         return
-    if standing not in plan.stations(phase):
-        down()
-        standing = _boot(layers)
-    if standing is plan.Phase.ZERO and phase is not plan.Phase.ZERO:
-        standing = _apply(phase)
-    for further in (plan.Phase.D, plan.Phase.F):
-        if phase.reaches(further) and not standing.reaches(further):
-            _go_on(further, layers)
-            dataclasses.replace(Facts.load(), phase=further).save()
-    say(f"the lab is up at phase {phase}; inventory: {inventory_path()}")
+    if standing not in topology.list_upgradable_phases(phase):
+        stop_lab()
+        standing = _boot_machines(layers)
+    if standing is topology.Phase.ZERO and phase is not topology.Phase.ZERO:
+        standing = _apply_control_planes(phase)
+    for further in (topology.Phase.D, topology.Phase.F):
+        if phase.includes(further) and not standing.includes(further):
+            _advance_to_phase(further, layers)
+            dataclasses.replace(LabState.load(), phase=further).save()
+    print_line(f"the lab is up at phase {phase}; inventory: {get_inventory_path()}")
 
 
-def _go_on(phase: plan.Phase, layers: Layers) -> None:
+def _advance_to_phase(phase: topology.Phase, layers: Layers) -> None:
     """What the operator does in that phase, once the one before is over."""
-    if phase is plan.Phase.D:
-        workers.join(_token())
-        switch.install()
-        leg.prepare()
+    if phase is topology.Phase.D:
+        workers.join_workers(_read_join_token())
+        ceph_routing.create_bastion_checkout()
+        gateway_plan.prepare_gateway_plan()
     else:
-        monitors.start(layers)
-        with step("routing the nodes to Ceph"):
-            gateway.plug()
-            switch.flip()
-            gateway.configure()
+        monitors.start_monitor(layers)
+        with progress_step("routing the nodes to Ceph"):
+            gateway.attach_ceph_interface()
+            ceph_routing.enable_ceph_routing()
+            gateway.configure_ceph_routing()
 
 
-def _boot(layers: Layers) -> plan.Phase:
+def _boot_machines(layers: Layers) -> topology.Phase:
     """Machines without RKE2, and the controller's side: the runbook's preconditions."""
-    dirs.make_private(dirs.state())
-    with step("making keys and the controller's checkouts"):
-        host_keys = furnishing.write_ssh_keys()
-        commits = controller.lay_out(secrets.token_hex(16))
-    with step("making the network namespaces"):
-        network.create()
-    containers = [Container(machine) for machine in plan.MACHINES]
-    with step(f"booting {len(containers)} machines"):
-        for machine in plan.running(plan.Phase.F):
-            furnishing.furnish(Container(machine), host_keys[machine.name])
+    dirs.make_private_dir(dirs.get_state_dir())
+    with progress_step("making keys and the controller's checkouts"):
+        host_keys = provisioning.write_ssh_keys()
+        commits = workstation.create_workstation(secrets.token_hex(16))
+    with progress_step("making the network namespaces"):
+        network.create_namespaces()
+    containers = [Container(machine) for machine in topology.MACHINES]
+    with progress_step(f"booting {len(containers)} machines"):
+        for machine in topology.list_running_machines(topology.Phase.F):
+            provisioning.write_boot_files(Container(machine), host_keys[machine.name])
         for container in containers:
             container.start(layers)
         for container in containers:
-            container.wait_booted()
+            container.wait_for_boot()
     _write_inventory(commits)
-    Facts(plan.Phase.ZERO, layers.lowerdir).save()
-    return plan.Phase.ZERO
+    LabState(topology.Phase.ZERO, layers.lowerdir).save()
+    return topology.Phase.ZERO
 
 
-def _apply(phase: plan.Phase) -> plan.Phase:
+def _apply_control_planes(phase: topology.Phase) -> topology.Phase:
     """The control planes of that phase."""
     pki = ClusterPki()
-    applied = plan.applied(phase)
-    cluster.apply(applied, pki, token=_token(), encryption_key=secrets.token_bytes(32))
-    layers = Facts.load().layers
-    standing = plan.Phase.C if phase.reaches(plan.Phase.C) else phase
-    Facts(standing, layers, pki.client.pair).save()
+    applied = topology.list_applied_servers(phase)
+    cluster.install_control_planes(
+        applied, pki, token=_read_join_token(), encryption_key=secrets.token_bytes(32)
+    )
+    layers = LabState.load().layers
+    standing = topology.Phase.C if phase.includes(topology.Phase.C) else phase
+    LabState(standing, layers, pki.client_ca.pair).save()
     return standing
 
 
-def _token() -> str:
-    return (dirs.state() / controller.NODE_TOKEN).read_text().strip()
+def _read_join_token() -> str:
+    return (dirs.get_state_dir() / workstation.NODE_TOKEN_PATH).read_text().strip()
 
 
-def reached() -> plan.Phase | None:
+def get_current_phase() -> topology.Phase | None:
     """How far the running lab is applied; None if there is none."""
     try:
-        return Facts.load().phase
+        return LabState.load().phase
     except LabError:
         return None
 
 
-def complaints(phase: plan.Phase) -> list[str]:
+def check_lab_healthy(phase: topology.Phase) -> list[str]:
     """What is wrong with a lab that should be at the end of `phase`; empty when healthy."""
-    found = cluster.complaints(plan.applied(phase))
-    if not found and phase.reaches(plan.Phase.D):
-        found = workers.complaints()
-    if phase.reaches(plan.Phase.F):
-        found += [*monitors.complaints(), *gateway.complaints()]
+    found = cluster.check_cluster_healthy(topology.list_applied_servers(phase))
+    if not found and phase.includes(topology.Phase.D):
+        found = workers.check_workers_healthy()
+    if phase.includes(topology.Phase.F):
+        found += [*monitors.check_monitor_healthy(), *gateway.check_ceph_interface_address()]
     return found
 
 
-def down() -> None:
+def stop_lab() -> None:
     """End every process of the lab and remove its state. Fine when there is nothing.
 
     Raises:
         LabError: a process does not end.
     """
-    units = cgroups.units()
-    if not units and not dirs.state().exists():
+    units = cgroups.list_units()
+    if not units and not dirs.get_state_dir().exists():
         return
-    with step("taking the lab down"):
-        cgroups.end()
-        mounts.unmount_below(dirs.state())
-        shutil.rmtree(dirs.state(), ignore_errors=True)
-        if dirs.state().exists():
-            raise LabError(f"{dirs.state()} cannot be removed: is a file system mounted in it?")
+    with progress_step("taking the lab down"):
+        cgroups.kill_processes()
+        mounts.unmount_below(dirs.get_state_dir())
+        shutil.rmtree(dirs.get_state_dir(), ignore_errors=True)
+        if dirs.get_state_dir().exists():
+            raise LabError(
+                f"{dirs.get_state_dir()} cannot be removed: is a file system mounted in it?"
+            )
 
 
-def _healthy_at(layers: Layers) -> plan.Phase | None:
+def _get_phase_if_healthy(layers: Layers) -> topology.Phase | None:
     """The phase that a healthy lab on these layers has reached; None if there is no such lab."""
     try:
-        facts = Facts.load()
+        facts = LabState.load()
     except LabError:
         return None
-    healthy = facts.layers == layers.lowerdir and not complaints(facts.phase)
+    healthy = facts.layers == layers.lowerdir and not check_lab_healthy(facts.phase)
     return facts.phase if healthy else None
 
 
 def _write_inventory(commits: Mapping[str, str]) -> None:
-    dirs.write_private(
-        inventory_path(),
-        inventory.text(
+    dirs.write_private_file(
+        get_inventory_path(),
+        inventory.render_inventory(
             key="keys/id_ed25519",
             known_hosts="known_hosts",
-            controller=controller.PATHS,
+            workstation_paths=workstation.INVENTORY_PATHS,
             commits=commits,
-            group_vars=controller.GROUP_VARS,
+            group_vars=workstation.GROUP_VAR_NAMES,
             versions={
-                "rke2": plan.RKE2_VERSION,
-                "etcd": plan.ETCD_VERSION,
-                "cilium": plan.CILIUM_VERSION,
-                "ansible-core": controller.ANSIBLE_VERSION,
+                "rke2": topology.RKE2_VERSION,
+                "etcd": topology.ETCD_VERSION,
+                "cilium": topology.CILIUM_VERSION,
+                "ansible-core": workstation.ANSIBLE_VERSION,
             },
         ),
     )
 
 
-def wait_healthy(within: float = 90.0) -> None:
+def wait_until_healthy(timeout: float = 90.0) -> None:
     """Wait until nothing is wrong with it.
 
     Raises:
         LabError: something still is.
     """
-    deadline = time.monotonic() + within
-    phase = Facts.load().phase
-    while found := complaints(phase):
+    deadline = time.monotonic() + timeout
+    phase = LabState.load().phase
+    while found := check_lab_healthy(phase):
         if time.monotonic() > deadline:
             raise LabError("the lab did not recover: " + "; ".join(found))
         time.sleep(1)

@@ -9,30 +9,30 @@ import shutil
 from pathlib import Path
 from typing import Final
 
-from machines import dirs, gobuild, plan
+from machines import dirs, gobuild, topology
 
 _ARCHITECTURE: Final = {"aarch64": "arm64"}.get(platform.machine(), "amd64")
-GUEST: Final = Path(__file__).parent / "guest"
-LIBRARY: Final = Path("usr/local/lib/machines-lab")
-SHARE: Final = Path("usr/local/share")
-_RKE2_BIN: Final = Path("var/lib/rancher/rke2/bin")
+GUEST_SOURCE_DIR: Final = Path(__file__).parent / "guest"
+LIBRARY_DIR: Final = Path("usr/local/lib/machines-lab")
+SHARE_DIR: Final = Path("usr/local/share")
+_RKE2_BIN_DIR: Final = Path("var/lib/rancher/rke2/bin")
 
 # Program → place in the machine, where that is not `LIBRARY`. OpenTofu looks for providers there.
-_PLACES: Final = {
-    "kubectl": _RKE2_BIN / "kubectl",
-    gobuild.PROVIDER: SHARE
+_PROGRAM_PATHS: Final = {
+    "kubectl": _RKE2_BIN_DIR / "kubectl",
+    gobuild.PROXMOX_PROVIDER: SHARE_DIR
     / f"terraform/plugins/machines-lab.invalid/standin/proxmox/0.0.1/linux_{_ARCHITECTURE}"
-    / f"{gobuild.PROVIDER}_v0.0.1",
+    / f"{gobuild.PROXMOX_PROVIDER}_v0.0.1",
 }
 
 # Name under machines/guest/files → place in the machine, mode.
-FILES: Final = {
+GUEST_FILES: Final = {
     "rke2": (Path("usr/local/bin/rke2"), 0o755),
-    "crictl": (_RKE2_BIN / "crictl", 0o755),
+    "crictl": (_RKE2_BIN_DIR / "crictl", 0o755),
     "rke2-killall.sh": (Path("usr/local/bin/rke2-killall.sh"), 0o755),
-    "in-container": (Path(plan.IN_CONTAINER).relative_to("/"), 0o755),
-    "network": (LIBRARY / "network", 0o755),
-    "kwok.yaml": (LIBRARY / "kwok.yaml", 0o644),
+    "in-container": (Path(topology.IN_CONTAINER_SCRIPT).relative_to("/"), 0o755),
+    "network": (LIBRARY_DIR / "network", 0o755),
+    "kwok.yaml": (LIBRARY_DIR / "kwok.yaml", 0o644),
     "rke2-server.service": (Path("usr/local/lib/systemd/system/rke2-server.service"), 0o644),
     "rke2-agent.service": (Path("usr/local/lib/systemd/system/rke2-agent.service"), 0o644),
     "rke2-container@.service": (
@@ -43,46 +43,46 @@ FILES: Final = {
 }
 
 
-def key() -> str:
+def compute_cache_key() -> str:
     """Changes whenever a program or a file of the layer does."""
-    digest = hashlib.sha256(repr((FILES, _PLACES)).encode())
+    digest = hashlib.sha256(repr((GUEST_FILES, _PROGRAM_PATHS)).encode())
     for module in gobuild.MODULES:
-        digest.update(module.key().encode())
-    for path in sorted(GUEST.rglob("*")):
+        digest.update(module.compute_cache_key().encode())
+    for path in sorted(GUEST_SOURCE_DIR.rglob("*")):
         if path.is_file() and path.suffix != ".pyc":
-            digest.update(str(path.relative_to(GUEST)).encode())
+            digest.update(str(path.relative_to(GUEST_SOURCE_DIR)).encode())
             digest.update(path.read_bytes())
     return digest.hexdigest()[:16]
 
 
-def built() -> Path:
+def get_layer_dir() -> Path:
     """The folder in the cache that has, or will have, the layer."""
-    return dirs.cache() / f"layer-{key()}"
+    return dirs.get_cache_dir() / f"layer-{compute_cache_key()}"
 
 
-def build() -> Path:
+def build_rke2_layer() -> Path:
     """The layer's folder, put together first if the cache has none.
 
     Raises:
         LabError: a Go module did not build.
     """
-    target = built()
+    target = get_layer_dir()
     if target.is_dir():
         return target
-    with dirs.whole(target) as partial:
+    with dirs.build_atomically(target) as partial:
         for module in gobuild.MODULES:
-            programs = gobuild.build(module)
+            programs = gobuild.build_go_module(module)
             for program in module.programs:
-                place = _PLACES.get(program, LIBRARY / "bin" / program)
-                _place(programs / program, partial / place)
-        for name, (place, mode) in FILES.items():
+                place = _PROGRAM_PATHS.get(program, LIBRARY_DIR / "bin" / program)
+                _link_program(programs / program, partial / place)
+        for name, (place, mode) in GUEST_FILES.items():
             path = partial / place
             path.parent.mkdir(parents=True, exist_ok=True)
-            shutil.copyfile(GUEST / "files" / name, path)
+            shutil.copyfile(GUEST_SOURCE_DIR / "files" / name, path)
             path.chmod(mode)
         shutil.copytree(
-            GUEST,
-            partial / LIBRARY / "guest",
+            GUEST_SOURCE_DIR,
+            partial / LIBRARY_DIR / "guest",
             ignore=shutil.ignore_patterns("files", "__pycache__"),
         )
         wanted = partial / "etc/systemd/system/multi-user.target.wants/machine-network.service"
@@ -91,6 +91,6 @@ def build() -> Path:
     return target
 
 
-def _place(program: Path, path: Path) -> None:
+def _link_program(program: Path, path: Path) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     os.link(program, path)

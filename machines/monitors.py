@@ -5,59 +5,64 @@ from __future__ import annotations
 import uuid
 from typing import TYPE_CHECKING, Final
 
-from machines import plan
-from machines.console import step
+from machines import topology
+from machines.console import progress_step
 from machines.container import Container
 
 if TYPE_CHECKING:
     from machines.build import Layers
 
-UNIT: Final = "ceph-mon.service"
-_ME: Final = Container(plan.MONITOR)
-_NAME: Final = plan.MONITOR.name
-_DATA: Final = f"/var/lib/ceph/mon/ceph-{_NAME}"
-_LIMIT: Final = 30.0
+MONITOR_UNIT: Final = "ceph-mon.service"
+_MONITOR: Final = Container(topology.MONITOR)
+_MONITOR_NAME: Final = topology.MONITOR.name
+_DATA_DIR: Final = f"/var/lib/ceph/mon/ceph-{_MONITOR_NAME}"
+_START_TIMEOUT_SECONDS: Final = 30.0
 
 
-def start(layers: Layers) -> None:
+def start_monitor(layers: Layers) -> None:
     """Boot the machine, make the monitor and wait until it is its own quorum.
 
     Raises:
         LabError: it does not come up; the text has its journal.
     """
-    with step(f"booting {_NAME} and its monitor"):
-        _ME.start(layers)
-        _ME.wait_booted()
-        _ME.write("/etc/ceph/ceph.conf", config(str(uuid.uuid4())))
-        _ME.write(f"/etc/systemd/system/{UNIT}", unit())
-        _ME.do("install", "-d", "/var/lib/ceph/mon")
-        _ME.do("ceph-mon", "--mkfs", "-i", _NAME, "--mon-data", _DATA)
-        _ME.do("systemctl", "enable", "--now", UNIT)
-        _ME.wait("monitor", lambda: not complaints(), limit=_LIMIT, journal_of=UNIT)
+    with progress_step(f"booting {_MONITOR_NAME} and its monitor"):
+        _MONITOR.start(layers)
+        _MONITOR.wait_for_boot()
+        _MONITOR.write_file("/etc/ceph/ceph.conf", render_ceph_conf(str(uuid.uuid4())))
+        _MONITOR.write_file(f"/etc/systemd/system/{MONITOR_UNIT}", render_unit_file())
+        _MONITOR.check_output("install", "-d", "/var/lib/ceph/mon")
+        _MONITOR.check_output("ceph-mon", "--mkfs", "-i", _MONITOR_NAME, "--mon-data", _DATA_DIR)
+        _MONITOR.check_output("systemctl", "enable", "--now", MONITOR_UNIT)
+        _MONITOR.wait_until(
+            "monitor",
+            lambda: not check_monitor_healthy(),
+            timeout=_START_TIMEOUT_SECONDS,
+            journal_unit=MONITOR_UNIT,
+        )
 
 
-def complaints() -> list[str]:
+def check_monitor_healthy() -> list[str]:
     """What is wrong with the monitor; empty when both its ports greet as Ceph does."""
-    if not _ME.running:
-        return [f"{_NAME} is not running"]
+    if not _MONITOR.is_running:
+        return [f"{_MONITOR_NAME} is not running"]
     return [
-        f"{_NAME}: port {port} says {greeting!r} instead of {wanted!r}"
-        for port, wanted in zip(plan.CEPH_PORTS, ("ceph v2", "ceph v0"), strict=True)
-        if not (greeting := _greeting(port)).startswith(wanted)
+        f"{_MONITOR_NAME}: port {port} says {greeting!r} instead of {wanted!r}"
+        for port, wanted in zip(topology.CEPH_PORTS, ("ceph v2", "ceph v0"), strict=True)
+        if not (greeting := _read_banner(port)).startswith(wanted)
     ]
 
 
-def _greeting(port: int) -> str:
-    ask = f"exec 3<>/dev/tcp/{plan.MONITOR.address}/{port} && head -c 7 <&3"
-    return _ME.call(["timeout", "2", "bash", "-c", ask]).stdout
+def _read_banner(port: int) -> str:
+    ask = f"exec 3<>/dev/tcp/{topology.MONITOR.address}/{port} && head -c 7 <&3"
+    return _MONITOR.run(["timeout", "2", "bash", "-c", ask]).stdout
 
 
-def config(fsid: str) -> str:
+def render_ceph_conf(fsid: str) -> str:
     """ceph.conf: one monitor on both ports of Ceph's messenger, to which nobody logs in."""
-    msgr2, msgr1 = (f"{plan.MONITOR.address}:{port}" for port in plan.CEPH_PORTS)
+    msgr2, msgr1 = (f"{topology.MONITOR.address}:{port}" for port in topology.CEPH_PORTS)
     return f"""[global]
 fsid = {fsid}
-mon initial members = {_NAME}
+mon initial members = {_MONITOR_NAME}
 mon host = [v2:{msgr2},v1:{msgr1}]
 auth cluster required = none
 auth service required = none
@@ -71,7 +76,7 @@ mon cluster log file =
 """
 
 
-def unit() -> str:
+def render_unit_file() -> str:
     """The unit that runs it."""
     return f"""[Unit]
 Description=Ceph monitor
@@ -80,7 +85,7 @@ After=network-online.target
 
 [Service]
 RuntimeDirectory=ceph
-ExecStart=/usr/bin/ceph-mon -f -i {_NAME}
+ExecStart=/usr/bin/ceph-mon -f -i {_MONITOR_NAME}
 Restart=on-failure
 
 [Install]

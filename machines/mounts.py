@@ -6,19 +6,21 @@ from pathlib import Path
 from typing import Final
 
 from machines import dirs
-from machines.commands import run
+from machines.commands import run_command
 
 MOUNTINFO: Final = Path("/proc/self/mountinfo")
 
 
-def mount_tiny(folder: Path, size: int) -> None:
-    """Mount a tmpfs of `size` bytes, 0700, at `folder`.
+def mount_tmpfs(folder: Path, size_bytes: int) -> None:
+    """Mount a tmpfs of `size_bytes` bytes, 0700, at `folder`.
 
     Raises:
         LabError: mount refused.
     """
-    dirs.make_private(folder)
-    run(["mount", "-t", "tmpfs", "-o", f"size={size},mode=0700", "machines-lab", str(folder)])
+    dirs.make_private_dir(folder)
+    run_command(
+        ["mount", "-t", "tmpfs", "-o", f"size={size_bytes},mode=0700", "machines-lab", str(folder)]
+    )
 
 
 def unmount_below(folder: Path) -> None:
@@ -27,11 +29,11 @@ def unmount_below(folder: Path) -> None:
     Raises:
         LabError: umount refused, for instance because a process still has a file open there.
     """
-    for path in sorted(_mounted_below(folder), reverse=True):
-        run(["umount", str(path)])
+    for path in sorted(_list_mounts_below(folder), reverse=True):
+        run_command(["umount", str(path)])
 
 
-def _mounted_below(folder: Path) -> list[Path]:
+def _list_mounts_below(folder: Path) -> list[Path]:
     listing = MOUNTINFO.read_text()
     points = [Path(_unescape(line.split()[4])) for line in listing.splitlines()]
     return [point for point in points if point.is_relative_to(folder)]

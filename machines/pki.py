@@ -15,16 +15,16 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from machines import plan
+from machines import topology
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from machines.plan import Machine
+    from machines.topology import Machine
 
 _YEAR: Final = datetime.timedelta(days=365)
-_BACKDATED: Final = datetime.timedelta(minutes=5)
-_API_NAMES: Final = (
+_CLOCK_SKEW_MARGIN: Final = datetime.timedelta(minutes=5)
+_API_DNS_NAMES: Final = (
     "kubernetes",
     "kubernetes.default",
     "kubernetes.default.svc",
@@ -34,7 +34,7 @@ _API_NAMES: Final = (
 
 
 @dataclass(frozen=True, slots=True)
-class Pair:
+class CertificatePair:
     """A certificate and its private key, both PEM."""
 
     certificate: str
@@ -42,14 +42,14 @@ class Pair:
 
 
 @dataclass(frozen=True, slots=True)
-class Authority:
+class CertificateAuthority:
     """A self-signed certificate authority."""
 
     certificate: x509.Certificate
     key: ec.EllipticCurvePrivateKey
 
     @classmethod
-    def create(cls, name: str) -> Authority:
+    def create(cls, name: str) -> CertificateAuthority:
         """A new authority whose subject is `CN=name`."""
         key = ec.generate_private_key(ec.SECP256R1())
         subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
@@ -60,16 +60,16 @@ class Authority:
             .issuer_name(subject)
             .public_key(key.public_key())
             .serial_number(x509.random_serial_number())
-            .not_valid_before(now - _BACKDATED)
+            .not_valid_before(now - _CLOCK_SKEW_MARGIN)
             .not_valid_after(now + 10 * _YEAR)
             .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
-            .add_extension(_usage(sign_certificates=True), critical=True)
+            .add_extension(_build_key_usage(sign_certificates=True), critical=True)
             .sign(key, hashes.SHA256())
         )
         return cls(certificate, key)
 
     @classmethod
-    def load(cls, pair: Pair) -> Authority:
+    def from_pair(cls, pair: CertificatePair) -> CertificateAuthority:
         """The authority that `pair` holds."""
         key = serialization.load_pem_private_key(pair.key.encode(), password=None)
         if not isinstance(key, ec.EllipticCurvePrivateKey):
@@ -77,9 +77,9 @@ class Authority:
         return cls(x509.load_pem_x509_certificate(pair.certificate.encode()), key)
 
     @property
-    def pair(self) -> Pair:
+    def pair(self) -> CertificatePair:
         """The authority's own certificate and key."""
-        return Pair(_pem(self.certificate), key_pem(self.key))
+        return CertificatePair(_encode_certificate(self.certificate), encode_private_key(self.key))
 
     def issue(
         self,
@@ -89,7 +89,7 @@ class Authority:
         addresses: Sequence[ipaddress.IPv4Address] = (),
         dns: Sequence[str] = (),
         expired: bool = False,
-    ) -> Pair:
+    ) -> CertificatePair:
         """A certificate `CN=name,O=groups`, good for servers and clients alike.
 
         With `expired` it was valid for a year and ended yesterday.
@@ -106,9 +106,9 @@ class Authority:
             .issuer_name(self.certificate.subject)
             .public_key(key.public_key())
             .serial_number(x509.random_serial_number())
-            .not_valid_before(end - _YEAR - _BACKDATED)
+            .not_valid_before(end - _YEAR - _CLOCK_SKEW_MARGIN)
             .not_valid_after(end)
-            .add_extension(_usage(sign_certificates=False), critical=True)
+            .add_extension(_build_key_usage(sign_certificates=False), critical=True)
             .add_extension(
                 x509.ExtendedKeyUsage(
                     [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
@@ -120,64 +120,76 @@ class Authority:
         names += [x509.DNSName(entry) for entry in dns]
         if names:
             builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
-        return Pair(_pem(builder.sign(self.key, hashes.SHA256())), key_pem(key))
+        return CertificatePair(
+            _encode_certificate(builder.sign(self.key, hashes.SHA256())), encode_private_key(key)
+        )
 
 
 @dataclass(frozen=True, slots=True)
 class ClusterPki:
     """The five authorities of one cluster and the key that signs service account tokens."""
 
-    server: Authority = field(default_factory=lambda: Authority.create("rke2-server-ca"))
-    client: Authority = field(default_factory=lambda: Authority.create("rke2-client-ca"))
-    front: Authority = field(default_factory=lambda: Authority.create("rke2-request-header-ca"))
-    etcd: Authority = field(default_factory=lambda: Authority.create("etcd-server-ca"))
-    peers: Authority = field(default_factory=lambda: Authority.create("etcd-peer-ca"))
-    service_key: str = field(
-        default_factory=lambda: key_pem(ec.generate_private_key(ec.SECP256R1()))
+    server_ca: CertificateAuthority = field(
+        default_factory=lambda: CertificateAuthority.create("rke2-server-ca")
+    )
+    client_ca: CertificateAuthority = field(
+        default_factory=lambda: CertificateAuthority.create("rke2-client-ca")
+    )
+    request_header_ca: CertificateAuthority = field(
+        default_factory=lambda: CertificateAuthority.create("rke2-request-header-ca")
+    )
+    etcd_server_ca: CertificateAuthority = field(
+        default_factory=lambda: CertificateAuthority.create("etcd-server-ca")
+    )
+    etcd_peer_ca: CertificateAuthority = field(
+        default_factory=lambda: CertificateAuthority.create("etcd-peer-ca")
+    )
+    service_account_key: str = field(
+        default_factory=lambda: encode_private_key(ec.generate_private_key(ec.SECP256R1()))
     )
 
-    def admin(self, *, expired: bool = False) -> Pair:
+    def issue_admin_certificate(self, *, expired: bool = False) -> CertificatePair:
         """The cluster-admin client certificate of rke2.yaml."""
-        return self.client.issue("system:admin", groups=["system:masters"], expired=expired)
+        return self.client_ca.issue("system:admin", groups=["system:masters"], expired=expired)
 
-    def files(self, machine: Machine) -> dict[str, str]:
+    def build_pem_files(self, machine: Machine) -> dict[str, str]:
         """Relative path → content of every PEM file of one control plane."""
         loopback = ipaddress.IPv4Address("127.0.0.1")
         own = [machine.address, loopback]
         pairs = {
-            "server/tls/server-ca": self.server.pair,
-            "server/tls/client-ca": self.client.pair,
-            "server/tls/request-header-ca": self.front.pair,
-            "server/tls/serving-kube-apiserver": self.server.issue(
+            "server/tls/server-ca": self.server_ca.pair,
+            "server/tls/client-ca": self.client_ca.pair,
+            "server/tls/request-header-ca": self.request_header_ca.pair,
+            "server/tls/serving-kube-apiserver": self.server_ca.issue(
                 "kube-apiserver",
-                addresses=[*plan.TLS_SAN, loopback, plan.API_SERVICE],
-                dns=_API_NAMES,
+                addresses=[*topology.TLS_SAN, loopback, topology.API_SERVICE_IP],
+                dns=_API_DNS_NAMES,
             ),
-            "server/tls/client-kube-apiserver": self.client.issue(
+            "server/tls/client-kube-apiserver": self.client_ca.issue(
                 "system:apiserver", groups=["system:masters"]
             ),
-            "server/tls/client-admin": self.admin(),
-            "server/tls/client-controller": self.client.issue("system:kube-controller-manager"),
-            "server/tls/client-scheduler": self.client.issue("system:kube-scheduler"),
-            "server/tls/client-auth-proxy": self.front.issue("system:auth-proxy"),
-            "server/tls/etcd/server-ca": self.etcd.pair,
-            "server/tls/etcd/peer-ca": self.peers.pair,
-            "server/tls/etcd/server-client": self.etcd.issue(
+            "server/tls/client-admin": self.issue_admin_certificate(),
+            "server/tls/client-controller": self.client_ca.issue("system:kube-controller-manager"),
+            "server/tls/client-scheduler": self.client_ca.issue("system:kube-scheduler"),
+            "server/tls/client-auth-proxy": self.request_header_ca.issue("system:auth-proxy"),
+            "server/tls/etcd/server-ca": self.etcd_server_ca.pair,
+            "server/tls/etcd/peer-ca": self.etcd_peer_ca.pair,
+            "server/tls/etcd/server-client": self.etcd_server_ca.issue(
                 "etcd-server", addresses=own, dns=["localhost", machine.name]
             ),
-            "server/tls/etcd/client": self.etcd.issue("etcd-client"),
-            "server/tls/etcd/peer-server-client": self.peers.issue(
+            "server/tls/etcd/client": self.etcd_server_ca.issue("etcd-client"),
+            "server/tls/etcd/peer-server-client": self.etcd_peer_ca.issue(
                 "etcd-peer", addresses=own, dns=["localhost", machine.name]
             ),
-            "agent/serving-kubelet": self.server.issue(
+            "agent/serving-kubelet": self.server_ca.issue(
                 machine.name, addresses=own, dns=["localhost", machine.name]
             ),
-            "agent/client-kubelet": self.client.issue(
+            "agent/client-kubelet": self.client_ca.issue(
                 f"system:node:{machine.name}", groups=["system:nodes"]
             ),
-            "agent/client-kube-proxy": self.client.issue("system:kube-proxy"),
+            "agent/client-kube-proxy": self.client_ca.issue("system:kube-proxy"),
         }
-        files = {"server/tls/service.key": self.service_key}
+        files = {"server/tls/service.key": self.service_account_key}
         for stem, pair in pairs.items():
             files[f"{stem}.crt"] = pair.certificate
             files[f"{stem}.key"] = pair.key
@@ -186,7 +198,7 @@ class ClusterPki:
         return files
 
 
-def key_pem(key: ec.EllipticCurvePrivateKey) -> str:
+def encode_private_key(key: ec.EllipticCurvePrivateKey) -> str:
     """The key as unencrypted PEM."""
     return key.private_bytes(
         serialization.Encoding.PEM,
@@ -195,11 +207,11 @@ def key_pem(key: ec.EllipticCurvePrivateKey) -> str:
     ).decode()
 
 
-def _pem(certificate: x509.Certificate) -> str:
+def _encode_certificate(certificate: x509.Certificate) -> str:
     return certificate.public_bytes(serialization.Encoding.PEM).decode()
 
 
-def _usage(*, sign_certificates: bool) -> x509.KeyUsage:
+def _build_key_usage(*, sign_certificates: bool) -> x509.KeyUsage:
     return x509.KeyUsage(
         digital_signature=True,
         content_commitment=False,

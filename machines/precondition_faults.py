@@ -4,58 +4,58 @@ from __future__ import annotations
 
 from typing import Final
 
-from machines import controller, dirs, plan
+from machines import dirs, topology, workstation
 from machines.fault import Fault
 
-_SECOND: Final = plan.CONTROL_PLANES[1]
-_TASKS: Final = "ansible/roles/rke2-server/tasks/main.yml"
+_SECOND_SERVER: Final = topology.CONTROL_PLANES[1]
+_TASKS_PATH: Final = "ansible/roles/rke2-server/tasks/main.yml"
 
 
-def _dirty_checkout() -> None:
-    with (dirs.state() / controller.INFRASTRUCTURE / _TASKS).open("a") as stream:
+def _modify_checkout() -> None:
+    with (dirs.get_state_dir() / workstation.INFRASTRUCTURE_DIR / _TASKS_PATH).open("a") as stream:
         stream.write("# a change that nobody reviewed\n")
 
 
 def _reset_checkout(_: str) -> None:
-    controller.git("reset", "--quiet", "--hard", "origin/main")
+    workstation.run_git("reset", "--quiet", "--hard", "origin/main")
 
 
-def _show_token() -> None:
-    (dirs.state() / controller.NODE_TOKEN).chmod(0o644)
+def _make_token_world_readable() -> None:
+    (dirs.get_state_dir() / workstation.NODE_TOKEN_PATH).chmod(0o644)
 
 
-def _hide_token(_: str) -> None:
-    (dirs.state() / controller.NODE_TOKEN).chmod(0o600)
+def _make_token_private(_: str) -> None:
+    (dirs.get_state_dir() / workstation.NODE_TOKEN_PATH).chmod(0o600)
 
 
-def _forget_jump() -> None:
-    controller.render_hosts(without_jump=_SECOND)
+def _remove_proxy_jump() -> None:
+    workstation.write_hosts_json(without_jump=_SECOND_SERVER)
 
 
-def _render_again(_: str) -> None:
-    controller.render_hosts()
+def _restore_hosts_json(_: str) -> None:
+    workstation.write_hosts_json()
 
 
 FAULTS: Final = (
     Fault(
         "checkout-dirty",
         "the infrastructure checkout has a change that is not committed",
-        _dirty_checkout,
+        _modify_checkout,
         _reset_checkout,
-        phase=plan.Phase.ZERO,
+        phase=topology.Phase.ZERO,
     ),
     Fault(
         "token-readable",
         "the join token on the controller can be read by everybody",
-        _show_token,
-        _hide_token,
-        phase=plan.Phase.ZERO,
+        _make_token_world_readable,
+        _make_token_private,
+        phase=topology.Phase.ZERO,
     ),
     Fault(
         "jump-missing",
-        f"the rendered inventory reaches {_SECOND.name} without the bastion",
-        _forget_jump,
-        _render_again,
-        phase=plan.Phase.ZERO,
+        f"the rendered inventory reaches {_SECOND_SERVER.name} without the bastion",
+        _remove_proxy_jump,
+        _restore_hosts_json,
+        phase=topology.Phase.ZERO,
     ),
 )

@@ -7,22 +7,22 @@ import hashlib
 import json
 from typing import TYPE_CHECKING, Final
 
-from machines import plan
+from machines import topology
 
 if TYPE_CHECKING:
-    from machines.pki import Pair
-    from machines.plan import Machine
+    from machines.pki import CertificatePair
+    from machines.topology import Machine
 
-CHECK_SCRIPT: Final = "/etc/keepalived/check_rke2_api.sh"
-_TLS: Final = "/var/lib/rancher/rke2/server/tls"
+CHECK_SCRIPT_PATH: Final = "/etc/keepalived/check_rke2_api.sh"
+_TLS_DIR: Final = "/var/lib/rancher/rke2/server/tls"
 _NEW_SSH_PER_MINUTE: Final = 20
 
 
-def keepalived(machine: Machine) -> str:
+def render_keepalived_conf(machine: Machine) -> str:
     """keepalived.conf of one control plane (runbook, phase B, "Keepalived design facts")."""
-    others = [one for one in plan.CONTROL_PLANES if one != machine]
+    others = [one for one in topology.CONTROL_PLANES if one != machine]
     peers = "\n".join(f"        {one.address}" for one in others)
-    first = machine == plan.CONTROL_PLANES[0]
+    first = machine == topology.CONTROL_PLANES[0]
     return f"""global_defs {{
     router_id {machine.name}
     script_user root
@@ -30,7 +30,7 @@ def keepalived(machine: Machine) -> str:
 }}
 
 vrrp_script check_rke2_api {{
-    script "{CHECK_SCRIPT}"
+    script "{CHECK_SCRIPT_PATH}"
     interval 2
     fall 3
     rise 2
@@ -39,7 +39,7 @@ vrrp_script check_rke2_api {{
 vrrp_instance VI_1 {{
     state {"MASTER" if first else "BACKUP"}
     interface eth0
-    virtual_router_id {plan.VRID}
+    virtual_router_id {topology.VRID}
     priority {machine.vip_priority}
     advert_int 1
     unicast_src_ip {machine.address}
@@ -47,7 +47,7 @@ vrrp_instance VI_1 {{
 {peers}
     }}
     virtual_ipaddress {{
-        {plan.VIP}
+        {topology.VIP}
     }}
     track_script {{
         check_rke2_api
@@ -56,37 +56,41 @@ vrrp_instance VI_1 {{
 """
 
 
-def check_script() -> str:
+def render_check_script() -> str:
     """The health check: the local API with certificates, then the supervisor's port."""
     return f"""#!/bin/bash
 # Healthy only if this node's own API server is ready and its supervisor listens.
 set -eu
-curl -sf --max-time 3 --cacert {_TLS}/server-ca.crt \\
-    --cert {_TLS}/client-kube-apiserver.crt --key {_TLS}/client-kube-apiserver.key \\
-    https://127.0.0.1:{plan.API_PORT}/readyz > /dev/null
-timeout 1 bash -c '< /dev/tcp/127.0.0.1/{plan.SUPERVISOR_PORT}'
+curl -sf --max-time 3 --cacert {_TLS_DIR}/server-ca.crt \\
+    --cert {_TLS_DIR}/client-kube-apiserver.crt --key {_TLS_DIR}/client-kube-apiserver.key \\
+    https://127.0.0.1:{topology.API_PORT}/readyz > /dev/null
+timeout 1 bash -c '< /dev/tcp/127.0.0.1/{topology.SUPERVISOR_PORT}'
 """
 
 
-def rke2_config(machine: Machine, token: str) -> str:
+def render_server_config(machine: Machine, token: str) -> str:
     """config.yaml: `server:` only on the nodes that join (runbook, phase B)."""
     lines = [f"token: {token}"]
-    if machine != plan.CONTROL_PLANES[0]:
-        lines.append(f"server: https://{plan.VIP.ip}:{plan.SUPERVISOR_PORT}")
-    lines += ["tls-san:", *(f"  - {address}" for address in plan.TLS_SAN)]
-    lines += [f"cluster-cidr: {plan.PODS}", f"service-cidr: {plan.SERVICES}", "cni: none"]
+    if machine != topology.CONTROL_PLANES[0]:
+        lines.append(f"server: https://{topology.VIP.ip}:{topology.SUPERVISOR_PORT}")
+    lines += ["tls-san:", *(f"  - {address}" for address in topology.TLS_SAN)]
+    lines += [
+        f"cluster-cidr: {topology.POD_NETWORK}",
+        f"service-cidr: {topology.SERVICE_NETWORK}",
+        "cni: none",
+    ]
     return "\n".join(lines) + "\n"
 
 
-def agent_config(token: str) -> str:
+def render_agent_config(token: str) -> str:
     """config.yaml of a worker (runbook, phase D, play 3)."""
     return (
-        f"server: https://{plan.VIP.ip}:{plan.SUPERVISOR_PORT}\ntoken: {token}\n"
-        f"node-label:\n  - {plan.WORKER_LABEL}\n"
+        f"server: https://{topology.VIP.ip}:{topology.SUPERVISOR_PORT}\ntoken: {token}\n"
+        f"node-label:\n  - {topology.WORKER_LABEL}\n"
     )
 
 
-def kubeconfig(user: Pair, server_ca: str) -> str:
+def render_kubeconfig(user: CertificatePair, server_ca: str) -> str:
     """A kubeconfig with everything inline, in the shape RKE2 writes rke2.yaml."""
     data = {
         "ca": server_ca,
@@ -116,7 +120,7 @@ users:
 """
 
 
-def encryption_config(key: bytes) -> str:
+def render_encryption_config(key: bytes) -> str:
     """The encryption provider configuration that RKE2 generates: one AES-CBC key, then identity.
 
     `key` has 32 bytes.
@@ -135,27 +139,27 @@ def encryption_config(key: bytes) -> str:
     )
 
 
-def hosts(machine: Machine) -> str:
+def render_hosts_file(machine: Machine) -> str:
     """/etc/hosts: every machine by name, so that sudo never waits for a resolver."""
-    entries = "".join(f"{one.address} {one.name}\n" for one in plan.MACHINES)
+    entries = "".join(f"{one.address} {one.name}\n" for one in topology.MACHINES)
     return f"127.0.0.1 localhost\n127.0.1.1 {machine.name}\n{entries}"
 
 
-def interfaces(machine: Machine) -> str:
+def render_interfaces(machine: Machine) -> str:
     """The lines that the machine's network unit reads: created as, name, address, routes."""
     routes = {
-        plan.Kind.CONTROL_PLANE: f" default@{plan.GATEWAY.address}",
-        plan.Kind.WORKER: f" default@{plan.GATEWAY.address}",
-        plan.Kind.MONITOR: f" {plan.NODE_LAN}@{plan.CEPH_GATEWAY.ip}",
+        topology.MachineRole.CONTROL_PLANE: f" default@{topology.GATEWAY.address}",
+        topology.MachineRole.WORKER: f" default@{topology.GATEWAY.address}",
+        topology.MachineRole.MONITOR: f" {topology.NODE_LAN}@{topology.CEPH_GATEWAY.ip}",
     }
     lines = [f"host0 eth0 {machine.interface}{routes.get(machine.kind, '')}"]
-    if machine in plan.ON_WAN:
-        router = f" default@{plan.WAN_ROUTER.ip}" if machine == plan.GATEWAY else ""
-        lines.append(f"wan0 eth1 {plan.ON_WAN[machine]}{router}")
+    if machine in topology.WAN_ADDRESSES:
+        router = f" default@{topology.WAN_ROUTER.ip}" if machine == topology.GATEWAY else ""
+        lines.append(f"wan0 eth1 {topology.WAN_ADDRESSES[machine]}{router}")
     return "\n".join(lines) + "\n"
 
 
-def bastion_firewall() -> str:
+def render_bastion_firewall() -> str:
     """The bastion's own nftables: new SSH connections from the WAN are limited in number."""
     return f"""flush ruleset
 
@@ -172,6 +176,6 @@ table inet bastion {{
 """
 
 
-def node_token(server_ca: str, token: str) -> str:
+def render_node_token(server_ca: str, token: str) -> str:
     """The full token: `K10<SHA-256 of the CA>::server:<token>`, as `server/token` holds it."""
     return f"K10{hashlib.sha256(server_ca.encode()).hexdigest()}::server:{token}\n"

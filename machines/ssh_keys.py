@@ -29,7 +29,7 @@ class SshKey:
         return f"SHA256:{digest.rstrip('=')}"
 
 
-def generate() -> SshKey:
+def generate_ssh_key() -> SshKey:
     """A new key pair, without a passphrase."""
     key = Ed25519PrivateKey.generate()
     return SshKey(
@@ -44,6 +44,6 @@ def generate() -> SshKey:
     )
 
 
-def known_hosts(keys: Mapping[str, SshKey], addresses: Mapping[str, Iterable[str]]) -> str:
+def render_known_hosts(keys: Mapping[str, SshKey], addresses: Mapping[str, Iterable[str]]) -> str:
     """A known_hosts file: one line a machine, all its addresses before its key."""
     return "".join(f"{','.join(addresses[name])} {keys[name].public}\n" for name in keys)

@@ -9,17 +9,17 @@ import sys
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from machines import commands, dirs, lab, network, plan
-from machines.commands import tail
+from machines import commands, dirs, lab, network, topology
+from machines.commands import format_tail
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from pathlib import Path
 
-_LIMIT: Final = 600.0
+_PYTEST_TIMEOUT_SECONDS: Final = 600.0
 
 
-class UnexpectedError(Exception):
+class UnexpectedResultError(Exception):
     """A step of the acceptance did not end as it must; the text says what was seen instead."""
 
 
@@ -27,53 +27,57 @@ class UnexpectedError(Exception):
 class SuiteRun:
     """What one pytest run left: exit status, gate → verdict, its log lines, what it printed."""
 
-    status: int
+    exit_code: int
     verdicts: dict[str, str]
-    lines: list[dict[str, Any]]
+    log_lines: list[dict[str, Any]]
     output: str
 
-    def require(self, *allowed: str) -> None:
+    def require_verdicts(self, *allowed: str) -> None:
         """Every gate has one of these verdicts, and the exit status is 0.
 
         Raises:
-            UnexpectedError: not so.
+            UnexpectedResultError: not so.
         """
         bad = {gate: verdict for gate, verdict in self.verdicts.items() if verdict not in allowed}
-        if self.status != 0 or bad or not self.verdicts:
+        if self.exit_code != 0 or bad or not self.verdicts:
             seen = f"not {' or '.join(allowed)}: {bad}"
-            raise UnexpectedError(f"exit {self.status}, {seen}\n{tail(self.output, 40)}")
+            raise UnexpectedResultError(
+                f"exit {self.exit_code}, {seen}\n{format_tail(self.output, 40)}"
+            )
 
 
-def run(selection: Sequence[str], *, reports: Path, output: Path, **env: str) -> SuiteRun:
+def run_suite(selection: Sequence[str], *, reports: Path, output: Path, **env: str) -> SuiteRun:
     """Run pytest with the arguments `selection`; what it prints is kept in `output`.
 
     Raises:
-        UnexpectedError: it did not end within ten minutes.
+        UnexpectedResultError: it did not end within ten minutes.
     """
-    before = len(_log(reports))
+    before = len(_read_apply_log(reports))
     command = [
-        *network.enter(network.CONTROLLER),
+        *network.build_nsenter_prefix(network.WORKSTATION_NAMESPACE),
         *(sys.executable, "-m", "pytest", "-vv", "-p", "no:cacheprovider"),
         *("-p", "selftests.machines.unasked"),
-        *(f"--inventory={lab.inventory_path()}", f"--reports={reports}", *selection),
+        *(f"--inventory={lab.get_inventory_path()}", f"--reports={reports}", *selection),
     ]
     try:
         done = subprocess.run(
             command,
-            cwd=dirs.CHECKOUT,
+            cwd=dirs.PROJECT_ROOT,
             env={**os.environ, **env},
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
             errors="backslashreplace",
-            timeout=_LIMIT,
+            timeout=_PYTEST_TIMEOUT_SECONDS,
             check=False,
         )
     except subprocess.TimeoutExpired as late:
-        raise UnexpectedError(f"pytest did not end within {_LIMIT:.0f} s ({late})") from None
+        raise UnexpectedResultError(
+            f"pytest did not end within {_PYTEST_TIMEOUT_SECONDS:.0f} s ({late})"
+        ) from None
     output.write_text(done.stdout)
-    lines = _log(reports)[before:]
+    lines = _read_apply_log(reports)[before:]
     verdicts = {
         f"{line['gate']}[{line['node']}]" if line.get("node") else line["gate"]: line["verdict"]
         for line in lines
@@ -82,7 +86,7 @@ def run(selection: Sequence[str], *, reports: Path, output: Path, **env: str) ->
     return SuiteRun(done.returncode, verdicts, lines, done.stdout.replace("\n" + " " * 12, " "))
 
 
-def record_unasked(reports: Path, gates: Sequence[str]) -> None:
+def attest_unsupported_gates(reports: Path, gates: Sequence[str]) -> None:
     """Record gates that this lab cannot be asked as attested, and not as measured.
 
     The suite's own writer does it, in a process of its own: the lab knows nothing of the log.
@@ -91,9 +95,11 @@ def record_unasked(reports: Path, gates: Sequence[str]) -> None:
         LabError: it could not.
     """
     helper = [sys.executable, "-m", "selftests.machines.unasked"]
-    commands.run([*helper, str(reports), plan.CLUSTER, *gates], cwd=dirs.CHECKOUT)
+    commands.run_command(
+        [*helper, str(reports), topology.CLUSTER_NAME, *gates], cwd=dirs.PROJECT_ROOT
+    )
 
 
-def _log(reports: Path) -> list[dict[str, Any]]:
-    path = reports / plan.CLUSTER / "apply-log.jsonl"
+def _read_apply_log(reports: Path) -> list[dict[str, Any]]:
+    path = reports / topology.CLUSTER_NAME / "apply-log.jsonl"
     return [json.loads(line) for line in path.read_text().splitlines()] if path.exists() else []

@@ -10,11 +10,11 @@ from pathlib import Path
 from typing import Final
 from xml.etree import ElementTree as ET
 
-from machines import dirs, lab, network, plan
-from machines.commands import tail
-from machines.suite import UnexpectedError
+from machines import dirs, lab, network, topology
+from machines.commands import format_tail
+from machines.suite import UnexpectedResultError
 
-_FILE: Final = """\
+_TEST_FILE_SOURCE: Final = """\
 import os
 
 import pytest
@@ -61,48 +61,48 @@ def test_red_missing_tool(host):
 def test_red_unreadable_directory(host):
     assert not host.file("/var/lib/private/no-such-file").exists
 """
-_VERDICTS: Final = {"passed": "PASS", "failure": "FAIL", "skipped": "DEFERRED"}
+_VERDICTS_BY_OUTCOME: Final = {"passed": "PASS", "failure": "FAIL", "skipped": "DEFERRED"}
 # Plain testinfra passes these without having checked anything.
 _NOT_CHECKABLE: Final = ("test_red_missing_tool", "test_red_unreadable_directory")
 
 
-def compare(directory: Path) -> None:
-    """Raise `UnexpectedError` unless the suite agrees with plain testinfra where it can check."""
-    _write_files(dirs.make_private(directory))
+def compare_with_testinfra(directory: Path) -> None:
+    """Raise `UnexpectedResultError` unless the suite agrees with plain testinfra where it can check."""
+    _write_files(dirs.make_private_dir(directory))
     plain = ["-p", "no:rke2_acceptance", "--connection=ansible", "--ansible-inventory=hosts.ini"]
-    ours = [f"--inventory={lab.inventory_path()}", "--allow-skips"]
+    ours = [f"--inventory={lab.get_inventory_path()}", "--allow-skips"]
     runs = {
         "plain": [*plain, f"--ssh-config={directory / 'ssh_config'}"],
         "suite": [*ours, "--reports=suite"],
         "green": [*ours, "--reports=green", "-k", "not test_red"],
     }
     with ThreadPoolExecutor() as pool:
-        statuses = list(pool.map(lambda name: _pytest(directory, name, runs[name]), runs))
-    expected, observed = _results(directory, "plain"), _results(directory, "suite")
+        statuses = list(pool.map(lambda name: _run_pytest(directory, name, runs[name]), runs))
+    expected, observed = _read_verdicts(directory, "plain"), _read_verdicts(directory, "suite")
     problems = [
         f"{name}: plain testinfra no longer passes it"
         for name in _NOT_CHECKABLE
         if expected.get(name) != "PASS"
     ]
     expected |= dict.fromkeys(_NOT_CHECKABLE, "UNKNOWN")
-    if observed != expected or len(observed) != _FILE.count("def test_"):
+    if observed != expected or len(observed) != _TEST_FILE_SOURCE.count("def test_"):
         problems.append(f"the suite gave {observed}, expected {expected}")
     if statuses != [1, 1, 0]:
         problems.append(f"the runs {', '.join(runs)} exited with {statuses}, expected [1, 1, 0]")
     if problems:
-        outputs = (tail((directory / f"{name}.txt").read_text(), 25) for name in runs)
-        raise UnexpectedError("\n".join([*problems, *outputs]))
+        outputs = (format_tail((directory / f"{name}.txt").read_text(), 25) for name in runs)
+        raise UnexpectedResultError("\n".join([*problems, *outputs]))
 
 
 def _write_files(directory: Path) -> None:
-    state, server = lab.inventory_path().parent, plan.CONTROL_PLANES[0].address
+    state, server = lab.get_inventory_path().parent, topology.CONTROL_PLANES[0].address
     files = {
-        "test_default.py": _FILE,
+        "test_default.py": _TEST_FILE_SOURCE,
         "pytest.ini": "[pytest]\n",
-        "hosts.ini": f"instance ansible_host={server} ansible_user={plan.SSH_USER}\n",
+        "hosts.ini": f"instance ansible_host={server} ansible_user={topology.SSH_USER}\n",
         "ssh_config": (
-            f"Host {server}\n  ProxyJump {plan.WAN_BASTION.ip}\n"
-            f"Host *\n  User {plan.SSH_USER}\n  IdentityFile {state}/keys/id_ed25519\n"
+            f"Host {server}\n  ProxyJump {topology.WAN_BASTION.ip}\n"
+            f"Host *\n  User {topology.SSH_USER}\n  IdentityFile {state}/keys/id_ed25519\n"
             f"  UserKnownHostsFile {state}/known_hosts\n  BatchMode yes\n"
             "  ControlPath ssh-%h\n"
         ),
@@ -111,7 +111,7 @@ def _write_files(directory: Path) -> None:
         (directory / name).write_text(text)
 
 
-def _pytest(directory: Path, name: str, arguments: list[str]) -> int:
+def _run_pytest(directory: Path, name: str, arguments: list[str]) -> int:
     command = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", f"--junitxml={name}.xml"]
     environment = os.environ | {
         "MOLECULE_INVENTORY_FILE": "hosts.ini",
@@ -121,7 +121,12 @@ def _pytest(directory: Path, name: str, arguments: list[str]) -> int:
     with (directory / f"{name}.txt").open("w") as output:
         try:
             return subprocess.run(
-                [*network.enter(network.CONTROLLER), *command, *arguments, "test_default.py"],
+                [
+                    *network.build_nsenter_prefix(network.WORKSTATION_NAMESPACE),
+                    *command,
+                    *arguments,
+                    "test_default.py",
+                ],
                 cwd=directory,
                 env=environment,
                 stdin=subprocess.DEVNULL,
@@ -131,10 +136,12 @@ def _pytest(directory: Path, name: str, arguments: list[str]) -> int:
                 check=False,
             ).returncode
         except subprocess.TimeoutExpired as error:
-            raise UnexpectedError(f"the {name} run timed out after {error.timeout} s") from None
+            raise UnexpectedResultError(
+                f"the {name} run timed out after {error.timeout} s"
+            ) from None
 
 
-def _results(directory: Path, name: str) -> dict[str, str]:
+def _read_verdicts(directory: Path, name: str) -> dict[str, str]:
     """Return each test's verdict, or the verdict that corresponds to plain pytest's outcome."""
     results, report = {}, directory / f"{name}.xml"
     for case in ET.parse(report).iter("testcase") if report.exists() else ():  # noqa: S314
@@ -142,6 +149,8 @@ def _results(directory: Path, name: str) -> dict[str, str]:
         verdict = case.find("properties/property[@name='verdict']")
         test = case.attrib["name"].partition("[")[0]
         results[test] = (
-            _VERDICTS.get(outcome, outcome) if verdict is None else verdict.attrib["value"]
+            _VERDICTS_BY_OUTCOME.get(outcome, outcome)
+            if verdict is None
+            else verdict.attrib["value"]
         )
     return results

@@ -11,43 +11,43 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from machines import dirs, layer
-from machines.commands import run, tail
+from machines.commands import format_tail, run_command
 from machines.errors import LabError
 
 if TYPE_CHECKING:
     import subprocess
     from collections.abc import Iterable, Sequence
 
-CONFIGURATION: Final = Path(__file__).parent / "infrastructure" / "tofu"
-MODULE: Final = "proxmox/modules/vm/main.tf"
-PRODUCTION: Final = "proxmox/environments/prod"
-MAIN: Final = f"{PRODUCTION}/main.tf"
-VARIABLES: Final = f"{PRODUCTION}/terraform.tfvars"
-PLAN: Final = "ceph-leg.tfplan"
-HYPERVISOR: Final = "hypervisor"
-GATEWAY: Final = "wetopi-natgw01"
-VM_IDS: Final = {GATEWAY: 8031, "wetopi-ops01": 8001}
+CONFIGURATION_DIR: Final = Path(__file__).parent / "infrastructure" / "tofu"
+VM_MODULE_FILE: Final = "proxmox/modules/vm/main.tf"
+PRODUCTION_DIR: Final = "proxmox/environments/prod"
+MAIN_FILE: Final = f"{PRODUCTION_DIR}/main.tf"
+VARIABLES_FILE: Final = f"{PRODUCTION_DIR}/terraform.tfvars"
+PLAN_FILE: Final = "ceph-leg.tfplan"
+HYPERVISOR_DIR: Final = "hypervisor"
+GATEWAY_NAME: Final = "wetopi-natgw01"
+VM_IDS: Final = {GATEWAY_NAME: 8031, "wetopi-ops01": 8001}
 """Of the VMs that the configuration describes."""
 
-FACTS: Final = {
+INVENTORY_VALUES: Final = {
     "host": "bastion",
     "program": "~/bin/tofu",
-    "chdir": f"~/wetopi-infrastructure/tofu/{PRODUCTION}",
-    "plan": PLAN,
-    "resource": f'module.vm["{GATEWAY}"].proxmox_virtual_environment_vm.this',
+    "chdir": f"~/wetopi-infrastructure/tofu/{PRODUCTION_DIR}",
+    "plan": PLAN_FILE,
+    "resource": f'module.vm["{GATEWAY_NAME}"].proxmox_virtual_environment_vm.this',
     "nics": "network_device",
     "ip_config": "initialization.ip_config",
     "bridge": "vmbr2",
 }
 """What an inventory says of the plan."""
 
-PASSWORD: Final = "planted-password-of-the-hypervisor"  # noqa: S105 of nothing; looked for in reports
-_PASSWORDS: Final = f"{PRODUCTION}/password.auto.tfvars"
-_LIMIT: Final = 60.0
+HYPERVISOR_PASSWORD: Final = "planted-password-of-the-hypervisor"  # noqa: S105 of nothing; looked for in reports
+_PASSWORD_FILE: Final = f"{PRODUCTION_DIR}/password.auto.tfvars"
+_TOFU_TIMEOUT_SECONDS: Final = 60.0
 
 
 @dataclass(frozen=True, slots=True)
-class Change:
+class FileChange:
     """One change of a workspace's file: a text that is there once, and what stands there instead.
 
     Without a new text the file is removed.
@@ -57,7 +57,7 @@ class Change:
     old: str
     new: str | None
 
-    def make(self, folder: Path) -> None:
+    def apply(self, folder: Path) -> None:
         """Change it; owner and mode stay.
 
         Raises:
@@ -73,7 +73,7 @@ class Change:
             path.write_text(text.replace(self.old, self.new))
 
 
-LEG: Final = Change(VARIABLES, '# { bridge = "vmbr2"', '{ bridge = "vmbr2"')
+ADD_CEPH_NIC: Final = FileChange(VARIABLES_FILE, '# { bridge = "vmbr2"', '{ bridge = "vmbr2"')
 """The reviewed change of the runbook's F0: the block that was a comment."""
 
 
@@ -83,45 +83,47 @@ class Workspace:
 
     Attributes:
         folder: of the copy, as this process sees it.
-        enter: what a command is begun with, to run where the copy is.
-        inside: the folder as it is called there.
+        command_prefix: what a command is begun with, to run where the copy is.
+        inner_path: the folder as it is called there.
         home: of who runs OpenTofu there.
-        layer: the root under which OpenTofu and its provider are, as it is called there.
+        layer_root: the root under which OpenTofu and its provider are, as it is called there.
     """
 
     folder: Path
-    enter: tuple[str, ...]
-    inside: str
+    command_prefix: tuple[str, ...]
+    inner_path: str
     home: str
-    layer: str = ""
+    layer_root: str = ""
 
     @classmethod
-    def here(cls, folder: Path, root: Path) -> Workspace:
+    def on_host(cls, folder: Path, layer_dir: Path) -> Workspace:
         """A copy on this host, where OpenTofu has no network.
 
         Args:
             folder: of the copy.
-            root: the built layer.
+            layer_dir: the built layer.
         """
-        return cls(folder, ("unshare", "--net", "--"), str(folder), str(folder), str(root))
+        return cls(folder, ("unshare", "--net", "--"), str(folder), str(folder), str(layer_dir))
 
     @property
-    def program(self) -> str:
+    def tofu_path(self) -> str:
         """OpenTofu, where the workspace is."""
-        return f"{self.layer}/{layer.LIBRARY}/bin/tofu"
+        return f"{self.layer_root}/{layer.LIBRARY_DIR}/bin/tofu"
 
     @property
-    def production(self) -> str:
+    def production_dir(self) -> str:
         """The folder that OpenTofu is run in."""
-        return f"{self.inside}/{PRODUCTION}"
+        return f"{self.inner_path}/{PRODUCTION_DIR}"
 
-    def write(self) -> None:
+    def write_configuration(self) -> None:
         """Copy the configuration, with the variables of the example."""
-        shutil.copytree(CONFIGURATION, self.folder, dirs_exist_ok=True)
-        example = self.folder / f"{VARIABLES}.example"
-        (self.folder / VARIABLES).write_text(example.read_text())
-        dirs.write_private(self.folder / _PASSWORDS, f'password = "{PASSWORD}"\n')
-        (self.folder / HYPERVISOR).mkdir(exist_ok=True)
+        shutil.copytree(CONFIGURATION_DIR, self.folder, dirs_exist_ok=True)
+        example = self.folder / f"{VARIABLES_FILE}.example"
+        (self.folder / VARIABLES_FILE).write_text(example.read_text())
+        dirs.write_private_file(
+            self.folder / _PASSWORD_FILE, f'password = "{HYPERVISOR_PASSWORD}"\n'
+        )
+        (self.folder / HYPERVISOR_DIR).mkdir(exist_ok=True)
 
     def apply(self) -> None:
         """Install the provider and bring the VMs about.
@@ -129,48 +131,48 @@ class Workspace:
         Raises:
             LabError: OpenTofu refuses.
         """
-        self._done("init", "-input=false")
-        self._done("apply", "-auto-approve", "-input=false")
+        self._run_checked("init", "-input=false")
+        self._run_checked("apply", "-auto-approve", "-input=false")
 
-    def plan(self, *arguments: str, errors: bool = False) -> None:
-        """Save a plan; with `errors` one whose planning has to end with an error.
+    def plan(self, *arguments: str, expect_error: bool = False) -> None:
+        """Save a plan; with `expect_error` one whose planning has to end with an error.
 
         Raises:
             LabError: it ends otherwise.
         """
-        command = ("plan", "-input=false", f"-out={PLAN}", *arguments)
-        if not errors:
-            self._done(*command)
-        elif (seen := self._tofu(*command)).returncode != 1:
+        command = ("plan", "-input=false", f"-out={PLAN_FILE}", *arguments)
+        if not expect_error:
+            self._run_checked(*command)
+        elif (seen := self._run_tofu(*command)).returncode != 1:
             raise LabError(f"tofu plan ended with rc {seen.returncode}, expected an error")
 
-    def copied(self, folder: Path) -> Workspace:
+    def copy_to(self, folder: Path) -> Workspace:
         """A copy of a workspace of this host, its state included."""
         shutil.copytree(self.folder, folder, symlinks=True)
-        return Workspace.here(folder, Path(self.layer))
+        return Workspace.on_host(folder, Path(self.layer_root))
 
-    def _done(self, *arguments: str) -> None:
-        seen = self._tofu(*arguments)
+    def _run_checked(self, *arguments: str) -> None:
+        seen = self._run_tofu(*arguments)
         if seen.returncode != 0:
             raise LabError(
-                f"tofu {arguments[0]} in {self.production} ended with rc {seen.returncode}:\n"
-                + tail(seen.stderr or seen.stdout)
+                f"tofu {arguments[0]} in {self.production_dir} ended with rc {seen.returncode}:\n"
+                + format_tail(seen.stderr or seen.stdout)
             )
 
-    def _tofu(self, *arguments: str) -> subprocess.CompletedProcess[str]:
+    def _run_tofu(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         # Nothing of the caller's environment: it may say where providers come from.
         clean = ["env", "-i", f"HOME={self.home}", "PATH=/usr/bin:/bin", "TF_IN_AUTOMATION=1"]
-        found = f"XDG_DATA_DIRS={self.layer}/{layer.SHARE}"
-        tofu = [self.program, f"-chdir={self.production}", arguments[0], "-no-color"]
-        argv: Sequence[str] = [*self.enter, *clean, found, *tofu, *arguments[1:]]
-        return run(argv, limit=_LIMIT, check=False)
+        found = f"XDG_DATA_DIRS={self.layer_root}/{layer.SHARE_DIR}"
+        tofu = [self.tofu_path, f"-chdir={self.production_dir}", arguments[0], "-no-color"]
+        argv: Sequence[str] = [*self.command_prefix, *clean, found, *tofu, *arguments[1:]]
+        return run_command(argv, timeout=_TOFU_TIMEOUT_SECONDS, check=False)
 
 
-def change(folder: Path, changes: Iterable[Change]) -> None:
+def apply_changes(folder: Path, changes: Iterable[FileChange]) -> None:
     """Make the changes in their order.
 
     Raises:
         LabError: one does not fit.
     """
     for each in changes:
-        each.make(folder)
+        each.apply(folder)

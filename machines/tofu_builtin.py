@@ -10,13 +10,13 @@ from functools import partial
 from typing import Final
 
 from machines import tofu_changes as changes
-from machines.tofu import MAIN, Change
-from machines.tofu_case import Case
+from machines.tofu import MAIN_FILE, FileChange
+from machines.tofu_case import PlanCase
 
-RESOURCE: Final = "terraform_data.gateway"
-NICS: Final = "input.nics"
+GATEWAY_RESOURCE: Final = "terraform_data.gateway"
+NICS_ATTRIBUTE_PATH: Final = "input.nics"
 
-_CALL: Final = """\
+_MODULE_BLOCK: Final = """\
 module "vm" {
   source   = "../../modules/vm"
   for_each = var.vms
@@ -25,92 +25,98 @@ module "vm" {
   password = var.password
 }
 """
-_INPUT: Final = """\
+_INPUT_BLOCK: Final = """\
 input = {
     cores = var.vms["wetopi-natgw01"].cores
     nics  = var.vms["wetopi-natgw01"].nics
   }
 """
-_NICS: Final = 'nics  = var.vms["wetopi-natgw01"].nics'
-_GATEWAY: Final = f"""\
+_NICS_LINE: Final = 'nics  = var.vms["wetopi-natgw01"].nics'
+_GATEWAY_BLOCK: Final = f"""\
 resource "terraform_data" "gateway" {{
-  {_INPUT}\
+  {_INPUT_BLOCK}\
   triggers_replace = [var.vms["wetopi-natgw01"].node_name]
 }}
 """
-_GIVEN: Final = (
-    Change(MAIN, _CALL, _GATEWAY),
-    Change(MAIN, "{ for name, vm in module.vm : name => vm.addresses }", "var.hypervisor"),
+_INITIAL_CHANGES: Final = (
+    FileChange(MAIN_FILE, _MODULE_BLOCK, _GATEWAY_BLOCK),
+    FileChange(MAIN_FILE, "{ for name, vm in module.vm : name => vm.addresses }", "var.hypervisor"),
 )
-_NEVER: Final = 'timestamp() == ""'
+_FALSE_AFTER_APPLY: Final = 'timestamp() == ""'
 
-_case: Final = partial(Case, given=_GIVEN, builtin=True)
+_build_case: Final = partial(PlanCase, initial_changes=_INITIAL_CHANGES, uses_builtin_provider=True)
 
 CASES: Final = (
-    _case("builtin", "PASS", "192.168.96.31/20"),
-    _case("builtin-nothing", "FAIL", "adds no NIC", leg=False),
-    _case(
+    _build_case("builtin", "PASS", "192.168.96.31/20"),
+    _build_case("builtin-nothing", "FAIL", "adds no NIC", adds_ceph_nic=False),
+    _build_case(
         "builtin-replaced",
         "FAIL",
         "replaces",
-        changes.variables('"ns3243421"', '"ns3226939"'),
+        changes.edit_variables('"ns3243421"', '"ns3226939"'),
     ),
-    _case("builtin-replaced-by-hand", "FAIL", "replaces", arguments=(f"-replace={RESOURCE}",)),
-    _case(
+    _build_case(
+        "builtin-replaced-by-hand", "FAIL", "replaces", arguments=(f"-replace={GATEWAY_RESOURCE}",)
+    ),
+    _build_case(
         "builtin-nic-between",
         "FAIL",
         "NIC 1",
-        changes.variables(changes.SECOND_NIC, f"{changes.NEW_NIC},{changes.SECOND_NIC}"),
-        leg=False,
+        changes.edit_variables(changes.SECOND_NIC, f"{changes.NEW_NIC},{changes.SECOND_NIC}"),
+        adds_ceph_nic=False,
     ),
-    _case(
+    _build_case(
         "builtin-two-nics",
         "FAIL",
         "would have 4",
-        changes.variables(changes.COMMENT, f"{changes.SECOND_NIC},"),
+        changes.edit_variables(changes.CEPH_NIC_COMMENT, f"{changes.SECOND_NIC},"),
     ),
-    _case(
+    _build_case(
         "builtin-bridge",
         "FAIL",
         "bridge",
-        changes.variables(changes.NEW_NIC, changes.NEW_NIC.replace("vmbr2", "vmbr3")),
+        changes.edit_variables(changes.NEW_NIC, changes.NEW_NIC.replace("vmbr2", "vmbr3")),
     ),
-    _case(
+    _build_case(
         "builtin-cores-too",
         "FAIL",
         "changes `input`",
-        changes.variables("cores     = 2", "cores     = 3"),
+        changes.edit_variables("cores     = 2", "cores     = 3"),
     ),
-    _case(
+    _build_case(
         "builtin-other",
         "FAIL",
         "also changes `terraform_data.rendered`",
-        changes.variables(changes.OTHER_BEGINS, changes.OTHER_BEGINS.replace("ops01", "ops02")),
+        changes.edit_variables(
+            changes.OTHER_VM_BLOCK_START, changes.OTHER_VM_BLOCK_START.replace("ops01", "ops02")
+        ),
     ),
-    _case(
+    _build_case(
         "builtin-other-destroyed",
         "FAIL",
         "destroys, replaces or forgets `terraform_data.rendered`",
-        changes.main(""),
+        changes.edit_main(""),
     ),
-    _case(
+    _build_case(
         "builtin-nics-unknown",
         "UNKNOWN",
         "which NICs the gateway gets is known after the apply only",
-        changes.main(_NICS.replace("= ", f"= {_NEVER} ? [] : "), _NICS),
+        changes.edit_main(_NICS_LINE.replace("= ", f"= {_FALSE_AFTER_APPLY} ? [] : "), _NICS_LINE),
     ),
-    _case(
+    _build_case(
         "builtin-input-unknown",
         "UNKNOWN",
         "which NICs the gateway gets is known after the apply only",
-        changes.main(_INPUT.replace("= ", f"= {_NEVER} ? null : ", 1), _INPUT),
+        changes.edit_main(
+            _INPUT_BLOCK.replace("= ", f"= {_FALSE_AFTER_APPLY} ? null : ", 1), _INPUT_BLOCK
+        ),
     ),
-    _case(
+    _build_case(
         "builtin-precondition",
         "UNKNOWN",
         "incomplete",
-        changes.main(changes.RENDERED + changes.CHECKED),
-        errors=True,
+        changes.edit_main(changes.RENDERED_RESOURCE + changes.FAILING_PRECONDITION_BLOCK),
+        expects_error=True,
     ),
 )
 """Part of `tofu_cases.CASES`."""

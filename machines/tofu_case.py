@@ -5,43 +5,43 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from machines.tofu import LEG
+from machines.tofu import ADD_CEPH_NIC
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
-    from machines.tofu import Change
+    from machines.tofu import FileChange
 
 
 @dataclass(frozen=True, slots=True)
-class Case:
+class PlanCase:
     """One plan.
 
     Attributes:
         verdict: the right one.
-        says: a text in its findings or, of a PASS, in what is recorded.
-        more: changes beside the reviewed one, once the VMs are there.
-        leg: whether the reviewed change is made at all.
-        given: what of the configuration is otherwise from the start.
+        expected_text: a text in its findings or, of a PASS, in what is recorded.
+        extra_changes: changes beside the reviewed one, once the VMs are there.
+        adds_ceph_nic: whether the reviewed change is made at all.
+        initial_changes: what of the configuration is otherwise from the start.
         arguments: more arguments of `tofu plan`.
-        errors: planning ends with an error, and saves the plan all the same.
+        expects_error: planning ends with an error, and saves the plan all the same.
         damage: what becomes of the folder with the plan afterwards.
-        builtin: the gateway is OpenTofu's own `terraform_data`: one attribute for everything.
+        uses_builtin_provider: the gateway is OpenTofu's own `terraform_data`: one attribute for everything.
     """
 
     name: str
     verdict: str
-    says: str
-    more: tuple[Change, ...] = ()
-    leg: bool = True
-    given: tuple[Change, ...] = ()
+    expected_text: str
+    extra_changes: tuple[FileChange, ...] = ()
+    adds_ceph_nic: bool = True
+    initial_changes: tuple[FileChange, ...] = ()
     arguments: tuple[str, ...] = ()
-    errors: bool = False
+    expects_error: bool = False
     damage: Callable[[Path], None] | None = None
-    builtin: bool = False
+    uses_builtin_provider: bool = False
 
     @property
-    def changes(self) -> tuple[Change, ...]:
+    def changes(self) -> tuple[FileChange, ...]:
         """All that is changed once the VMs are there, in order."""
-        return (*((LEG,) if self.leg else ()), *self.more)
+        return (*((ADD_CEPH_NIC,) if self.adds_ceph_nic else ()), *self.extra_changes)

@@ -6,182 +6,215 @@ from typing import Final
 
 from machines import tofu, tofu_builtin
 from machines import tofu_changes as changes
-from machines.tofu import MODULE, Change
-from machines.tofu_case import Case
+from machines.tofu import VM_MODULE_FILE, FileChange
+from machines.tofu_case import PlanCase
 
 CASES: Final = (
-    Case("leg", "PASS", "192.168.96.31/20"),
-    Case("nothing", "FAIL", "adds no NIC", leg=False),
-    Case(
+    PlanCase("leg", "PASS", "192.168.96.31/20"),
+    PlanCase("nothing", "FAIL", "adds no NIC", adds_ceph_nic=False),
+    PlanCase(
         "nic-first",
         "FAIL",
         "NIC 0",
-        changes.variables(changes.FIRST_NIC, f"{changes.NEW_NIC},{changes.FIRST_NIC}"),
-        leg=False,
+        changes.edit_variables(changes.FIRST_NIC, f"{changes.NEW_NIC},{changes.FIRST_NIC}"),
+        adds_ceph_nic=False,
     ),
-    Case(
+    PlanCase(
         "nic-too",
         "FAIL",
         "NIC 1",
-        changes.variables(changes.SECOND_NIC, changes.SECOND_NIC.replace("vmbr0", "vmbr1")),
+        changes.edit_variables(changes.SECOND_NIC, changes.SECOND_NIC.replace("vmbr0", "vmbr1")),
     ),
-    Case(
+    PlanCase(
         "two-nics",
         "FAIL",
         "would have 4",
-        changes.variables(changes.COMMENT, f"{changes.SECOND_NIC},"),
+        changes.edit_variables(changes.CEPH_NIC_COMMENT, f"{changes.SECOND_NIC},"),
     ),
-    Case(
+    PlanCase(
         "firewall",
         "FAIL",
         "firewall",
-        changes.variables(changes.NEW_NIC, changes.NEW_NIC.replace("false", "true")),
+        changes.edit_variables(changes.NEW_NIC, changes.NEW_NIC.replace("false", "true")),
     ),
-    Case(
+    PlanCase(
         "bridge",
         "FAIL",
         "bridge",
-        changes.variables(changes.NEW_NIC, changes.NEW_NIC.replace("vmbr2", "vmbr3")),
+        changes.edit_variables(changes.NEW_NIC, changes.NEW_NIC.replace("vmbr2", "vmbr3")),
     ),
-    Case("address", "FAIL", "not a free one", changes.variables("192.168.96.31", "192.168.69.31")),
-    Case("cores-too", "FAIL", "changes `cpu`", changes.variables("cores     = 2", "cores     = 3")),
-    Case("replaced", "FAIL", "replaces", changes.variables('"ns3243421"', '"ns3226939"')),
-    Case("replaced-by-hand", "FAIL", "replaces", arguments=(f"-replace={tofu.FACTS['resource']}",)),
-    Case(
+    PlanCase(
+        "address",
+        "FAIL",
+        "not a free one",
+        changes.edit_variables("192.168.96.31", "192.168.69.31"),
+    ),
+    PlanCase(
+        "cores-too",
+        "FAIL",
+        "changes `cpu`",
+        changes.edit_variables("cores     = 2", "cores     = 3"),
+    ),
+    PlanCase("replaced", "FAIL", "replaces", changes.edit_variables('"ns3243421"', '"ns3226939"')),
+    PlanCase(
+        "replaced-by-hand",
+        "FAIL",
+        "replaces",
+        arguments=(f"-replace={tofu.INVENTORY_VALUES['resource']}",),
+    ),
+    PlanCase(
         "other-vm",
         "FAIL",
-        changes.ADDRESS_OF_OTHER,
-        changes.variables("cores     = 4", "cores     = 5"),
+        changes.OTHER_VM_ADDRESS,
+        changes.edit_variables("cores     = 4", "cores     = 5"),
     ),
-    Case(
+    PlanCase(
         "other-replaced",
         "FAIL",
-        changes.ADDRESS_OF_OTHER,
-        changes.variables('"ns3249468"', '"ns3226939"'),
+        changes.OTHER_VM_ADDRESS,
+        changes.edit_variables('"ns3249468"', '"ns3226939"'),
     ),
-    Case(
+    PlanCase(
         "other-destroyed",
         "FAIL",
-        f"destroys, replaces or forgets `{changes.ADDRESS_OF_OTHER}",
-        changes.variables(changes.OTHER_BEGINS, changes.OTHER_BEGINS.replace("ops01", "ops02")),
+        f"destroys, replaces or forgets `{changes.OTHER_VM_ADDRESS}",
+        changes.edit_variables(
+            changes.OTHER_VM_BLOCK_START, changes.OTHER_VM_BLOCK_START.replace("ops01", "ops02")
+        ),
     ),
-    Case("all-destroyed", "FAIL", "destroys", arguments=("-destroy",)),
-    Case("forgotten", "FAIL", "forgets `terraform_data.rendered`", changes.main(changes.REMOVED)),
-    Case(
+    PlanCase("all-destroyed", "FAIL", "destroys", arguments=("-destroy",)),
+    PlanCase(
+        "forgotten",
+        "FAIL",
+        "forgets `terraform_data.rendered`",
+        changes.edit_main(changes.REMOVED_BLOCK),
+    ),
+    PlanCase(
         "moved",
         "PASS",
         "`terraform_data.rendered` → `terraform_data.written`",
-        changes.main(changes.MOVED),
+        changes.edit_main(changes.MOVED_BLOCK),
     ),
-    Case("imported", "FAIL", "imports", changes.main(changes.RENDERED + changes.SPARE)),
-    Case(
+    PlanCase(
+        "imported",
+        "FAIL",
+        "imports",
+        changes.edit_main(changes.RENDERED_RESOURCE + changes.IMPORT_BLOCK),
+    ),
+    PlanCase(
         "cloud-init",
         "PASS",
         "'cloud-init': '192.168.96.31/20'",
-        given=(Change(MODULE, changes.ONE_ADDRESS, changes.EVERY_ADDRESS),),
+        initial_changes=(
+            FileChange(
+                VM_MODULE_FILE, changes.SINGLE_IP_CONFIG_BLOCK, changes.DYNAMIC_IP_CONFIG_BLOCK
+            ),
+        ),
     ),
-    Case(
+    PlanCase(
         "sensitive",
         "PASS",
         "192.168.96.31/20",
-        given=changes.module(
-            changes.BRIDGE, changes.BRIDGE.replace("network", "sensitive(network") + ")"
+        initial_changes=changes.edit_vm_module(
+            changes.BRIDGE_LINE, changes.BRIDGE_LINE.replace("network", "sensitive(network") + ")"
         ),
     ),
     # What changed behind OpenTofu's back.
-    Case(
+    PlanCase(
         "drift-of-addresses",
         "PASS",
         "ipv4_addresses",
-        changes.behind_its_back(changes.GATEWAY, "192.0.2.101", "192.0.2.99"),
+        changes.simulate_drift(changes.GATEWAY_VM_FILE, "192.0.2.101", "192.0.2.99"),
     ),
-    Case(
+    PlanCase(
         "drift-of-cores",
         "FAIL",
         "`cpu` drifted",
-        changes.behind_its_back(changes.GATEWAY, '"cores": 2', '"cores": 8'),
+        changes.simulate_drift(changes.GATEWAY_VM_FILE, '"cores": 2', '"cores": 8'),
     ),
-    Case(
+    PlanCase(
         "drift-of-a-nic",
         "FAIL",
         "`network_device` drifted",
-        changes.behind_its_back(changes.GATEWAY, "BC:24:11:00:5F:01", "BC:24:11:00:FF:01"),
+        changes.simulate_drift(changes.GATEWAY_VM_FILE, "BC:24:11:00:5F:01", "BC:24:11:00:FF:01"),
     ),
-    Case(
+    PlanCase(
         "drift-all-gone",
         "FAIL",
         "is gone",
-        changes.behind_its_back(changes.GATEWAY, '"vm_id": 8031', None),
+        changes.simulate_drift(changes.GATEWAY_VM_FILE, '"vm_id": 8031', None),
     ),
-    Case(
+    PlanCase(
         "drift-elsewhere",
         "PASS",
-        f"{changes.ADDRESS_OF_OTHER}.proxmox_virtual_environment_vm.this`: ipv4_addresses",
-        changes.behind_its_back(changes.OTHER, "192.0.2.100", "192.0.2.98"),
+        f"{changes.OTHER_VM_ADDRESS}.proxmox_virtual_environment_vm.this`: ipv4_addresses",
+        changes.simulate_drift(changes.OTHER_VM_FILE, "192.0.2.100", "192.0.2.98"),
     ),
-    Case(
+    PlanCase(
         "drift-elsewhere-undone",
         "FAIL",
-        changes.ADDRESS_OF_OTHER,
-        changes.behind_its_back(changes.OTHER, '"cores": 4', '"cores": 8'),
+        changes.OTHER_VM_ADDRESS,
+        changes.simulate_drift(changes.OTHER_VM_FILE, '"cores": 4', '"cores": 8'),
     ),
     # What is not known, or no plan.
-    Case(
+    PlanCase(
         "nics-unknown",
         "FAIL",
-        changes.ADDRESS_OF_OTHER,
-        changes.module("for_each = var.vm.nics", 'for_each = timestamp() == "" ? [] : var.vm.nics'),
+        changes.OTHER_VM_ADDRESS,
+        changes.edit_vm_module(
+            "for_each = var.vm.nics", 'for_each = timestamp() == "" ? [] : var.vm.nics'
+        ),
     ),
-    Case(
+    PlanCase(
         "bridge-unknown",
         "UNKNOWN",
         "`bridge` of the new NIC is known after the apply only",
-        changes.module(
-            changes.BRIDGE,
+        changes.edit_vm_module(
+            changes.BRIDGE_LINE,
             'bridge   = network_device.value.bridge == "vmbr2" ? substr(timestamp(), 0, 5) : '
             "network_device.value.bridge",
         ),
     ),
-    Case(
+    PlanCase(
         "precondition",
         "UNKNOWN",
         "incomplete",
-        changes.main(changes.RENDERED + changes.CHECKED),
-        errors=True,
+        changes.edit_main(changes.RENDERED_RESOURCE + changes.FAILING_PRECONDITION_BLOCK),
+        expects_error=True,
     ),
-    Case(
+    PlanCase(
         "unreadable-vm",
         "UNKNOWN",
         "incomplete",
-        changes.behind_its_back(changes.OTHER, '"vm_id": 8001', '"vm_id": '),
-        errors=True,
+        changes.simulate_drift(changes.OTHER_VM_FILE, '"vm_id": 8001', '"vm_id": '),
+        expects_error=True,
     ),
-    Case(
+    PlanCase(
         "targeted-at-gateway",
         "PASS",
         "192.168.96.31/20",
-        arguments=(f"-target={tofu.FACTS['resource']}",),
+        arguments=(f"-target={tofu.INVENTORY_VALUES['resource']}",),
     ),
-    Case("refresh-only", "UNKNOWN", "speaks 0 times", arguments=("-refresh-only",)),
-    Case(
+    PlanCase("refresh-only", "UNKNOWN", "speaks 0 times", arguments=("-refresh-only",)),
+    PlanCase(
         "targeted",
         "UNKNOWN",
         "speaks 0 times",
-        arguments=(f"-target={changes.ADDRESS_OF_OTHER}",),
+        arguments=(f"-target={changes.OTHER_VM_ADDRESS}",),
     ),
-    Case("no-file", "UNKNOWN", "No such file", damage=changes.gone),
-    Case("cut-off", "UNKNOWN", "not a valid zip file", damage=changes.cut_off),
-    Case(
+    PlanCase("no-file", "UNKNOWN", "No such file", damage=changes.delete_plan),
+    PlanCase("cut-off", "UNKNOWN", "not a valid zip file", damage=changes.truncate_plan),
+    PlanCase(
         "other-version",
         "UNKNOWN",
         "created by OpenTofu or Terraform 1.10.5",
-        damage=changes.of_another_version,
+        damage=changes.downgrade_plan_version,
     ),
-    Case(
-        "not-initialized", "UNKNOWN", "there is no package for", damage=changes.without_its_provider
+    PlanCase(
+        "not-initialized", "UNKNOWN", "there is no package for", damage=changes.remove_provider
     ),
-    Case("a-state", "UNKNOWN", "describes no plan", damage=changes.a_state),
+    PlanCase("a-state", "UNKNOWN", "describes no plan", damage=changes.replace_plan_with_state),
     *tofu_builtin.CASES,
 )
 """Each is made by OpenTofu and judged by the suite in `make machines`; what OpenTofu told of each
-is kept in `selftests/subjects/ceph/plans/`."""
+is kept in `selftests/components/ceph/plans/`."""

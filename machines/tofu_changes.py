@@ -5,29 +5,36 @@ from __future__ import annotations
 import zipfile
 from typing import TYPE_CHECKING, Final
 
-from machines.tofu import HYPERVISOR, MAIN, MODULE, PLAN, VARIABLES, Change
+from machines.tofu import (
+    HYPERVISOR_DIR,
+    MAIN_FILE,
+    PLAN_FILE,
+    VARIABLES_FILE,
+    VM_MODULE_FILE,
+    FileChange,
+)
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-GATEWAY: Final = f"{HYPERVISOR}/8031.json"
-OTHER: Final = f"{HYPERVISOR}/8001.json"
-ADDRESS_OF_OTHER: Final = 'module.vm["wetopi-ops01"]'
+GATEWAY_VM_FILE: Final = f"{HYPERVISOR_DIR}/8031.json"
+OTHER_VM_FILE: Final = f"{HYPERVISOR_DIR}/8001.json"
+OTHER_VM_ADDRESS: Final = 'module.vm["wetopi-ops01"]'
 FIRST_NIC: Final = '{ bridge = "vmbr4", ipv4_address = "10.72.0.2/23", firewall = false }'
 SECOND_NIC: Final = '{ bridge = "vmbr0", ipv4_address = "203.0.113.31/24", firewall = false }'
 NEW_NIC: Final = '{ bridge = "vmbr2", ipv4_address = "192.168.96.31/20", firewall = false }'
-COMMENT: Final = "# ADR-0004: the leg into the Ceph network."
-OTHER_BEGINS: Final = '  wetopi-ops01 = {\n    node_name = "ns3249468"'
-BRIDGE: Final = "bridge   = network_device.value.bridge"
-RENDERED: Final = 'resource "terraform_data" "rendered" {\n  input = keys(var.vms)\n}\n'
-ONE_ADDRESS: Final = """\
+CEPH_NIC_COMMENT: Final = "# ADR-0004: the leg into the Ceph network."
+OTHER_VM_BLOCK_START: Final = '  wetopi-ops01 = {\n    node_name = "ns3249468"'
+BRIDGE_LINE: Final = "bridge   = network_device.value.bridge"
+RENDERED_RESOURCE: Final = 'resource "terraform_data" "rendered" {\n  input = keys(var.vms)\n}\n'
+SINGLE_IP_CONFIG_BLOCK: Final = """\
     ip_config {
       ipv4 {
         address = var.vm.nics[0].ipv4_address
       }
     }
 """
-EVERY_ADDRESS: Final = """\
+DYNAMIC_IP_CONFIG_BLOCK: Final = """\
     dynamic "ip_config" {
       for_each = var.vm.nics
       content {
@@ -37,7 +44,7 @@ EVERY_ADDRESS: Final = """\
       }
     }
 """
-SPARE: Final = """\
+IMPORT_BLOCK: Final = """\
 import {
   to = proxmox_virtual_environment_vm.spare
   id = "8001"
@@ -48,13 +55,13 @@ resource "proxmox_virtual_environment_vm" "spare" {
   vm_id     = 8001
 }
 """
-REMOVED: Final = """\
+REMOVED_BLOCK: Final = """\
 removed {
   from = terraform_data.rendered
 }
 """
-MOVED: Final = (
-    RENDERED.replace('"rendered"', '"written"')
+MOVED_BLOCK: Final = (
+    RENDERED_RESOURCE.replace('"rendered"', '"written"')
     + """\
 moved {
   from = terraform_data.rendered
@@ -62,7 +69,7 @@ moved {
 }
 """
 )
-CHECKED: Final = """\
+FAILING_PRECONDITION_BLOCK: Final = """\
 resource "terraform_data" "checked" {
   lifecycle {
     precondition {
@@ -74,40 +81,40 @@ resource "terraform_data" "checked" {
 """
 
 
-def variables(old: str, new: str) -> tuple[Change, ...]:
+def edit_variables(old: str, new: str) -> tuple[FileChange, ...]:
     """Another value of a variable."""
-    return (Change(VARIABLES, old, new),)
+    return (FileChange(VARIABLES_FILE, old, new),)
 
 
-def main(new: str, old: str = RENDERED) -> tuple[Change, ...]:
+def edit_main(new: str, old: str = RENDERED_RESOURCE) -> tuple[FileChange, ...]:
     """Another resource in the place of one that nothing stands on."""
-    return (Change(MAIN, old, new),)
+    return (FileChange(MAIN_FILE, old, new),)
 
 
-def module(old: str, new: str) -> tuple[Change, ...]:
+def edit_vm_module(old: str, new: str) -> tuple[FileChange, ...]:
     """Another module of a VM."""
-    return (Change(MODULE, old, new),)
+    return (FileChange(VM_MODULE_FILE, old, new),)
 
 
-def behind_its_back(file: str, old: str, new: str | None) -> tuple[Change, ...]:
+def simulate_drift(file: str, old: str, new: str | None) -> tuple[FileChange, ...]:
     """A VM that somebody changed on the hypervisor; without a new text it is gone."""
-    return (Change(file, old, new),)
+    return (FileChange(file, old, new),)
 
 
-def gone(production: Path) -> None:
+def delete_plan(production_dir: Path) -> None:
     """The plan file is not there."""
-    (production / PLAN).unlink()
+    (production_dir / PLAN_FILE).unlink()
 
 
-def cut_off(production: Path) -> None:
+def truncate_plan(production_dir: Path) -> None:
     """It is not whole."""
-    plan = production / PLAN
+    plan = production_dir / PLAN_FILE
     plan.write_bytes(plan.read_bytes()[:2000])
 
 
-def of_another_version(production: Path) -> None:
+def downgrade_plan_version(production_dir: Path) -> None:
     """It says that an older OpenTofu saved it."""
-    plan = production / PLAN
+    plan = production_dir / PLAN_FILE
     with zipfile.ZipFile(plan) as old:
         parts = {name: old.read(name) for name in old.namelist()}
     parts["tfplan"] = parts["tfplan"].replace(b"1.10.6", b"1.10.5")
@@ -116,11 +123,11 @@ def of_another_version(production: Path) -> None:
             new.writestr(name, content)
 
 
-def without_its_provider(production: Path) -> None:
+def remove_provider(production_dir: Path) -> None:
     """`tofu init` was never run here."""
-    (production / ".terraform").rename(production / "elsewhere")
+    (production_dir / ".terraform").rename(production_dir / "elsewhere")
 
 
-def a_state(production: Path) -> None:
+def replace_plan_with_state(production_dir: Path) -> None:
     """A state lies where the plan should."""
-    (production / PLAN).write_bytes((production / "terraform.tfstate").read_bytes())
+    (production_dir / PLAN_FILE).write_bytes((production_dir / "terraform.tfstate").read_bytes())

@@ -5,119 +5,129 @@ from __future__ import annotations
 import json
 from typing import Final
 
-from machines import cluster, plan, workers
+from machines import cluster, topology, workers
 from machines.container import Container
 from machines.fault import Fault
 
-_SETTLE: Final = 90.0
-_REBOOTED, _SILENT = (Container(machine) for machine in plan.WORKERS[1:])
-_COREDNS: Final = "rke2-container@coredns.service"
-_UNTAINTED: Final = plan.CONTROL_PLANES[1].name
-_UNLABELLED: Final = plan.WORKERS[1].name
-_LABEL: Final = plan.WORKER_LABEL.partition("=")[0]
-_FORBIDDING: Final = json.dumps({"spec": {"minAvailable": "100%"}})
-_ALL: Final = tuple(Container(machine) for machine in (*plan.CONTROL_PLANES, *plan.WORKERS))
+_SETTLE_TIMEOUT_SECONDS: Final = 90.0
+_WORKER_TO_REBOOT, _WORKER_TO_STOP = (Container(machine) for machine in topology.WORKERS[1:])
+_COREDNS_UNIT: Final = "rke2-container@coredns.service"
+_NODE_TO_UNTAINT: Final = topology.CONTROL_PLANES[1].name
+_NODE_TO_UNLABEL: Final = topology.WORKERS[1].name
+_LABEL_KEY: Final = topology.WORKER_LABEL.partition("=")[0]
+_FORBID_EVICTION_PATCH: Final = json.dumps({"spec": {"minAvailable": "100%"}})
+_ALL_NODES: Final = tuple(
+    Container(machine) for machine in (*topology.CONTROL_PLANES, *topology.WORKERS)
+)
 
 
 def _stop_agent() -> None:
-    _SILENT.do("systemctl", "stop", workers.AGENT)
-    name = _SILENT.machine.name
+    _WORKER_TO_STOP.check_output("systemctl", "stop", workers.AGENT_UNIT)
+    name = _WORKER_TO_STOP.machine.name
     # Only the controller-manager's own patience tells that a node is gone.
-    _SILENT.wait("Unknown node", lambda: workers.ready(name) == "Unknown", limit=_SETTLE)
+    _WORKER_TO_STOP.wait_until(
+        "Unknown node",
+        lambda: workers.get_ready_status(name) == "Unknown",
+        timeout=_SETTLE_TIMEOUT_SECONDS,
+    )
 
 
 def _start_agent(_: str) -> None:
-    _SILENT.do("systemctl", "start", workers.AGENT)
+    _WORKER_TO_STOP.check_output("systemctl", "start", workers.AGENT_UNIT)
 
 
 def _remove_label() -> None:
-    cluster.kubectl("label", "node", _UNLABELLED, f"{_LABEL}-")
+    cluster.kubectl("label", "node", _NODE_TO_UNLABEL, f"{_LABEL_KEY}-")
 
 
-def _label(_: str) -> None:
-    cluster.kubectl("label", "node", _UNLABELLED, plan.WORKER_LABEL, "--overwrite")
+def _restore_label(_: str) -> None:
+    cluster.kubectl("label", "node", _NODE_TO_UNLABEL, topology.WORKER_LABEL, "--overwrite")
 
 
 def _remove_taint() -> None:
-    cluster.kubectl("taint", "node", _UNTAINTED, f"{plan.CONTROL_PLANE_TAINT}-")
+    cluster.kubectl("taint", "node", _NODE_TO_UNTAINT, f"{topology.CONTROL_PLANE_TAINT}-")
 
 
-def _taint(_: str) -> None:
-    cluster.kubectl("taint", "node", _UNTAINTED, plan.CONTROL_PLANE_TAINT, "--overwrite")
+def _restore_taint(_: str) -> None:
+    cluster.kubectl("taint", "node", _NODE_TO_UNTAINT, topology.CONTROL_PLANE_TAINT, "--overwrite")
 
 
 def _stop_coredns() -> None:
     # On every node, or its kubelet would start the container again in two seconds.
-    for container in _ALL:
-        container.do("systemctl", "mask", "--runtime", _COREDNS)
-        container.call(["systemctl", "kill", "--signal=SIGKILL", _COREDNS])
-    _SILENT.wait("dead name service", lambda: bool(workers.unanswered()), limit=_SETTLE)
+    for container in _ALL_NODES:
+        container.check_output("systemctl", "mask", "--runtime", _COREDNS_UNIT)
+        container.run(["systemctl", "kill", "--signal=SIGKILL", _COREDNS_UNIT])
+    _WORKER_TO_STOP.wait_until(
+        "dead name service",
+        lambda: bool(workers.check_dns_resolves()),
+        timeout=_SETTLE_TIMEOUT_SECONDS,
+    )
 
 
 def _start_coredns(_: str) -> None:
-    for container in _ALL:
-        container.do("systemctl", "unmask", "--runtime", _COREDNS)
+    for container in _ALL_NODES:
+        container.check_output("systemctl", "unmask", "--runtime", _COREDNS_UNIT)
 
 
 def _forbid_eviction() -> None:
     workers.spread_workload()
     budget = ("--namespace=machines-lab", "patch", "poddisruptionbudget", "shop")
-    cluster.kubectl(*budget, "--type=merge", f"--patch={_FORBIDDING}")
+    cluster.kubectl(*budget, "--type=merge", f"--patch={_FORBID_EVICTION_PATCH}")
 
 
 def _allow_eviction(_: str) -> None:
-    workers.apply("workload")
+    workers.apply_manifest("workload")
 
 
-def _ignore_reboot() -> None:
-    _REBOOTED.do("systemctl", "mask", "--runtime", "reboot.target")
+def _mask_reboot_target() -> None:
+    _WORKER_TO_REBOOT.check_output("systemctl", "mask", "--runtime", "reboot.target")
 
 
-def _heed_reboot(_: str) -> None:
-    _REBOOTED.do("systemctl", "unmask", "--runtime", "reboot.target")
+def _unmask_reboot_target(_: str) -> None:
+    _WORKER_TO_REBOOT.check_output("systemctl", "unmask", "--runtime", "reboot.target")
 
 
 FAULTS: Final = (
     Fault(
         "label-removed",
-        f"{_UNLABELLED} has lost the platform label",
+        f"{_NODE_TO_UNLABEL} has lost the platform label",
         _remove_label,
-        _label,
-        phase=plan.Phase.D,
+        _restore_label,
+        phase=topology.Phase.D,
     ),
     Fault(
         "taint-removed",
-        f"{_UNTAINTED} has lost the control planes' taint",
+        f"{_NODE_TO_UNTAINT} has lost the control planes' taint",
         _remove_taint,
-        _taint,
-        phase=plan.Phase.D,
+        _restore_taint,
+        phase=topology.Phase.D,
     ),
     Fault(
         "coredns-stopped",
         "no CoreDNS runs; its pods are there and not Ready",
         _stop_coredns,
         _start_coredns,
-        phase=plan.Phase.D,
+        phase=topology.Phase.D,
     ),
     Fault(
         "reboot-ignored",
-        f"{_REBOOTED.machine.name} is told to reboot and does not",
-        _ignore_reboot,
-        _heed_reboot,
-        phase=plan.Phase.D,
+        f"{_WORKER_TO_REBOOT.machine.name} is told to reboot and does not",
+        _mask_reboot_target,
+        _unmask_reboot_target,
+        phase=topology.Phase.D,
     ),
     Fault(
         "eviction-forbidden",
         "a disruption budget forbids every eviction from rke-platform01",
         _forbid_eviction,
         _allow_eviction,
-        phase=plan.Phase.D,
+        phase=topology.Phase.D,
     ),
     Fault(
         "agent-stopped",
-        f"rke2-agent of {_SILENT.machine.name} is stopped, its node Unknown",
+        f"rke2-agent of {_WORKER_TO_STOP.machine.name} is stopped, its node Unknown",
         _stop_agent,
         _start_agent,
-        phase=plan.Phase.D,
+        phase=topology.Phase.D,
     ),
 )

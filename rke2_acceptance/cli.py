@@ -11,7 +11,7 @@ from rke2_acceptance.inventory.installation import COMMAND
 
 def main() -> int:
     """Run what the command line asks for; the exit status."""
-    COMMAND.use_program()
+    COMMAND.use_installed_command()
     match sys.argv[1:]:
         case ["log", *arguments]:
             from rke2_acceptance.report import command
@@ -26,9 +26,9 @@ def main() -> int:
 
             return health_command.main(arguments)
         case arguments:
-            from rke2_acceptance.session.commands import anywhere
+            from rke2_acceptance.session.commands import launcher
 
-            return anywhere.main(arguments)
+            return launcher.main(arguments)
 
 
 def _contains_tests(directory: Path) -> bool:

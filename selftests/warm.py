@@ -39,7 +39,7 @@ class Importing:
 def main():
     with Path(os.devnull).open("w") as nowhere, redirect_stdout(nowhere):
         pytest.main(["-p", "no:cacheprovider", "--collect-only", "tests"], plugins=[Importing()])
-    import_module("rke2_acceptance.lab.child")._spawn = ForkedLab
+    import_module("rke2_acceptance.lab.child_process")._spawn = ForkedLab
     gc.freeze()
     for line in sys.stdin:
         print(json.dumps(_carried_out(**json.loads(line))), flush=True)
@@ -48,7 +48,7 @@ def main():
 def _carried_out(arguments, environment, cwd, limit):
     def run():
         # Found anew, on the output of this run.
-        import_module("rke2_acceptance.session.arguments.options").Terminal.fd = None
+        import_module("rke2_acceptance.session.arguments.options").Terminal.stderr_fd = None
         tempfile.tempdir = None
         os.environ.clear()
         os.environ.update(environment)
@@ -103,7 +103,7 @@ class ForkedLab:
             os.setsid()
             # It ends with its stdin, of which it must not hold the other end.
             self.stdin.close()
-            absolute = import_module("rke2_acceptance.lab.child")._absolute
+            absolute = import_module("rke2_acceptance.lab.child_process")._absolute
             return import_module("rke2_acceptance.lab.__main__").main([*map(absolute, arguments)])
 
         (its_input, orders), (answers, its_output) = os.pipe(), os.pipe()

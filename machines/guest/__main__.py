@@ -20,7 +20,7 @@ from . import (
     server,
     snapshots,
 )
-from .config import load
+from .config import load_config
 from .paths import CONFIG, VERSION
 
 if TYPE_CHECKING:
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from .config import Config
 
-_PATH = "--cluster-reset-restore-path"
+_RESTORE_PATH_OPTION = "--cluster-reset-restore-path"
 
 
 def main(arguments: list[str]) -> int:
@@ -40,72 +40,74 @@ def main(arguments: list[str]) -> int:
     return 1
 
 
-def _version(_: Sequence[str]) -> int:
+def _print_version(_: Sequence[str]) -> int:
     sys.stdout.write(f"rke2 version {VERSION}\n")
     return 0
 
 
-def _agent(_: Sequence[str]) -> int:
-    config = _configuration()
-    return 1 if config is None else agent.run(config)
+def _run_agent(_: Sequence[str]) -> int:
+    config = _load_config_or_log()
+    return 1 if config is None else agent.run_agent(config)
 
 
-def _configuration() -> Config | None:
+def _load_config_or_log() -> Config | None:
     try:
-        return load(CONFIG)
+        return load_config(CONFIG)
     except (OSError, ValueError) as reason:
         journal.fatal(f"Failed to load the configuration: {reason}")
         return None
 
 
 def _kill_kubelet(_: Sequence[str]) -> int:
-    kubelet.stop()
+    kubelet.stop_kubelet()
     return 0
 
 
-def _server(flags: Sequence[str]) -> int:
+def _run_server(flags: Sequence[str]) -> int:
     try:
-        given = _flags(flags)
+        given = _parse_server_flags(flags)
     except client.FatalError as reason:
-        return client.fail(reason)
-    config = _configuration()
+        return client.report_fatal_error(reason)
+    config = _load_config_or_log()
     if config is None:
         return 1
     if token := given.get("--token"):
         config = dataclasses.replace(config, token=token)
     if "--cluster-reset" in given:
-        return reset.run(config, given.get(_PATH, ""))
-    return server.run(config)
+        return reset.run_cluster_reset(config, given.get(_RESTORE_PATH_OPTION, ""))
+    return server.run_server(config)
 
 
-def _flags(words: Sequence[str]) -> dict[str, str]:
+def _parse_server_flags(arguments: Sequence[str]) -> dict[str, str]:
     found = {}
-    remaining = list(words)
+    remaining = list(arguments)
     while remaining:
         name, equals, value = remaining.pop(0).partition("=")
-        if name not in {"--cluster-reset", _PATH, "--token"}:
+        if name not in {"--cluster-reset", _RESTORE_PATH_OPTION, "--token"}:
             raise client.FatalError(f"flag provided but not defined: {name}")
         if name != "--cluster-reset" and not equals:
             if not remaining:
                 raise client.FatalError(f"flag needs an argument: {name}")
             value = remaining.pop(0)
         found[name] = value
-    if _PATH in found and "--cluster-reset" not in found:
-        raise client.FatalError(f"invalid flag use; --cluster-reset required with {_PATH}")
+    if _RESTORE_PATH_OPTION in found and "--cluster-reset" not in found:
+        raise client.FatalError(
+            f"invalid flag use; --cluster-reset required with {_RESTORE_PATH_OPTION}"
+        )
     return found
 
 
 _COMMANDS: Final[dict[str, Callable[[Sequence[str]], int]]] = {
-    "server": _server,
-    "agent": _agent,
-    "etcd-snapshot": snapshots.command,
-    "secrets-encrypt": encryption.command,
-    "certificate": certificate_check.command,
-    "crictl": crictl.command,
-    "run-container": container.command,
-    "in-container": in_container.command,
+    "server": _run_server,
+    "agent": _run_agent,
+    "etcd-snapshot": snapshots.run_etcd_snapshot,
+    "secrets-encrypt": encryption.run_secrets_encrypt,
+    "certificate": certificate_check.run_certificate_check,
+    "crictl": crictl.run_crictl,
+    "run-container": container.exec_container,
+    "in-container": in_container.exec_in_container,
     "kill-kubelet": _kill_kubelet,
-    "--version": _version,
+    "--version": _print_version,
 }
 
 

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from . import certificates, components, containers, journal, kubelet, supervisor, unit
-from .api import ApiServer
-from .bound import Bound
+from .api import ApiClient
+from .bound import ScheduledPods
 from .node import Node
 from .paths import AGENT
 
@@ -17,47 +17,49 @@ if TYPE_CHECKING:
     from .config import Config
 
 
-def run(config: Config) -> int:
+def run_agent(config: Config) -> int:
     """Serve until SIGTERM; the exit status. Containers go on without us, the kubelet does not."""
-    unit.end_on_signals()
+    unit.install_exit_handlers()
     if config.server is None:
         journal.fatal("Error: --server is required")
         return 1
     journal.info(f"Starting rke2 agent on {config.node_name} ({config.node_ip})")
     host = str(urlsplit(config.server).hostname)
-    config = _join(config, config.server)
-    kubelet.configure(host, config.cluster_dns)
-    containers.write(components.kube_proxy(config), config.node_name)
-    api = ApiServer(host, folder=AGENT, client="client-kubelet")
-    node, bound = Node(api, config), Bound(api, config)
-    with unit.containers_kept():
-        unit.patiently("register the node", lambda: node.register(dict(config.node_labels), {}))
-        process = kubelet.start(config)
+    config = _join_cluster(config, config.server)
+    kubelet.write_kubelet_config(host, config.cluster_dns)
+    containers.write_static_manifest(components.build_kube_proxy_pod(config), config.node_name)
+    api = ApiClient(host, folder=AGENT, client="client-kubelet")
+    node, bound = Node(api, config), ScheduledPods(api, config)
+    with unit.keep_containers_running():
+        unit.retry_until_success(
+            "register the node", lambda: node.register(dict(config.node_labels), {})
+        )
+        process = kubelet.start_kubelet(config)
         try:
-            journal.ready()
+            journal.notify_ready()
             journal.info("rke2 agent is up and running")
-            return unit.watch(process, bound.keep, lambda: _mirror(node))
+            return unit.run_sync_loop(process, bound.reconcile, lambda: _sync_mirror_pods(node))
         finally:
-            kubelet.stop()
+            kubelet.stop_kubelet()
 
 
-def _join(config: Config, server: str) -> Config:
+def _join_cluster(config: Config, server: str) -> Config:
     """As the real agent: it asks again for ever, and its unit stays `activating`."""
     while True:
         try:
-            return certificates.fetch(config, server)
-        except supervisor.RefusedError as refusal:
+            return certificates.fetch_node_certificates(config, server)
+        except supervisor.SupervisorError as refusal:
             reason = str(refusal)
             if refusal.status == http.client.UNAUTHORIZED:
                 reason = f"token is not valid: {refusal}"
         except (OSError, http.client.HTTPException) as failure:
             reason = f"failed to get CA certs: {failure}"
         journal.error(f"Failed to validate connection to cluster at {server}: {reason}")
-        time.sleep(unit.TICK)
+        time.sleep(unit.SYNC_INTERVAL_SECONDS)
 
 
-def _mirror(node: Node) -> None:
+def _sync_mirror_pods(node: Node) -> None:
     try:
-        node.mirror()
-    except unit.UNANSWERED as reason:
+        node.sync_mirror_pods()
+    except unit.API_ERRORS as reason:
         journal.warning(f"Failed to update the node's state: {reason}")

@@ -12,7 +12,7 @@ from .paths import TLS
 if TYPE_CHECKING:
     from pathlib import Path
 
-_LIMIT: Final = 10.0
+_REQUEST_TIMEOUT_SECONDS: Final = 10.0
 
 Json = dict[str, Any]
 
@@ -35,7 +35,7 @@ class Api(Protocol):
         ...
 
 
-class ApiServer:
+class ApiClient:
     """One API server, asked with a client certificate of a folder: `system:apiserver`'s."""
 
     def __init__(
@@ -48,8 +48,8 @@ class ApiServer:
     ) -> None:
         self._host = host
         self._port = port
-        self._context = ssl.create_default_context(cafile=str(folder / "server-ca.crt"))
-        self._context.load_cert_chain(folder / f"{client}.crt", folder / f"{client}.key")
+        self._ssl_context = ssl.create_default_context(cafile=str(folder / "server-ca.crt"))
+        self._ssl_context.load_cert_chain(folder / f"{client}.crt", folder / f"{client}.key")
 
     def request(
         self, method: str, path: str, body: Json | None = None, patch: str = "merge"
@@ -60,22 +60,24 @@ class ApiServer:
             ApiError: another status than 2xx.
             OSError, http.client.HTTPException: no answer.
         """
-        status, text = self._exchange(method, path, body, patch)
+        status, text = self._send_request(method, path, body, patch)
         if status >= http.client.MULTIPLE_CHOICES:
             raise ApiError(status, text)
         decoded: Json = json.loads(text) if text.startswith("{") else {}
         return decoded
 
-    def ready(self) -> bool:
+    def is_ready(self) -> bool:
         """Whether `/readyz` is 200 and exactly `ok` just now."""
         try:
-            return self._exchange("GET", "/readyz", None, "merge") == (http.client.OK, "ok")
+            return self._send_request("GET", "/readyz", None, "merge") == (http.client.OK, "ok")
         except (OSError, http.client.HTTPException):
             return False
 
-    def _exchange(self, method: str, path: str, body: Json | None, patch: str) -> tuple[int, str]:
+    def _send_request(
+        self, method: str, path: str, body: Json | None, patch: str
+    ) -> tuple[int, str]:
         connection = http.client.HTTPSConnection(
-            self._host, self._port, timeout=_LIMIT, context=self._context
+            self._host, self._port, timeout=_REQUEST_TIMEOUT_SECONDS, context=self._ssl_context
         )
         kind = f"application/{patch}-patch+json" if method == "PATCH" else "application/json"
         try:

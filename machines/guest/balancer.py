@@ -11,15 +11,15 @@ from typing import Final
 PORT: Final = 6444
 
 
-class TakenError(Exception):
+class PortInUseError(Exception):
     """Another server of this node has the port; the text is the real server's."""
 
 
-def listen() -> socket.socket:
+def bind_load_balancer_port() -> socket.socket:
     """The listening port, open until it is closed or the process ends.
 
     Raises:
-        TakenError: it is taken.
+        PortInUseError: it is taken.
     """
     opened = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
     opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -28,5 +28,5 @@ def listen() -> socket.socket:
         opened.listen()
     except OSError:
         opened.close()
-        raise TakenError(f"listen tcp 127.0.0.1:{PORT}: bind: address already in use") from None
+        raise PortInUseError(f"listen tcp 127.0.0.1:{PORT}: bind: address already in use") from None
     return opened

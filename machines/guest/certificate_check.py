@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 
-def command(_: Sequence[str]) -> int:
+def run_certificate_check(_: Sequence[str]) -> int:
     """As the real one, it ends with 0 whatever it finds."""
     data, rows = Path("/var/lib/rancher/rke2"), []
     for path in (*data.glob("agent/*.crt"), *data.glob("server/tls/**/*.crt")):

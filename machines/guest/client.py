@@ -9,7 +9,7 @@ from typing import Any, Final
 from . import journal, supervisor
 from .paths import TOKEN
 
-LIMIT: Final = 120.0
+REQUEST_TIMEOUT_SECONDS: Final = 120.0
 """Seconds after which the real tool gives up, too."""
 
 
@@ -17,19 +17,21 @@ class FatalError(Exception):
     """What the real tool says last, after `Error: `; it ends with rc 1."""
 
 
-def ask(method: str, path: str, body: object = None) -> Any:
+def call_local_supervisor(method: str, path: str, body: object = None) -> Any:
     """The supervisor's decoded answer.
 
     Raises:
         FatalError: there is none, in the words of the real tool.
     """
-    token = _token()
-    url = f"{supervisor.LOCAL}{path}"
+    token = _read_token()
+    url = f"{supervisor.LOCAL_URL}{path}"
     try:
-        return supervisor.ask(supervisor.LOCAL, method, path, token, body=body, limit=LIMIT)
+        return supervisor.call_supervisor(
+            supervisor.LOCAL_URL, method, path, token, body=body, timeout=REQUEST_TIMEOUT_SECONDS
+        )
     except ConnectionRefusedError:
         raise FatalError(
-            f'failed to get CA certs: Get "{supervisor.LOCAL}/cacerts": '
+            f'failed to get CA certs: Get "{supervisor.LOCAL_URL}/cacerts": '
             f"dial tcp 127.0.0.1:{supervisor.PORT}: connect: connection refused"
         ) from None
     except TimeoutError:
@@ -37,7 +39,7 @@ def ask(method: str, path: str, body: object = None) -> Any:
             f'{method.capitalize()} "{url}": context deadline exceeded '
             "(Client.Timeout exceeded while awaiting headers)"
         ) from None
-    except supervisor.RefusedError as refusal:
+    except supervisor.SupervisorError as refusal:
         if refusal.status == http.client.UNAUTHORIZED:
             raise FatalError("see server log for details: not authorized") from None
         raise FatalError(
@@ -47,13 +49,13 @@ def ask(method: str, path: str, body: object = None) -> Any:
         raise FatalError(f'{method.capitalize()} "{url}": {reason}') from None
 
 
-def fail(reason: FatalError) -> int:
+def report_fatal_error(error: FatalError) -> int:
     """Say it as the real tool does; its exit status."""
-    journal.fatal(f"Error: {reason}")
+    journal.fatal(f"Error: {error}")
     return 1
 
 
-def _token() -> str:
+def _read_token() -> str:
     try:
         return TOKEN.read_text().strip().split(":")[-1]
     except OSError as reason:

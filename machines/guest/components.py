@@ -10,27 +10,31 @@ from .paths import AGENT, CREDENTIALS, ETCD, KUBE_PROXY_KUBECONFIG, PROGRAMS, TL
 if TYPE_CHECKING:
     from .config import Config
 
-_IMAGES: Final = "rancher"
-_KUBERNETES_IMAGE: Final = f"{_IMAGES}/hardened-kubernetes:{VERSION.replace('+', '-')}-build"
-_ISSUER: Final = "https://kubernetes.default.svc.cluster.local"
+_IMAGE_REPOSITORY: Final = "rancher"
+_KUBERNETES_IMAGE: Final = (
+    f"{_IMAGE_REPOSITORY}/hardened-kubernetes:{VERSION.replace('+', '-')}-build"
+)
+_SERVICE_ACCOUNT_ISSUER: Final = "https://kubernetes.default.svc.cluster.local"
 
 
-def of_server(config: Config) -> tuple[StaticPod, ...]:
+def build_server_pods(config: Config) -> tuple[StaticPod, ...]:
     """etcd, API server, controller-manager, scheduler, kube-proxy: in order of start."""
     return (
         StaticPod(
             "etcd",
-            f"{_IMAGES}/hardened-etcd:v3.6.14-k3s1-build",
+            f"{_IMAGE_REPOSITORY}/hardened-etcd:v3.6.14-k3s1-build",
             (str(PROGRAMS / "etcd"), f"--config-file={ETCD}/config"),
         ),
-        StaticPod("kube-apiserver", _KUBERNETES_IMAGE, _api_server(config)),
-        StaticPod("kube-controller-manager", _KUBERNETES_IMAGE, _controller_manager(config)),
-        StaticPod("kube-scheduler", _KUBERNETES_IMAGE, _scheduler()),
-        kube_proxy(config),
+        StaticPod("kube-apiserver", _KUBERNETES_IMAGE, _build_api_server_argv(config)),
+        StaticPod(
+            "kube-controller-manager", _KUBERNETES_IMAGE, _build_controller_manager_argv(config)
+        ),
+        StaticPod("kube-scheduler", _KUBERNETES_IMAGE, _build_scheduler_argv()),
+        build_kube_proxy_pod(config),
     )
 
 
-def kube_proxy(config: Config) -> StaticPod:
+def build_kube_proxy_pod(config: Config) -> StaticPod:
     """What every node has, control plane or worker."""
     return StaticPod(
         "kube-proxy",
@@ -50,13 +54,13 @@ def kube_proxy(config: Config) -> StaticPod:
     )
 
 
-def _api_server(config: Config) -> tuple[str, ...]:
+def _build_api_server_argv(config: Config) -> tuple[str, ...]:
     return (
         str(PROGRAMS / "kube-apiserver"),
         f"--advertise-address={config.node_ip}",
         "--allow-privileged=true",
         "--anonymous-auth=false",
-        f"--api-audiences={_ISSUER},rke2",
+        f"--api-audiences={_SERVICE_ACCOUNT_ISSUER},rke2",
         "--authorization-mode=Node,RBAC",
         "--bind-address=0.0.0.0",
         f"--client-ca-file={TLS}/client-ca.crt",
@@ -80,7 +84,7 @@ def _api_server(config: Config) -> tuple[str, ...]:
         "--requestheader-group-headers=X-Remote-Group",
         "--requestheader-username-headers=X-Remote-User",
         "--secure-port=6443",
-        f"--service-account-issuer={_ISSUER}",
+        f"--service-account-issuer={_SERVICE_ACCOUNT_ISSUER}",
         f"--service-account-key-file={TLS}/service.key",
         f"--service-account-signing-key-file={TLS}/service.key",
         f"--service-cluster-ip-range={config.service_cidr}",
@@ -90,7 +94,7 @@ def _api_server(config: Config) -> tuple[str, ...]:
     )
 
 
-def _controller_manager(config: Config) -> tuple[str, ...]:
+def _build_controller_manager_argv(config: Config) -> tuple[str, ...]:
     kubeconfig = f"{CREDENTIALS}/controller.kubeconfig"
     return (
         str(PROGRAMS / "kube-controller-manager"),
@@ -110,7 +114,7 @@ def _controller_manager(config: Config) -> tuple[str, ...]:
     )
 
 
-def _scheduler() -> tuple[str, ...]:
+def _build_scheduler_argv() -> tuple[str, ...]:
     kubeconfig = f"{CREDENTIALS}/scheduler.kubeconfig"
     return (
         str(PROGRAMS / "kube-scheduler"),

@@ -38,7 +38,7 @@ class Config:
         return str(IPv4Network(self.service_cidr).network_address + 10)
 
 
-def load(path: Path) -> Config:
+def load_config(path: Path) -> Config:
     """Read `config.yaml`.
 
     Raises:
@@ -54,23 +54,23 @@ def load(path: Path) -> Config:
         cluster_cidr=str(values.get("cluster-cidr", "10.42.0.0/16")),
         service_cidr=str(values.get("service-cidr", "10.43.0.0/16")),
         node_name=socket.gethostname(),
-        node_ip=primary_address("eth0"),
-        node_labels=tuple(_label(text) for text in values.get("node-label", ())),
+        node_ip=get_primary_address("eth0"),
+        node_labels=tuple(_parse_label(text) for text in values.get("node-label", ())),
     )
 
 
-def _label(text: object) -> tuple[str, str]:
+def _parse_label(text: object) -> tuple[str, str]:
     key, equals, value = str(text).partition("=")
     if not key or not equals:
         raise ValueError(f"node-label {text!r}: <key>=<value> is required")
     return key, value
 
 
-def unknown_flags(path: Path) -> list[str]:
+def list_unknown_flags(path: Path) -> list[str]:
     """The keys of config.yaml, one for each value: all of them are the server's alone.
 
     Raises:
-        OSError, ValueError: as `load`.
+        OSError, ValueError: as `load_config`.
     """
     values = yaml.safe_load(path.read_text())
     if not isinstance(values, dict):
@@ -82,7 +82,7 @@ def unknown_flags(path: Path) -> list[str]:
     ]
 
 
-def primary_address(interface: str) -> str:
+def get_primary_address(interface: str) -> str:
     """The interface's first IPv4 address that is not secondary: never the VIP.
 
     Raises:

@@ -12,22 +12,24 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 
-def command(arguments: Sequence[str]) -> NoReturn:
+def exec_container(arguments: Sequence[str]) -> NoReturn:
     """Become the program of the one component named.
 
     Raises:
         KeyError: it has no manifest.
         OSError: there is no such program.
     """
-    manifest = (containers.manifests() | containers.bound())[arguments[0]]
-    podlog.capture(manifest)
+    manifest = (containers.read_static_manifests() | containers.read_scheduled_manifests())[
+        arguments[0]
+    ]
+    podlog.redirect_output_to_log(manifest)
     if arguments[0] == "kube-proxy":
-        _forget_rules()
+        _delete_kube_proxy_rules()
     argv = manifest["spec"]["containers"][0]["command"]
     os.execv(argv[0], argv)  # noqa: S606 no shell is the point: the unit's main process is the program
 
 
-def _forget_rules() -> None:
+def _delete_kube_proxy_rules() -> None:
     """Remove what an earlier kube-proxy left: with nft 1.0.6 it loses services that it finds."""
     for family in ("ip", "ip6"):
         argv = ["nft", "delete", "table", family, "kube-proxy"]

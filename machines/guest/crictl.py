@@ -15,28 +15,28 @@ from .paths import PROGRAMS
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-_SOCKET: Final = "unix:///run/k3s/containerd/containerd.sock"
+_CONTAINERD_SOCKET: Final = "unix:///run/k3s/containerd/containerd.sock"
 
 
-def command(arguments: Sequence[str]) -> int:
+def run_crictl(arguments: Sequence[str]) -> int:
     """Run one command and return its exit status. Without any container, containerd is down."""
     endpoint, words = list(arguments[:2]), list(arguments[2:])
-    if endpoint != ["--runtime-endpoint", _SOCKET]:
-        return _refuse()
-    states = containers.states()
+    if endpoint != ["--runtime-endpoint", _CONTAINERD_SOCKET]:
+        return _print_usage_error()
+    states = containers.get_container_states()
     if "active" not in states.values():
-        path = _SOCKET.removeprefix("unix://")
+        path = _CONTAINERD_SOCKET.removeprefix("unix://")
         now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
         sys.stderr.write(
             f'time="{now}" level=fatal msg="validate service connection: validate CRI v1 runtime '
-            f'API for endpoint \\"{_SOCKET}\\": rpc error: code = Unavailable desc = connection '
+            f'API for endpoint \\"{_CONTAINERD_SOCKET}\\": rpc error: code = Unavailable desc = connection '
             f'error: desc = \\"transport: Error while dialing: dial unix {path}: connect: '
             'connection refused\\""\n'
         )
         return 1
     running = {
         _get_container_id(manifest): manifest
-        for component, manifest in containers.manifests().items()
+        for component, manifest in containers.read_static_manifests().items()
         if states[component] == "active"
     }
     match words:
@@ -45,20 +45,20 @@ def command(arguments: Sequence[str]) -> int:
         case ["ps", "-q", "--name", pattern, "--label", label]:
             return _list_containers(running, pattern, label)
         case ["exec", container, program, *options]:
-            return _execute(running, container, program, options)
-    return _refuse()
+            return _exec_in_container(running, container, program, options)
+    return _print_usage_error()
 
 
-def _refuse() -> int:
+def _print_usage_error() -> int:
     sys.stderr.write(
-        f"crictl: this stand-in needs `--runtime-endpoint {_SOCKET}` and knows only "
+        f"crictl: this stand-in needs `--runtime-endpoint {_CONTAINERD_SOCKET}` and knows only "
         "`pods -o json`, `ps -q --name PATTERN --label KEY=VALUE` and `exec ID etcdctl`\n"
     )
     return 1
 
 
 def _get_container_id(manifest: dict[str, Any]) -> str:
-    return containers.uid({"container": containers.uid(manifest)}) * 2
+    return containers.get_pod_uid({"container": containers.get_pod_uid(manifest)}) * 2
 
 
 def _list_containers(running: dict[str, dict[str, Any]], pattern: str, label: str) -> int:
@@ -70,7 +70,7 @@ def _list_containers(running: dict[str, dict[str, Any]], pattern: str, label: st
     return 0
 
 
-def _execute(
+def _exec_in_container(
     running: dict[str, dict[str, Any]], container: str, program: str, options: Sequence[str]
 ) -> int:
     """Run etcdctl on the node itself. Like RKE2's etcd image, the container has no shell."""
@@ -85,18 +85,18 @@ def _execute(
 
 def _list_pods(states: dict[str, str]) -> int:
     sandboxes = [
-        _sandbox(manifest, running=states[component] == "active")
-        for component, manifest in containers.manifests().items()
+        _build_pod_sandbox(manifest, running=states[component] == "active")
+        for component, manifest in containers.read_static_manifests().items()
     ]
     sys.stdout.write(json.dumps({"items": sandboxes}, indent=2) + "\n")
     return 0
 
 
-def _sandbox(manifest: dict[str, Any], *, running: bool) -> dict[str, Any]:
-    metadata, uid = manifest["metadata"], containers.uid(manifest)
+def _build_pod_sandbox(manifest: dict[str, Any], *, running: bool) -> dict[str, Any]:
+    metadata, uid = manifest["metadata"], containers.get_pod_uid(manifest)
     name, namespace = metadata["name"], metadata["namespace"]
     return {
-        "id": containers.uid({"sandbox": uid}) * 2,
+        "id": containers.get_pod_uid({"sandbox": uid}) * 2,
         "metadata": {"name": name, "uid": uid, "namespace": namespace, "attempt": 0},
         "state": "SANDBOX_READY" if running else "SANDBOX_NOTREADY",
         "createdAt": str(time.time_ns()),
@@ -110,5 +110,5 @@ def _get_labels(manifest: dict[str, Any]) -> dict[str, str]:
     return {
         "io.kubernetes.pod.name": manifest["metadata"]["name"],
         "io.kubernetes.pod.namespace": manifest["metadata"]["namespace"],
-        "io.kubernetes.pod.uid": containers.uid(manifest),
+        "io.kubernetes.pod.uid": containers.get_pod_uid(manifest),
     }

@@ -15,39 +15,41 @@ if TYPE_CHECKING:
 
     from .api import Api, Json
 
-PATH: Final = "/v1-rke2/encrypt/status"
-ANNOTATION: Final = "rke2.io/encryption-config-hash"
-_CONFIGURATION: Final = "encryption-config.json"
-_SERVERS: Final = "/api/v1/nodes?labelSelector=node-role.kubernetes.io%2Fcontrol-plane%3Dtrue"
-_TYPES: Final = {"aescbc": "AES-CBC", "secretbox": "XSalsa20-POLY1305"}
+STATUS_URL_PATH: Final = "/v1-rke2/encrypt/status"
+HASH_ANNOTATION: Final = "rke2.io/encryption-config-hash"
+_CONFIG_FILE_NAME: Final = "encryption-config.json"
+_SERVER_NODES_URL_PATH: Final = (
+    "/api/v1/nodes?labelSelector=node-role.kubernetes.io%2Fcontrol-plane%3Dtrue"
+)
+_KEY_TYPE_NAMES: Final = {"aescbc": "AES-CBC", "secretbox": "XSalsa20-POLY1305"}
 
 
-def annotation() -> str:
+def compute_hash_annotation() -> str:
     """What this node says of its configuration: `start-<SHA-256>`."""
-    return f"start-{hashlib.sha256((CREDENTIALS / _CONFIGURATION).read_bytes()).hexdigest()}"
+    return f"start-{hashlib.sha256((CREDENTIALS / _CONFIG_FILE_NAME).read_bytes()).hexdigest()}"
 
 
-def status(api: Api, node: str) -> Json:
+def get_encryption_status(api: Api, node: str) -> Json:
     """What the real server answers, in the shape of `-o json`.
 
     Raises:
         RuntimeError: this node is not registered.
         ApiError, OSError, http.client.HTTPException: the API did not answer.
     """
-    path = CREDENTIALS / _CONFIGURATION
+    path = CREDENTIALS / _CONFIG_FILE_NAME
     if not path.exists():
         return {"stage": "", "activekey": ""}
     providers = json.loads(path.read_text())["resources"][0]["providers"]
     keys = [
-        f"{_TYPES[kind]} {key['name']}"
+        f"{_KEY_TYPE_NAMES[kind]} {key['name']}"
         for provider in providers
         for kind, settings in provider.items()
-        if kind in _TYPES
+        if kind in _KEY_TYPE_NAMES
         for key in settings["keys"]
     ]
     hashes = {
-        item["metadata"]["name"]: item["metadata"].get("annotations", {}).get(ANNOTATION)
-        for item in api.request("GET", _SERVERS)["items"]
+        item["metadata"]["name"]: item["metadata"].get("annotations", {}).get(HASH_ANNOTATION)
+        for item in api.request("GET", _SERVER_NODES_URL_PATH)["items"]
     }
     own = hashes.get(node)
     if own is None:
@@ -66,34 +68,36 @@ def status(api: Api, node: str) -> Json:
     return answer
 
 
-def command(arguments: Sequence[str]) -> int:
+def run_secrets_encrypt(arguments: Sequence[str]) -> int:
     """`rke2 secrets-encrypt status [-o json]`; its exit status."""
     if not arguments or arguments[0] != "status":
         sys.stderr.write(f"No help topic for '{arguments[0] if arguments else ''}'\n")
         return 3
     try:
-        answer = client.ask("GET", PATH)
+        answer = client.call_local_supervisor("GET", STATUS_URL_PATH)
     except client.FatalError as reason:
-        return client.fail(reason)
+        return client.report_fatal_error(reason)
     # Any other format gives the text, as with the real tool.
     as_json = list(arguments[1:]) in (["-o", "json"], ["-o=json"])
-    sys.stdout.write(json.dumps(answer, indent="\t") + "\n" if as_json else text(answer))
+    sys.stdout.write(
+        json.dumps(answer, indent="\t") + "\n" if as_json else format_encryption_status(answer)
+    )
     return 0
 
 
-def text(answer: Any) -> str:
+def format_encryption_status(status: Any) -> str:
     """The answer as the real tool prints it without `-o json`."""
-    if not answer["activekey"]:
+    if not status["activekey"]:
         return "Encryption Status: Disabled, no configuration file found\n"
-    hashes = "All hashes match" if answer.get("hashmatch") else answer["hasherror"]
-    rows = [(" *", answer["activekey"])]
-    rows += [("", key) for key in answer.get("inactivekeys", [])]
+    hashes = "All hashes match" if status.get("hashmatch") else status["hasherror"]
+    rows = [(" *", status["activekey"])]
+    rows += [("", key) for key in status.get("inactivekeys", [])]
     keys = "".join(
         f"{mark:<8}{kind:<10}{name}\n" for mark, key in rows for kind, name in [key.split(" ", 1)]
     )
     return (
-        f"Encryption Status: {'Enabled' if answer.get('enable') else 'Disabled'}\n"
-        f"Current Rotation Stage: {answer['stage']}\n"
+        f"Encryption Status: {'Enabled' if status.get('enable') else 'Disabled'}\n"
+        f"Current Rotation Stage: {status['stage']}\n"
         f"Server Encryption Hashes: {hashes}\n\n"
         "Active  Key Type  Name\n"
         "------  --------  ----\n"

@@ -16,8 +16,8 @@ from .paths import DATA, ETCD, PROGRAMS, TLS
 if TYPE_CHECKING:
     from pathlib import Path
 
-_LOCAL: Final = "https://127.0.0.1:2379"
-_PAUSE: Final = 0.5
+_LOCAL_ENDPOINT: Final = "https://127.0.0.1:2379"
+_RETRY_INTERVAL_SECONDS: Final = 0.5
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,27 +41,27 @@ class DuplicateNameError(Exception):
     """A member of this node is in the cluster that it would join."""
 
 
-def ctl(*arguments: str, endpoints: str = _LOCAL) -> dict[str, Any]:
+def run_etcdctl_json(*arguments: str, endpoints: str = _LOCAL_ENDPOINT) -> dict[str, Any]:
     """Run etcdctl with the node's client certificate and decode its JSON.
 
     Raises:
         EtcdError: rc other than 0.
     """
-    text = _etcdctl("--command-timeout=2s", *arguments, "-w", "json", endpoints=endpoints)
+    text = _run_etcdctl("--command-timeout=2s", *arguments, "-w", "json", endpoints=endpoints)
     answer: dict[str, Any] = json.loads(text)
     return answer
 
 
-def snapshot(path: Path) -> None:
+def save_snapshot(path: Path) -> None:
     """Save a snapshot of the local member to `path`.
 
     Raises:
         EtcdError: it was not saved.
     """
-    _etcdctl("snapshot", "save", str(path))
+    _run_etcdctl("snapshot", "save", str(path))
 
 
-def _etcdctl(*arguments: str, endpoints: str = _LOCAL) -> str:
+def _run_etcdctl(*arguments: str, endpoints: str = _LOCAL_ENDPOINT) -> str:
     tls = TLS / "etcd"
     done = subprocess.run(
         [
@@ -82,13 +82,13 @@ def _etcdctl(*arguments: str, endpoints: str = _LOCAL) -> str:
     return done.stdout
 
 
-def members() -> list[dict[str, Any]]:
+def list_members() -> list[dict[str, Any]]:
     """The member list as the local member sees it (`name`, `ID`, `peerURLs`, `isLearner`…)."""
-    listed: list[dict[str, Any]] = ctl("member", "list")["members"]
+    listed: list[dict[str, Any]] = run_etcdctl_json("member", "list")["members"]
     return listed
 
 
-def prepare(node: str, address: str, *, server: str | None, token: str) -> Member:
+def prepare_member(node: str, address: str, *, server: str | None, token: str) -> Member:
     """Write the member's configuration; a new member of an existing cluster is added first.
 
     With `server` None the first start makes a new cluster of one. Waits for `server` without
@@ -100,78 +100,89 @@ def prepare(node: str, address: str, *, server: str | None, token: str) -> Membe
     known = ETCD / "name"
     if known.exists():
         member = Member(known.read_text().strip(), address)
-        _configure(member, state="existing", initial=f"{member.name}={member.peer_url}")
+        _write_member_config(
+            member, cluster_state="existing", initial_cluster=f"{member.name}={member.peer_url}"
+        )
         return member
-    member = new_member(node, address)
-    others = [] if server is None else _join(member, node, server, token)
+    member = generate_member(node, address)
+    others = [] if server is None else _join_as_learner(member, node, server, token)
     initial = ",".join([*others, f"{member.name}={member.peer_url}"])
-    _configure(member, state="existing" if others else "new", initial=initial)
+    _write_member_config(
+        member, cluster_state="existing" if others else "new", initial_cluster=initial
+    )
     known.write_text(member.name)
     return member
 
 
-def new_member(node: str, address: str) -> Member:
+def generate_member(node: str, address: str) -> Member:
     """A member of this node under a name it never had."""
     return Member(f"{node}-{secrets.token_hex(4)}", address)
 
 
-def configure_reset(member: Member) -> None:
+def configure_for_reset(member: Member) -> None:
     """Configure the member that a cluster reset starts, and keep its new name."""
-    _configure(member, state="existing", initial=f"{member.name}={member.peer_url}", resetting=True)
+    _write_member_config(
+        member,
+        cluster_state="existing",
+        initial_cluster=f"{member.name}={member.peer_url}",
+        resetting=True,
+    )
     (ETCD / "name").write_text(member.name)
 
 
-def promote(member: Member, *, server: str | None, token: str) -> None:
+def promote_to_voter(member: Member, *, server: str | None, token: str) -> None:
     """Wait until the local member is a voter, promoting it once the leader finds it in sync.
 
     A learner answers no member list, so it is the supervisor at `server` that is asked.
     """
     while True:
         try:
-            listed = members() if server is None else _listed_by_a_voter(server, token)
+            listed = list_members() if server is None else _list_members_via_voter(server, token)
             own = next(entry for entry in listed if entry.get("name") == member.name)
             if not own.get("isLearner"):
                 return
             voters = [entry for entry in listed if not entry.get("isLearner")]
-            ctl("member", "promote", f"{own['ID']:x}", endpoints=_client_urls(voters))
+            run_etcdctl_json(
+                "member", "promote", f"{own['ID']:x}", endpoints=_format_client_urls(voters)
+            )
             journal.info(f"Promoted etcd member {member.name}")
         except StopIteration:
             journal.info(f"Waiting for etcd member {member.name} to publish its name")
         except (OSError, http.client.HTTPException, RuntimeError) as reason:
             journal.info(f"Waiting for etcd: {reason}")
-        time.sleep(_PAUSE)
+        time.sleep(_RETRY_INTERVAL_SECONDS)
 
 
-def _listed_by_a_voter(server: str, token: str) -> list[dict[str, Any]]:
+def _list_members_via_voter(server: str, token: str) -> list[dict[str, Any]]:
     try:
-        return members()
+        return list_members()
     except EtcdError:
-        return supervisor.members_of(server, token)
+        return supervisor.fetch_etcd_members(server, token)
 
 
-def _client_urls(listed: list[dict[str, Any]]) -> str:
-    return ",".join(url for entry in listed for url in entry.get("clientURLs", []))
+def _format_client_urls(members: list[dict[str, Any]]) -> str:
+    return ",".join(url for entry in members for url in entry.get("clientURLs", []))
 
 
-def _join(member: Member, node: str, server: str, token: str) -> list[str]:
+def _join_as_learner(member: Member, node: str, server: str, token: str) -> list[str]:
     while True:
         try:
-            existing = supervisor.members_of(server, token)
+            existing = supervisor.fetch_etcd_members(server, token)
             if any(entry.get("name", "").rpartition("-")[0] == node for entry in existing):
                 raise DuplicateNameError
             # One without a name at our address is ours: added, and never started.
             if not any(member.peer_url in entry["peerURLs"] for entry in existing):
-                ctl(
+                run_etcdctl_json(
                     "member",
                     "add",
                     member.name,
                     "--learner",
                     f"--peer-urls={member.peer_url}",
-                    endpoints=_client_urls(existing),
+                    endpoints=_format_client_urls(existing),
                 )
         except (OSError, http.client.HTTPException, RuntimeError) as reason:
             journal.info(f"Waiting to retrieve etcd members from {server}: {reason}")
-            time.sleep(4 * _PAUSE)
+            time.sleep(4 * _RETRY_INTERVAL_SECONDS)
         else:
             journal.info(f"Adding member {member.name} to etcd cluster {server}")
             return [
@@ -181,7 +192,9 @@ def _join(member: Member, node: str, server: str, token: str) -> list[str]:
             ]
 
 
-def _configure(member: Member, *, state: str, initial: str, resetting: bool = False) -> None:
+def _write_member_config(
+    member: Member, *, cluster_state: str, initial_cluster: str, resetting: bool = False
+) -> None:
     tls = TLS / "etcd"
     loopback = "127.0.0.1"
     client_urls = f"https://{loopback}:2379,https://{member.address}:2379"
@@ -194,8 +207,8 @@ def _configure(member: Member, *, state: str, initial: str, resetting: bool = Fa
         "listen-peer-urls": peer_urls,
         "initial-advertise-peer-urls": member.peer_url,
         "listen-metrics-urls": f"http://{loopback}:2381",
-        "initial-cluster": initial,
-        "initial-cluster-state": state,
+        "initial-cluster": initial_cluster,
+        "initial-cluster-state": cluster_state,
         "client-transport-security": {
             "cert-file": f"{tls}/server-client.crt",
             "key-file": f"{tls}/server-client.key",

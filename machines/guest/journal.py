@@ -10,41 +10,41 @@ import sys
 from typing import Final
 
 # Taken out of the environment at once: systemctl and kwok would report their own readiness to it.
-_NOTIFY: Final = os.environ.pop("NOTIFY_SOCKET", "")
+_NOTIFY_SOCKET: Final = os.environ.pop("NOTIFY_SOCKET", "")
 
 
 def info(text: str) -> None:
     """One `level=info` line."""
-    _line("info", text)
+    _write_log_line("info", text)
 
 
 def warning(text: str) -> None:
     """One `level=warning` line."""
-    _line("warning", text)
+    _write_log_line("warning", text)
 
 
 def error(text: str) -> None:
     """One `level=error` line; success of a reset is one, too."""
-    _line("error", text)
+    _write_log_line("error", text)
 
 
 def fatal(text: str) -> None:
     """One `level=fatal` line; the caller ends the program."""
-    _line("fatal", text)
+    _write_log_line("fatal", text)
 
 
-def _line(level: str, text: str) -> None:
+def _write_log_line(level: str, text: str) -> None:
     now = datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     message = json.dumps(text, ensure_ascii=False)
     sys.stderr.write(f'time="{now}" level={level} msg={message}\n')
     sys.stderr.flush()
 
 
-def ready() -> None:
+def notify_ready() -> None:
     """Tell systemd that the unit is up (`Type=notify`)."""
-    if not _NOTIFY:
+    if not _NOTIFY_SOCKET:
         return
-    address = "\0" + _NOTIFY[1:] if _NOTIFY.startswith("@") else _NOTIFY
+    address = "\0" + _NOTIFY_SOCKET[1:] if _NOTIFY_SOCKET.startswith("@") else _NOTIFY_SOCKET
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as channel:
         channel.connect(address)
         channel.sendall(b"READY=1")

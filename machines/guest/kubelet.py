@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from .config import Config
 
 _ETCD_ROOT: Final = RUN / "etcd"
-_MOUNTED: Final = (
+_ETCD_MOUNTED_FILES: Final = (
     "server-ca.crt",
     "server-client.crt",
     "server-client.key",
@@ -44,12 +44,12 @@ _MOUNTED: Final = (
     "peer-server-client.crt",
     "peer-server-client.key",
 )
-_GRACE: Final = 5.0
-_RIGHTS: Final = "machines-lab:kwok"
-_RBAC: Final = "/apis/rbac.authorization.k8s.io/v1"
+_STOP_GRACE_SECONDS: Final = 5.0
+_CLUSTER_ROLE_NAME: Final = "machines-lab:kwok"
+_RBAC_URL_PATH: Final = "/apis/rbac.authorization.k8s.io/v1"
 
 
-def configure(server: str, cluster_dns: str) -> None:
+def write_kubelet_config(server: str, cluster_dns: str) -> None:
     """Write the kubeconfigs of kubelet and kube-proxy, 0600, and where pods ask for names.
 
     Args:
@@ -70,10 +70,10 @@ def configure(server: str, cluster_dns: str) -> None:
             "certificate-authority": f"{AGENT}/server-ca.crt",
         }
         path.touch(mode=0o600)
-        path.write_text(kubeconfig(cluster, files))
+        path.write_text(render_kubeconfig(cluster, files))
 
 
-def kubeconfig(cluster: dict[str, str], user: dict[str, str]) -> str:
+def render_kubeconfig(cluster: dict[str, str], user: dict[str, str]) -> str:
     """A kubeconfig of one user of one cluster. JSON is YAML."""
     content = {
         "apiVersion": "v1",
@@ -86,7 +86,7 @@ def kubeconfig(cluster: dict[str, str], user: dict[str, str]) -> str:
     return json.dumps(content, indent=2) + "\n"
 
 
-def allow(api: Api) -> None:
+def grant_kwok_permissions(api: Api) -> None:
     """Let every node list nodes and leases: kwok does, where a kubelet asks for its own alone.
 
     Raises:
@@ -95,33 +95,33 @@ def allow(api: Api) -> None:
     group = "rbac.authorization.k8s.io"
     verbs = ["get", "list", "watch"]
     role = {
-        "metadata": {"name": _RIGHTS},
+        "metadata": {"name": _CLUSTER_ROLE_NAME},
         "rules": [
             {"apiGroups": [""], "resources": ["nodes"], "verbs": verbs},
             {"apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "verbs": verbs},
         ],
     }
     binding = {
-        "metadata": {"name": _RIGHTS},
-        "roleRef": {"apiGroup": group, "kind": "ClusterRole", "name": _RIGHTS},
+        "metadata": {"name": _CLUSTER_ROLE_NAME},
+        "roleRef": {"apiGroup": group, "kind": "ClusterRole", "name": _CLUSTER_ROLE_NAME},
         "subjects": [{"apiGroup": group, "kind": "Group", "name": "system:nodes"}],
     }
     for kind, body in (("clusterroles", role), ("clusterrolebindings", binding)):
         try:
-            api.request("POST", f"{_RBAC}/{kind}", body)
+            api.request("POST", f"{_RBAC_URL_PATH}/{kind}", body)
         except ApiError as refusal:
             if refusal.status != http.client.CONFLICT:
                 raise
 
 
-def start(config: Config) -> subprocess.Popen[bytes]:
+def start_kubelet(config: Config) -> subprocess.Popen[bytes]:
     """Start kwok for this node; its pid is in `KUBELET_PID` for the unit's ExecStopPost.
 
     Raises:
         OSError: a file is missing.
     """
-    stop()
-    mounts = " && ".join(_etcd_root()) or "true"
+    stop_kubelet()
+    mounts = " && ".join(_prepare_etcd_root()) or "true"
     process = subprocess.Popen(
         [
             *("unshare", "--mount", "--propagation", "private"),
@@ -144,15 +144,15 @@ def start(config: Config) -> subprocess.Popen[bytes]:
     return process
 
 
-def stop() -> None:
-    """End the kwok that `start` left running, if any, and wait for it."""
+def stop_kubelet() -> None:
+    """End the kwok that `start_kubelet` left running, if any, and wait for it."""
     if not KUBELET_PID.exists():
         return
     pid = int(KUBELET_PID.read_text())
     KUBELET_PID.unlink()
     with contextlib.suppress(ProcessLookupError):
         os.kill(pid, signal.SIGTERM)
-        deadline = time.monotonic() + _GRACE
+        deadline = time.monotonic() + _STOP_GRACE_SECONDS
         while time.monotonic() < deadline:
             with contextlib.suppress(ChildProcessError):
                 os.waitpid(pid, os.WNOHANG)
@@ -161,7 +161,7 @@ def stop() -> None:
         os.kill(pid, signal.SIGKILL)
 
 
-def _etcd_root() -> list[str]:
+def _prepare_etcd_root() -> list[str]:
     """Make the root of the etcd container, on a control plane; the mounts it still needs."""
     shutil.rmtree(_ETCD_ROOT, ignore_errors=True)
     if not (TLS / "etcd").is_dir():
@@ -169,8 +169,8 @@ def _etcd_root() -> list[str]:
     certificates = _ETCD_ROOT / TLS.relative_to("/") / "etcd"
     for folder in (certificates, _ETCD_ROOT / "tmp"):
         folder.mkdir(parents=True)
-    for name in _MOUNTED:
-        _copy(TLS / "etcd" / name, certificates)
+    for name in _ETCD_MOUNTED_FILES:
+        _copy_private_file(TLS / "etcd" / name, certificates)
     binds = {
         str(PROGRAMS / "etcdctl"): _ETCD_ROOT / "usr/local/bin/etcdctl",
         "/dev/null": _ETCD_ROOT / "dev/null",
@@ -181,6 +181,6 @@ def _etcd_root() -> list[str]:
     return [f"mount --bind {source} {target}" for source, target in binds.items()]
 
 
-def _copy(path: Path, folder: Path) -> None:
+def _copy_private_file(path: Path, folder: Path) -> None:
     shutil.copyfile(path, folder / path.name)
     (folder / path.name).chmod(0o600)

@@ -18,11 +18,11 @@ if TYPE_CHECKING:
     from .api import Api, Json
     from .config import Config
 
-_PODS: Final = "/api/v1/namespaces/kube-system/pods"
+_PODS_URL_PATH: Final = "/api/v1/namespaces/kube-system/pods"
 _KUBELET_PORT: Final = 10250
-_MIRROR: Final = "kubernetes.io/config.mirror"
+_MIRROR_ANNOTATION: Final = "kubernetes.io/config.mirror"
 # systemd-nspawn gives every boot of a machine one of its own, as a kernel does.
-_BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
+_BOOT_ID_PATH: Final = Path("/proc/sys/kernel/random/boot_id")
 
 
 class Node:
@@ -67,16 +67,16 @@ class Node:
             spec = {"providerID": f"rke2://{name}"}
             body = {"apiVersion": "v1", "kind": "Node", "metadata": metadata, "spec": spec}
             self._api.request("POST", "/api/v1/nodes", body)
-        self._patch_status(self._status())
+        self._patch_status(self._build_status())
 
-    def report_voter(self, *, voter: bool) -> None:
+    def set_voter_condition(self, *, is_voter: bool) -> None:
         """Set the condition `EtcdIsVoter`, as the server's etcd controller does.
 
         Raises:
             ApiError, OSError, http.client.HTTPException: the API did not take it.
         """
-        status, reason = ("True", "MemberNotLearner") if voter else ("False", "MemberIsLearner")
-        now = _now()
+        status, reason = ("True", "MemberNotLearner") if is_voter else ("False", "MemberIsLearner")
+        now = _format_current_time()
         current = self._api.request("GET", self._path).get("status", {}).get("conditions", [])
         before: Json = next((one for one in current if one["type"] == "EtcdIsVoter"), {})
         condition = {
@@ -84,7 +84,7 @@ class Node:
             "status": status,
             "reason": reason,
             "message": "Node is a voting member of the etcd cluster"
-            if voter
+            if is_voter
             else "Node is a learner",
             "lastHeartbeatTime": now,
             "lastTransitionTime": before.get("lastTransitionTime", now)
@@ -93,40 +93,43 @@ class Node:
         }
         self._patch_status({"conditions": [condition]})
 
-    def mirror(self) -> None:
+    def sync_mirror_pods(self) -> None:
         """Make the mirror pods the API lacks, and remove those of a manifest that is no more.
 
         Raises:
             ApiError, OSError, http.client.HTTPException: the API did not take it.
         """
         wanted = {
-            manifest["metadata"]["name"]: manifest for manifest in containers.manifests().values()
+            manifest["metadata"]["name"]: manifest
+            for manifest in containers.read_static_manifests().values()
         }
         uid = self._api.request("GET", self._path)["metadata"]["uid"]
         listed = self._api.request(
-            "GET", f"{_PODS}?fieldSelector=spec.nodeName%3D{self._config.node_name}"
+            "GET", f"{_PODS_URL_PATH}?fieldSelector=spec.nodeName%3D{self._config.node_name}"
         )
         present = {
-            pod["metadata"]["name"]: pod["metadata"]["annotations"][_MIRROR]
+            pod["metadata"]["name"]: pod["metadata"]["annotations"][_MIRROR_ANNOTATION]
             for pod in listed["items"]
-            if _MIRROR in pod["metadata"].get("annotations", {})
+            if _MIRROR_ANNOTATION in pod["metadata"].get("annotations", {})
         }
         same = {
             name
             for name, manifest in wanted.items()
-            if present.get(name) == containers.uid(manifest)
+            if present.get(name) == containers.get_pod_uid(manifest)
         }
         for name in present.keys() - same:
-            self._api.request("DELETE", f"{_PODS}/{name}?gracePeriodSeconds=0")
+            self._api.request("DELETE", f"{_PODS_URL_PATH}/{name}?gracePeriodSeconds=0")
         for name in wanted.keys() - same:
-            self._api.request("POST", _PODS, _mirror_pod(wanted[name], self._config.node_name, uid))
+            self._api.request(
+                "POST", _PODS_URL_PATH, _build_mirror_pod(wanted[name], self._config.node_name, uid)
+            )
 
     def _patch_status(self, status: Json) -> None:
         self._api.request(
             "PATCH", f"{self._path}/status", {"status": status}, patch="strategic-merge"
         )
 
-    def _status(self) -> Json:
+    def _build_status(self) -> Json:
         size = {"cpu": "2", "memory": "8Gi", "pods": "110", "ephemeral-storage": "40Gi"}
         return {
             "addresses": [
@@ -138,7 +141,7 @@ class Node:
             "daemonEndpoints": {"kubeletEndpoint": {"Port": _KUBELET_PORT}},
             "nodeInfo": {
                 "architecture": "amd64",
-                "bootID": _BOOT_ID.read_text().strip(),
+                "bootID": _BOOT_ID_PATH.read_text().strip(),
                 "containerRuntimeVersion": "containerd://2.2.5-k3s1",
                 "kernelVersion": platform.release(),
                 "kubeProxyVersion": "",
@@ -151,14 +154,14 @@ class Node:
         }
 
 
-def _mirror_pod(manifest: dict[str, Any], node: str, node_uid: str) -> Json:
-    digest = containers.uid(manifest)
+def _build_mirror_pod(manifest: dict[str, Any], node: str, node_uid: str) -> Json:
+    digest = containers.get_pod_uid(manifest)
     metadata = {
         **manifest["metadata"],
         "annotations": {
             "kubernetes.io/config.hash": digest,
-            _MIRROR: digest,
-            "kubernetes.io/config.seen": _now(),
+            _MIRROR_ANNOTATION: digest,
+            "kubernetes.io/config.seen": _format_current_time(),
             "kubernetes.io/config.source": "file",
         },
         "ownerReferences": [
@@ -179,5 +182,5 @@ def _mirror_pod(manifest: dict[str, Any], node: str, node_uid: str) -> Json:
     return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
 
 
-def _now() -> str:
+def _format_current_time() -> str:
     return datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")

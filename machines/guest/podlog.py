@@ -7,25 +7,25 @@ import signal
 import time
 from typing import IO, TYPE_CHECKING, Any, Final
 
-from .containers import uid
+from .containers import get_pod_uid
 from .paths import LOGS
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-_LONGEST: Final = 16 * 1024
+_MAX_LINE_BYTES: Final = 16 * 1024
 
 
-def place(manifest: dict[str, Any]) -> Path:
+def get_log_path(manifest: dict[str, Any]) -> Path:
     """Where the log of a pod's only container is."""
     metadata = manifest["metadata"]
-    pod = f"{metadata['namespace']}_{metadata['name']}_{uid(manifest)}"
+    pod = f"{metadata['namespace']}_{metadata['name']}_{get_pod_uid(manifest)}"
     return LOGS / pod / str(manifest["spec"]["containers"][0]["name"]) / "0.log"
 
 
-def capture(manifest: dict[str, Any]) -> None:
+def redirect_output_to_log(manifest: dict[str, Any]) -> None:
     """Let a child write what this process says from here on; it ends when all of it is written."""
-    path = place(manifest)
+    path = get_log_path(manifest)
     path.parent.mkdir(parents=True, exist_ok=True)
     reading, writing = os.pipe()
     if os.fork() == 0:
@@ -33,7 +33,7 @@ def capture(manifest: dict[str, Any]) -> None:
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
         os.close(writing)
         with os.fdopen(reading, "rb") as said, path.open("ab") as log:
-            copy(said, log)
+            copy_log_lines(said, log)
         os._exit(0)
     os.close(reading)
     for stream in (1, 2):
@@ -41,9 +41,9 @@ def capture(manifest: dict[str, Any]) -> None:
     os.close(writing)
 
 
-def copy(said: IO[bytes], log: IO[bytes]) -> None:
+def copy_log_lines(source: IO[bytes], log: IO[bytes]) -> None:
     """Each line with its time; one that is too long in parts, all but the last marked `P`."""
-    while line := said.readline(_LONGEST):
+    while line := source.readline(_MAX_LINE_BYTES):
         part = "F" if line.endswith(b"\n") else "P"
         seconds, rest = divmod(time.time_ns(), 10**9)
         now = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(seconds))

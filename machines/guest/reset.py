@@ -17,10 +17,12 @@ if TYPE_CHECKING:
     from .config import Config
     from .etcd import Member
 
-_POLL: Final = 0.2
-_LOGGER: Final = "k3s-etcd-client"
-_PLACE: Final = "starting kubernetes: failed to start cluster: start managed database"
-_DONE: Final = (
+_POLL_INTERVAL_SECONDS: Final = 0.2
+_LOGGER_NAME: Final = "k3s-etcd-client"
+_DATABASE_ERROR_PREFIX: Final = (
+    "starting kubernetes: failed to start cluster: start managed database"
+)
+_RESET_SUCCESS_MESSAGE: Final = (
     "Managed etcd cluster membership has been reset, restart without --cluster-reset flag now. "
     "Backup and delete ${datadir}/server/db on each peer etcd server and rejoin the nodes"
 )
@@ -30,46 +32,48 @@ class ResetError(Exception):
     """The managed database did not start; the text is the real server's, without its prefix."""
 
 
-def run(config: Config, path: str) -> int:
-    """Reset this node's etcd to a cluster of one, from the snapshot at `path` if not empty.
+def run_cluster_reset(config: Config, snapshot_path: str) -> int:
+    """Reset this node's etcd to a cluster of one, from the snapshot at `snapshot_path` if not empty.
 
     The exit status: 0 only behind the sentence that the real server writes at level=error.
     """
     journal.info(f"Starting rke2 {VERSION}")
     if config.server is not None:
-        return _refused(
+        return _report_fatal(
             "cannot perform cluster-reset while server URL is set - remove server from "
             "configuration before resetting"
         )
     if not config.token and not TOKEN.exists():
-        return _refused(f"{TOKEN} does not exist, please pass --token to complete the restoration")
+        return _report_fatal(
+            f"{TOKEN} does not exist, please pass --token to complete the restoration"
+        )
     try:
-        balancing = balancer.listen()
-    except balancer.TakenError as taken:
+        balancing = balancer.bind_load_balancer_port()
+    except balancer.PortInUseError as taken:
         journal.warning(f"Error starting load balancer: {taken}")
-        return _refused(str(taken))
+        return _report_fatal(str(taken))
     with balancing:
         try:
-            return _reset(config, path)
+            return _reset_etcd(config, snapshot_path)
         except ResetError as reason:
             journal.info("Shutdown request received")
             journal.warning("failed to list etcd members: context canceled")
-            return _refused(f"{_PLACE}: {reason}")
+            return _report_fatal(f"{_DATABASE_ERROR_PREFIX}: {reason}")
 
 
-def _refused(why: str) -> int:
-    journal.fatal(f"Error: {why}")
+def _report_fatal(reason: str) -> int:
+    journal.fatal(f"Error: {reason}")
     return 1
 
 
-def _reset(config: Config, path: str) -> int:
+def _reset_etcd(config: Config, snapshot_path: str) -> int:
     journal.info("Managed etcd cluster bootstrap already complete and initialized")
-    member = etcd.new_member(config.node_name, config.node_ip)
-    if path:
-        _check(path)
-        _stop_container()
-        _move_aside()
-        _restore(member, path)
+    member = etcd.generate_member(config.node_name, config.node_ip)
+    if snapshot_path:
+        _require_snapshot_file(snapshot_path)
+        _stop_etcd_container()
+        _move_old_database()
+        _restore_snapshot(member, snapshot_path)
     elif RESET_FLAG.exists():
         raise ResetError(
             "Managed etcd cluster membership was previously reset, please remove the "
@@ -77,14 +81,14 @@ def _reset(config: Config, path: str) -> int:
             f"reset, you must first manually delete the file at {RESET_FLAG}"
         )
     else:
-        _stop_container()
-    etcd.configure_reset(member)
+        _stop_etcd_container()
+    etcd.configure_for_reset(member)
     RESET_FLAG.touch(mode=0o600)
     journal.info("Starting etcd for new cluster, cluster-reset=true")
     server = subprocess.Popen([str(PROGRAMS / "etcd"), f"--config-file={ETCD}/config"])
     try:
-        _await_serving(server)
-        return _finish(config)
+        _wait_for_etcd(server)
+        return _finish_reset(config)
     finally:
         journal.info("Stopping etcd server...")
         server.terminate()
@@ -92,13 +96,13 @@ def _reset(config: Config, path: str) -> int:
         journal.info("etcd server stopped")
 
 
-def _finish(config: Config) -> int:
+def _finish_reset(config: Config) -> int:
     journal.info(f"Server node token is available at {TOKEN}")
     journal.info("ETCD server is now running")
     journal.info("rke2 is up and running")
     journal.info("Saving cluster bootstrap data to datastore")
     try:
-        if bootstrap.reconcile(config.token):
+        if bootstrap.reconcile_bootstrap_key(config.token):
             journal.warning("Bootstrap key already exists")
     except bootstrap.WrongTokenError as wrong:
         journal.error(f'Shutdown request received: "{wrong}"')
@@ -109,11 +113,11 @@ def _finish(config: Config) -> int:
     journal.info(f"Cluster reset: backing up certificates directory to {backup}")
     shutil.copytree(DATA / "server/tls", backup, dirs_exist_ok=True)
     journal.warning("Updating bootstrap data on disk from datastore")
-    journal.error(f'Shutdown request received: "{_DONE}"')
+    journal.error(f'Shutdown request received: "{_RESET_SUCCESS_MESSAGE}"')
     return 0
 
 
-def _check(path: str) -> None:
+def _require_snapshot_file(path: str) -> None:
     place = Path(path)
     if not place.exists():
         raise ResetError(f"etcd: snapshot path does not exist: {path}")
@@ -124,14 +128,14 @@ def _check(path: str) -> None:
         raise ResetError(f"open {SNAPSHOTS}{path}: no such file or directory")
 
 
-def _stop_container() -> None:
+def _stop_etcd_container() -> None:
     """The container that a stop of the unit left running has the database open."""
     subprocess.run(
         ["systemctl", "stop", "rke2-container@etcd.service"], capture_output=True, check=False
     )
 
 
-def _move_aside() -> None:
+def _move_old_database() -> None:
     aside = ETCD.with_name(f"etcd-old-{int(time.time())}")
     try:
         ETCD.rename(aside)
@@ -140,10 +144,10 @@ def _move_aside() -> None:
     journal.info(f"Pre-restore etcd database moved to {aside}")
 
 
-def _restore(member: Member, path: str) -> None:
+def _restore_snapshot(member: Member, snapshot_path: str) -> None:
     done = subprocess.run(
         [
-            *(str(PROGRAMS / "etcdutl"), "snapshot", "restore", path),
+            *(str(PROGRAMS / "etcdutl"), "snapshot", "restore", snapshot_path),
             *("--name", member.name, "--data-dir", str(ETCD)),
             *("--initial-cluster", f"{member.name}={member.peer_url}"),
             *("--initial-advertise-peer-urls", member.peer_url),
@@ -155,13 +159,13 @@ def _restore(member: Member, path: str) -> None:
     )
     lines = done.stderr.splitlines()
     failed = [line.removeprefix("Error: ") for line in lines if line.startswith("Error: ")]
-    sys.stderr.writelines(f"{line}\n" for line in map(_as_json, lines) if line)
+    sys.stderr.writelines(f"{line}\n" for line in map(_convert_log_line_to_json, lines) if line)
     sys.stderr.flush()
     if done.returncode != 0:
         raise ResetError(failed[-1] if failed else f"etcdutl ended with {done.returncode}")
 
 
-def _as_json(line: str) -> str:
+def _convert_log_line_to_json(line: str) -> str:
     """A line of etcdutl's console form as the server logs it; empty for any other line.
 
     Time, level, sometimes the logger's name, caller, message, sometimes details as JSON.
@@ -170,20 +174,26 @@ def _as_json(line: str) -> str:
     details = json.loads(rest.pop()) if rest and rest[-1].startswith("{") else {}
     match rest:
         case [level, caller, message] | [level, _, caller, message]:
-            told = {"level": level, "ts": at, "logger": _LOGGER, "caller": caller, "msg": message}
+            told = {
+                "level": level,
+                "ts": at,
+                "logger": _LOGGER_NAME,
+                "caller": caller,
+                "msg": message,
+            }
             return json.dumps({**told, **details})
     return ""
 
 
-def _await_serving(server: subprocess.Popen[bytes]) -> None:
+def _wait_for_etcd(etcd_process: subprocess.Popen[bytes]) -> None:
     """Without limit, as the real server."""
-    while server.poll() is None:
+    while etcd_process.poll() is None:
         try:
-            etcd.ctl("endpoint", "health")
+            etcd.run_etcdctl_json("endpoint", "health")
         except etcd.EtcdError as reason:
             journal.info(f"Failed to test etcd connection: {reason}")
-            time.sleep(_POLL)
+            time.sleep(_POLL_INTERVAL_SECONDS)
         else:
             journal.info("Connection to etcd is ready")
             return
-    raise ResetError(f"etcd ended with {server.returncode}")
+    raise ResetError(f"etcd ended with {etcd_process.returncode}")

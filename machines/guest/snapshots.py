@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 import yaml
 
 from . import client, etcd, journal
-from .config import unknown_flags
+from .config import list_unknown_flags
 from .paths import CONFIG, SNAPSHOTS
 
 if TYPE_CHECKING:
@@ -21,14 +21,14 @@ if TYPE_CHECKING:
 
     from .api import Json
 
-PATH: Final = "/db/snapshot"
-_NO_SUCH_TOPIC: Final = 3
+SNAPSHOT_URL_PATH: Final = "/db/snapshot"
+_UNKNOWN_COMMAND_EXIT_CODE: Final = 3
 _HEADINGS: Final = ("Name", "Location", "Size", "Created")
-_TAKEN = re.compile(r"-(\d+)(?:\.zip)?$")
-_saving = threading.Lock()
+_TIMESTAMP_SUFFIX_PATTERN = re.compile(r"-(\d+)(?:\.zip)?$")
+_save_lock = threading.Lock()
 
 
-def save(node: str, request: Json) -> Json:
+def handle_save_request(node: str, request: Json) -> Json:
     """Save `<name>-<node>-<unix seconds>`; the answer's `saved` is empty if that went wrong.
 
     The real server answers so as well: its client then says nothing and ends with rc 0.
@@ -36,30 +36,30 @@ def save(node: str, request: Json) -> Json:
     Raises:
         RuntimeError: another save is under way, or etcd has no quorum.
     """
-    if not _saving.acquire(blocking=False):
+    if not _save_lock.acquire(blocking=False):
         raise RuntimeError("snapshot save already in progress")
     try:
-        _await_quorum()
+        _wait_for_quorum()
         name = f"{request['name']}-{node}-{round(time.time())}"
         path = SNAPSHOTS / name
         journal.info(f"Saving etcd snapshot to {path}")
         try:
             SNAPSHOTS.mkdir(mode=0o700, parents=True, exist_ok=True)
-            etcd.snapshot(path)
+            etcd.save_snapshot(path)
             path.chmod(0o600)
         except (etcd.EtcdError, OSError) as reason:
             journal.error(f"Failed to take etcd snapshot: {reason}")
             return {"saved": []}
         return {"saved": [name]}
     finally:
-        _saving.release()
+        _save_lock.release()
 
 
-def _await_quorum() -> None:
-    deadline = time.monotonic() + client.LIMIT
+def _wait_for_quorum() -> None:
+    deadline = time.monotonic() + client.REQUEST_TIMEOUT_SECONDS
     while True:
         try:
-            etcd.ctl("endpoint", "health")
+            etcd.run_etcdctl_json("endpoint", "health")
         except etcd.EtcdError as reason:
             if time.monotonic() > deadline:
                 raise RuntimeError(f"failed to check etcd status for snapshot: {reason}") from None
@@ -68,7 +68,7 @@ def _await_quorum() -> None:
             return
 
 
-def listed(node: str) -> list[Json]:
+def list_snapshots(node: str) -> list[Json]:
     """Whatever lies in this node's folder, oldest first: empty and half-written files, too."""
     rows = [
         {
@@ -77,7 +77,7 @@ def listed(node: str) -> list[Json]:
             "location": f"file://{path}",
             "size": path.stat().st_size,
             "created": int(match[1])
-            if (match := _TAKEN.search(path.name))
+            if (match := _TIMESTAMP_SUFFIX_PATTERN.search(path.name))
             else int(path.stat().st_mtime),
         }
         for path in (sorted(SNAPSHOTS.iterdir()) if SNAPSHOTS.is_dir() else [])
@@ -86,47 +86,47 @@ def listed(node: str) -> list[Json]:
     return sorted(rows, key=lambda row: int(str(row["created"])))
 
 
-def command(arguments: Sequence[str]) -> int:
+def run_etcd_snapshot(arguments: Sequence[str]) -> int:
     """`rke2 etcd-snapshot …`; its exit status."""
     verb, rest = (arguments[0], arguments[1:]) if arguments else ("", [])
     if verb not in {"save", "ls", "list", "l"}:
         sys.stderr.write(f"No help topic for '{verb}'\n")
-        return _NO_SUCH_TOPIC
-    for flag in unknown_flags(CONFIG):
+        return _UNKNOWN_COMMAND_EXIT_CODE
+    for flag in list_unknown_flags(CONFIG):
         journal.warning(f"Unknown flag --{flag} found in config.yaml, skipping\n")
     try:
         if verb == "save":
-            _save(_options(rest, {"--name": "on-demand"})["--name"])
+            _request_save(_parse_options(rest, {"--name": "on-demand"})["--name"])
         else:
-            _list(_options(rest, {"-o": "table"})["-o"])
+            _print_snapshot_list(_parse_options(rest, {"-o": "table"})["-o"])
     except client.FatalError as reason:
-        return client.fail(reason)
+        return client.report_fatal_error(reason)
     return 0
 
 
-def _save(name: str) -> None:
-    for saved in client.ask("POST", PATH, {"name": name})["saved"]:
+def _request_save(name: str) -> None:
+    for saved in client.call_local_supervisor("POST", SNAPSHOT_URL_PATH, {"name": name})["saved"]:
         journal.info(f"Snapshot {saved} saved.")
 
 
-def _list(form: str) -> None:
-    if form not in {"table", "json", "yaml"}:
-        raise client.FatalError(f"invalid output format: {form}")
-    rows = client.ask("GET", PATH)
-    if form == "table":
-        sys.stdout.write(_table(rows))
-    elif form == "json":
-        sys.stdout.write(json.dumps(_objects(rows), indent=4) + "\n")
+def _print_snapshot_list(output_format: str) -> None:
+    if output_format not in {"table", "json", "yaml"}:
+        raise client.FatalError(f"invalid output format: {output_format}")
+    rows = client.call_local_supervisor("GET", SNAPSHOT_URL_PATH)
+    if output_format == "table":
+        sys.stdout.write(_format_table(rows))
+    elif output_format == "json":
+        sys.stdout.write(json.dumps(_build_snapshot_file_list(rows), indent=4) + "\n")
     else:
-        sys.stdout.write(yaml.safe_dump(_objects(rows)))
+        sys.stdout.write(yaml.safe_dump(_build_snapshot_file_list(rows)))
 
 
-def _options(words: Sequence[str], known: dict[str, str]) -> dict[str, str]:
-    found = dict(known)
-    remaining = list(words)
+def _parse_options(arguments: Sequence[str], defaults: dict[str, str]) -> dict[str, str]:
+    found = dict(defaults)
+    remaining = list(arguments)
     while remaining:
         name, equals, value = remaining.pop(0).partition("=")
-        if name not in known:
+        if name not in defaults:
             raise client.FatalError(f"flag provided but not defined: {name}")
         if not equals and not remaining:
             raise client.FatalError(f"flag needs an argument: {name}")
@@ -134,7 +134,7 @@ def _options(words: Sequence[str], known: dict[str, str]) -> dict[str, str]:
     return found
 
 
-def _objects(rows: Iterable[Any]) -> Json:
+def _build_snapshot_file_list(rows: Iterable[Any]) -> Json:
     return {
         "kind": "List",
         "apiVersion": "v1",
@@ -154,7 +154,7 @@ def _objects(rows: Iterable[Any]) -> Json:
                 },
                 "status": {
                     "size": str(row["size"]),
-                    "creationTime": _instant(row["created"]),
+                    "creationTime": _format_timestamp(row["created"]),
                     "readyToUse": True,
                 },
             }
@@ -163,9 +163,10 @@ def _objects(rows: Iterable[Any]) -> Json:
     }
 
 
-def _table(rows: Iterable[Any]) -> str:
+def _format_table(rows: Iterable[Any]) -> str:
     cells = [_HEADINGS] + [
-        (row["name"], row["location"], str(row["size"]), _instant(row["created"])) for row in rows
+        (row["name"], row["location"], str(row["size"]), _format_timestamp(row["created"]))
+        for row in rows
     ]
     widths = [max(len(line[column]) for line in cells) for column in range(len(_HEADINGS) - 1)]
     return "".join(
@@ -173,6 +174,6 @@ def _table(rows: Iterable[Any]) -> str:
     )
 
 
-def _instant(seconds: int) -> str:
+def _format_timestamp(seconds: int) -> str:
     moment = datetime.datetime.fromtimestamp(seconds, datetime.UTC)
     return moment.strftime("%Y-%m-%dT%H:%M:%SZ")

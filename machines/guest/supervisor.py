@@ -19,21 +19,21 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 PORT: Final = 9345
-LOCAL: Final = f"https://127.0.0.1:{PORT}"
-MEMBERS: Final = "/db/info"
-AUTHORITY: Final = "/cacerts"
-NETWORKS: Final = "/v1-rke2/config"
-_SILENCE: Final = 10.0
+LOCAL_URL: Final = f"https://127.0.0.1:{PORT}"
+MEMBERS_URL_PATH: Final = "/db/info"
+CA_CERTS_URL_PATH: Final = "/cacerts"
+CONFIG_URL_PATH: Final = "/v1-rke2/config"
+_SOCKET_TIMEOUT_SECONDS: Final = 10.0
 
 Routes: TypeAlias = "Mapping[tuple[str, str], Callable[[Any], object]]"
 """Method and path -> what answers, given the decoded body; both are JSON."""
 
 
-class RefusedError(RuntimeError):
+class SupervisorError(RuntimeError):
     """The supervisor answered with something else than 200."""
 
-    def __init__(self, where: str, status: int, text: str) -> None:
-        super().__init__(f"{where}: HTTP {status} {text[:200]!r}")
+    def __init__(self, url: str, status: int, text: str) -> None:
+        super().__init__(f"{url}: HTTP {status} {text[:200]!r}")
         self.status = status
         self.text = text
 
@@ -47,7 +47,9 @@ class Supervisor:
             TLS / "serving-kube-apiserver.crt", TLS / "serving-kube-apiserver.key"
         )
         # RKE2 listens on every address as well: the VIP may arrive at any moment.
-        self._server = _Server(("0.0.0.0", port), _Handler, context, _basic(token), routes)  # noqa: S104
+        self._server = _Server(
+            ("0.0.0.0", port), _Handler, context, _build_basic_auth_header(token), routes
+        )  # noqa: S104
 
     @property
     def port(self) -> int:
@@ -78,7 +80,7 @@ class _Server(ThreadingHTTPServer):
     def get_request(self) -> tuple[socket.socket, Any]:
         # The handshake is left to the handler's thread: a bare TCP probe must not stall the others.
         connection, client = super().get_request()
-        connection.settimeout(_SILENCE)
+        connection.settimeout(_SOCKET_TIMEOUT_SECONDS)
         return self._context.wrap_socket(
             connection, server_side=True, do_handshake_on_connect=False
         ), client
@@ -93,77 +95,79 @@ class _Handler(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         if self.path == "/ping":
-            self._answer(http.client.OK, "text/plain", b"pong")
-        elif self.path == AUTHORITY:
+            self._send_body(http.client.OK, "text/plain", b"pong")
+        elif self.path == CA_CERTS_URL_PATH:
             pem = (TLS / "server-ca.crt").read_bytes()
-            self._answer(http.client.OK, "text/plain", pem)
+            self._send_body(http.client.OK, "text/plain", pem)
         else:
-            self._route("GET")
+            self._dispatch("GET")
 
     def do_POST(self) -> None:
-        self._route("POST")
+        self._dispatch("POST")
 
-    def _route(self, method: str) -> None:
+    def _dispatch(self, method: str) -> None:
         body = self.rfile.read(int(self.headers.get("Content-Length", "0")))
         action = self.server.routes.get((method, self.path))
         if action is None:
-            self._answer(http.client.NOT_FOUND, "text/plain", b"404 page not found\n")
+            self._send_body(http.client.NOT_FOUND, "text/plain", b"404 page not found\n")
             return
         sent = self.headers.get("Authorization", "")
         if not hmac.compare_digest(sent, self.server.authorization):
-            self._answer(http.client.UNAUTHORIZED, "text/plain", b"Unauthorized\n")
+            self._send_body(http.client.UNAUTHORIZED, "text/plain", b"Unauthorized\n")
             return
         try:
             answer = json.dumps(action(json.loads(body) if body else None)).encode()
         except (OSError, RuntimeError, http.client.HTTPException) as reason:
-            self._answer(http.client.INTERNAL_SERVER_ERROR, "text/plain", f"{reason}\n".encode())
+            self._send_body(http.client.INTERNAL_SERVER_ERROR, "text/plain", f"{reason}\n".encode())
         else:
-            self._answer(http.client.OK, "application/json", answer)
+            self._send_body(http.client.OK, "application/json", answer)
 
     def log_message(self, format: str, *args: Any) -> None:  # noqa: A002 the base class's name
         """Keep the journal for what RKE2 itself would say."""
 
-    def _answer(self, status: int, kind: str, body: bytes) -> None:
+    def _send_body(self, status: int, content_type: str, body: bytes) -> None:
         self.send_response(status)
-        self.send_header("Content-Type", kind)
+        self.send_header("Content-Type", content_type)
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)
 
 
-def ask(
+def call_supervisor(
     server: str,
     method: str,
     path: str,
     token: str,
     *,
     body: object = None,
-    limit: float = _SILENCE,
-    authority: Path | None = None,
+    timeout: float = _SOCKET_TIMEOUT_SECONDS,
+    ca_file: Path | None = None,
 ) -> Any:
     """The decoded answer of the supervisor at `server`, an https URL.
 
-    `authority` is the file that certifies it; without one, this server's own.
+    `ca_file` is the file that certifies it; without one, this server's own.
 
     Raises:
         OSError, http.client.HTTPException: no answer.
-        RefusedError: an answer other than 200.
+        SupervisorError: an answer other than 200.
     """
-    context = ssl.create_default_context(cafile=str(authority or TLS / "server-ca.crt"))
-    connection = _connection(server, context, limit)
+    context = ssl.create_default_context(cafile=str(ca_file or TLS / "server-ca.crt"))
+    connection = _create_connection(server, context, timeout)
     try:
         sent = None if body is None else json.dumps(body)
-        connection.request(method, path, body=sent, headers={"Authorization": _basic(token)})
+        connection.request(
+            method, path, body=sent, headers={"Authorization": _build_basic_auth_header(token)}
+        )
         answer = connection.getresponse()
         text = answer.read().decode()
         if answer.status != http.client.OK:
-            raise RefusedError(f"{server}{path}", answer.status, text.strip())
+            raise SupervisorError(f"{server}{path}", answer.status, text.strip())
         return json.loads(text)
     finally:
         connection.close()
 
 
-def authority(server: str) -> str:
+def fetch_ca_certificate(server: str) -> str:
     """The certificate of the authority that the supervisor at `server` stands on, unverified.
 
     Raises:
@@ -172,28 +176,30 @@ def authority(server: str) -> str:
     context = ssl.create_default_context()
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
-    connection = _connection(server, context, _SILENCE)
+    connection = _create_connection(server, context, _SOCKET_TIMEOUT_SECONDS)
     try:
-        connection.request("GET", AUTHORITY)
+        connection.request("GET", CA_CERTS_URL_PATH)
         return connection.getresponse().read().decode()
     finally:
         connection.close()
 
 
-def members_of(server: str, token: str) -> list[dict[str, Any]]:
+def fetch_etcd_members(server: str, token: str) -> list[dict[str, Any]]:
     """The etcd members, as the supervisor at `server` lists them.
 
     Raises:
-        OSError, http.client.HTTPException, RefusedError: as `ask`.
+        OSError, http.client.HTTPException, RefusedError: as `call_supervisor`.
     """
-    members: list[dict[str, Any]] = ask(server, "GET", MEMBERS, token)
+    members: list[dict[str, Any]] = call_supervisor(server, "GET", MEMBERS_URL_PATH, token)
     return members
 
 
-def _connection(server: str, context: ssl.SSLContext, limit: float) -> http.client.HTTPSConnection:
+def _create_connection(
+    server: str, context: ssl.SSLContext, timeout: float
+) -> http.client.HTTPSConnection:
     host, _, port = server.removeprefix("https://").partition(":")
-    return http.client.HTTPSConnection(host, int(port or PORT), timeout=limit, context=context)
+    return http.client.HTTPSConnection(host, int(port or PORT), timeout=timeout, context=context)
 
 
-def _basic(token: str) -> str:
+def _build_basic_auth_header(token: str) -> str:
     return "Basic " + base64.b64encode(f"server:{token}".encode()).decode()

@@ -17,67 +17,67 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from types import FrameType
 
-TICK: Final = 2.0
+SYNC_INTERVAL_SECONDS: Final = 2.0
 """Seconds between two looks at what should run."""
 
-UNANSWERED: Final = (ApiError, OSError, http.client.HTTPException)
+API_ERRORS: Final = (ApiError, OSError, http.client.HTTPException)
 """What a question to the API raises when it is not answered as it should."""
 
-_SELDOM: Final = 5
+_FULL_SYNC_EVERY_ROUNDS: Final = 5
 
 
-def end_on_signals() -> None:
+def install_exit_handlers() -> None:
     """SIGTERM and SIGINT end the process with rc 0; containers go on, the kubelet does not."""
     for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, _leave)
+        signal.signal(number, _exit_on_signal)
 
 
-def patiently(what: str, action: Callable[[], None]) -> None:
+def retry_until_success(description: str, action: Callable[[], None]) -> None:
     """Try it until the API takes it."""
     while True:
         try:
             action()
-        except UNANSWERED as reason:
-            journal.info(f"Waiting to {what}: {reason}")
-            time.sleep(TICK / 2)
+        except API_ERRORS as reason:
+            journal.info(f"Waiting to {description}: {reason}")
+            time.sleep(SYNC_INTERVAL_SECONDS / 2)
         else:
             return
 
 
-def watch(
-    kubelet: subprocess.Popen[bytes], often: Callable[[], None], seldom: Callable[[], None]
+def run_sync_loop(
+    kubelet: subprocess.Popen[bytes], sync: Callable[[], None], full_sync: Callable[[], None]
 ) -> int:
     """Look after the node, every fifth time thoroughly, until its kubelet ends; our exit status."""
     rounds = 0
     while kubelet.poll() is None:
-        often()
-        if rounds % _SELDOM == 0:
-            seldom()
+        sync()
+        if rounds % _FULL_SYNC_EVERY_ROUNDS == 0:
+            full_sync()
         rounds += 1
-        time.sleep(TICK)
+        time.sleep(SYNC_INTERVAL_SECONDS)
     journal.fatal(f"Kubelet exited with status {kubelet.returncode}")
     return 1
 
 
 @contextlib.contextmanager
-def containers_kept() -> Iterator[None]:
+def keep_containers_running() -> Iterator[None]:
     """Inside, a container that has a manifest and does not run is started."""
     stopping = threading.Event()
-    threading.Thread(target=_keep_containers, args=(stopping,), daemon=True).start()
+    threading.Thread(target=_restart_containers_loop, args=(stopping,), daemon=True).start()
     try:
         yield
     finally:
         stopping.set()
 
 
-def _keep_containers(stopping: threading.Event) -> None:
+def _restart_containers_loop(stop_event: threading.Event) -> None:
     while True:
-        containers.start_dead()
-        if stopping.wait(TICK):
+        containers.start_stopped_containers()
+        if stop_event.wait(SYNC_INTERVAL_SECONDS):
             return
 
 
-def _leave(number: int, frame: FrameType | None) -> NoReturn:
+def _exit_on_signal(signal_number: int, frame: FrameType | None) -> NoReturn:
     del frame
-    journal.info(f"Received signal {signal.Signals(number).name}, stopping the kubelet")
+    journal.info(f"Received signal {signal.Signals(signal_number).name}, stopping the kubelet")
     raise SystemExit(0)

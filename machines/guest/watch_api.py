@@ -16,25 +16,27 @@ import time
 from pathlib import Path
 from typing import Any, Final
 
-_EVERY: Final = 0.05
-_LIMIT: Final = 1.0
-_writing = threading.Lock()
+_PROBE_INTERVAL_SECONDS: Final = 0.05
+_PROBE_TIMEOUT_SECONDS: Final = 1.0
+_stdout_lock = threading.Lock()
 
 
-def context_of(told: dict[str, Any], folder: Path) -> ssl.SSLContext:
+def build_ssl_context(settings: dict[str, Any], folder: Path) -> ssl.SSLContext:
     """TLS with the certificates that stdin gave; `folder` is for as long as this takes."""
-    context = ssl.create_default_context(cadata=told["ca"])
+    context = ssl.create_default_context(cadata=settings["ca"])
     pair = folder / "pair.pem"
     pair.touch(mode=0o600)
-    pair.write_text(told["certificate"] + told["key"])
+    pair.write_text(settings["certificate"] + settings["key"])
     context.load_cert_chain(pair)
     return context
 
 
-def ask_once(address: str, port: int, context: ssl.SSLContext) -> bool:
+def probe_readyz(address: str, port: int, context: ssl.SSLContext) -> bool:
     """Whether `/readyz` is 200 and `ok`, connecting included, within a second."""
-    end = time.monotonic() + _LIMIT
-    connection = http.client.HTTPSConnection(address, port, timeout=_LIMIT, context=context)
+    end = time.monotonic() + _PROBE_TIMEOUT_SECONDS
+    connection = http.client.HTTPSConnection(
+        address, port, timeout=_PROBE_TIMEOUT_SECONDS, context=context
+    )
     try:
         connection.request("GET", "/readyz")
         answer = connection.getresponse()
@@ -46,10 +48,10 @@ def ask_once(address: str, port: int, context: ssl.SSLContext) -> bool:
     return ready and time.monotonic() <= end
 
 
-def _tell(told: dict[str, Any], context: ssl.SSLContext) -> None:
+def _probe_and_print(settings: dict[str, Any], context: ssl.SSLContext) -> None:
     at = time.time()
-    ready = ask_once(told["address"], told["port"], context)
-    with _writing:
+    ready = probe_readyz(settings["address"], settings["port"], context)
+    with _stdout_lock:
         sys.stdout.write(json.dumps({"at": at, "ready": ready}) + "\n")
         sys.stdout.flush()
 
@@ -58,7 +60,7 @@ def main() -> None:
     """Ask until stdin ends."""
     told = json.loads(sys.stdin.readline())
     with tempfile.TemporaryDirectory() as folder:
-        context = context_of(told, Path(folder))
+        context = build_ssl_context(told, Path(folder))
     over = threading.Event()
 
     def wait_for_end() -> None:
@@ -68,8 +70,8 @@ def main() -> None:
     threading.Thread(target=wait_for_end, daemon=True).start()
     due = time.monotonic()
     while not over.wait(max(0.0, due - time.monotonic())):
-        threading.Thread(target=_tell, args=(told, context), daemon=True).start()
-        due += _EVERY
+        threading.Thread(target=_probe_and_print, args=(told, context), daemon=True).start()
+        due += _PROBE_INTERVAL_SECONDS
 
 
 if __name__ == "__main__":

@@ -33,7 +33,9 @@ def workload_cause(workload: object) -> str:
     return f"workload {workload}"
 
 
-def report(code: str, kind: str, name: Reference, message: str, **fields: Any) -> Finding:
+def build_object_finding(
+    code: str, kind: str, name: Reference, message: str, **fields: Any
+) -> Finding:
     """Return a finding about an object, with the command that describes it."""
     defaults: dict[str, Any] = {
         "diagnose": (name.kubectl("describe", kind),),
@@ -57,7 +59,7 @@ def has_lasted(ctx: HealthContext, state: str) -> bool:
     return ctx.measure_duration(state).total_seconds() >= ctx.limits.transition
 
 
-def escalate(ctx: HealthContext, seconds: float) -> Level:
+def get_level_for_age(ctx: HealthContext, seconds: float) -> Level:
     """Return the level of a problem that is a warning until it has been neglected."""
     return Level.FAIL if seconds > ctx.limits.neglected else Level.WARN
 

@@ -5,19 +5,19 @@ from __future__ import annotations
 from importlib import import_module
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.components.nodes.identity import build_identity_requests
 from rke2_acceptance.inventory.health.catalog import CHECKS
-from rke2_acceptance.subjects.nodes.identity import asked_first
 
 if TYPE_CHECKING:
     from collections.abc import Collection
 
-    from rke2_acceptance.asking.requests import Request
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.queries.requests import Request
 
 
 def collect_requests(cluster: Cluster, check_ids: Collection[str]) -> list[Request]:
     """Return the first requests of those checks and of the cluster's identity, each once."""
-    requests = list(asked_first(cluster))
+    requests = list(build_identity_requests(cluster))
     for module in dict.fromkeys(check.module for check in CHECKS if check.id in check_ids):
         requests += import_module(f"{__package__}.checks.{module}").list_requests(cluster)
     return list(dict.fromkeys(requests))

@@ -7,8 +7,8 @@ from datetime import timedelta
 from math import isfinite
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from rke2_acceptance.applylog.canonical import instant
-from rke2_acceptance.applylog.health.counters import Counter, find_previous
+from rke2_acceptance.applylog.canonical_json import format_timestamp
+from rke2_acceptance.applylog.health.counters import Counter, find_previous_reading
 from rke2_acceptance.applylog.health.history import COUNTER_STARTS, COUNTERS, SAMPLES, STATES
 from rke2_acceptance.applylog.health.results import (
     VALUES,
@@ -17,21 +17,21 @@ from rke2_acceptance.applylog.health.results import (
     Measurement,
     node_cause,
 )
-from rke2_acceptance.asking.answers import excerpt
 from rke2_acceptance.health import policy, verdict
 from rke2_acceptance.health.gate_findings import convert_message
-from rke2_acceptance.inventory.text import shown
-from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.inventory.text import sanitize
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.results import excerpt
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
     from datetime import datetime
 
+    from rke2_acceptance.applylog.active_drills import RunningDrill
     from rke2_acceptance.applylog.health.history import CheckHistory, Sample
-    from rke2_acceptance.applylog.running import RunningDrill
-    from rke2_acceptance.asking.question import Observer
-    from rke2_acceptance.asking.requests import Asker
     from rke2_acceptance.inventory.cluster import Cluster, Limits, Node
+    from rke2_acceptance.queries.query import Observer
+    from rke2_acceptance.queries.requests import Client
 
 ObserverT = TypeVar("ObserverT", bound="Observer")
 _PARSE_ERRORS: Final = (ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
@@ -47,18 +47,18 @@ class HealthContext:
         now: When the batch of queries was answered.
         facts: What goes into the check's row in the log.
         previous_facts: What its previous row holds.
-        drills: How many drills so far may have increased its counters.
+        drill_count: How many drills so far may have increased its counters.
         running_drills: The drills that other runs are performing right now.
     """
 
     cluster: Cluster
-    asker: Asker
+    client: Client
     check: str
     now: datetime
     facts: dict[str, Any]
     previous_facts: Mapping[str, Any]
     history: CheckHistory
-    drills: int = 0
+    drill_count: int = 0
     running_drills: Sequence[RunningDrill] = ()
 
     @property
@@ -68,14 +68,14 @@ class HealthContext:
 
     def query(self, observer: type[ObserverT]) -> ObserverT:
         """Return an observer, such as `Nodes`, whose queries use the batch's results."""
-        return observer(self.cluster, self.asker)
+        return observer(self.cluster, self.client)
 
     def record(self, measurement: Measurement) -> None:
         """Put a measurement into the check's row. Record a few per node, never one per pod."""
         if isfinite(measurement.value):
-            row = verdict.encode(measurement) | {"value": round(measurement.value, 4)}
+            row = verdict.encode_for_log(measurement) | {"value": round(measurement.value, 4)}
             if measurement.subject:
-                row["subject"] = shown(measurement.subject, _MAX_SUBJECT_LENGTH)
+                row["subject"] = sanitize(measurement.subject, _MAX_SUBJECT_LENGTH)
             self.facts.setdefault(VALUES, []).append(row)
 
     def measure_growth(self, name: str, value: int, *, started: datetime | None = None) -> int:
@@ -86,10 +86,10 @@ class HealthContext:
         value 0 once all the others have been recorded.
         """
         self.facts.setdefault(COUNTERS, []).append([name, value])
-        previous = find_previous(self.history.counters, name)
+        previous = find_previous_reading(self.history.counters, name)
         if started and started > (previous.read_at if previous else self.now - timedelta(days=1)):
-            self.facts.setdefault(COUNTER_STARTS, {})[name] = instant(started)
-        reading = Counter(value, self.now, self.drills)
+            self.facts.setdefault(COUNTER_STARTS, {})[name] = format_timestamp(started)
+        reading = Counter(value, self.now, self.drill_count)
         return self.history.advance_counter(name, reading, started).growth
 
     def exchange_sample(self, name: str, values: Sequence[float]) -> Sample | None:
@@ -112,7 +112,7 @@ class HealthContext:
         code = f"{self.check}.unknown"
         try:
             yield from findings
-        except Undecided as error:
+        except InconclusiveError as error:
             yield from convert_message(
                 code, subject, str(error), self.cluster, level=Level.UNKNOWN, symptom_of=symptom_of
             )
@@ -145,10 +145,12 @@ class HealthContext:
     def require(self, *parts: Iterable[Finding]) -> None:
         """Run the parts of the check, record their findings, and raise unless the check passes."""
         findings = [
-            policy.apply_waivers(finding, self.cluster.accepted, self.now.date())
+            policy.apply_waivers(finding, self.cluster.waivers, self.now.date())
             for part in parts
             for finding in self.isolate("cluster", part)
         ]
         findings = [policy.attribute_to_drill(finding, self.running_drills) for finding in findings]
         findings = policy.summarize_tenants(findings, self.cluster.platform_namespaces)
-        verdict.conclude(policy.merge(findings), self.facts, self.history, self.now)
+        verdict.record_and_require_pass(
+            policy.merge_findings(findings), self.facts, self.history, self.now
+        )

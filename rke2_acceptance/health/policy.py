@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from rke2_acceptance.applylog.health.results import Finding, Level, Urgency, node_cause
-from rke2_acceptance.inventory.text import first_of, several
+from rke2_acceptance.inventory.text import format_count, format_first_names
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
     from datetime import date
 
-    from rke2_acceptance.applylog.running import RunningDrill
-    from rke2_acceptance.inventory.cluster import Accepted
+    from rke2_acceptance.applylog.active_drills import RunningDrill
+    from rke2_acceptance.inventory.cluster import Waiver
 
 TENANTS: Final = "tenants"
 """The kind and the cause of the warning that summarizes a check's findings about tenants."""
@@ -23,7 +23,7 @@ _MAX_DETAILS: Final = 20
 _MAX_COMMANDS: Final = 3
 
 
-def apply_waivers(finding: Finding, waivers: Sequence[Accepted], today: date) -> Finding:
+def apply_waivers(finding: Finding, waivers: Sequence[Waiver], today: date) -> Finding:
     """Return the finding as a warning if a waiver covers it. UNKNOWN is never waived."""
     if finding.level is Level.UNKNOWN:
         return finding
@@ -73,12 +73,12 @@ def summarize_tenants(findings: Iterable[Finding], platform: Sequence[str] | Non
         (tenants if is_tenant else kept).append(finding)
     if not tenants:
         return kept
-    tenants = merge(tenants)
-    namespaces = first_of(sorted({finding.namespace for finding in tenants}), 5)
+    tenants = merge_findings(tenants)
+    namespaces = format_first_names(sorted({finding.namespace for finding in tenants}), 5)
     summary = Finding(
         f"{tenants[0].check}.{TENANTS}",
         "tenant namespaces",
-        f"{several(len(tenants), 'problem')} in {namespaces}",
+        f"{format_count(len(tenants), 'problem')} in {namespaces}",
         level=Level.WARN,
         urgency=Urgency.AT_RISK,
         details=_truncate([finding.headline for finding in tenants]),
@@ -88,7 +88,7 @@ def summarize_tenants(findings: Iterable[Finding], platform: Sequence[str] | Non
     return [*kept, summary]
 
 
-def merge(findings: Iterable[Finding]) -> list[Finding]:
+def merge_findings(findings: Iterable[Finding]) -> list[Finding]:
     """Return one finding per id and level, most urgent first, with the details of them all."""
     groups: dict[tuple[str, Level], list[Finding]] = {}
     for finding in sorted(findings, key=lambda finding: (finding.rank, finding.id)):

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 _FORECAST_BASIS: Final = timedelta(hours=6)
 _MIN_FORECAST_BASIS: Final = timedelta(hours=1)
-_START_TOLERANCE: Final = 60  # The kernel's boot time moves when the clock is adjusted.
+_START_TOLERANCE_SECONDS: Final = 60  # The kernel's boot time moves when the clock is adjusted.
 
 
 def measure_increase(
@@ -28,7 +28,7 @@ def measure_increase(
     if baseline and len(baseline.values) == len(counters) + 1:
         started_then, *earlier = baseline.values
         increases = [round(now) - then for now, then in zip(counters, earlier, strict=True)]
-        if abs(started - started_then) < _START_TOLERANCE and min(increases) >= 0:
+        if abs(started - started_then) < _START_TOLERANCE_SECONDS and min(increases) >= 0:
             return increases
     return list(counters)
 

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from rke2_acceptance.applylog.canonical import instant
+from rke2_acceptance.applylog.canonical_json import format_timestamp
 from rke2_acceptance.applylog.health.results import RESULTS, Finding, Level
-from rke2_acceptance.asking.findings import Finding as GateFinding
-from rke2_acceptance.asking.findings import decide, require_none
-from rke2_acceptance.inventory.text import shown
+from rke2_acceptance.inventory.text import sanitize
+from rke2_acceptance.queries.findings import Finding as GateFinding
+from rke2_acceptance.queries.findings import combine_findings, require_no_findings
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -24,38 +24,40 @@ _MAX_TEXT_LENGTH: Final = 600
 _MAX_COMMAND_LENGTH: Final = 2000
 
 
-def encode(value: msgspec.Struct) -> dict[str, Any]:
+def encode_for_log(value: msgspec.Struct) -> dict[str, Any]:
     """Return a finding or a measurement as the log stores it."""
     # The limits are a subclass of float, which msgspec does not encode by itself.
     row: dict[str, Any] = msgspec.json.decode(msgspec.json.encode(value, enc_hook=float))
     return row
 
 
-def conclude(
+def record_and_require_pass(
     findings: Sequence[Finding], facts: dict[str, Any], history: CheckHistory, now: datetime
 ) -> None:
     """Record the findings in `facts`, and raise if one of them is more than a warning.
 
     Raises:
-        DoesNotHold: A finding has the level FAIL.
-        Undecided: None has, but a part of the check could not run.
+        CheckFailedError: A finding has the level FAIL.
+        InconclusiveError: None has, but a part of the check could not run.
     """
     recorded: list[Finding] = []
     messages: dict[Level, list[str]] = {}
     for level in Level:
-        kept = [_sanitize(finding) for finding in _limit(findings, level)]
+        kept = [_sanitize(finding) for finding in _limit_findings(findings, level)]
         for finding in kept:
             earlier = history.findings.get(finding.id)
-            recorded.append(replace(finding, since=earlier.since if earlier else instant(now)))
-        messages[level] = [_format(finding) for finding in kept]
-    facts[RESULTS] = list(map(encode, recorded))
+            recorded.append(
+                replace(finding, since=earlier.since if earlier else format_timestamp(now))
+            )
+        messages[level] = [_to_gate_finding(finding) for finding in kept]
+    facts[RESULTS] = list(map(encode_for_log, recorded))
     for key, level in (("remarks", Level.WARN), ("findings", Level.FAIL)):
         if messages[level]:
-            facts[key] = [shown(message, _MAX_TEXT_LENGTH) for message in messages[level]]
-    require_none(decide(messages[Level.FAIL], messages[Level.UNKNOWN]))
+            facts[key] = [sanitize(message, _MAX_TEXT_LENGTH) for message in messages[level]]
+    require_no_findings(combine_findings(messages[Level.FAIL], messages[Level.UNKNOWN]))
 
 
-def _limit(findings: Iterable[Finding], level: Level) -> list[Finding]:
+def _limit_findings(findings: Iterable[Finding], level: Level) -> list[Finding]:
     """Return the most urgent findings of a level, and one more that counts the others."""
     matching = [finding for finding in findings if finding.level is level]
     kept, omitted = matching[:_MAX_FINDINGS_PER_LEVEL], matching[_MAX_FINDINGS_PER_LEVEL:]
@@ -78,7 +80,7 @@ def _sanitize(finding: Finding) -> Finding:
     """Escape control characters and bound the length, since the texts come from the cluster."""
 
     def clean(lines: Iterable[str], limit: int = _MAX_TEXT_LENGTH) -> tuple[str, ...]:
-        return tuple(shown(line, limit) for line in lines)
+        return tuple(sanitize(line, limit) for line in lines)
 
     subject, message, expected, cause = clean(
         (finding.subject, finding.message, finding.expected, finding.cause)
@@ -96,12 +98,12 @@ def _sanitize(finding: Finding) -> Finding:
     )
 
 
-def _format(finding: Finding) -> GateFinding:
+def _to_gate_finding(finding: Finding) -> GateFinding:
     """Return the finding as the text that JUnit and the log's summary show."""
     return GateFinding(
         finding.message,
         where=finding.subject,
-        right=finding.expected,
-        rows=finding.details,
-        look="" if finding.waived else "\n".join((*finding.diagnose, *finding.fix)),
+        expected=finding.expected,
+        details=finding.details,
+        hint="" if finding.waived else "\n".join((*finding.diagnose, *finding.fix)),
     )

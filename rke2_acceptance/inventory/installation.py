@@ -5,36 +5,36 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-PROGRAM = "rke2-acceptance"
-PACKAGE = Path(__file__).resolve().parents[1]
-INSTALLED = (PACKAGE / "suite").is_dir()
-SUITE = PACKAGE / "suite" if INSTALLED else PACKAGE.parent
+COMMAND_NAME = "rke2-acceptance"
+PACKAGE_DIR = Path(__file__).resolve().parents[1]
+IS_INSTALLED = (PACKAGE_DIR / "suite").is_dir()
+SUITE_DIR = PACKAGE_DIR / "suite" if IS_INSTALLED else PACKAGE_DIR.parent
 """The folder that holds `tests/`, `fixtures/`, `conftest.py` and `pyproject.toml`."""
 
 
 @dataclass(slots=True)
-class Commands:
+class CommandPrefixes:
     """How a text that says what to type begins: with the command that was used."""
 
     gates: str = "pytest"
     log: str = "python -m fixtures.applylog"
     lab: str = "python -m lab"
 
-    def use_program(self) -> None:
+    def use_installed_command(self) -> None:
         """From now on they name the installed command."""
-        self.gates, self.log, self.lab = PROGRAM, f"{PROGRAM} log", f"{PROGRAM} lab"
+        self.gates, self.log, self.lab = COMMAND_NAME, f"{COMMAND_NAME} log", f"{COMMAND_NAME} lab"
 
 
-COMMAND = Commands()
-if INSTALLED:
-    COMMAND.use_program()
+COMMAND = CommandPrefixes()
+if IS_INSTALLED:
+    COMMAND.use_installed_command()
 
 
-def project_root() -> Path:
+def find_project_root() -> Path:
     """The nearest folder, from the current one up, that is the checkout or holds our files."""
     here = Path.cwd()
-    if here.is_relative_to(SUITE):
-        return SUITE
+    if here.is_relative_to(SUITE_DIR):
+        return SUITE_DIR
     for folder in (here, *here.parents):
         # Somebody else's files, in /tmp say, choose no cluster for us.
         with suppress(OSError):
@@ -50,10 +50,10 @@ def project_root() -> Path:
 def find_scenario(name: str) -> Path:
     """Return that file, or the suite's own `lab/scenarios/…` file if there is none here."""
     path = Path(name)
-    shipped = path.parts[:2] == ("lab", "scenarios") and (SUITE / path).is_file()
-    return SUITE / path if shipped and not path.exists() else path
+    shipped = path.parts[:2] == ("lab", "scenarios") and (SUITE_DIR / path).is_file()
+    return SUITE_DIR / path if shipped and not path.exists() else path
 
 
-def reports_folder() -> str:
+def get_reports_directory() -> str:
     """Where reports go unless another place is named: a sub-folder begins no second log."""
-    return os.path.relpath(project_root() / "reports")
+    return os.path.relpath(find_project_root() / "reports")

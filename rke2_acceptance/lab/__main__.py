@@ -11,49 +11,51 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NoReturn
 
-from rke2_acceptance.inventory.installation import COMMAND, find_scenario, reports_folder
+from rke2_acceptance.inventory.installation import COMMAND, find_scenario, get_reports_directory
 from rke2_acceptance.lab.faults.catalog import FAULTS
 from rke2_acceptance.lab.model.phase import Phase
-from rke2_acceptance.lab.scenario import load
-from rke2_acceptance.lab.server import Lab, Settings, milliseconds
+from rke2_acceptance.lab.scenario import load_scenario
+from rke2_acceptance.lab.server import Lab, LabSettings, parse_rtt_seconds
 
-USAGE = 4
+USAGE_EXIT_CODE = 4
 
 
-class _Parser(argparse.ArgumentParser):
+class _ArgumentParser(argparse.ArgumentParser):
     """Mistakes end with the suite's status for them."""
 
     def error(self, message: str) -> NoReturn:
-        self.exit(USAGE, f"lab: {message}\n")
+        self.exit(USAGE_EXIT_CODE, f"lab: {message}\n")
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run one of the commands; the exit status."""
-    options = _parser().parse_args(arguments)
+    options = _build_parser().parse_args(arguments)
     if options.command == "faults":
         for name, fault in sorted(FAULTS.items()):
-            print(f"{name}: {fault.parameters}\n    {fault.summary}")
+            print(f"{name}: {fault.parameter_usage}\n    {fault.summary}")
         return 0
     try:
-        scenarios = tuple(load(find_scenario(path)) for path in options.scenario)
-        phase = Phase.named(options.phase) if options.phase else None
-        rtt = milliseconds(options.rtt)
-        lab = Lab(Settings(Path(options.reports), scenarios, options.nodes, phase, rtt))
+        scenarios = tuple(load_scenario(find_scenario(path)) for path in options.scenario)
+        phase = Phase.from_name(options.phase) if options.phase else None
+        rtt = parse_rtt_seconds(options.rtt)
+        lab = Lab(LabSettings(Path(options.reports), scenarios, options.nodes, phase, rtt))
     except (OSError, ValueError) as error:
         why = str(error)
         if isinstance(error, OSError) and error.filename:
             why = f"{error.filename}: {error.strerror}"
         print(f"lab: {why}", file=sys.stderr)
-        return USAGE
+        return USAGE_EXIT_CODE
     if options.command == "describe":
-        _say(inventory=str(lab.describe().resolve()))
+        _send_to_parent(inventory=str(lab.write_inventory_only().resolve()))
     else:
-        asyncio.run(_for_a_runner(lab) if options.command == "serve" else _in_the_foreground(lab))
+        asyncio.run(
+            _serve_as_child_process(lab) if options.command == "serve" else _run_in_foreground(lab)
+        )
     return 0
 
 
-def _parser() -> argparse.ArgumentParser:
-    parser = _Parser(prog=COMMAND.lab, description=__doc__)
+def _build_parser() -> argparse.ArgumentParser:
+    parser = _ArgumentParser(prog=COMMAND.lab, description=__doc__)
     parser.add_argument(
         "command",
         nargs="?",
@@ -63,7 +65,7 @@ def _parser() -> argparse.ArgumentParser:
         "of a lab that is not started; faults: list what can be broken",
     )
     parser.add_argument(
-        "--reports", default=reports_folder(), help="reports folder (default: reports)"
+        "--reports", default=get_reports_directory(), help="reports folder (default: reports)"
     )
     parser.add_argument("--scenario", action="append", default=[], help="scenario file; repeatable")
     parser.add_argument("--rtt", default="0ms", help="round-trip time to add, as in 10ms")
@@ -75,24 +77,24 @@ def _parser() -> argparse.ArgumentParser:
     return parser
 
 
-def _say(**message: object) -> None:
+def _send_to_parent(**message: object) -> None:
     sys.stdout.write(json.dumps(message) + "\n")
     sys.stdout.flush()
 
 
-async def _for_a_runner(lab: Lab) -> None:
+async def _serve_as_child_process(lab: Lab) -> None:
     """Say where the lab is, obey the orders on stdin, and end when stdin does."""
     inventory = await lab.start()
     # The runner decides when the lab ends; a Ctrl-C is the runner's to handle.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
-    obeying = asyncio.create_task(_obey(lab))
+    obeying = asyncio.create_task(_handle_control_messages(lab))
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, obeying.cancel)
-    _say(inventory=str(inventory.resolve()), port=lab.port)
+    _send_to_parent(inventory=str(inventory.resolve()), port=lab.port)
     await asyncio.wait({obeying})
     await lab.stop()
 
 
-async def _obey(lab: Lab) -> None:
+async def _handle_control_messages(lab: Lab) -> None:
     # Not every stdin can be polled: a thread of its own, which nobody waits for at the end.
     loop, thread = asyncio.get_running_loop(), ThreadPoolExecutor(1)
     while line := await loop.run_in_executor(thread, sys.stdin.buffer.readline):
@@ -100,16 +102,16 @@ async def _obey(lab: Lab) -> None:
             phase = str(json.loads(line)["apply"])
             # Checks meet the whole cluster; a rehearsal in these reports goes on where it was.
             checks = phase == "checks"
-            lab.apply(Phase.G if checks else Phase.named(phase), lasting=not checks)
+            lab.apply_phase(Phase.G if checks else Phase.from_name(phase), persist=not checks)
         except Exception as error:  # whatever it is, the runner must hear of it
-            _say(ok=False, error=f"{type(error).__name__}: {error}")
+            _send_to_parent(ok=False, error=f"{type(error).__name__}: {error}")
         else:
-            _say(ok=True)
+            _send_to_parent(ok=True)
 
 
-async def _in_the_foreground(lab: Lab) -> None:
+async def _run_in_foreground(lab: Lab) -> None:
     """Say how to get in with OpenSSH, and run until Ctrl-C."""
-    lab.apply(Phase.C)
+    lab.apply_phase(Phase.C)
     stop = asyncio.Event()
     for number in (signal.SIGINT, signal.SIGTERM):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
@@ -118,15 +120,15 @@ async def _in_the_foreground(lab: Lab) -> None:
     for scenario in lab.settings.scenarios:
         print(f"scenario: {scenario.name} (faults: {', '.join(scenario.fault_names) or 'none'})")
     options = (
-        f"-F none -i {lab.folder}/id_ed25519 -o IdentitiesOnly=yes -o StrictHostKeyChecking=yes "
-        f"-o UserKnownHostsFile={lab.folder}/known_hosts"
+        f"-F none -i {lab.run_directory}/id_ed25519 -o IdentitiesOnly=yes -o StrictHostKeyChecking=yes "
+        f"-o UserKnownHostsFile={lab.run_directory}/known_hosts"
     )
     jump = f"{options} -p {lab.port} ubuntu@127.0.0.1"
     print(f"{lab.layout.bastion.name}:\n  ssh {jump}")
     for node in lab.layout.nodes:
         print(f"{node.name}:")
         print(f'  ssh {options} -o ProxyCommand="ssh -W %h:%p {jump}" ubuntu@{node.address}')
-    print(f"every command is logged in {(lab.folder / 'commands.jsonl').resolve()}")
+    print(f"every command is logged in {(lab.run_directory / 'commands.jsonl').resolve()}")
     print(f"inventory: {inventory.resolve()}\nCtrl-C ends the lab.", flush=True)
     await stop.wait()
     await lab.stop()

@@ -5,20 +5,20 @@ from typing import Any
 
 import yaml
 
+from rke2_acceptance.lab.components.argocd import gitops
+from rke2_acceptance.lab.components.ceph import network as ceph_lan
+from rke2_acceptance.lab.components.ceph import storage, tofu_plan
+from rke2_acceptance.lab.components.preconditions import bastion as operations
+from rke2_acceptance.lab.components.preconditions import checkouts, proxmox, workstation
 from rke2_acceptance.lab.model import layout
-from rke2_acceptance.lab.model.layout import Machine, Part
+from rke2_acceptance.lab.model.layout import Machine, MachineRole
 from rke2_acceptance.lab.model.world import World
-from rke2_acceptance.lab.ssh.keys import key_pair
-from rke2_acceptance.lab.subjects.argocd import gitops
-from rke2_acceptance.lab.subjects.ceph import network as ceph_lan
-from rke2_acceptance.lab.subjects.ceph import plan, storage
-from rke2_acceptance.lab.subjects.preconditions import bastion as operations
-from rke2_acceptance.lab.subjects.preconditions import checkouts, controller, proxmox
+from rke2_acceptance.lab.ssh.keys import derive_ssh_key_pair
 
 # Seconds, scaled with the lab's own pace: everything answers at once unless a fault says otherwise,
 # a drill takes seconds, and its undo must not fire when it goes well.
-_ANSWERS = ("connect", "command", "etcd", "kubectl", "ping")
-_LIMITS = (
+_RESPONSE_TIMEOUT_NAMES = ("connect", "command", "etcd", "kubectl", "ping")
+_LIMIT_SECONDS = (
     (0.1, ("trial_poll",)),
     (0.3, ("sampler_baseline",)),
     (0.5, ("vip_holds",)),
@@ -32,69 +32,87 @@ _LIMITS = (
     (3.0, ("dns_lookup", "trial_settles", "vip_failover", "server_stop", "cluster_reset", "drain")),
     (3.0, ("cilium_status", "replicas_back", "nodes_ready", "pvc_bound", "argocd_self_heal")),
     (4.0, ("api_request", "reboot")),
-    (5.0, (*_ANSWERS, "dns_pod_ready", "dns_utils_ready", "api_port_open", "snapshot_save")),
+    (
+        5.0,
+        (
+            *_RESPONSE_TIMEOUT_NAMES,
+            "dns_pod_ready",
+            "dns_utils_ready",
+            "api_port_open",
+            "snapshot_save",
+        ),
+    ),
     (5.0, ("peer_rejoin", "pod_ready", "hubble", "cilium_status_call")),
     (10.0, ("trial_removal", "snapshot_copy")),
     (15.0, ("connectivity_test",)),
     (20.0, ("undo_failover", "undo_outage", "undo_drain")),
     (60.0, ("trial_lives",)),
 )
-_PAUSES = (
+_INTERVAL_SECONDS = (
     (0.1, ("vip_poll", "authorization_countdown", "hubble_growth_poll")),
     (0.2, ("reconnect_backoff", "sampler_interval", "worker_registered_poll", "nodes_ready_poll")),
 )
-_IN_A_SCENARIO = ((2.0, (*_ANSWERS, "api_request", "cilium_status_call")), (0.6, ("vip_settle",)))
+_SCENARIO_LIMIT_SECONDS = (
+    (2.0, (*_RESPONSE_TIMEOUT_NAMES, "api_request", "cilium_status_call")),
+    (0.6, ("vip_settle",)),
+)
 
 
-def write(world: World, folder: Path, port: int, *, scenario: bool, rtt: float) -> Path:
+def write_inventory_files(
+    world: World, folder: Path, port: int, *, has_scenario: bool, rtt: float
+) -> Path:
     """Write the files into `folder`; the inventory's path."""
-    secret, public = key_pair(world.seed)
-    private(folder / "id_ed25519", secret.decode())
-    private(folder / "id_ed25519.pub", f"{public} operator@lab\n")
-    private(folder / "known_hosts", _known_hosts(world, port))
-    rows = (*_LIMITS, *(_IN_A_SCENARIO if scenario else ()))
+    secret, public = derive_ssh_key_pair(world.seed)
+    write_private_file(folder / "id_ed25519", secret.decode())
+    write_private_file(folder / "id_ed25519.pub", f"{public} operator@lab\n")
+    write_private_file(folder / "known_hosts", _format_known_hosts(world, port))
+    rows = (*_LIMIT_SECONDS, *(_SCENARIO_LIMIT_SECONDS if has_scenario else ()))
     # A round trip more or less must not turn into a missed limit.
     limits = {name: round(seconds + 20 * rtt, 6) for seconds, names in rows for name in names}
-    limits |= {name: seconds for seconds, names in _PAUSES for name in names}
-    document = _document(world, port) | {"limits": limits | world.limits}
+    limits |= {name: seconds for seconds, names in _INTERVAL_SECONDS for name in names}
+    document = _build_inventory(world, port) | {"limits": limits | world.limits}
     text = yaml.safe_dump(document, sort_keys=False, default_flow_style=None, width=100)
-    return private(folder / "inventory.yaml", text)
+    return write_private_file(folder / "inventory.yaml", text)
 
 
-def _document(world: World, port: int) -> dict[str, Any]:
+def _build_inventory(world: World, port: int) -> dict[str, Any]:
     bastion, gateway = world.layout.bastion, world.layout.gateway
-    told = [each for each in world.layout.hypervisors if each.name not in world.proxmox.untold]
+    told = [
+        each
+        for each in world.layout.hypervisors
+        if each.name not in world.proxmox.nodes_without_access
+    ]
     return {
         "name": "lab",
         "rehearsal": True,
         "stop_method": "killall",
         "versions": {
-            "rke2": layout.RKE2,
-            "etcd": layout.ETCD,
-            "cilium": layout.CILIUM,
-            "ceph-csi-rbd": layout.CEPH_CSI,
-            "kubernetes": layout.RKE2.partition("+")[0],
-            **operations.VERSIONS,
+            "rke2": layout.RKE2_VERSION,
+            "etcd": layout.ETCD_VERSION,
+            "cilium": layout.CILIUM_VERSION,
+            "ceph-csi-rbd": layout.CEPH_CSI_VERSION,
+            "kubernetes": layout.RKE2_VERSION.partition("+")[0],
+            **operations.TOOL_VERSIONS,
             "argocd": gitops.VERSION,
         },
         "bastion": {
             "name": bastion.name,
             "address": "127.0.0.1",
             "port": port,
-            "user": layout.USER,
+            "user": layout.SSH_USER,
             "lan_address": bastion.address,
             "key": "id_ed25519",
             "known_hosts": "known_hosts",
-            **_vm(bastion),
+            **_build_vm_fields(bastion),
         },
-        "nodes": [_node(machine) for machine in world.layout.nodes],
-        "gateway": {"name": gateway.name, "address": gateway.address, **_vm(gateway)},
+        "nodes": [_build_node_entry(machine) for machine in world.layout.nodes],
+        "gateway": {"name": gateway.name, "address": gateway.address, **_build_vm_fields(gateway)},
         "network": {
-            "vip": f"{layout.VIP}/{layout.VIP_PREFIX}",
-            "node_lan": layout.NODE_LAN,
-            "pods": layout.PODS,
-            "services": layout.SERVICES,
-            "ceph": str(ceph_lan.NETWORK),
+            "vip": f"{layout.VIP}/{layout.VIP_PREFIX_LENGTH}",
+            "node_lan": layout.NODE_LAN_CIDR,
+            "pods": layout.POD_CIDR,
+            "services": layout.SERVICE_CIDR,
+            "ceph": str(ceph_lan.CEPH_NETWORK),
             "tls_san": list(layout.TLS_SAN),
             "api_port": 6443,
             "supervisor_port": 9345,
@@ -111,16 +129,16 @@ def _document(world: World, port: int) -> dict[str, Any]:
         "worker_label": "wetopi.io/role=platform",
         "control_plane_taint": "node-role.kubernetes.io/control-plane=true:NoSchedule",
         "controller": {
-            "infrastructure": controller.INFRASTRUCTURE,
-            "docs": controller.DOCS,
-            "ansible_playbook": controller.ANSIBLE,
-            "node_token": controller.NODE_TOKEN,
-            "hosts_json": controller.HOSTS_JSON,
-            "tmp": controller.TMP,
+            "infrastructure": workstation.INFRASTRUCTURE_DIR,
+            "docs": workstation.DOCS_DIR,
+            "ansible_playbook": workstation.ANSIBLE_PLAYBOOK_PATH,
+            "node_token": workstation.NODE_TOKEN_PATH,
+            "hosts_json": workstation.HOSTS_JSON_PATH,
+            "tmp": workstation.TMP_DIR,
         },
         "commits": {
-            "infrastructure": checkouts.infrastructure().wanted[:12],
-            "docs": checkouts.docs().wanted[:12],
+            "infrastructure": checkouts.build_infrastructure_history().required_commit[:12],
+            "docs": checkouts.build_docs_history().required_commit[:12],
         },
         "operations": {
             "infrastructure": "~/wetopi-infrastructure",
@@ -139,48 +157,48 @@ def _document(world: World, port: int) -> dict[str, Any]:
             "ceph_writer": "nginx:alpine",
         },
         "names": {
-            "proxmox_snapshot": proxmox.NAME,
+            "proxmox_snapshot": proxmox.SNAPSHOT_NAME,
             "etcd_snapshot": "pre-addons-fase6",
-            "ceph_secret": storage.SECRET[1],
+            "ceph_secret": storage.CSI_SECRET[1],
             "rbd_host": bastion.name,
-            **gitops.NAMES,
+            **gitops.INVENTORY_VALUES,
         },
         "ceph": {
-            "monitors": [ceph_lan.MONITOR],
-            "ports": [*ceph_lan.PORTS],
-            "gateway_interface": ceph_lan.LEG,
-            "pool": storage.POOL,
-            "storage_class": storage.CLASS,
+            "monitors": [ceph_lan.MONITOR_ADDRESS],
+            "ports": [*ceph_lan.MONITOR_PORTS],
+            "gateway_interface": ceph_lan.CEPH_INTERFACE,
+            "pool": storage.CEPH_POOL,
+            "storage_class": storage.STORAGE_CLASS,
         },
-        "tofu": plan.FACTS,
+        "tofu": tofu_plan.INVENTORY_VALUES,
         **({"proxmox": {each.name: {"address": each.address} for each in told}} if told else {}),
-        "group_vars": checkouts.NAMES,
-        "health": {"accept": world.trouble.accepted},
+        "group_vars": checkouts.GROUP_VAR_NAMES,
+        "health": {"accept": world.faults.waivers},
     }
 
 
-def _node(machine: Machine) -> dict[str, Any]:
-    role = "control-plane" if machine.part is Part.CONTROL_PLANE else "worker"
+def _build_node_entry(machine: Machine) -> dict[str, Any]:
+    role = "control-plane" if machine.role is MachineRole.CONTROL_PLANE else "worker"
     node: dict[str, Any] = {"name": machine.name, "address": machine.address, "role": role}
     if machine.priority is not None:
         node["vip_priority"] = machine.priority
-    return node | _vm(machine)
+    return node | _build_vm_fields(machine)
 
 
-def _vm(machine: Machine) -> dict[str, Any]:
+def _build_vm_fields(machine: Machine) -> dict[str, Any]:
     return {"proxmox_node": machine.proxmox_node, "vm_id": machine.vm_id}
 
 
-def _known_hosts(world: World, port: int) -> str:
+def _format_known_hosts(world: World, port: int) -> str:
     return "".join(
         (f"[127.0.0.1]:{port}," if host is world.bastion else "")
-        + f"{host.machine.address} {key_pair(world.seed, host.name)[1]}\n"
+        + f"{host.machine.address} {derive_ssh_key_pair(world.seed, host.name)[1]}\n"
         for host in world.hosts.values()
         if host.key_known
     )
 
 
-def private(path: Path, text: str) -> Path:
+def write_private_file(path: Path, text: str) -> Path:
     """Write a file for this user alone; its path."""
     path.touch(mode=0o600)
     path.write_text(text, encoding="utf-8")

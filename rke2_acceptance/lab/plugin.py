@@ -2,10 +2,10 @@
 
 import pytest
 
-from rke2_acceptance.lab.child import Child
+from rke2_acceptance.lab.child_process import LabProcess
 
-_CHILD: pytest.StashKey[Child] = pytest.StashKey()
-_USAGE = 4
+_LAB_PROCESS_KEY: pytest.StashKey[LabProcess] = pytest.StashKey()
+_USAGE_EXIT_CODE = 4
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -17,7 +17,7 @@ def pytest_configure(config: pytest.Config) -> None:
     lists = ("collectonly", "help", "version", "markers", "showfixtures", "show_fixtures_per_test")
     if any(getattr(option, each, None) for each in lists):
         return
-    from rke2_acceptance.lab.child import Child, LabFailed  # noqa: PLC0415
+    from rke2_acceptance.lab.child_process import LabProcess, LabProcessError  # noqa: PLC0415
 
     arguments = [
         f"--reports={option.reports}",
@@ -28,12 +28,12 @@ def pytest_configure(config: pytest.Config) -> None:
     try:
         if option.plan:
             # A plan contacts nothing: the inventory alone says which hosts there would be.
-            option.inventory = str(Child.describe(arguments))
+            option.inventory = str(LabProcess.write_inventory_only(arguments))
             return
-        child = Child.start(arguments)
-    except LabFailed as error:
-        pytest.exit(f"the lab did not start: {error}", returncode=_USAGE)
-    config.stash[_CHILD] = child
+        child = LabProcess.start(arguments)
+    except LabProcessError as error:
+        pytest.exit(f"the lab did not start: {error}", returncode=_USAGE_EXIT_CODE)
+    config.stash[_LAB_PROCESS_KEY] = child
     option.inventory = str(child.inventory)
 
 
@@ -42,13 +42,13 @@ def pytest_configure(config: pytest.Config) -> None:
 @pytest.hookimpl(specname="rke2_phase_starting", optionalhook=True)
 def pytest_rke2_phase_starting(config: pytest.Config, phase: str) -> None:
     """Apply the phase in the lab, as the operator would have done by now."""
-    if child := config.stash.get(_CHILD, None):
-        child.apply(phase)
+    if child := config.stash.get(_LAB_PROCESS_KEY, None):
+        child.apply_phase(phase)
 
 
 @pytest.hookimpl(trylast=True)
 def pytest_unconfigure(config: pytest.Config) -> None:
     """End the lab after everything that may still ask it."""
-    if child := config.stash.get(_CHILD, None):
-        del config.stash[_CHILD]
+    if child := config.stash.get(_LAB_PROCESS_KEY, None):
+        del config.stash[_LAB_PROCESS_KEY]
         child.stop()

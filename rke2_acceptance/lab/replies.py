@@ -12,26 +12,26 @@ from fnmatch import fnmatchcase
 from rke2_acceptance.compat.scenarios import is_meant_for_older_command
 
 LOCALE_WARNING = b"bash: warning: setlocale: LC_ALL: cannot change locale (es_ES.UTF-8)\n"
-BLOCK = b"0123456789abcdef" * 4095 + b"0123456789abcde\n"
+FILLER_BLOCK = b"0123456789abcdef" * 4095 + b"0123456789abcde\n"
 
 
 @dataclass(frozen=True, slots=True)
-class Noise:
+class StderrNoise:
     """`size` bytes that commands print on stderr beside their answer; one `block` at least."""
 
     host: str
     command: re.Pattern[str]
     size: int
-    block: bytes = BLOCK
+    block: bytes = FILLER_BLOCK
 
-    def blocks(self, host: str, line: str) -> int:
+    def count_blocks(self, host: str, line: str) -> int:
         """How many blocks this command line prints on this host."""
         if not fnmatchcase(host, self.host) or not self.command.search(line):
             return 0
         return max(1, self.size // len(self.block))
 
 
-class Cut(Enum):
+class CutLocation(Enum):
     """What is cut in the middle of an answer."""
 
     BASTION = auto()
@@ -39,15 +39,15 @@ class Cut(Enum):
 
 
 @dataclass(slots=True)
-class Severing:
+class PendingLinkCut:
     """A link that breaks so many `times` after a command has done its work, before its answer."""
 
     host: str
     command: re.Pattern[str]
-    where: Cut = Cut.BASTION
+    location: CutLocation = CutLocation.BASTION
     times: int = 1
 
-    def cuts(self, host: str, line: str) -> bool:
+    def consume_if_matches(self, host: str, line: str) -> bool:
         """Whether the link breaks now; that is counted."""
         if self.times < 1 or not fnmatchcase(host, self.host) or not self.command.search(line):
             return False
@@ -56,7 +56,7 @@ class Severing:
 
 
 @dataclass(slots=True)
-class Reply:
+class CannedReply:
     """One answer (contract: design, section 2.6).
 
     Attributes:
@@ -76,25 +76,25 @@ class Reply:
     times: int | None = None
     after: float = 0.0
     repeat: int = 1
-    cut: Cut | None = None
+    cut: CutLocation | None = None
     signal: str | None = None
-    used: int = field(default=0, compare=False)
+    use_count: int = field(default=0, compare=False)
 
-    def answers_host(self, host: str, line: str) -> bool:
+    def matches_host_command(self, host: str, line: str) -> bool:
         """Whether it answers this command line on this host."""
         return self.host is not None and fnmatchcase(host, self.host) and self._matches(line)
 
-    def answers_pod(self, pod: str, line: str) -> bool:
+    def matches_pod_command(self, pod: str, line: str) -> bool:
         """Whether it answers this line executed inside this pod."""
         return self.pod is not None and fnmatchcase(pod, self.pod) and self._matches(line)
 
     def _matches(self, line: str) -> bool:
-        left = self.times is None or self.used < self.times
+        left = self.times is None or self.use_count < self.times
         matches = left and self.command.search(line) is not None
         return matches and not is_meant_for_older_command(self.command, line)
 
-    async def take(self) -> None:
+    async def consume_and_wait(self) -> None:
         """Count this answer as given and wait as long as it wants."""
-        self.used += 1
+        self.use_count += 1
         if self.after:
             await asyncio.sleep(self.after)

@@ -8,24 +8,24 @@ from pathlib import Path, PurePosixPath
 
 from rke2_acceptance.inventory.health.catalog import find_check
 from rke2_acceptance.inventory.installation import COMMAND
-from rke2_acceptance.lab.api.objects import RESOURCES
+from rke2_acceptance.lab.api.objects import RESOURCE_TYPES
 from rke2_acceptance.lab.faults.catalog import FAULTS
 from rke2_acceptance.lab.faults.registry import FaultError
-from rke2_acceptance.lab.marked_yaml import Marked, ScenarioError, read
+from rke2_acceptance.lab.located_yaml import LocatedValue, ScenarioError, read_located_yaml
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.world import World
-from rke2_acceptance.lab.relative_times import resolve_times
-from rke2_acceptance.lab.replies import Reply
+from rke2_acceptance.lab.relative_times import resolve_relative_times
+from rke2_acceptance.lab.replies import CannedReply
 
-__all__ = ["Scenario", "ScenarioError", "load"]
+__all__ = ["Scenario", "ScenarioError", "load_scenario"]
 
 VERDICTS = ("PASS", "FAIL", "UNKNOWN", "BLOCKED", "UNAUTHORIZED", "DEFERRED", "ATTESTED")
 GIT_STATES = ("behind", "unfilled", "unreviewed", "unfetched")
-_KINDS = {resource.kind: resource for resource in RESOURCES}
+_RESOURCE_TYPES_BY_KIND = {resource.kind: resource for resource in RESOURCE_TYPES}
 
 
 @dataclass(frozen=True, slots=True)
-class ControllerFile:
+class WorkstationFile:
     """A file on the controller's side, or the state of a checkout there (`git`)."""
 
     path: str
@@ -47,124 +47,134 @@ class Scenario:
     expect: dict[str, str]
     phase: Phase | None
     fault_names: tuple[str, ...]
-    replies: tuple[Reply, ...]
+    replies: tuple[CannedReply, ...]
     changes: tuple[Callable[[World], None], ...]
-    files: tuple[ControllerFile, ...]
+    files: tuple[WorkstationFile, ...]
 
-    def change(self, world: World) -> None:
+    def apply(self, world: World) -> None:
         """Apply faults, then objects, then wire-level replies, which come first when asked."""
         for change in self.changes:
             change(world)
         world.replies[:0] = self.replies
 
 
-def load(path: Path) -> Scenario:
+def load_scenario(path: Path) -> Scenario:
     """Read a scenario file; the first mistake is a `ScenarioError` with file and line."""
-    document = read(path)
-    fields = document.mapping("name", "expect", "phase", "faults", "replies", "objects", "files")
+    document = read_located_yaml(path)
+    fields = document.as_mapping("name", "expect", "phase", "faults", "replies", "objects", "files")
     if "name" not in fields:
-        raise document.error("`name` is missing")
-    name = fields.value("name")
-    expect = _expect(fields["expect"]) if "expect" in fields else {}
-    phase = _phase(fields["phase"]) if "phase" in fields else None
-    faults = [_fault(entry) for entry in fields.entries("faults")]
-    replies = tuple(map(_reply, fields.entries("replies")))
-    changes = *(change for _, change in faults), *map(_object, fields.entries("objects"))
-    files = tuple(map(_file, fields.entries("files")))
+        raise document.build_error("`name` is missing")
+    name = fields.get_value("name")
+    expect = _parse_expected_verdicts(fields["expect"]) if "expect" in fields else {}
+    phase = _parse_phase(fields["phase"]) if "phase" in fields else None
+    faults = [_parse_fault(entry) for entry in fields.get_list("faults")]
+    replies = tuple(map(_parse_reply, fields.get_list("replies")))
+    changes = (
+        *(change for _, change in faults),
+        *map(_parse_object_change, fields.get_list("objects")),
+    )
+    files = tuple(map(_parse_file, fields.get_list("files")))
     names = tuple(name for name, _ in faults)
     return Scenario(path, name, expect, phase, names, replies, changes, files)
 
 
-def _expect(marked: Marked) -> dict[str, str]:
+def _parse_expected_verdicts(located: LocatedValue) -> dict[str, str]:
     expect: dict[str, str] = {}
-    for key, verdict in marked.mapping().items():
+    for key, verdict in located.as_mapping().items():
         check = find_check(key)
         gate = check.id if check else key
         if not check and not re.fullmatch(r"(P\d|[A-Z0-9]+[.-][\w.-]+)(\[[\w-]+\])?", gate):
-            raise verdict.error(
+            raise verdict.build_error(
                 f"`{gate}` is not a gate such as C.1 or C.3[rke-cp01], or a health check"
             )
-        if (value := verdict.plain(str)) not in VERDICTS:
-            raise verdict.error(f"`{value}` is no verdict; one of {', '.join(VERDICTS)}")
+        if (value := verdict.to_python(str)) not in VERDICTS:
+            raise verdict.build_error(f"`{value}` is no verdict; one of {', '.join(VERDICTS)}")
         expect[gate] = value
     return expect
 
 
-def _phase(marked: Marked) -> Phase:
+def _parse_phase(located: LocatedValue) -> Phase:
     try:
-        return Phase.named(str(marked.plain()))
+        return Phase.from_name(str(located.to_python()))
     except ValueError as error:
-        raise marked.error(str(error)) from None
+        raise located.build_error(str(error)) from None
 
 
-def _fault(marked: Marked) -> tuple[str, Callable[[World], None]]:
-    name, parameters = marked.plain(), None
+def _parse_fault(located: LocatedValue) -> tuple[str, Callable[[World], None]]:
+    name, parameters = located.to_python(), None
     if not isinstance(name, str):
-        if len(entries := marked.mapping()) != 1:
-            raise marked.error("a fault is `name` or `name: parameters`, one an entry")
+        if len(entries := located.as_mapping()) != 1:
+            raise located.build_error("a fault is `name` or `name: parameters`, one an entry")
         (name,) = entries
-        parameters = entries[name].plain()
+        parameters = entries[name].to_python()
     if name not in FAULTS:
-        raise marked.error(f"no fault `{name}`; see `{COMMAND.lab} faults`")
+        raise located.build_error(f"no fault `{name}`; see `{COMMAND.lab} faults`")
 
     def change(world: World) -> None:
         try:
             FAULTS[name].apply(world, parameters)
         except FaultError as error:
-            raise marked.error(str(error)) from None
+            raise located.build_error(str(error)) from None
 
     return name, change
 
 
-def _reply(marked: Marked) -> Reply:
-    fields = marked.mapping("host", "pod", "command", "stdout", "stderr", "rc", "times", "after")
+def _parse_reply(located: LocatedValue) -> CannedReply:
+    fields = located.as_mapping(
+        "host", "pod", "command", "stdout", "stderr", "rc", "times", "after"
+    )
     if ("host" in fields) == ("pod" in fields):
-        raise marked.error("a reply has either `host` or `pod`")
+        raise located.build_error("a reply has either `host` or `pod`")
     if "command" not in fields:
-        raise marked.error("`command` is missing")
+        raise located.build_error("`command` is missing")
     try:
-        pattern = re.compile(fields.value("command"))
+        pattern = re.compile(fields.get_value("command"))
     except re.error as error:
-        raise fields["command"].error(f"not a regular expression: {error}") from None
-    return Reply(
+        raise fields["command"].build_error(f"not a regular expression: {error}") from None
+    return CannedReply(
         command=pattern,
-        host=fields.value("host"),
-        pod=fields.value("pod"),
-        stdout=fields.value("stdout", "").encode(),
-        stderr=fields.value("stderr", "").encode(),
-        rc=fields.value("rc", 0, int),
-        times=fields.value("times", None, int),
-        after=_after(fields["after"]) if "after" in fields else 0.0,
+        host=fields.get_value("host"),
+        pod=fields.get_value("pod"),
+        stdout=fields.get_value("stdout", "").encode(),
+        stderr=fields.get_value("stderr", "").encode(),
+        rc=fields.get_value("rc", 0, int),
+        times=fields.get_value("times", None, int),
+        after=_parse_delay(fields["after"]) if "after" in fields else 0.0,
     )
 
 
-def _after(marked: Marked) -> float:
-    value = marked.plain()
+def _parse_delay(located: LocatedValue) -> float:
+    value = located.to_python()
     if value == "never":
         return math.inf
     match = re.fullmatch(r"(\d+(?:\.\d+)?)(ms|s|)", str(value))
     if not match:
-        raise marked.error(f"`{value}` is not a time such as 2s, 500ms or never")
+        raise located.build_error(f"`{value}` is not a time such as 2s, 500ms or never")
     return float(match.group(1)) * (0.001 if match.group(2) == "ms" else 1.0)
 
 
-def _object(marked: Marked) -> Callable[[World], None]:
+def _parse_object_change(located: LocatedValue) -> Callable[[World], None]:
     """A merge patch or a deletion; to select nothing is no mistake, a later phase may bring it."""
-    fields = marked.mapping("kind", "namespace", "name", "labels", "on", "merge", "delete")
-    if (kind := fields.value("kind")) not in _KINDS:
-        raise marked.error(f"`kind` must be one of {', '.join(sorted(_KINDS))}")
+    fields = located.as_mapping("kind", "namespace", "name", "labels", "on", "merge", "delete")
+    if (kind := fields.get_value("kind")) not in _RESOURCE_TYPES_BY_KIND:
+        raise located.build_error(
+            f"`kind` must be one of {', '.join(sorted(_RESOURCE_TYPES_BY_KIND))}"
+        )
     if ("merge" in fields) == ("delete" in fields):
-        raise marked.error("an object has either `merge` or `delete: true`")
-    if "delete" in fields and fields["delete"].plain() is not True:
-        raise fields["delete"].error("must be true")
+        raise located.build_error("an object has either `merge` or `delete: true`")
+    if "delete" in fields and fields["delete"].to_python() is not True:
+        raise fields["delete"].build_error("must be true")
     if not {"name", "labels", "on"} & set(fields):
-        raise marked.error("which object: `name`, `labels` or `on` is missing")
-    merge = fields.value("merge", kind=None)
+        raise located.build_error("which object: `name`, `labels` or `on` is missing")
+    merge = fields.get_value("merge", expected_type=None)
     if merge is not None and not isinstance(merge, dict):
-        raise fields["merge"].error("must be a mapping")
-    labels = fields["labels"].mapping() if "labels" in fields else {}
-    place = {"name": fields.value("name"), "namespace": fields.value("namespace", "")}
-    wanted, on = {key: str(value.plain()) for key, value in labels.items()}, fields.value("on")
+        raise fields["merge"].build_error("must be a mapping")
+    labels = fields["labels"].as_mapping() if "labels" in fields else {}
+    place = {"name": fields.get_value("name"), "namespace": fields.get_value("namespace", "")}
+    wanted, on = (
+        {key: str(value.to_python()) for key, value in labels.items()},
+        fields.get_value("on"),
+    )
 
     def change(world: World) -> None:
         store, found = world.objects, [{"metadata": place}]
@@ -177,27 +187,36 @@ def _object(marked: Marked) -> Callable[[World], None]:
                 continue
             # A named object that is not there is created, but for nodes: those come by registering.
             if kind != "Node" and not store.peek(*key):
-                metadata = dict(place) if _KINDS[kind].namespaced else {"name": place["name"]}
-                metadata["uid"], version = world.seed.uuid(*key), _KINDS[kind].group_version
+                metadata = (
+                    dict(place)
+                    if _RESOURCE_TYPES_BY_KIND[kind].namespaced
+                    else {"name": place["name"]}
+                )
+                metadata["uid"], version = (
+                    world.seed.derive_uuid(*key),
+                    _RESOURCE_TYPES_BY_KIND[kind].group_version,
+                )
                 store.put({"apiVersion": version, "kind": kind, "metadata": metadata})
             if store.peek(*key):
-                store.merge(*key, resolve_times(merge, world.now()))
+                store.merge(*key, resolve_relative_times(merge, world.now()))
 
     return change
 
 
-def _file(marked: Marked) -> ControllerFile:
-    fields = marked.mapping("path", "mode", "content", "delete", "git")
+def _parse_file(located: LocatedValue) -> WorkstationFile:
+    fields = located.as_mapping("path", "mode", "content", "delete", "git")
     if "path" not in fields:
-        raise marked.error("`path` is missing")
-    parts = PurePosixPath(path := fields.value("path")).parts
+        raise located.build_error("`path` is missing")
+    parts = PurePosixPath(path := fields.get_value("path")).parts
     if not parts or parts[0] == "/" or ".." in parts:
-        raise fields["path"].error("must lead into the lab's own folder: relative, without `..`")
-    mode = str(fields.value("mode", "", None))
+        raise fields["path"].build_error(
+            "must lead into the lab's own folder: relative, without `..`"
+        )
+    mode = str(fields.get_value("mode", "", None))
     if "mode" in fields and not re.fullmatch(r"0?[0-7]{3,4}", mode):
-        raise fields["mode"].error(f'`{mode}` is not an octal mode such as "0644"')
-    content, git = fields.value("content"), fields.value("git", "")
+        raise fields["mode"].build_error(f'`{mode}` is not an octal mode such as "0644"')
+    content, git = fields.get_value("content"), fields.get_value("git", "")
     if "git" in fields and git not in GIT_STATES:
-        raise fields["git"].error(f"`{git}` is none of {', '.join(GIT_STATES)}")
-    delete = fields.value("delete", kind=None) is True
-    return ControllerFile(path, int(mode, 8) if mode else None, content, delete, git)
+        raise fields["git"].build_error(f"`{git}` is none of {', '.join(GIT_STATES)}")
+    delete = fields.get_value("delete", expected_type=None) is True
+    return WorkstationFile(path, int(mode, 8) if mode else None, content, delete, git)

@@ -9,9 +9,9 @@ from typing import Final
 
 from prometheus_client import CollectorRegistry, Gauge, write_to_textfile
 
-from rke2_acceptance.applylog.visible import one_line
+from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.monitoring.result import Result
-from rke2_acceptance.monitoring.state import State
+from rke2_acceptance.monitoring.state import MonitoringState
 
 _STATUS_NUMBERS: Final = {"PASS": 0, "WARN": 1, "FAIL": 2, "UNKNOWN": 3}
 _HELP: Final = {
@@ -29,7 +29,9 @@ _HELP: Final = {
 _Sample = tuple[str, float | None, dict[str, str]]
 
 
-def write_metrics(path: Path, result: Result, state: State, *, webhook_failed: bool) -> None:
+def write_metrics(
+    path: Path, result: Result, state: MonitoringState, *, webhook_failed: bool
+) -> None:
     """Replace the file atomically, and make it readable for node_exporter's user."""
     registry, gauges = CollectorRegistry(), {}
     for name, value, labels in _list_samples(result, state, webhook_failed=webhook_failed):
@@ -38,7 +40,7 @@ def write_metrics(path: Path, result: Result, state: State, *, webhook_failed: b
         if name not in gauges:
             names = ["cluster", *labels]
             gauges[name] = Gauge(f"rke2_health_{name}", _HELP[name], names, registry=registry)
-        gauges[name].labels(state.cluster, *map(one_line, labels.values())).set(value)
+        gauges[name].labels(state.cluster, *map(to_single_line, labels.values())).set(value)
     if path.exists() and not path.is_file():
         raise OSError(errno.EINVAL, "it is not a regular file")
     umask = os.umask(0o022)
@@ -48,7 +50,9 @@ def write_metrics(path: Path, result: Result, state: State, *, webhook_failed: b
         os.umask(umask)
 
 
-def _list_samples(result: Result, state: State, *, webhook_failed: bool) -> Iterable[_Sample]:
+def _list_samples(
+    result: Result, state: MonitoringState, *, webhook_failed: bool
+) -> Iterable[_Sample]:
     yield "last_run_timestamp_seconds", round(time.time()), {}
     yield "run_duration_seconds", result.duration_seconds, {}
     yield "run_completed", result.error is None, {}

@@ -27,7 +27,7 @@ class Publisher:
     def use_webhook(self, file: str | None) -> None:
         """Read the webhook's URL from the file, or from the environment if there is no file."""
         try:
-            self.webhook_url = webhook.read_url(file)
+            self.webhook_url = webhook.read_webhook_url(file)
         except webhook.WebhookError as error:
             self.webhook_problem = str(error)
 
@@ -35,18 +35,18 @@ class Publisher:
         """Notify the webhook and write the metrics. Return a message for each failure."""
         if not (self.metrics_file or self.webhook_url or self.webhook_problem):
             return []
-        current = state.load(self.reports, result.cluster, self.inventory)
+        current = state.load_state(self.reports, result.cluster, self.inventory)
         current.open = state.update_findings(current.open, result)
         problems, failure = [], self.webhook_problem
         try:
             if self.webhook_url:
-                webhook.notify(self.webhook_url, result, current)
+                webhook.notify_changes(self.webhook_url, result, current)
         except webhook.WebhookError as error:
             failure = str(error)
         if failure:
             problems.append(f"the webhook was not notified: {failure}; the next run tries again")
         try:
-            state.save(self.reports, current)
+            state.save_state(self.reports, current)
         except (OSError, LedgerError) as error:
             reason = getattr(error, "strerror", None) or error
             problems.append(f"the state was not saved, so notifications may repeat: {reason}")

@@ -6,9 +6,9 @@ from typing import Any, Final, Literal
 
 import msgspec
 
+from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.health import results
-from rke2_acceptance.applylog.record import GateRecord, list_in
-from rke2_acceptance.applylog.visible import one_line
+from rke2_acceptance.applylog.record import GateRecord, list_or_empty
 from rke2_acceptance.inventory.health.catalog import find_check
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report.health.causes import group_by_cause
@@ -122,9 +122,11 @@ def build_result(
 def _list_findings(key: str, record: GateRecord) -> list[results.Finding]:
     """Return the findings of a record. A custom or a crashed check has only its summary."""
     findings = results.get_findings(record)
-    if not record.verdict.satisfies and all(f.level is results.Level.WARN for f in findings):
+    if not record.verdict.satisfies_dependents and all(
+        f.level is results.Level.WARN for f in findings
+    ):
         level = results.Level.FAIL if record.verdict is Verdict.FAIL else results.Level.UNKNOWN
-    elif not findings and list_in(record.facts.get("remarks")):
+    elif not findings and list_or_empty(record.facts.get("remarks")):
         level = results.Level.WARN
     else:
         return findings
@@ -141,7 +143,7 @@ def _build_check(key: str, record: GateRecord | None, findings: list[results.Fin
         for row in results.get_measurements(record)
     ]
     status = next(status for status in _WORST_FIRST if status in levels)
-    return Check(key, name, status, one_line(record.summary), values)
+    return Check(key, name, status, to_single_line(record.summary), values)
 
 
 def _build_finding(finding: results.Finding, check: str, cause: str) -> Finding:
@@ -151,7 +153,7 @@ def _build_finding(finding: results.Finding, check: str, cause: str) -> Finding:
         code=finding.code,
         subject=finding.subject,
         level=finding.level.value,
-        message=one_line(finding.headline),
+        message=to_single_line(finding.headline),
         cause=cause.strip(),
         details=list(finding.details),
         diagnose=list(finding.diagnose),

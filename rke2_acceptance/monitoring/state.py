@@ -13,10 +13,10 @@ from typing import Final
 import msgspec
 
 from rke2_acceptance.applylog.errors import LedgerError
-from rke2_acceptance.applylog.folder import Folder
+from rke2_acceptance.applylog.private_directory import PrivateDirectory
 from rke2_acceptance.monitoring.result import Result
 
-DIRECTORY: Final = "_monitoring"
+STATE_DIRECTORY: Final = "_monitoring"
 """The name of the directory below `--reports`. No cluster's name starts with an underscore."""
 
 
@@ -32,7 +32,7 @@ class OpenFinding(msgspec.Struct, frozen=True):
     delivered: bool = False
 
 
-class State(msgspec.Struct):
+class MonitoringState(msgspec.Struct):
     """The state of one cluster.
 
     Attributes:
@@ -67,20 +67,22 @@ def update_findings(previous: dict[str, OpenFinding], result: Result) -> dict[st
     return current
 
 
-def load(reports: Path, cluster: str | None, inventory: str) -> State:
+def load_state(reports: Path, cluster: str | None, inventory: str) -> MonitoringState:
     """Return the cluster's state. If its name is unknown, use the last one of this inventory."""
-    folder, states = Folder(reports / DIRECTORY), []
+    folder, states = PrivateDirectory(reports / STATE_DIRECTORY), []
     with suppress(OSError, LedgerError):
-        for name in (name for name in folder.names() if name.endswith(".json")):
+        for name in (name for name in folder.list_names() if name.endswith(".json")):
             with suppress(msgspec.DecodeError, UnicodeError):
-                state = msgspec.json.decode(folder.read(name) or b"", type=State)
+                state = msgspec.json.decode(folder.read(name) or b"", type=MonitoringState)
                 states += [state] if name == f"{state.cluster}.json" else []
     same_inventory = [state for state in states if state.inventory == inventory]
     if cluster is None:
         name = re.sub(r"[^A-Za-z0-9._-]", "_", Path(inventory).stem)[:100] or "unknown"
         candidates = same_inventory + [state for state in states if state.cluster == name]
-        return next(iter(candidates), State(name, inventory, guessed=True))
-    state = next((state for state in states if state.cluster == cluster), State(cluster, inventory))
+        return next(iter(candidates), MonitoringState(name, inventory, guessed=True))
+    state = next(
+        (state for state in states if state.cluster == cluster), MonitoringState(cluster, inventory)
+    )
     for other in same_inventory:
         if other.guessed and other is not state:
             state.announced |= other.announced
@@ -89,18 +91,18 @@ def load(reports: Path, cluster: str | None, inventory: str) -> State:
     return state
 
 
-def save(reports: Path, state: State) -> None:
+def save_state(reports: Path, state: MonitoringState) -> None:
     """Write the state atomically."""
-    folder = Folder(reports / DIRECTORY)
+    folder = PrivateDirectory(reports / STATE_DIRECTORY)
     folder.prepare()
     folder.replace(f"{state.cluster}.json", msgspec.json.encode(state))
 
 
-def lock(reports: Path, cluster: str, stack: ExitStack) -> bool:
+def try_lock_scheduled_run(reports: Path, cluster: str, stack: ExitStack) -> bool:
     """Hold the cluster's lock for scheduled runs until `stack` closes, or return False."""
-    folder = Folder(reports / DIRECTORY)
+    folder = PrivateDirectory(reports / STATE_DIRECTORY)
     folder.prepare()
-    handle = stack.enter_context(folder.file(f"{cluster}.lock"))
+    handle = stack.enter_context(folder.open_file(f"{cluster}.lock"))
     with suppress(BlockingIOError):
         fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
         return True

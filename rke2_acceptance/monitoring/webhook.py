@@ -16,18 +16,18 @@ from urllib.error import HTTPError
 
 from msgspec.structs import replace
 
+from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.redaction.redact import REDACTOR
-from rke2_acceptance.applylog.visible import one_line
-from rke2_acceptance.inventory.text import several
+from rke2_acceptance.inventory.text import format_count
 from rke2_acceptance.monitoring.result import Result
-from rke2_acceptance.monitoring.state import OpenFinding, State, update_findings
+from rke2_acceptance.monitoring.state import MonitoringState, OpenFinding, update_findings
 
 URL_VARIABLE: Final = "RKE2_WEBHOOK_URL"
 TIMEOUT_SECONDS: Final = 10.0
 _MAX_URL_BYTES: Final = 4096
 _MAX_LINES: Final = 10
 _MAX_LINE_LENGTH: Final = 300
-_RUN: Final = "run"
+_RUN_FINDING_ID: Final = "run"
 """The id of the finding that stands for a run that was refused or did not complete."""
 
 
@@ -35,7 +35,7 @@ class WebhookError(Exception):
     """The notification was not delivered."""
 
 
-def read_url(file: str | None) -> str:
+def read_webhook_url(file: str | None) -> str:
     """Return the URL from the file or else the environment, and redact it from now on."""
     url = os.environ.get(URL_VARIABLE, "").strip()
     if file is not None:
@@ -46,21 +46,21 @@ def read_url(file: str | None) -> str:
                 url = source.read(_MAX_URL_BYTES).decode("utf-8-sig", "replace").strip()
         except OSError as error:
             raise WebhookError(f"--webhook-file cannot be read: {error.strerror}") from None
-    REDACTOR.learn(url)
+    REDACTOR.add_secret(url)
     if not url.startswith(("http://", "https://")) or not url.isascii() or url.split() != [url]:
         source_name = f"${URL_VARIABLE}" if file is None else "--webhook-file"
         raise WebhookError(f"{source_name} must hold one http:// or https:// URL, in UTF-8")
     return url
 
 
-def notify(url: str, result: Result, state: State) -> None:
+def notify_changes(url: str, result: Result, state: MonitoringState) -> None:
     """Send what has changed since the last delivery, and update `state.announced`."""
     known = state.announced
-    findings = update_findings({k: f for k, f in known.items() if k != _RUN}, result)
+    findings = update_findings({k: f for k, f in known.items() if k != _RUN_FINDING_ID}, result)
     if result.error:
         message = f"the health run did not complete: {result.error}"
-        run = OpenFinding("", _RUN, "", f"EXIT {result.exit_code}", message)
-        findings = {_RUN: run} | findings
+        run = OpenFinding("", _RUN_FINDING_ID, "", f"EXIT {result.exit_code}", message)
+        findings = {_RUN_FINDING_ID: run} | findings
     current = {key: finding for key, finding in findings.items() if finding.notify}
     new = {
         key: finding
@@ -75,11 +75,11 @@ def notify(url: str, result: Result, state: State) -> None:
     # If the delivery fails, the next run reports these even if they have cleared by then.
     state.announced = known | new
     causes = {finding.id for finding in result.findings if finding.id == finding.cause}
-    summary = several(len(current), "open finding") if current else "no open findings"
+    summary = format_count(len(current), "open finding") if current else "no open findings"
     lines = [
         f"Health of {_quote(state.cluster)}: {summary}",
         *_format_section(
-            "New", [new[k] for k in sorted(new, key=lambda k: k not in {_RUN, *causes})]
+            "New", [new[k] for k in sorted(new, key=lambda k: k not in {_RUN_FINDING_ID, *causes})]
         ),
         *_format_section("Resolved", [known[key] for key in resolved]),
         *_format_section(
@@ -87,7 +87,7 @@ def notify(url: str, result: Result, state: State) -> None:
             [known[key] for key in gone if key not in resolved],
         ),
     ]
-    post(url, "\n".join(lines))
+    post_message(url, "\n".join(lines))
     state.announced = {key: replace(finding, delivered=True) for key, finding in current.items()}
 
 
@@ -100,11 +100,13 @@ def _format_section(title: str, findings: Sequence[OpenFinding]) -> list[str]:
 
 def _quote(text: str) -> str:
     """Return the text as inline code, in which it can neither mention people nor form a link."""
-    escaped = html.escape(one_line(text).replace("`", "'"), quote=False).replace("@", "@\u200b")
+    escaped = html.escape(to_single_line(text).replace("`", "'"), quote=False).replace(
+        "@", "@\u200b"
+    )
     return f"`{escaped[:_MAX_LINE_LENGTH]}{'…' * (len(escaped) > _MAX_LINE_LENGTH)}`"
 
 
-def post(url: str, text: str) -> None:
+def post_message(url: str, text: str) -> None:
     """Send the text. A thread bounds the whole request, including DNS and a slow response."""
     errors: queue.SimpleQueue[str] = queue.SimpleQueue()
     threading.Thread(target=lambda: errors.put(_try_post(url, text)), daemon=True).start()

@@ -4,42 +4,52 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.applylog.counting.book import RESTORE, measured
-from rke2_acceptance.applylog.counting.standing import standings
+from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
+from rke2_acceptance.applylog.state.valid_records import RESTORE_GATE, was_measured
 from rke2_acceptance.gates import Phase
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rke2_acceptance.applylog.counting.log import Log
+    from rke2_acceptance.applylog.state.log_state import LogState
 
-_WHERE: Final = "NAME: where it is written down"
-_NOT_DONE: Final = "--adopt=f6=not done: NAME, reason"
+_REFERENCE_PLACEHOLDER: Final = "NAME: where it is written down"
+_F6_NOT_DONE_OPTION: Final = "--adopt=f6=not done: NAME, reason"
 
 
-def needs_adoption(log: Log) -> bool:
+def needs_adoption(log: LogState) -> bool:
     """Return whether workers have joined although the log knows of no restore drill.
 
     Phase F6 can no longer run then, so only an adoption opens the later phases.
     """
-    record = log.dated.records.get(RESTORE)
-    return log.now.running and not (record and (record.verdict.satisfies or measured(record)))
+    record = log.historical.records.get(RESTORE_GATE)
+    return log.current.has_workers and not (
+        record and (record.verdict.satisfies_dependents or was_measured(record))
+    )
 
 
-def adoption_steps(log: Log, command: Callable[..., str], *, cilium: bool = True) -> list[str]:
+def list_adoption_steps(
+    log: LogState, format_command: Callable[..., str], *, has_cilium: bool = True
+) -> list[str]:
     """Return two alternative commands, each below the condition under which it is right.
 
     The suite cannot see whether F6 was done, so the operator has to choose. The command that
     claims less comes last, where `status` shows it as the next step. Phase D waits for phase E, so
     both are left out on a cluster without Cilium.
     """
-    applied = [Phase.B, Phase.C, Phase.F6, *([Phase.E, Phase.D] if cilium else [])]
-    open_ = {each.gate.phase for each in standings(log) if not (each.holds or each.caveat)}
+    applied = [Phase.B, Phase.C, Phase.F6, *([Phase.E, Phase.D] if has_cilium else [])]
+    open_ = {
+        each.gate.phase
+        for each in list_gate_statuses(log)
+        if not (each.is_satisfied or each.caveat)
+    }
     phases = [phase.value.lower() for phase in applied if phase in open_]
     others = ",".join(phase for phase in phases if phase != "f6")
     return [
         "if the drills of phase F6 were done and that is written down:",
-        command(f"--adopt={','.join(phases)}={_WHERE}"),
+        format_command(f"--adopt={','.join(phases)}={_REFERENCE_PLACEHOLDER}"),
         "if they were not (they cannot be run once workers have joined):",
-        command(*([f"--adopt={others}={_WHERE}"] if others else []), _NOT_DONE),
+        format_command(
+            *([f"--adopt={others}={_REFERENCE_PLACEHOLDER}"] if others else []), _F6_NOT_DONE_OPTION
+        ),
     ]

@@ -4,29 +4,35 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.applylog.counting.book import identity_of
+from rke2_acceptance.applylog.state.valid_records import get_line_identity
 
 if TYPE_CHECKING:
-    from rke2_acceptance.applylog.counting.log import Log
     from rke2_acceptance.applylog.record import GateRecord
+    from rke2_acceptance.applylog.state.log_state import LogState
 
 
-def split_checks(log: Log) -> tuple[list[GateRecord], list[GateRecord]]:
+def split_checks_by_cluster(log: LogState) -> tuple[list[GateRecord], list[GateRecord]]:
     """Return the latest results of checks: those of this cluster, and those of a replaced one."""
-    seen = [(line.seq, identity) for line in log.lines if (identity := identity_of(line))]
-    last_other = max((seq for seq, identity in seen if identity != log.now.bound), default=0)
+    seen = [(line.seq, identity) for line in log.lines if (identity := get_line_identity(line))]
+    last_other = max((seq for seq, identity in seen if identity != log.current.identity), default=0)
     replaced_at = min((seq for seq, _ in seen if 0 < last_other < seq), default=0)
     current: list[GateRecord] = []
     replaced: list[GateRecord] = []
     for check in log.checks.values():
         # A check that could not reach its cluster has no identity, so only its age can tell.
-        old = check.identity != log.now.bound if check.identity else (check.seq or 0) < replaced_at
+        old = (
+            check.identity != log.current.identity
+            if check.identity
+            else (check.seq or 0) < replaced_at
+        )
         (replaced if old else current).append(check)
     return current, replaced
 
 
-def describe_date(record: GateRecord, log: Log) -> str:
+def format_record_date(record: GateRecord, log: LogState) -> str:
     """Return when a result was recorded, and whether etcd has been restored since."""
-    restores = [line.seq for line in (log.now.restored, log.now.by_hand) if line]
+    restores = [
+        line.seq for line in (log.current.restore_line, log.current.manual_restore_line) if line
+    ]
     restored = max(restores, default=0) > (record.seq or 0)
     return f"{record.started:%Y-%m-%d %H:%M}Z{', before the restore' if restored else ''}"

@@ -5,22 +5,24 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.applylog.redaction.redact import REDACTOR
-from rke2_acceptance.reach.asker import RemoteAsker
-from rke2_acceptance.reach.ssh.bastion import BastionLink
-from rke2_acceptance.reach.ssh.credentials import terminal_passphrase
+from rke2_acceptance.transport.remote_client import RemoteClient
+from rke2_acceptance.transport.ssh.bastion import BastionTransport
+from rke2_acceptance.transport.ssh.credentials import get_passphrase_prompt
 
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.session.output.live import LiveLine
 
 
-def connect(cluster: Cluster, live: LiveLine) -> RemoteAsker:
+def create_client(cluster: Cluster, live: LiveLine) -> RemoteClient:
     """An asker that connects when it is first asked; what it learns is redacted everywhere."""
-    ask, learn = terminal_passphrase(), REDACTOR.learn
+    ask, learn = get_passphrase_prompt(), REDACTOR.add_secret
 
     def passphrase(path: str) -> str:
         live.clear()
         return ask(path) if ask else ""
 
-    link = BastionLink(cluster, passphrase=passphrase if ask else None, learn=learn)
-    return RemoteAsker(cluster, link, progress=live.say, learn=learn)
+    link = BastionTransport(
+        cluster, prompt_passphrase=passphrase if ask else None, register_secret=learn
+    )
+    return RemoteClient(cluster, link, progress=live.show_progress, register_secret=learn)

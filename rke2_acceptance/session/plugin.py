@@ -7,24 +7,24 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.session import guard, hooks, other_plugins, target
-from rke2_acceptance.session.arguments import choice
-from rke2_acceptance.session.checks import collection, running
-from rke2_acceptance.session.guard import run_of
+from rke2_acceptance.session import hookspecs, interrupt_hooks, other_plugins, target
+from rke2_acceptance.session.arguments import invocation
+from rke2_acceptance.session.checks import collection, execution
 from rke2_acceptance.session.health import selection as health_selection
-from rke2_acceptance.session.interrupts import Interruptions
-from rke2_acceptance.session.marks import claim_of, gate_of, key_of, node_of
+from rke2_acceptance.session.interrupt_hooks import get_run
+from rke2_acceptance.session.interrupts import SignalHandler
+from rke2_acceptance.session.marks import get_gate, get_gate_key, get_gate_or_check, get_node
 from rke2_acceptance.session.order import adopting, attesting, selection
-from rke2_acceptance.session.order.prerequisites import names_needed
-from rke2_acceptance.session.outcomes import Attempt, NotRun, ended_with
+from rke2_acceptance.session.order.prerequisites import list_prerequisite_keys
+from rke2_acceptance.session.outcomes import GateAttempt, NotRunError, compute_exit_status
 from rke2_acceptance.session.output import html_report, terminal
 from rke2_acceptance.session.state import (
     CLUSTER,
     COMMAND_FAILED,
-    INTERRUPTIONS,
     RUN,
-    SELECTED,
-    TAKEN,
+    SELECTED_ITEMS,
+    SIGNAL_HANDLER,
+    SUITE_ACTIVE,
 )
 
 if TYPE_CHECKING:
@@ -33,13 +33,22 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.run import Run
 
 
-LOG_BROKEN = 3
+EXIT_LOG_UNWRITABLE = 3
 
 
 def pytest_addhooks(pluginmanager: pytest.PytestPluginManager) -> None:
     """Declare the one hook a lab implements, and register the session's other parts."""
-    pluginmanager.add_hookspecs(hooks)
-    parts = guard, other_plugins, collection, running, selection, adopting, html_report, terminal
+    pluginmanager.add_hookspecs(hookspecs)
+    parts = (
+        interrupt_hooks,
+        other_plugins,
+        collection,
+        execution,
+        selection,
+        adopting,
+        html_report,
+        terminal,
+    )
     for part in (*parts, health_selection):
         pluginmanager.register(part)
 
@@ -51,26 +60,28 @@ def pytest_configure(config: pytest.Config) -> None:
             "the suite's options are not registered: install the checkout with "
             "`pip install --no-deps -e .` and keep plugin autoloading on"
         )
-    if hasattr(config, "workerinput") or not choice.meant(config):
+    if hasattr(config, "workerinput") or not invocation.is_suite_run(config):
         return
-    target.take(config)
+    target.activate_suite(config)
     if config.option.with_prerequisites and CLUSTER in config.stash:
-        selection.widen(config)
+        selection.collect_all_gates(config)
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection(session: pytest.Session) -> bool | None:
     """`--ping`, `--clear-latch` and `--release-lock` decide no gate: nothing is collected."""
-    if not choice.commands(session.config):
+    if not invocation.list_command_options(session.config):
         return None
     if CLUSTER not in session.config.stash:
-        raise pytest.UsageError(choice.HOW)
+        raise pytest.UsageError(invocation.NO_INVENTORY_MESSAGE)
     if session.config.option.ping:
-        from rke2_acceptance.session.commands.ping import do
+        from rke2_acceptance.session.commands.ping import (
+            run_ping_command as run_maintenance_command,
+        )
     else:
-        from rke2_acceptance.session.commands.maintenance import do
-    with terminal.alone(session):
-        session.config.stash[COMMAND_FAILED] = not do(session.config)
+        from rke2_acceptance.session.commands.maintenance import run_maintenance_command
+    with terminal.show_command_output_only(session):
+        session.config.stash[COMMAND_FAILED] = not run_maintenance_command(session.config)
     return True
 
 
@@ -78,22 +89,24 @@ def pytest_collection(session: pytest.Session) -> bool | None:
 def pytest_collection_finish(session: pytest.Session) -> None:
     """Put the gates into the runbook's order, whatever any other plugin did to them."""
     config, option = session.config, session.config.option
-    if selection.ASKED in config.stash:
-        selection.add_missing(session)
+    if selection.REQUESTED_PATHS in config.stash:
+        selection.add_missing_prerequisites(session)
     if option.adopt and CLUSTER in config.stash and not (option.plan or option.collectonly):
-        adopting.leave_the_measured(session, target.log(config))
-    gates = {item: gate for item in selection.in_order(session.items) if (gate := gate_of(item))}
-    session.items[:] = [*gates, *(item for item in session.items if not gate_of(item))]
-    config.stash[SELECTED] = [*gates, *collection.adopt(session)]
-    if config.stash[SELECTED] and TAKEN not in config.stash:
-        target.take(config)
-        html_report.begin_late(session)
+        adopting.exclude_measured_gates(session, target.read_log(config))
+    gates = {
+        item: gate for item in selection.sort_gate_items(session.items) if (gate := get_gate(item))
+    }
+    session.items[:] = [*gates, *(item for item in session.items if not get_gate(item))]
+    config.stash[SELECTED_ITEMS] = [*gates, *collection.register_custom_checks(session)]
+    if config.stash[SELECTED_ITEMS] and SUITE_ACTIVE not in config.stash:
+        target.activate_suite(config)
+        html_report.start_report_after_collection(session)
     cluster, ids = config.stash.get(CLUSTER, None), {gate.id for gate in gates.values()}
-    attesting.refuse_unused(attesting.parsed(option.attest), ids, cluster)
+    attesting.require_statements_usable(attesting.parse_attest_options(option.attest), ids, cluster)
     if cluster:
         for item, gate in gates.items():
-            needed = names_needed(gate, node_of(item), cluster)
-            mark = pytest.mark.dependency(name=key_of(item), depends=needed, scope="session")
+            needed = list_prerequisite_keys(gate, get_node(item), cluster)
+            mark = pytest.mark.dependency(name=get_gate_key(item), depends=needed, scope="session")
             item.add_marker(mark)
 
 
@@ -101,45 +114,49 @@ def pytest_collection_finish(session: pytest.Session) -> None:
 def pytest_runtestloop(session: pytest.Session) -> bool | None:
     """Open the log before the first gate; print the plan instead when asked to."""
     config = session.config
-    gates = config.stash.get(SELECTED, [])
+    gates = config.stash.get(SELECTED_ITEMS, [])
     if config.option.collectonly or not gates:
-        target.drop_report(config)
+        target.disable_html_report(config)
         return None
     if CLUSTER not in config.stash:
-        target.drop_report(config)
-        raise pytest.UsageError(choice.HOW)
+        target.disable_html_report(config)
+        raise pytest.UsageError(invocation.NO_INVENTORY_MESSAGE)
     if config.option.plan:
-        from rke2_acceptance.session.commands.plan import show
+        from rke2_acceptance.session.commands.plan import print_plan
 
-        show(config, gates)
+        print_plan(config, gates)
         return True
-    from rke2_acceptance.session import starting
+    from rke2_acceptance.session import startup
     from rke2_acceptance.session.output.live import LiveLine
 
     live = LiveLine()
-    interruptions = config.stash[INTERRUPTIONS] = Interruptions(live.tell)
+    interruptions = config.stash[SIGNAL_HANDLER] = SignalHandler(live.print_notice)
     interruptions.install()
     # From its first line on, a run has an end.
-    with interruptions.held("opening the log, stopping after it"):
-        config.stash[RUN] = run = starting.of_session(config, gates, interruptions)
+    with interruptions.defer_signals("opening the log, stopping after it"):
+        config.stash[RUN] = run = startup.start_run(config, gates, interruptions)
         run.live = live
-        terminal.begin(session, run)
-    if interruptions.seen:
-        raise session.Interrupted(f"interrupted by {interruptions.seen}")
+        terminal.start_screen(session, run)
+    if interruptions.received_signal:
+        raise session.Interrupted(f"interrupted by {interruptions.received_signal}")
     return None
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """Admit the gate or check, or skip it with its verdict."""
-    if (run := run_of(item)) and (gate := claim_of(item)):
+    if (run := get_run(item)) and (gate := get_gate_or_check(item)):
         from rke2_acceptance.session.order import admission
 
-        other_plugins.only_once(item, run)
-        run.current = attempt = Attempt(gate, node_of(item), key_of(item), datetime.now(UTC))
+        other_plugins.prevent_rerun(item, run)
+        run.current = attempt = GateAttempt(
+            gate, get_node(item), get_gate_key(item), datetime.now(UTC)
+        )
         try:
-            (running.admit if gate.own else admission.admit)(item, run, attempt)
-        except NotRun as reason:
+            (execution.admit_custom_check if gate.is_custom else admission.admit_gate)(
+                item, run, attempt
+            )
+        except NotRunError as reason:
             attempt.skip(reason.verdict, reason.reason)
 
 
@@ -148,7 +165,7 @@ def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     """Keep what each part of the test did; decide and record the gate after its teardown."""
-    run = run_of(item)
+    run = get_run(item)
     if run is None or run.current is None:
         return (yield)
     # pytest's traceback is replaced below, and costs more than most gates.
@@ -157,15 +174,17 @@ def pytest_runtest_makereport(
         report = yield
     from rke2_acceptance.session.output import reporting
 
-    with item.config.stash[INTERRUPTIONS].held("recording the verdict, stopping after it"):
+    with item.config.stash[SIGNAL_HANDLER].defer_signals(
+        "recording the verdict, stopping after it"
+    ):
         attempt = run.current
         attempt.seconds += call.duration
         attempt.reports.append(report)
         if call.excinfo is not None:
-            attempt.note(call.when, call.excinfo.value)
-        reporting.annotate(item, report, attempt, run)
-    if run.broken_log:
-        item.session.shouldstop = f"the apply log cannot be written: {run.broken_log}"
+            attempt.record_error(call.when, call.excinfo.value)
+        reporting.annotate_report(item, report, attempt, run)
+    if run.log_error:
+        item.session.shouldstop = f"the apply log cannot be written: {run.log_error}"
     return report
 
 
@@ -174,17 +193,17 @@ def pytest_runtest_protocol(
     item: pytest.Item, nextitem: pytest.Item | None
 ) -> Generator[None, bool | None, bool | None]:
     """Repeat earlier gates on nodes that have joined since, and report a drill's failed undo."""
-    if run := run_of(item):
+    if run := get_run(item):
         from rke2_acceptance.session.order import admission
 
-        admission.ask_again(item, run)
+        admission.repeat_before_drill(item, run)
         if item.session.shouldstop:
             raise item.session.Interrupted(item.session.shouldstop)
     done = yield
     if run is not None and run.failed_undo is not None:
         from rke2_acceptance.session.output import reporting
 
-        reporting.report_undo(item, run)
+        reporting.report_failed_undo(item, run)
     if run is not None:
         admission.repeat_after_phase(item, nextitem, run)
     return done
@@ -198,36 +217,38 @@ def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
     run = session.config.stash.get(RUN, None)
     if run is None:
         return
-    interruptions = session.config.stash[INTERRUPTIONS]
-    with interruptions.held("writing the end of the run"):
+    interruptions = session.config.stash[SIGNAL_HANDLER]
+    with interruptions.defer_signals("writing the end of the run"):
         if run.current is not None:
-            run.finish(run.current)
+            run.finish_gate(run.current)
         verdicts = [run.verdicts.get(key) for _, _, key in run.selected]
-        status = ended_with(exitstatus, verdicts, interrupted=interruptions.seen is not None)
+        status = compute_exit_status(
+            exitstatus, verdicts, interrupted=interruptions.received_signal is not None
+        )
         # A test that is neither gate nor check may have failed beside them.
         status = status or int(bool(session.testsfailed))
         if not status and session.config.option.rke2_fail_on == "warning":
-            status = _fail_on_warnings(run)
+            status = _apply_fail_on_warning(run)
         run.recorder.flush_if_incomplete()
         run.unlock()
         run.close_log(status)
         if health_selection.is_health_only(session.config):
             run.ledger.save_checkpoint()
-        session.exitstatus = LOG_BROKEN if run.broken_log else status
+        session.exitstatus = EXIT_LOG_UNWRITABLE if run.log_error else status
         run.close()
 
 
-def _fail_on_warnings(run: Run) -> int:
+def _apply_fail_on_warning(run: Run) -> int:
     """Return the exit status that `--fail-on=warning` gives to a run that otherwise passed."""
     run.failed_on_warnings = any(record.facts.get("remarks") for record in run.records)
     if run.failed_on_warnings:
-        run.note("the exit status is 1 because there are warnings and --fail-on=warning is set")
+        run.add_note("the exit status is 1 because there are warnings and --fail-on=warning is set")
     return int(run.failed_on_warnings)
 
 
 def pytest_unconfigure(config: pytest.Config) -> None:
     """Give the signals back and close what is open, also after an internal error."""
-    if INTERRUPTIONS in config.stash:
-        config.stash[INTERRUPTIONS].restore()
+    if SIGNAL_HANDLER in config.stash:
+        config.stash[SIGNAL_HANDLER].restore()
     if RUN in config.stash:
         config.stash[RUN].close()

@@ -6,37 +6,39 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, cast
 
 from rke2_acceptance.applylog import evidence
-from rke2_acceptance.applylog.counting.undos import UNDO, UNDO_TITLE
 from rke2_acceptance.applylog.record import GateRecord
 from rke2_acceptance.applylog.redaction.redact import REDACTOR
-from rke2_acceptance.asking.findings import Finding, Message, message
-from rke2_acceptance.asking.requests import Executed, Output, Response
-from rke2_acceptance.asking.withheld import withheld
+from rke2_acceptance.applylog.state.undos import UNDO_SUFFIX, UNDO_TITLE
 from rke2_acceptance.inventory.verdicts import Verdict
-from rke2_acceptance.session.outcomes import Attempt, decide, told
+from rke2_acceptance.queries.findings import Finding, FindingsMessage, format_findings
+from rke2_acceptance.queries.requests import CommandResult, ExecResult, HttpResponse
+from rke2_acceptance.queries.withholding import withhold_user_fields
+from rke2_acceptance.session.outcomes import GateAttempt, decide_verdict, format_failure_reason
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from pathlib import Path
 
-    from rke2_acceptance.asking.requests import Answer, Request
-    from rke2_acceptance.drills.recovery import UndoFailed
+    from rke2_acceptance.drills.recovery import UndoFailedError
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.queries.requests import Request, Result
 
-_ROWS = 50
+_MAX_LOGGED_ITEMS = 50
 
 
-def record_of(attempt: Attempt, cluster: Cluster, identity: str | None, folder: Path) -> GateRecord:
+def build_gate_record(
+    attempt: GateAttempt, cluster: Cluster, identity: str | None, folder: Path
+) -> GateRecord:
     """Its verdict with the evidence; long streams become files in the log's folder."""
-    verdict, summary = decide(attempt)
-    answers = first_and_last(attempt.answers)
+    verdict, summary = decide_verdict(attempt)
+    answers = keep_first_and_last_results(attempt.results)
     return GateRecord(
         gate=attempt.gate.id,
         node=attempt.node.name if attempt.node else attempt.host,
         verdict=verdict,
         summary=summary,
         identity=identity,
-        evidence=evidence.of(answers, cluster.limits.evidence_cap_bytes, folder=folder),
+        evidence=evidence.build_evidence(answers, cluster.limits.evidence_cap_bytes, folder=folder),
         facts=attempt.facts,
         started=attempt.started,
         seconds=round(attempt.seconds, 3),
@@ -44,50 +46,61 @@ def record_of(attempt: Attempt, cluster: Cluster, identity: str | None, folder: 
         section=attempt.gate.section,
         title=attempt.gate.title,
         deviation=attempt.gate.deviation,
-        found=in_parts(told(attempt)) if not verdict.satisfies else {},
+        found=serialize_findings(format_failure_reason(attempt))
+        if not verdict.satisfies_dependents
+        else {},
     )
 
 
-def record_of_undo(decided: GateRecord, failed: UndoFailed) -> GateRecord:
+def build_undo_record(drill_record: GateRecord, error: UndoFailedError) -> GateRecord:
     """The failed undo of that drill."""
     return replace(
-        decided,
-        gate=f"{decided.gate}{UNDO}",
-        verdict=Verdict.FAIL if failed.known else Verdict.UNKNOWN,
-        summary=" ".join(str(failed).split()),
+        drill_record,
+        gate=f"{drill_record.gate}{UNDO_SUFFIX}",
+        verdict=Verdict.FAIL if error.confirmed else Verdict.UNKNOWN,
+        summary=" ".join(str(error).split()),
         facts={},
         title=UNDO_TITLE,
         deviation=None,
-        found=in_parts(str(failed)),
+        found=serialize_findings(str(error)),
     )
 
 
-def in_parts(text: str) -> dict[str, Any]:
+def serialize_findings(text: str) -> dict[str, Any]:
     """A message as the log keeps it beside the summary, which is cut."""
-    whole = cast("Message", message([text]))
-    kept = map(Finding, filter(None, whole.findings[:_ROWS]))
-    findings = [_filled(**vars(each) | {"rows": each.rows[:_ROWS]}) for each in kept]
-    more = len(whole.findings[_ROWS:])
-    parts = _filled(findings=findings, since=whole.since, consequence=whole.consequence, more=more)
-    return REDACTOR.fields(parts)
+    whole = cast("FindingsMessage", format_findings([text]))
+    kept = map(Finding, filter(None, whole.findings[:_MAX_LOGGED_ITEMS]))
+    findings = [
+        _drop_empty_fields(**vars(each) | {"rows": each.details[:_MAX_LOGGED_ITEMS]})
+        for each in kept
+    ]
+    more = len(whole.findings[_MAX_LOGGED_ITEMS:])
+    parts = _drop_empty_fields(
+        findings=findings, since=whole.since, consequence=whole.consequence, more=more
+    )
+    return REDACTOR.redact_fields(parts)
 
 
-def _filled(**parts: Any) -> dict[str, Any]:
-    return {name: part for name, part in parts.items() if part}
+def _drop_empty_fields(**fields: Any) -> dict[str, Any]:
+    return {name: part for name, part in fields.items() if part}
 
 
-def first_and_last(answers: Sequence[Answer]) -> list[Answer]:
+def keep_first_and_last_results(results: Sequence[Result]) -> list[Result]:
     """Of what a wait asked again and again, the first answer and the last, as they are shown."""
-    by_request: dict[Request, list[Answer]] = {}
-    for answer in answers:
+    by_request: dict[Request, list[Result]] = {}
+    for answer in results:
         by_request.setdefault(answer.request, []).append(answer)
     ends = {id(each) for found in by_request.values() for each in (found[0], found[-1])}
-    return [_shown(answer) for answer in answers if id(answer) in ends]
+    return [_withhold_from_result(answer) for answer in results if id(answer) in ends]
 
 
-def _shown(answer: Answer) -> Answer:
-    if isinstance(answer, Response):
-        return replace(answer, body=withheld(answer.body))
-    if isinstance(answer, Output | Executed):
-        return replace(answer, stdout=withheld(answer.stdout), stderr=withheld(answer.stderr))
-    return answer
+def _withhold_from_result(result: Result) -> Result:
+    if isinstance(result, HttpResponse):
+        return replace(result, body=withhold_user_fields(result.body))
+    if isinstance(result, CommandResult | ExecResult):
+        return replace(
+            result,
+            stdout=withhold_user_fields(result.stdout),
+            stderr=withhold_user_fields(result.stderr),
+        )
+    return result

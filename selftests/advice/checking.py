@@ -3,19 +3,19 @@
 import re
 
 from rke2_acceptance import gates
-from rke2_acceptance.applylog.counting.log import Log
-from rke2_acceptance.applylog.counting.standing import standings
-from rke2_acceptance.applylog.reading import read
+from rke2_acceptance.applylog.chain import read_log_lines
+from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
+from rke2_acceptance.applylog.state.log_state import LogState
 from rke2_acceptance.inventory.verdicts import Verdict
-from rke2_acceptance.report.cards import RED
-from rke2_acceptance.report.findings import findings_of
+from rke2_acceptance.report.cards import FAILING_VERDICTS
+from rke2_acceptance.report.findings import get_record_findings
 from selftests.advice.commands import NextStep, commands_in, status
 
 
 def check_run(reports, ended):
     """Check the headlines and the advice of the run that has just ended, and those of `status`."""
-    log = Log.of(read(reports / "lab"))
-    latest = (*log.said.values(), *log.checks.values())
+    log = LogState.from_lines(read_log_lines(reports / "lab"))
+    latest = (*log.latest_records.values(), *log.checks.values())
     records = [record for record in latest if record.run == log.lines[-1].run]
     for record in records:
         check_headline(record)
@@ -30,9 +30,9 @@ def check_headline(record):
     """Assert that a failure is not titled with the claim that it denies."""
     if record.verdict is not Verdict.FAIL:
         return
-    headline = findings_of(record)[0].seen.casefold()
+    headline = get_record_findings(record)[0].observed.casefold()
     awaited = str(record.found.get("since", "")).partition("waiting until ")[2]
-    claims = (record.title, getattr(gates.find(record.gate), "short", ""), awaited)
+    claims = (record.title, getattr(gates.find_gate(record.gate), "short_title", ""), awaited)
     for claim in filter(None, claims):
         assert not headline.startswith(claim.casefold().rstrip(".")), (record.key, headline)
     # An empty answer is quoted as "nothing", which turns "X was left behind" into its opposite.
@@ -51,12 +51,12 @@ def _check_command(command, reports, screen):
     assert command.attested <= selected, screen
     assert given.operator or not command.attested, screen
     if given.gate and not given.authorize:
-        assert not any(gate.authorized for gate in command.gates), screen
+        assert not any(gate.needs_authorization for gate in command.gates), screen
 
 
 def _check_reruns(screen, records):
     """Assert that each card's `then` selects a red gate, and needs a statement or a repair."""
-    red = {record.gate for record in records if record.verdict in RED}
+    red = {record.gate for record in records if record.verdict in FAILING_VERDICTS}
     for card in re.split(r"(?m)^(?=\S)", screen):
         then = re.search(r"(?m)^  then +(pytest .*)", card)
         if then and card.startswith(("STOP", "FAIL", "UNKNOWN")):
@@ -68,9 +68,11 @@ def _check_reruns(screen, records):
 def _check_next_step(reports, log, records):
     """Assert that `status` advises something new, or says what has to be done first."""
     step = NextStep.of(reports)
-    if step.command is None or step.first or not step.command.gates or log.undos:
+    if step.command is None or step.first or not step.command.gates or log.open_undos:
         return
-    stuck = {record.gate for record in records if record.verdict in {*RED, Verdict.BLOCKED}}
-    due = {each.gate.id for each in standings(log) if not each.shown}
+    stuck = {
+        record.gate for record in records if record.verdict in {*FAILING_VERDICTS, Verdict.BLOCKED}
+    }
+    due = {each.gate.id for each in list_gate_statuses(log) if not each.counts_as_done}
     selected = {gate.id for gate in step.command.gates}
     assert step.command.attested or selected & due - stuck, status(reports)

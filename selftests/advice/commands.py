@@ -12,7 +12,7 @@ from types import SimpleNamespace
 from rke2_acceptance.gates import GATES, Phase
 from rke2_acceptance.report.command import main as applylog
 from rke2_acceptance.session.arguments import adoption, options
-from rke2_acceptance.session.arguments.wording import gate_ids
+from rke2_acceptance.session.arguments.parsing import parse_gate_ids
 from rke2_acceptance.session.order import attesting
 
 # A command ends at a backtick or with its line. Prose after it would be a usage error.
@@ -46,19 +46,19 @@ class Command:
     @property
     def attested(self):
         """The ids of the gates for which it makes a statement."""
-        return set(attesting.parsed(self.options.attest))
+        return set(attesting.parse_attest_options(self.options.attest))
 
     @property
     def gates(self):
         """The gates that it selects."""
         given = self.options
-        if given.adopt:
-            phases, _ = adoption.parsed(given.adopt, None)
+        if given.adopt_namespaces:
+            phases, _ = adoption.parse_adopt_options(given.adopt_namespaces, None)
             return [gate for gate in GATES if gate.phase in phases]
         if given.marker == "destructive":
             return [gate for gate in GATES if gate.phase is Phase.F6]
         marker, no_drills, _ = given.marker.partition(" and not drill")
-        ids = gate_ids(given.gate, "--gate")
+        ids = parse_gate_ids(given.gate, "--gate")
         return [
             gate
             for gate in GATES
@@ -75,7 +75,7 @@ def _parser():
     parser = Parser(allow_abbrev=False)
     parser.add_argument("-m", dest="marker", default="")
     parser.add_argument("node_ids", nargs="*")
-    options.register(
+    options.register_options(
         SimpleNamespace(getgroup=lambda *_: SimpleNamespace(addoption=parser.add_argument))
     )
     return parser

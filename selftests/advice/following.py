@@ -10,9 +10,9 @@ import shutil
 import tempfile
 from pathlib import Path
 
-from rke2_acceptance.applylog.counting.log import Log
-from rke2_acceptance.applylog.reading import read
-from rke2_acceptance.report.advice import after_drills
+from rke2_acceptance.applylog.chain import read_log_lines
+from rke2_acceptance.applylog.state.log_state import LogState
+from rke2_acceptance.report.advice import get_drill_advice
 from selftests.advice import checking
 from selftests.advice.commands import Command, NextStep, commands_in, status
 from selftests.session.suite import suite
@@ -64,7 +64,7 @@ def follow_after_drill(lab, runners):
     """
     commands = []
     lab.inside(lab.relay.mend)
-    while after_drills(Log.of(read(runners.reports / "lab"))):
+    while get_drill_advice(LogState.from_lines(read_log_lines(runners.reports / "lab"))):
         step = NextStep.of(runners.reports)
         if step.command is None:
             assert "escalate to the lead" in status(runners.reports)

@@ -10,23 +10,23 @@ from types import SimpleNamespace
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from rke2_acceptance.applylog.counting.log import Log
-from rke2_acceptance.applylog.counting.standing import standings
-from rke2_acceptance.applylog.record import Kind
+from rke2_acceptance.applylog.record import LineKind
+from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
+from rke2_acceptance.applylog.state.log_state import LogState
 from rke2_acceptance.gates import GATES
-from rke2_acceptance.inventory.file import load
+from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report import advice
 from rke2_acceptance.session.order import blocked
-from rke2_acceptance.session.order.prerequisites import nodes_of
-from rke2_acceptance.session.records import in_parts
+from rke2_acceptance.session.order.prerequisites import get_gate_nodes
+from rke2_acceptance.session.records import serialize_findings
 from rke2_acceptance.session.run import Run
 from selftests.advice.commands import commands_in
 from selftests.applylog.story import IDENTITY, NODES, Story, record_of, usual
 from selftests.project.tree import ROOT
 
-CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")
-READ_ONLY = [gate for gate in GATES if not gate.authorized]
+CLUSTER = load_inventory(ROOT / "inventories" / "wetopi.yaml")
+READ_ONLY = [gate for gate in GATES if not gate.needs_authorization]
 
 
 class Simulation:
@@ -35,31 +35,37 @@ class Simulation:
     folder = Path("unused")
 
     def __init__(self):
-        self.story, self.log, self.run = Story(), Log(), ""
+        self.story, self.log, self.run = Story(), LogState(), ""
 
     def read(self):
         return self.log
 
     def add(self, kind, **fields):
-        self.log.take(self.story.add(kind, self.run, **fields).lines[-1])
+        self.log.add_line(self.story.add(kind, self.run, **fields).lines[-1])
 
     def decide(self, gates, verdict=None):
         """Simulate one run. With a verdict, the gates get it whether or not they are admitted."""
         self.run = f"run-{len(self.story.lines)}"
-        self.add(Kind.RUN_START, nodes=NODES)
-        self.add(Kind.IDENTITY, identity=IDENTITY)
+        self.add(LineKind.RUN_START, nodes=NODES)
+        self.add(LineKind.IDENTITY, identity=IDENTITY)
         run = Run(CLUSTER, self, [], "ada", identity=IDENTITY)
-        run.drilling = SimpleNamespace(means=lambda gate: gate.authorized)
+        run.drills = SimpleNamespace(means=lambda gate: gate.needs_authorization)
         for gate in gates:
-            for node in nodes_of(gate, CLUSTER) or [None]:
-                why = None if verdict else blocked.why(run, gate, node, recalled=False)
+            for node in get_gate_nodes(gate, CLUSTER) or [None]:
+                why = (
+                    None
+                    if verdict
+                    else blocked.find_blocking_reason(run, gate, node, attest_only=False)
+                )
                 if gate.id == "F6-3" and not why:
-                    self.add(Kind.STEP, gate=gate.id, step="reset", state="sending", stales=True)
+                    self.add(
+                        LineKind.STEP, gate=gate.id, step="reset", state="sending", stales=True
+                    )
                 key = f"{gate.id}[{node.name}]" if node else gate.id
                 result = Verdict.BLOCKED if why else verdict(gate) if verdict else usual(gate)
-                record = record_of(key, result, found=in_parts(why) if why else None)
-                self.add(Kind.GATE, identity=IDENTITY, **record.fields())
-        self.add(Kind.RUN_END)
+                record = record_of(key, result, found=serialize_findings(why) if why else None)
+                self.add(LineKind.GATE, identity=IDENTITY, **record.to_fields())
+        self.add(LineKind.RUN_END)
 
 
 @settings(max_examples=30)
@@ -74,8 +80,10 @@ def test_the_advice_leads_to_the_end_and_never_repeats_in_vain(data):
         simulation.decide([gate], lambda _, verdict=verdict: verdict)
 
     log, seen = simulation.log, set()
-    while (step := advice.next_step(standings(log), log)) and advice.LEAD not in step:
-        state = step, frozenset(each.key for each in standings(log) if each.holds)
+    while (
+        step := advice.get_next_step(list_gate_statuses(log), log)
+    ) and advice.CALL_LEAD_ADVICE not in step:
+        state = step, frozenset(each.key for each in list_gate_statuses(log) if each.is_satisfied)
         assert state not in seen, f"`{step}` is advised again, and nothing has passed since"
         seen.add(state)
         (command,) = commands_in(step)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from rke2_acceptance.applylog.running import RunningDrill, running_drills
+from rke2_acceptance.applylog.active_drills import RunningDrill, find_running_drills
 from selftests.advice.commands import NextStep, commands_in, status
 from selftests.advice.following import FOLLOW_ALL, follow_after_drill
 from selftests.drills.killed import drill, lab_and_runners
@@ -65,7 +65,7 @@ def test_a_running_drill_is_reported_as_running(tmp_path):
         assert lab.holding.wait(20)
         run = runners.last_run
         try:
-            found, shown = running_drills(folder), status(runners.reports)
+            found, shown = find_running_drills(folder), status(runners.reports)
             local = same_log.run("--gate=B.2")
             refused = same_log.run("--release-lock=Grace: it looks dead")
             remote = colleague.run("--gate=B.2")
@@ -80,7 +80,7 @@ def test_a_running_drill_is_reported_as_running(tmp_path):
         assert "wait until drill C.5 has ended: it may be the cause" in local.text
         assert refused.status == 4
         assert f"the lock on the bastion, drill C.5 is running (run {run} of " in remote.text
-        assert running_drills(folder) == []
+        assert find_running_drills(folder) == []
 
 
 def test_old_advice_does_not_release_the_lock_of_another_run(tmp_path):

@@ -4,18 +4,18 @@ from types import SimpleNamespace
 
 import pytest
 
-from rke2_acceptance.applylog.record import Kind
-from rke2_acceptance.asking.findings import Finding, message
+from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.gates import GATES, Phase
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.queries.findings import Finding, format_findings
 from rke2_acceptance.report import layout
-from rke2_acceptance.report.cards import cards
-from rke2_acceptance.report.command_line import add_target
-from rke2_acceptance.report.console import status_lines
-from rke2_acceptance.report.layout import wrapped
-from rke2_acceptance.session.output.reporting import explained
-from rke2_acceptance.session.output.rows import Rows
-from rke2_acceptance.session.records import in_parts
+from rke2_acceptance.report.cards import build_problem_cards
+from rke2_acceptance.report.console import format_status_lines
+from rke2_acceptance.report.layout import wrap_text
+from rke2_acceptance.report.target_options import add_target_options
+from rke2_acceptance.session.output.reporting import format_explanation
+from rke2_acceptance.session.output.rows import RowBuffer
+from rke2_acceptance.session.records import serialize_findings
 from selftests.advice.checking import check_headline
 from selftests.advice.following import REPRESENTATIVES
 from selftests.applylog.story import AT, IDENTITY, OTHER, Story, record_of
@@ -42,7 +42,7 @@ def test_every_representative_scenario_exists():
     ],
 )
 def test_a_command_in_a_sentence_gets_the_target_once(text, completed):
-    assert add_target(text, ["--lab"]) == completed
+    assert add_target_options(text, ["--lab"]) == completed
 
 
 def test_a_blank_line_from_find_is_not_a_file(tmp_path):
@@ -64,18 +64,18 @@ def test_the_check_of_headlines_rejects_a_claim(headline):
 def test_junit_titles_a_failure_with_what_was_observed():
     for gate in GATES:
         attempt = SimpleNamespace(gate=gate, key=gate.id, answers=[])
-        lines = "\n".join(explained(attempt, Verdict.FAIL, "it is broken")).splitlines()
+        lines = "\n".join(format_explanation(attempt, Verdict.FAIL, "it is broken")).splitlines()
         assert lines[0] == f"{gate.id} FAIL: it is broken"
         assert f"expected: {gate.title}" in lines
 
 
 def health_failure(story, identity=IDENTITY):
     record = record_of("H16", "FAIL", "rke-platform03 is not Ready")
-    return story.add(Kind.CHECK, identity=identity, **record.fields())
+    return story.add(LineKind.CHECK, identity=identity, **record.to_fields())
 
 
 def status_of(story, **options):
-    return "\n".join(status_lines(story.log, AT, **options))
+    return "\n".join(format_status_lines(story.log, AT, **options))
 
 
 def test_status_dates_a_failure_and_says_that_it_predates_a_restore():
@@ -102,20 +102,22 @@ def test_a_pass_on_a_replaced_cluster_is_not_the_last_pass():
 
 def test_folded_rows_give_the_total_of_the_run():
     shown = []
-    rows = Rows(SimpleNamespace(tty=False, show=shown.extend), 132, restores=False)
+    rows = RowBuffer(SimpleNamespace(tty=False, show=shown.extend), 132, has_restore=False)
     for number in range(132 - 20):
         name = f"checks/test_sites.py::test_the_site_answers_{number}"
-        rows.gate(SimpleNamespace(gate=name, key=name, verdict=Verdict.FAIL, facts={}), [name])
-    rows.release(1, "112 FAIL, 20 BLOCKED")
+        rows.add_gate_row(
+            SimpleNamespace(gate=name, key=name, verdict=Verdict.FAIL, facts={}), [name]
+        )
+    rows.flush_rows(1, "112 FAIL, 20 BLOCKED")
     assert len(shown) == 99 + 1
     assert shown[-1] == "  13 rows not shown; in total 112 FAIL, 20 BLOCKED"
 
 
 def test_a_card_counts_the_findings_that_the_log_does_not_keep():
     findings = [Finding(f"pod web-{number} is crash-looping") for number in range(132)]
-    record = record_of("D2.agents", "FAIL", found=in_parts(message(findings)))
-    (card,) = cards([record], Story().log)
-    lines = list(layout.card_lines(card))
+    record = record_of("D2.agents", "FAIL", found=serialize_findings(format_findings(findings)))
+    (card,) = build_problem_cards([record], Story().log)
+    lines = list(layout.format_card(card))
     shown = sum("crash-looping" in line for line in lines)
     assert f"and {132 - shown} more: see the report" in "\n".join(lines)
 
@@ -123,5 +125,5 @@ def test_a_card_counts_the_findings_that_the_log_does_not_keep():
 @pytest.mark.parametrize(("template", "typed"), [("ask them; then: {}", False), ("or: `{}`", True)])
 def test_a_long_command_within_a_sentence_stays_on_one_line(template, typed):
     command = f'pytest --release-lock="NAME: reason" --inventory=/{"x" * 99} --reports=/{"y" * 99}'
-    lines = wrapped("  next    ", template.format(command), typed=typed)
+    lines = wrap_text("  next    ", template.format(command), keep_commands=typed)
     assert any(command in line for line in lines), lines

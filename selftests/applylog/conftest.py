@@ -3,7 +3,7 @@ import os
 import pytest
 
 from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.applylog.record import Kind
+from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.applylog.story import IDENTITY, Story, record_of
 
@@ -30,7 +30,7 @@ def make_record():
 def decide(ledger, make_record):
     def write(key, verdict=Verdict.PASS, identity=IDENTITY, **facts):
         fields = make_record(key, verdict, facts=facts).fields()
-        ledger.append(Kind.GATE, identity=identity, **fields)
+        ledger.append(LineKind.GATE, identity=identity, **fields)
 
     return write
 
@@ -38,7 +38,7 @@ def decide(ledger, make_record):
 @pytest.fixture
 def story():
     """A log that is bound to its cluster."""
-    return Story().add(Kind.IDENTITY, identity=IDENTITY)
+    return Story().add(LineKind.IDENTITY, identity=IDENTITY)
 
 
 @pytest.fixture

@@ -4,9 +4,9 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
 from rke2_acceptance import gates
-from rke2_acceptance.applylog.counting import history
-from rke2_acceptance.applylog.counting.log import Log
-from rke2_acceptance.applylog.record import EMPTY, GateRecord, Kind, Line
+from rke2_acceptance.applylog.record import EMPTY_HEAD, GateRecord, LineKind, LogLine
+from rke2_acceptance.applylog.state import history
+from rke2_acceptance.applylog.state.log_state import LogState
 from rke2_acceptance.inventory.verdicts import Verdict
 
 AT = datetime(2026, 11, 30, 3, 4, 5, tzinfo=UTC)
@@ -27,30 +27,30 @@ def record_of(key, verdict=Verdict.PASS, summary="as the runbook asks", **more):
 
 @dataclass
 class Story:
-    lines: list[Line] = field(default_factory=list)
+    lines: list[LogLine] = field(default_factory=list)
 
     @property
     def log(self):
-        return Log.of(self.lines)
+        return LogState.from_lines(self.lines)
 
     def add(self, kind, run="one", **fields):
-        head = self.lines[-1].head if self.lines else EMPTY
-        self.lines.append(Line.after(head, at=AT, run=run, kind=kind, fields=fields))
+        head = self.lines[-1].head if self.lines else EMPTY_HEAD
+        self.lines.append(LogLine.from_previous(head, at=AT, run=run, kind=kind, fields=fields))
         return self
 
     def bind(self, identity=IDENTITY, **more):
-        return self.add(Kind.IDENTITY, identity=identity, **more)
+        return self.add(LineKind.IDENTITY, identity=identity, **more)
 
     def decide(self, key, verdict=Verdict.PASS, identity=IDENTITY, **facts):
         fields = record_of(key, verdict, facts=facts).fields()
-        return self.add(Kind.GATE, identity=identity, **fields)
+        return self.add(LineKind.GATE, identity=identity, **fields)
 
     def restore(self):
-        return self.add(Kind.STEP, gate="F6-3", step="reset", state="sending", stales=True)
+        return self.add(LineKind.STEP, gate="F6-3", step="reset", state="sending", stales=True)
 
     def accept(self):
         """A whole apply that goes well."""
-        self.add(Kind.RUN_START, nodes=NODES).bind()
+        self.add(LineKind.RUN_START, nodes=NODES).bind()
         for gate in gates.GATES:
             if gate.id == "F6-3":
                 self.restore()
@@ -66,4 +66,4 @@ def usual(gate):
 
 
 def keys(gate):
-    return list(history.keys(gate, NODES))
+    return list(history.list_gate_keys(gate, NODES))

@@ -11,14 +11,14 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from rke2_acceptance.applylog.alive import Life, alive
 from rke2_acceptance.applylog.errors import LedgerError
+from rke2_acceptance.applylog.liveness import RunLock, is_run_alive
 from selftests.project.tree import ROOT
 
 HOLD = (
     "import sys, time\n"
     "from pathlib import Path\n"
-    "from rke2_acceptance.applylog.alive import Life\n"
+    "from rke2_acceptance.applylog.liveness import Life\n"
     "life = Life(Path(sys.argv[1]), 'other')\n"
     "life.begin()\n"
     "print('held', flush=True)\n"
@@ -27,16 +27,16 @@ HOLD = (
 
 
 def test_from_its_begin_to_its_end(tmp_path):
-    life = Life(tmp_path, "mine")
-    assert not alive(tmp_path, "mine")
-    life.begin()
-    assert alive(tmp_path, "mine")
-    assert not alive(tmp_path, "min")
+    life = RunLock(tmp_path, "mine")
+    assert not is_run_alive(tmp_path, "mine")
+    life.acquire()
+    assert is_run_alive(tmp_path, "mine")
+    assert not is_run_alive(tmp_path, "min")
     (file,) = tmp_path.iterdir()
     assert stat.S_IMODE(file.stat().st_mode) == 0o600
-    life.end()
-    assert not alive(tmp_path, "mine")
-    life.end()
+    life.release()
+    assert not is_run_alive(tmp_path, "mine")
+    life.release()
     assert list(tmp_path.iterdir()) == []
 
 
@@ -47,29 +47,29 @@ def test_another_process_is_alive_until_it_is_killed(tmp_path, how):
     )
     try:
         assert other.stdout.readline() == b"held\n"
-        assert alive(tmp_path, "other")
-        mine = Life(tmp_path, "mine")
-        mine.begin()
-        assert alive(tmp_path, "other")
+        assert is_run_alive(tmp_path, "other")
+        mine = RunLock(tmp_path, "mine")
+        mine.acquire()
+        assert is_run_alive(tmp_path, "other")
     finally:
         os.kill(other.pid, how)
         other.wait(20)
         other.stdout.close()
-    assert not alive(tmp_path, "other")
+    assert not is_run_alive(tmp_path, "other")
     # What it left is taken away by the next run, and its own is not.
-    following = Life(tmp_path, "next")
-    following.begin()
+    following = RunLock(tmp_path, "next")
+    following.acquire()
     assert sorted(each.name for each in tmp_path.iterdir()) == ["run-mine.alive", "run-next.alive"]
 
 
 def test_runs_that_begin_at_once_do_not_take_each_other_for_dead(tmp_path):
-    lives = [Life(tmp_path, f"r{number}") for number in range(24)]
+    lives = [RunLock(tmp_path, f"r{number}") for number in range(24)]
     gate = threading.Barrier(len(lives))
     with ThreadPoolExecutor(len(lives)) as pool:
-        list(pool.map(lambda life: (gate.wait(), life.begin()), lives))
-    assert all(alive(tmp_path, f"r{number}") for number in range(24))
+        list(pool.map(lambda life: (gate.wait(), life.acquire()), lives))
+    assert all(is_run_alive(tmp_path, f"r{number}") for number in range(24))
     for life in lives:
-        life.end()
+        life.release()
 
 
 def test_a_file_made_anew_while_the_old_one_is_looked_at_stays(tmp_path, monkeypatch):
@@ -87,8 +87,8 @@ def test_a_file_made_anew_while_the_old_one_is_looked_at_stays(tmp_path, monkeyp
 
     held = []
     monkeypatch.setattr(fcntl, "flock", late)
-    Life(tmp_path, "mine").begin()
-    assert alive(tmp_path, "third")
+    RunLock(tmp_path, "mine").acquire()
+    assert is_run_alive(tmp_path, "third")
     os.close(*held)
 
 
@@ -96,6 +96,6 @@ def test_a_link_in_its_place_is_refused(tmp_path):
     (tmp_path / "elsewhere").touch()
     (tmp_path / "run-mine.alive").symlink_to(tmp_path / "elsewhere")
     with pytest.raises(LedgerError, match="symbolic link"):
-        Life(tmp_path, "mine").begin()
+        RunLock(tmp_path, "mine").acquire()
     with pytest.raises(LedgerError, match="symbolic link"):
-        alive(tmp_path, "mine")
+        is_run_alive(tmp_path, "mine")

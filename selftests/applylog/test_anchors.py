@@ -10,9 +10,9 @@ from hypothesis import strategies as st
 
 from rke2_acceptance.applylog import anchors
 from rke2_acceptance.applylog.errors import LedgerError
-from rke2_acceptance.applylog.ledger import HEAD, LOG, Ledger
-from rke2_acceptance.applylog.record import Kind
-from rke2_acceptance.report.command import NO_LOG, main
+from rke2_acceptance.applylog.ledger import HEAD_FILE, LOG_FILE, Ledger
+from rke2_acceptance.applylog.record import LineKind
+from rke2_acceptance.report.command import EXIT_NO_LOG, main
 from selftests.applylog.story import AT, Story
 
 
@@ -20,7 +20,7 @@ def chain(count, rewritten=0):
     """Lines whose hashes are all right, one of them with another text."""
     story = Story()
     for number in range(1, count + 1):
-        story.add(Kind.STEP, text="other" if number == rewritten else "xxx", share=number / 7)
+        story.add(LineKind.STEP, text="other" if number == rewritten else "xxx", share=number / 7)
     return story.lines
 
 
@@ -33,22 +33,24 @@ ROWS = rows(LINES)
 
 
 def store(log, lines):
-    (log / LOG).write_bytes(b"".join(rows(lines)))
-    (log / HEAD).write_bytes(lines[-1].head.encode())
+    (log / LOG_FILE).write_bytes(b"".join(rows(lines)))
+    (log / HEAD_FILE).write_bytes(lines[-1].head.encode())
     return log
 
 
 def report(log, number):
-    (log / f"run-{number}.html").write_text(f"<head>{anchors.meta(LINES[number - 1].head)}</head>")
+    (log / f"run-{number}.html").write_text(
+        f"<head>{anchors.format_anchor_meta_tag(LINES[number - 1].head)}</head>"
+    )
 
 
 def problems(log, remote=()):
-    return [f"{each.line}: {each.text}" for each in anchors.verify(log, remote).problems]
+    return [f"{each.line}: {each.text}" for each in anchors.verify_log(log, remote).problems]
 
 
 def first_problem(log, *raw):
-    (log / LOG).write_bytes(b"".join(raw))
-    return next((each.line for each in anchors.verify(log).problems), None)
+    (log / LOG_FILE).write_bytes(b"".join(raw))
+    return next((each.line for each in anchors.verify_log(log).problems), None)
 
 
 @pytest.fixture
@@ -57,7 +59,7 @@ def log(ledger):
 
 
 def test_an_untouched_log_verifies(log):
-    assert anchors.verify(log) == (log / LOG, 12, LINES[-1].head, (), (), 0)
+    assert anchors.verify_log(log) == (log / LOG_FILE, 12, LINES[-1].head, (), (), 0)
 
 
 @pytest.mark.parametrize("number", range(1, 13))
@@ -80,14 +82,14 @@ def test_any_other_order_and_any_junk(log, order, junk):
 
 def test_the_head_may_be_one_line_behind_and_no_more(log):
     assert first_problem(log, *rows(chain(13))) is None
-    assert "one line behind" in anchors.verify(log).notes[0]
+    assert "one line behind" in anchors.verify_log(log).notes[0]
     assert first_problem(log, *rows(chain(14))) == 14
 
 
-@pytest.mark.parametrize(("name", "line"), [(HEAD, 12), (LOG, 1)])
+@pytest.mark.parametrize(("name", "line"), [(HEAD_FILE, 12), (LOG_FILE, 1)])
 def test_a_removed_file_is_found_without_naming_its_cluster(log, name, line):
     (log / name).unlink()
-    assert anchors.verify(log).problems[0].line == line
+    assert anchors.verify_log(log).problems[0].line == line
     assert main(["verify", f"--reports={log.parent}"]) == 1
 
 
@@ -96,8 +98,8 @@ def test_a_log_cut_or_taken_away_with_its_head_is_caught_by_a_report(log, emptie
     report(log, 12)
     cut = "missing: run-12.html remembers line 12, the log was cut here"
     assert problems(store(log, LINES[:4])) == [f"5: {cut}"]
-    (log / HEAD).unlink()
-    (log / LOG).write_bytes(b"") if emptied else (log / LOG).unlink()
+    (log / HEAD_FILE).unlink()
+    (log / LOG_FILE).write_bytes(b"") if emptied else (log / LOG_FILE).unlink()
     assert problems(log) == [f"1: {cut}"]
     with pytest.raises(LedgerError, match=r"it is empty, but run-12\.html was made from it"):
         Ledger.open(log.parent, log.name)
@@ -105,9 +107,9 @@ def test_a_log_cut_or_taken_away_with_its_head_is_caught_by_a_report(log, emptie
 
 @pytest.mark.parametrize("damage", [b"", b"garbage", b"\xff\x00", b'{"seq": 1e999, "hash": 5}'])
 def test_a_damaged_head_file_is_a_broken_log(log, damage, capsys):
-    (log / HEAD).write_bytes(damage)
+    (log / HEAD_FILE).write_bytes(damage)
     assert main(["verify", f"--reports={log.parent}"]) == 1
-    assert f"{LOG}:12: {log / HEAD} is damaged" in capsys.readouterr().out
+    assert f"{LOG_FILE}:12: {log / HEAD_FILE} is damaged" in capsys.readouterr().out
     with pytest.raises(LedgerError, match="is damaged"):
         Ledger.open(log.parent, log.name)
 
@@ -115,8 +117,8 @@ def test_a_damaged_head_file_is_a_broken_log(log, damage, capsys):
 def test_a_rewritten_chain_is_caught_by_the_bastion_and_by_an_older_report(log):
     report(log, 3)
     report(log, 9)
-    remote = anchors.parse(f"# a comment\n7 {LINES[6].hash} then lab one\n\n", "ops01")
-    assert anchors.verify(log, remote).anchors == 3
+    remote = anchors.parse_anchors(f"# a comment\n7 {LINES[6].hash} then lab one\n\n", "ops01")
+    assert anchors.verify_log(log, remote).matching_anchors == 3
     assert problems(store(log, chain(12, rewritten=5)), remote) == [
         f"{n}: {who} remembers another line {n}: the log was rewritten between lines 4 and {n}"
         for n, who in ((7, "line 2 of ops01"), (9, "run-9.html"))
@@ -125,29 +127,31 @@ def test_a_rewritten_chain_is_caught_by_the_bastion_and_by_an_older_report(log):
 
 def test_a_report_without_an_anchor_is_a_note(log):
     (log / "half.html").write_bytes(b"<html>\xff")
-    (log / "link.html").symlink_to(log / HEAD)
-    assert (problems(log), len(anchors.verify(log).notes)) == ([], 2)
+    (log / "link.html").symlink_to(log / HEAD_FILE)
+    assert (problems(log), len(anchors.verify_log(log).notes)) == ([], 2)
 
 
 def test_no_log_is_a_sentence(tmp_path):
     with pytest.raises(LedgerError, match="no log yet"):
-        anchors.verify(tmp_path)
+        anchors.verify_log(tmp_path)
 
 
 def test_the_bastions_shell_keeps_anchors_privately(tmp_path, monkeypatch, log):
     monkeypatch.setenv("HOME", str(tmp_path))
     ledger = Ledger.open(log.parent, "lab", run="it's; $(false) `x`")
     for _ in range(2):
-        kept = anchors.send(ledger, AT, lambda command: subprocess.check_call(command, shell=True))
+        kept = anchors.store_anchor_on_bastion(
+            ledger, AT, lambda command: subprocess.check_call(command, shell=True)
+        )
     file = tmp_path / ".rke2-apply-log" / "lab.anchors"
     assert kept == f"12 {LINES[-1].hash} 2026-11-30T03:04:05.000Z lab {ledger.run}"
     assert file.read_text() == f"{kept}\n" * 2
-    assert len(anchors.parse(file.read_text(), "ops01")) == 2
+    assert len(anchors.parse_anchors(file.read_text(), "ops01")) == 2
     assert [path.stat().st_mode & 0o777 for path in (file.parent, file)] == [0o700, 0o600]
 
 
 def test_ten_thousand_lines_are_verified_in_one_reading(log):
-    assert Ledger.open(store(log, chain(10_000)).parent, "lab").append(Kind.STEP).seq == 10_001
+    assert Ledger.open(store(log, chain(10_000)).parent, "lab").append(LineKind.STEP).seq == 10_001
 
 
 @pytest.mark.parametrize("command", ["status", "show", "dod", "verify", "render"])
@@ -160,5 +164,5 @@ def test_a_folder_that_cannot_be_opened_is_no_broken_log(command, log, monkeypat
     with monkeypatch.context() as patch:
         patch.setattr(os, "open", refused)
         for name, why in (("lab", "Permission denied"), ("x" * 300, "File name too long")):
-            assert main([command, f"--reports={log.parent}", f"--cluster={name}"]) == NO_LOG
+            assert main([command, f"--reports={log.parent}", f"--cluster={name}"]) == EXIT_NO_LOG
             assert capsys.readouterr() == ("", f"{log.parent / name} cannot be read: {why}\n")

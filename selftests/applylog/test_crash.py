@@ -8,9 +8,9 @@ from functools import partial
 
 import pytest
 
-from rke2_acceptance.applylog.anchors import verify
-from rke2_acceptance.applylog.ledger import HEAD, Ledger
-from rke2_acceptance.applylog.record import Kind
+from rke2_acceptance.applylog.anchors import verify_log
+from rke2_acceptance.applylog.ledger import HEAD_FILE, Ledger
+from rke2_acceptance.applylog.record import LineKind
 
 
 def writer(reports, sizes, fatal=0):
@@ -32,17 +32,17 @@ def writer(reports, sizes, fatal=0):
         for name in ("open", "write", "fsync", "replace", "ftruncate", "lseek", "close", "fstat"):
             setattr(os, name, partial(counted, getattr(os, name)))
         for size in sizes:
-            ledger.append(Kind.STEP, padding="x" * size)
+            ledger.append(LineKind.STEP, padding="x" * size)
             write(writing, b".")
     finally:
         os._exit(0)
 
 
 def goes_on(reports, acknowledged):
-    found = verify(reports / "lab")
-    assert found.lines >= acknowledged
-    assert Ledger.open(reports, "lab").append(Kind.RUN_START).seq == found.lines + 1
-    assert found.problems == verify(reports / "lab").problems == ()
+    found = verify_log(reports / "lab")
+    assert found.line_count >= acknowledged
+    assert Ledger.open(reports, "lab").append(LineKind.RUN_START).seq == found.line_count + 1
+    assert found.problems == verify_log(reports / "lab").problems == ()
     assert not list(reports.rglob("*.tmp"))
     return found
 
@@ -51,7 +51,7 @@ def test_a_kill_at_any_system_call_leaves_a_log_that_verifies(tmp_path):
     fatal, killed = 0, True
     while killed:
         reports = tmp_path / str(fatal := fatal + 1)
-        Ledger.open(reports, "lab", run="before").append(Kind.RUN_START)
+        Ledger.open(reports, "lab", run="before").append(LineKind.RUN_START)
         pid, dots = writer(reports, [300, 300], fatal)
         killed = os.WIFSIGNALED(os.waitpid(pid, 0)[1])
         with dots:
@@ -71,8 +71,8 @@ def test_a_kill_at_a_random_moment_leaves_a_log_that_verifies(tmp_path):
 
 @pytest.mark.parametrize("cut", [1, 40, 200])
 def test_every_length_of_a_torn_last_line_is_settled(tmp_path, ledger, cut):
-    first = ledger.append(Kind.STEP)
-    ledger.append(Kind.STEP, padding="x" * 100)
+    first = ledger.append(LineKind.STEP)
+    ledger.append(LineKind.STEP, padding="x" * 100)
     ledger.path.write_bytes(ledger.path.read_bytes()[:-cut])
-    (ledger.folder / HEAD).write_bytes(first.head.encode())
+    (ledger.folder / HEAD_FILE).write_bytes(first.head.encode())
     assert "after line 1; the next run moves them aside" in goes_on(tmp_path, 1).notes[0]

@@ -7,8 +7,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rke2_acceptance.applylog import evidence
-from rke2_acceptance.applylog.redaction.redact import CUT_MARGIN, MARK, Redactor
-from rke2_acceptance.asking.requests import ApiGet, HostCommand, Output, Refusal, Response, Silence
+from rke2_acceptance.applylog.redaction.redact import REDACTED_MARKER, TRUNCATION_MARGIN, Redactor
+from rke2_acceptance.queries.requests import (
+    ApiGet,
+    CommandResult,
+    ConnectionRejected,
+    HostCommand,
+    HttpResponse,
+    NoResponse,
+)
 
 AT = datetime(2026, 11, 30, 3, 4, 5, tzinfo=UTC)
 READYZ = ApiGet("10.72.0.20", "/readyz", 5)
@@ -18,11 +25,11 @@ def output(stdout=b"", stderr=b"", **more):
     request = HostCommand(
         "rke-cp01", more.pop("command", "ip addr"), 15, secret=more.pop("secret", False)
     )
-    return Output(request, more.pop("rc", 0), stdout, stderr, AT, 0.12345, **more)
+    return CommandResult(request, more.pop("rc", 0), stdout, stderr, AT, 0.12345, **more)
 
 
 def entry(answer, cap=4096, folder=None):
-    (found,) = evidence.of([answer], cap, folder=folder)
+    (found,) = evidence.build_evidence([answer], cap, folder=folder)
     return dict(found)
 
 
@@ -39,7 +46,7 @@ def test_a_commands_answer():
 
 
 def test_answers_of_the_api():
-    assert entry(Response(READYZ, 200, b"ok", AT, 0.03)) == {
+    assert entry(HttpResponse(READYZ, 200, b"ok", AT, 0.03)) == {
         "host": "10.72.0.20",
         "request": "GET /readyz",
         "status": 200,
@@ -47,17 +54,17 @@ def test_answers_of_the_api():
         "seconds": 0.03,
         "at": "2026-11-30T03:04:05.000Z",
     }
-    refused = entry(Refusal(READYZ, "Connection refused", AT, 0.03))
+    refused = entry(ConnectionRejected(READYZ, "Connection refused", AT, 0.03))
     assert refused["refused"] == "Connection refused"
     assert refused["status"] is None
 
 
 def test_what_was_not_answered_says_why():
     request = HostCommand("rke-cp01", "true", 15)
-    silent = entry(Silence(request, "no answer; password=hunter2hunter2 \x1b[0m", AT, 15))
+    silent = entry(NoResponse(request, "no answer; password=hunter2hunter2 \x1b[0m", AT, 15))
 
     assert silent["rc"] is None
-    assert silent["unanswered"] == f"no answer; password={MARK} \\x1b[0m"
+    assert silent["unanswered"] == f"no answer; password={REDACTED_MARKER} \\x1b[0m"
 
 
 def test_secret_answers_are_never_evidence():
@@ -76,9 +83,9 @@ def test_undecodable_and_invisible_bytes_are_spelled_out():
 def test_commands_and_streams_are_redacted():
     kept = entry(output(b"token: abcdefgh\n", b"passwd=x\n", command="tool --password abcdefgh"))
 
-    assert kept["stdout"] == f"token: {MARK}\n"
-    assert kept["stderr"] == f"passwd={MARK}\n"
-    assert kept["command"] == f"tool --password {MARK}"
+    assert kept["stdout"] == f"token: {REDACTED_MARKER}\n"
+    assert kept["stderr"] == f"passwd={REDACTED_MARKER}\n"
+    assert kept["command"] == f"tool --password {REDACTED_MARKER}"
 
 
 def test_a_secret_asked_for_by_name_is_hidden_though_its_kind_was_cut_off():
@@ -132,10 +139,10 @@ def test_no_room_for_a_side_file_is_said_and_no_reason_to_fail(tmp_path):
 def test_all_streams_of_a_gate_share_one_cap():
     answers = [output(b"x" * 10_000) for _ in range(40)]
 
-    kept = evidence.of(answers, 4096)
+    kept = evidence.build_evidence(answers, 4096)
 
     total = sum(len(str(each["stdout"])) for each in kept)
-    assert total < evidence.GATE_CAPS * 4096 + 40 * 1300
+    assert total < evidence.GATE_LIMIT_FACTOR * 4096 + 40 * 1300
 
 
 def test_what_was_never_read_is_counted():
@@ -154,31 +161,33 @@ def test_a_cut_keeps_characters_whole(raw, cap):
 def test_a_secret_across_the_border_of_a_cut_stays_in_neither_part(tmp_path):
     """Where the log's part ends, and where reading ended."""
     redactor = Redactor()
-    redactor.learn(secret := "Pl4nt0123456789abcdef0123")
+    redactor.add_secret(secret := "Pl4nt0123456789abcdef0123")
     for before in range(1024 - len(secret), 1024):
         raw = b"x" * before + secret.encode() + b"y" * 99
-        (found,) = evidence.of([output(raw)], 1024, folder=tmp_path, redactor=redactor)
+        (found,) = evidence.build_evidence([output(raw)], 1024, folder=tmp_path, redactor=redactor)
         (side,) = (tmp_path / "evidence").iterdir()
         for text in (str(found["stdout"]), side.read_text()):
             assert not any(secret[at : at + 8] in text for at in range(len(secret) - 8))
         side.unlink()
     for size in range(8, len(secret)):
         answer = output(b"it said " + secret[:size].encode(), cut=size)
-        (found,) = evidence.of([answer], 1024, redactor=redactor)
-        assert found["stdout"] == f"it said {MARK}"
+        (found,) = evidence.build_evidence([answer], 1024, redactor=redactor)
+        assert found["stdout"] == f"it said {REDACTED_MARKER}"
 
 
 @pytest.mark.parametrize("unit", [b"level=info msg=Reconciling\n", b"\xff\x00\xfe"])
 def test_only_a_bounded_part_of_large_streams_is_redacted_and_kept(tmp_path, monkeypatch, unit):
-    monkeypatch.setattr(evidence, "FILE_SIZE", 20_000)
+    monkeypatch.setattr(evidence, "MAX_FILE_BYTES", 20_000)
     redactor, lengths = Redactor(), []
-    redact = redactor.text
-    monkeypatch.setattr(redactor, "text", lambda text: lengths.append(len(text)) or redact(text))
+    redact = redactor.redact_text
+    monkeypatch.setattr(
+        redactor, "redact_text", lambda text: lengths.append(len(text)) or redact(text)
+    )
     (tmp_path / "lab").mkdir(mode=0o700)
     raw = unit * (4_000_000 // len(unit))
     answers = [output(b"%d" % number + raw) for number in range(8)]
 
-    entries = evidence.of(answers, 4096, folder=tmp_path / "lab", redactor=redactor)
+    entries = evidence.build_evidence(answers, 4096, folder=tmp_path / "lab", redactor=redactor)
 
     assert max(lengths) < 30_000
     assert sum(lengths) < 200_000
@@ -196,9 +205,13 @@ def test_only_a_bounded_part_of_large_streams_is_redacted_and_kept(tmp_path, mon
         "sent ghp_Zq7aaaaaaaaaaaaaaaaaaaaaaaaaaaaa\n{filler}",
     ],
 )
-@pytest.mark.parametrize("offset", [100, 1990, 2000 + CUT_MARGIN - 28, 2000 + CUT_MARGIN - 15])
+@pytest.mark.parametrize(
+    "offset", [100, 1990, 2000 + TRUNCATION_MARGIN - 28, 2000 + TRUNCATION_MARGIN - 15]
+)
 def test_dropping_the_rest_of_a_stream_uncovers_no_secret(tmp_path, secret, offset):
     (tmp_path / "lab").mkdir(mode=0o700)
     text = "." * offset + "\n" + secret.format(filler="a b\n" * 20_000)
-    kept = evidence.of([output(text.encode())], 1024, folder=tmp_path / "lab", read=2000)
+    kept = evidence.build_evidence(
+        [output(text.encode())], 1024, folder=tmp_path / "lab", max_redacted_length=2000
+    )
     assert "Zq7" not in str(kept) + "".join(e.read_text() for e in tmp_path.rglob("*.txt"))

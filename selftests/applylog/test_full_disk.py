@@ -9,8 +9,8 @@ import pytest
 
 from rke2_acceptance.applylog import anchors
 from rke2_acceptance.applylog.errors import LedgerError
-from rke2_acceptance.applylog.ledger import RESERVE, Ledger
-from rke2_acceptance.applylog.record import Kind
+from rke2_acceptance.applylog.ledger import RESERVE_FILE, Ledger
+from rke2_acceptance.applylog.record import LineKind
 
 
 class SimulatedDisk:
@@ -90,33 +90,33 @@ def write_on(ledger, kind):
 
 def test_a_full_disk_loses_nothing_leaves_room_to_close_and_the_reserve_is_kept_anew(small_disk):
     ledger = Ledger.open(small_disk.path, "lab")
-    ledger.append(Kind.RUN_START)
-    kept = (ledger.folder / RESERVE).stat()
+    ledger.append(LineKind.RUN_START)
+    kept = (ledger.folder / RESERVE_FILE).stat()
     assert kept.st_blocks * 512 >= kept.st_size == 256 * 1024
     small_disk.fill()
     with pytest.raises(LedgerError, match="No space left on device; the line was not"):
-        write_on(ledger, Kind.DEVIATION)
+        write_on(ledger, LineKind.DEVIATION)
     before = ledger.head
     with pytest.raises(LedgerError, match="went into the reserve"):
-        write_on(ledger, Kind.GATE)
-    ledger.append(Kind.STEP, text="undone")
-    ledger.append(Kind.RUN_END, status=3)
+        write_on(ledger, LineKind.GATE)
+    ledger.append(LineKind.STEP, text="undone")
+    ledger.append(LineKind.RUN_END, status=3)
     with pytest.raises(LedgerError):
-        ledger.append(Kind.RUN_START)
-    found = anchors.verify(ledger.folder)
+        ledger.append(LineKind.RUN_START)
+    found = anchors.verify_log(ledger.folder)
     assert found.problems == ()
     assert found.head.seq > before.seq
-    assert [line.kind for line in ledger.lines()][-2:] == [Kind.STEP, Kind.RUN_END]
+    assert [line.kind for line in ledger.lines()][-2:] == [LineKind.STEP, LineKind.RUN_END]
     small_disk.empty()
     again = Ledger.open(small_disk.path, "lab")
-    again.append(Kind.RUN_START)
-    assert (again.folder / RESERVE).stat().st_blocks * 512 >= 256 * 1024
-    assert anchors.verify(again.folder).problems == ()
+    again.append(LineKind.RUN_START)
+    assert (again.folder / RESERVE_FILE).stat().st_blocks * 512 >= 256 * 1024
+    assert anchors.verify_log(again.folder).problems == ()
 
 
 @pytest.mark.parametrize("code", [errno.ENOSPC, errno.EIO, errno.EROFS, errno.EDQUOT])
 def test_a_failing_write_is_rolled_back_and_said(ledger, monkeypatch, code):
-    ledger.append(Kind.RUN_START)
+    ledger.append(LineKind.RUN_START)
     before = ledger.path.read_bytes()
     real = os.write
 
@@ -128,7 +128,7 @@ def test_a_failing_write_is_rolled_back_and_said(ledger, monkeypatch, code):
 
     monkeypatch.setattr(os, "write", write)
     with pytest.raises(LedgerError, match="the lines before it are safe"):
-        ledger.append(Kind.AUTHORIZATION, name="anna")
+        ledger.append(LineKind.AUTHORIZATION, name="anna")
     assert ledger.path.read_bytes() == before
     monkeypatch.undo()
-    assert ledger.append(Kind.STEP).seq == 2
+    assert ledger.append(LineKind.STEP).seq == 2

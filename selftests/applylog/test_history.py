@@ -2,20 +2,20 @@
 
 import pytest
 
-from rke2_acceptance.applylog.counting import history
-from rke2_acceptance.applylog.counting.excerpt import Excerpt
-from rke2_acceptance.applylog.counting.log import Log
-from rke2_acceptance.applylog.counting.standing import standings
-from rke2_acceptance.applylog.counting.unfinished import unfinished
-from rke2_acceptance.applylog.record import Kind, Line
-from rke2_acceptance.asking.milestones import LOCKING, RECOVERED
-from rke2_acceptance.gates import Phase, of_phase
+from rke2_acceptance.applylog.record import LineKind, LogLine
+from rke2_acceptance.applylog.state import history
+from rke2_acceptance.applylog.state.excerpt import LogExcerpt
+from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
+from rke2_acceptance.applylog.state.log_state import LogState
+from rke2_acceptance.applylog.state.unfinished_drills import find_unfinished_drills
+from rke2_acceptance.gates import Phase, list_phase_gates
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.queries.milestones import LOCKING, RECOVERED
 from selftests.applylog.story import IDENTITY, NODES, OTHER, Story, keys
 
 
 def verdicts(story, identity=IDENTITY):
-    return {key: record.verdict for key, record in story.log.now.latest(identity).items()}
+    return {key: record.verdict for key, record in story.log.current.get_records(identity).items()}
 
 
 @pytest.mark.parametrize("verdict", Verdict)
@@ -33,7 +33,7 @@ def test_records_are_kept_per_node(story):
 def test_records_of_no_cluster_count_and_the_first_identity_binds_them():
     story = Story().decide("0.4", identity=None)
     assert verdicts(story, None) == verdicts(story.bind()) == {"0.4": "PASS"}
-    assert (verdicts(story, OTHER), story.log.now.bound) == ({}, IDENTITY)
+    assert (verdicts(story, OTHER), story.log.current.identity) == ({}, IDENTITY)
 
 
 def test_nothing_counts_for_a_cluster_that_cannot_be_identified(story):
@@ -43,7 +43,10 @@ def test_nothing_counts_for_a_cluster_that_cannot_be_identified(story):
 def test_another_identity_voids_for_good(story):
     story.decide("B.1", applied=["rke-cp01"]).bind(OTHER).decide("B.2", identity=OTHER)
     assert verdicts(story, OTHER) == {"B.2": "PASS"}
-    assert (set(story.log.now.void), story.log.now.applied) == ({"B.1"}, set())
+    assert (set(story.log.current.invalidated), story.log.current.applied_servers) == (
+        {"B.1"},
+        set(),
+    )
     assert verdicts(story.bind()) == {}
 
 
@@ -53,15 +56,15 @@ def test_only_the_restore_drill_changes_identity_without_voiding(story):
 
 def test_the_reset_of_a_restore_voids_and_no_other_step(story):
     assert verdicts(story.decide("C.1").restore()) == {}
-    story.decide("F6-3").add(Kind.STEP, gate="C.6", step="stop rke2-server", state="sending")
+    story.decide("F6-3").add(LineKind.STEP, gate="C.6", step="stop rke2-server", state="sending")
     assert verdicts(story) == {"F6-3": "PASS"}
 
 
 @pytest.mark.parametrize("identity", [IDENTITY, None])
 def test_a_latch_that_was_set_voids_its_own_gate(story, identity):
-    story.decide("G.3").decide("G.4").add(Kind.LATCH, gate="G.4", identity=OTHER, voids=True)
-    both = verdicts(story.add(Kind.LATCH, gate="G.4", state="released", identity=IDENTITY))
-    story.add(Kind.LATCH, gate="G.4", identity=identity, voids=True)
+    story.decide("G.3").decide("G.4").add(LineKind.LATCH, gate="G.4", identity=OTHER, voids=True)
+    both = verdicts(story.add(LineKind.LATCH, gate="G.4", state="released", identity=IDENTITY))
+    story.add(LineKind.LATCH, gate="G.4", identity=identity, voids=True)
     assert verdicts(story) == {"G.3": "PASS"}
     assert verdicts(story.decide("G.4")) == both == {"G.3": "PASS", "G.4": "PASS"}
 
@@ -74,56 +77,65 @@ def test_what_was_decided_without_identity_can_only_make_things_worse(story):
 
 def test_a_line_of_another_cluster_or_of_no_gate_says_nothing(story):
     assert verdicts(story.decide("B.1", identity=OTHER)) == {}
-    assert verdicts(Story().add(Kind.GATE, verdict="PASS")) == {}
+    assert verdicts(Story().add(LineKind.GATE, verdict="PASS")) == {}
 
 
 def test_applied_control_planes_never_shrink(story):
     story.decide("B.5", applied=["cp01", "cp02"]).decide("B.5", "FAIL", applied=["cp01"])
-    assert story.decide("B.6", applied="cp03").log.now.applied == {"cp01", "cp02"}
+    assert story.decide("B.6", applied="cp03").log.current.applied_servers == {"cp01", "cp02"}
 
 
 def test_a_run_without_an_end_is_unfinished(story):
-    story.add(Kind.RUN_START).add(Kind.RUN_START, "two").add(Kind.STEP).add(Kind.RUN_END, "two")
-    assert [run.id for run in history.runs(story.lines)] == ["one", "two"]
-    assert [run.id for run in history.unfinished(story.lines)] == ["one"]
+    story.add(LineKind.RUN_START).add(LineKind.RUN_START, "two").add(LineKind.STEP).add(
+        LineKind.RUN_END, "two"
+    )
+    assert [run.id for run in history.group_by_run(story.lines)] == ["one", "two"]
+    assert [run.id for run in history.list_unfinished_runs(story.lines)] == ["one"]
 
 
 @pytest.mark.parametrize("phase", [Phase.B, Phase.C])
 def test_a_phase_has_passed_when_each_gate_holds_on_each_node(story, phase):
-    for gate in of_phase(phase):
+    for gate in list_phase_gates(phase):
         for key in keys(gate):
-            records = story.decide(key).log.now.records
-    assert history.passed(phase, records, NODES)
-    assert not history.passed(Phase.C, records, {})
-    assert not history.passed(Phase.W, records, NODES)
+            records = story.decide(key).log.current.records
+    assert history.is_phase_satisfied(phase, records, NODES)
+    assert not history.is_phase_satisfied(Phase.C, records, {})
+    assert not history.is_phase_satisfied(Phase.W, records, NODES)
     for lacking in records:
-        assert not history.passed(phase, {k: v for k, v in records.items() if k != lacking}, NODES)
+        assert not history.is_phase_satisfied(
+            phase, {k: v for k, v in records.items() if k != lacking}, NODES
+        )
 
 
 def test_only_what_is_new_is_read(ledger, decide, monkeypatch):
     decide("B.1")
     ledger.read()
     decide("B.2")
-    decode, read = Line.decode, []
-    monkeypatch.setattr(Line, "decode", lambda raw: read.append(raw) or decode(raw))
-    assert list(ledger.read().said) == list(ledger.read().said) == ["B.1", "B.2"]
+    decode, read = LogLine.decode, []
+    monkeypatch.setattr(LogLine, "decode", lambda raw: read.append(raw) or decode(raw))
+    assert (
+        list(ledger.read().latest_records) == list(ledger.read().latest_records) == ["B.1", "B.2"]
+    )
     assert len(read) == 1
 
 
 def test_old_runs_are_let_go_but_for_what_they_left_open(applied):
     for run in ("killed", *map(str, range(500))):
-        applied.add(Kind.RUN_START, run, nodes=NODES)
+        applied.add(LineKind.RUN_START, run, nodes=NODES)
         for step in (LOCKING, "stop"):
             for state in ("sending", "done"):
-                applied.add(Kind.STEP, run, gate="C.6", step=step, state=state)
+                applied.add(LineKind.STEP, run, gate="C.6", step=step, state=state)
         if run != "killed":
-            applied.add(Kind.STEP, run, gate="C.6", step=RECOVERED, state="done")
-            applied.add(Kind.RUN_END, run)
-    short, whole = Log(Excerpt(most=50)), Log(Excerpt(most=None))
+            applied.add(LineKind.STEP, run, gate="C.6", step=RECOVERED, state="done")
+            applied.add(LineKind.RUN_END, run)
+    short, whole = (
+        LogState(LogExcerpt(max_recent_lines=50)),
+        LogState(LogExcerpt(max_recent_lines=None)),
+    )
     for line in applied.lines:
-        short.take(line)
-        whole.take(line)
+        short.add_line(line)
+        whole.add_line(line)
     assert len(short.lines) < 200 < len(whole.lines) / 10
-    assert standings(short) == standings(whole)
-    assert unfinished(short.lines) == unfinished(whole.lines) != []
-    assert [each.run for each in short.undos] == ["killed"]
+    assert list_gate_statuses(short) == list_gate_statuses(whole)
+    assert find_unfinished_drills(short.lines) == find_unfinished_drills(whole.lines) != []
+    assert [each.run for each in short.open_undos] == ["killed"]

@@ -7,27 +7,27 @@ import pytest
 
 from rke2_acceptance.applylog import anchors
 from rke2_acceptance.applylog.errors import LedgerError
-from rke2_acceptance.applylog.ledger import LOG, RESERVE, Ledger
-from rke2_acceptance.applylog.lock import LOCK
-from rke2_acceptance.applylog.record import Head, Kind
+from rke2_acceptance.applylog.ledger import LOG_FILE, RESERVE_FILE, Ledger
+from rke2_acceptance.applylog.lock import LOCK_FILE
+from rke2_acceptance.applylog.record import LineKind, LogHead
 
 
 def test_lines_are_numbered_chained_and_read_back(tmp_path, ledger):
-    ledger.append(Kind.RUN_START, cluster="lab", mode="lab")
-    ledger.append(Kind.STEP, text="two")
+    ledger.append(LineKind.RUN_START, cluster="lab", mode="lab")
+    ledger.append(LineKind.STEP, text="two")
     first, second = ledger.lines()
     assert (first.seq, second.seq) == (1, 2)
     assert second.prev == first.hash
     assert second.run == "one"
     assert second.fields == {"text": "two"}
-    assert ledger.head == Head(2, second.hash)
-    assert Ledger.open(tmp_path, "lab", run="two").append(Kind.RUN_START).seq == 3
+    assert ledger.head == LogHead(2, second.hash)
+    assert Ledger.open(tmp_path, "lab", run="two").append(LineKind.RUN_START).seq == 3
 
 
 @pytest.mark.usefixtures("open_umask")
 def test_everything_is_private_under_any_umask(tmp_path):
     ledger = Ledger.open(tmp_path / "reports", "lab")
-    ledger.append(Kind.RUN_START)
+    ledger.append(LineKind.RUN_START)
     assert stat.S_IMODE(ledger.folder.stat().st_mode) == 0o700
     assert {stat.S_IMODE(path.stat().st_mode) for path in ledger.folder.iterdir()} == {0o600}
 
@@ -39,7 +39,7 @@ def test_a_cluster_name_cannot_leave_the_reports_folder(tmp_path, name):
 
 
 def test_loose_modes_are_tightened_and_said(tmp_path, ledger):
-    ledger.append(Kind.RUN_START)
+    ledger.append(LineKind.RUN_START)
     ledger.path.chmod(0o644)
     ledger.folder.chmod(0o755)
     again = Ledger.open(tmp_path, "lab")
@@ -49,7 +49,7 @@ def test_loose_modes_are_tightened_and_said(tmp_path, ledger):
     assert "could be read or changed by others (0644)" in again.notes[1]
 
 
-@pytest.mark.parametrize("name", ["", LOG, LOCK, RESERVE, "apply-log.head"])
+@pytest.mark.parametrize("name", ["", LOG_FILE, LOCK_FILE, RESERVE_FILE, "apply-log.head"])
 def test_symbolic_links_are_not_followed(tmp_path, name):
     elsewhere = tmp_path / "elsewhere"
     folder = tmp_path / "reports" / "lab"
@@ -61,7 +61,7 @@ def test_symbolic_links_are_not_followed(tmp_path, name):
         elsewhere.mkdir()
     (folder / name if name else folder).symlink_to(elsewhere)
     with pytest.raises(LedgerError, match="symbolic link"):
-        Ledger.open(tmp_path / "reports", "lab").append(Kind.RUN_START)
+        Ledger.open(tmp_path / "reports", "lab").append(LineKind.RUN_START)
     assert elsewhere.is_dir() or elsewhere.read_bytes() == b""
 
 
@@ -82,69 +82,69 @@ def test_a_folder_that_cannot_be_made_is_a_sentence(tmp_path):
 def test_fields_cannot_take_the_envelopes_names(ledger):
     for name in ("seq", "at", "run", "prev", "hash", "torn"):
         with pytest.raises(ValueError, match="cannot be named"):
-            ledger.append(Kind.STEP, **{name: "x"})
+            ledger.append(LineKind.STEP, **{name: "x"})
     assert not list(ledger.lines())
 
 
 def test_secrets_do_not_reach_the_disk(ledger):
-    ledger.append(Kind.STEP, text="password=hunter2hunter2", nested={"token": "hunter2"})
+    ledger.append(LineKind.STEP, text="password=hunter2hunter2", nested={"token": "hunter2"})
     assert b"hunter2" not in ledger.path.read_bytes()
 
 
 def test_a_torn_tail_is_moved_aside_and_recorded_in_the_next_line(tmp_path, ledger):
-    ledger.append(Kind.RUN_START)
+    ledger.append(LineKind.RUN_START)
     with ledger.path.open("ab") as log:
         log.write(b'{"seq":2,"half')
-    line = Ledger.open(tmp_path, "lab").append(Kind.RUN_START)
+    line = Ledger.open(tmp_path, "lab").append(LineKind.RUN_START)
     (torn,) = line.fields["torn"]
     assert torn["bytes"] == 14
     aside = ledger.folder / torn["file"]
     assert aside.read_bytes() == b'{"seq":2,"half'
     assert stat.S_IMODE(aside.stat().st_mode) == 0o600
-    assert anchors.verify(ledger.folder).problems == ()
+    assert anchors.verify_log(ledger.folder).problems == ()
 
 
 def test_a_torn_tail_left_while_another_run_is_open_is_settled_by_its_next_line(ledger):
-    ledger.append(Kind.RUN_START)
+    ledger.append(LineKind.RUN_START)
     with ledger.path.open("ab") as log:
         log.write(b"\x00" * 70_000)
-    assert ledger.append(Kind.STEP).fields["torn"]
-    assert anchors.verify(ledger.folder).lines == 2
+    assert ledger.append(LineKind.STEP).fields["torn"]
+    assert anchors.verify_log(ledger.folder).line_count == 2
 
 
 def test_a_cut_log_is_refused_by_every_writer(tmp_path, ledger):
     for _ in range(3):
-        ledger.append(Kind.STEP)
+        ledger.append(LineKind.STEP)
     rows = ledger.path.read_bytes().splitlines(keepends=True)
     ledger.path.write_bytes(b"".join(rows[:2]))
     with pytest.raises(LedgerError, match="ends with line 2, but the head file names line 3"):
-        ledger.append(Kind.STEP)
+        ledger.append(LineKind.STEP)
     with pytest.raises(LedgerError, match="applylog verify"):
         Ledger.open(tmp_path, "lab")
 
 
 def test_a_changed_line_is_refused_on_opening_by_its_number(tmp_path, ledger):
     for index in range(4):
-        ledger.append(Kind.STEP, index=index)
+        ledger.append(LineKind.STEP, index=index)
     ledger.path.write_bytes(ledger.path.read_bytes().replace(b'"index":1', b'"index":7'))
     with pytest.raises(LedgerError, match="line 2: its content does not match its hash"):
         Ledger.open(tmp_path, "lab")
 
 
 def test_a_held_lock_ends_the_wait_and_names_the_holder(tmp_path):
-    ledger = Ledger.open(tmp_path, "lab", lock_limit=0.05)
-    with (ledger.folder / LOCK).open("rb") as lock:
+    ledger = Ledger.open(tmp_path, "lab", lock_timeout=0.05)
+    with (ledger.folder / LOCK_FILE).open("rb") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         with pytest.raises(LedgerError, match=rf"process {os.getpid()} locks the apply log"):
-            ledger.append(Kind.STEP)
-    assert ledger.append(Kind.STEP).seq == 1
+            ledger.append(LineKind.STEP)
+    assert ledger.append(LineKind.STEP).seq == 1
 
 
 def write_lines(reports, run, count, barrier):
-    ledger = Ledger.open(reports, "lab", run=run, lock_limit=60)
+    ledger = Ledger.open(reports, "lab", run=run, lock_timeout=60)
     barrier.wait()
     for index in range(count):
-        ledger.append(Kind.STEP, index=index, padding="x" * (index * 37 % 5000))
+        ledger.append(LineKind.STEP, index=index, padding="x" * (index * 37 % 5000))
 
 
 def test_two_runs_alternate_and_never_mix(tmp_path):
@@ -160,6 +160,6 @@ def test_two_runs_alternate_and_never_mix(tmp_path):
         writer.join()
     assert [writer.exitcode for writer in writers] == [0, 0]
     lines = list(Ledger.open(tmp_path, "lab").lines())
-    assert anchors.verify(tmp_path / "lab").problems == ()
+    assert anchors.verify_log(tmp_path / "lab").problems == ()
     for run in ("one", "two"):
         assert [line.fields["index"] for line in lines if line.run == run] == list(range(200))

@@ -6,14 +6,14 @@ import urllib.parse
 
 import pytest
 
-from rke2_acceptance.applylog.redaction.redact import MARK, Redactor, redact
+from rke2_acceptance.applylog.redaction.redact import REDACTED_MARKER, Redactor, redact
 from selftests.applylog.test_redact import BODY, HEX32
 
 
 @pytest.mark.parametrize("secret", ["p@ss wörd/+=&9", HEX32, "a" * 8, f"{BODY}\n{BODY}x"])
 def test_learnt_secrets_are_hidden_in_every_form(secret):
     redactor = Redactor()
-    assert redactor.learn(secret)
+    assert redactor.add_secret(secret)
     raw = secret.encode()
     forms = {
         secret: secret,
@@ -26,7 +26,7 @@ def test_learnt_secrets_are_hidden_in_every_form(secret):
     }
     for whole, part in forms.items():
         assert part in whole
-        assert part not in redactor.text(f"before ({whole}) after")
+        assert part not in redactor.redact_text(f"before ({whole}) after")
 
 
 ROWS = ["MIIEvQIBADANBgkqhkiG9w0BAQEFAASCBKcwggSj", "AgEAAoIBAQC7bV3xqk", "c0ffee=="]
@@ -35,11 +35,13 @@ ROWS = ["MIIEvQIBADANBgkqhkiG9w0BAQEFAASCBKcwggSj", "AgEAAoIBAQC7bV3xqk", "c0ffe
 def test_a_learnt_key_does_not_hide_how_other_keys_are_recognised():
     redactor = Redactor()
     own = "-----BEGIN PRIVATE KEY-----\nbGVhcm50IGtleSBtYXRlcmlhbCBvZiB0aGUgcnVu\n"
-    redactor.learn(f"{own}-----END PRIVATE KEY-----\n")
-    said = redactor.text("-----BEGIN PRIVATE KEY-----\n" + "\n".join(ROWS) + "\n# cut here\n")
+    redactor.add_secret(f"{own}-----END PRIVATE KEY-----\n")
+    said = redactor.redact_text(
+        "-----BEGIN PRIVATE KEY-----\n" + "\n".join(ROWS) + "\n# cut here\n"
+    )
     assert not [row for row in ROWS if row in said]
     assert said.endswith("# cut here\n")
-    assert "bGVhcm50" not in redactor.text(own)
+    assert "bGVhcm50" not in redactor.redact_text(own)
 
 
 @pytest.mark.parametrize("end", [" -----END PRIVATE KEY-----", ""])
@@ -52,8 +54,8 @@ def test_a_key_on_one_line_does_not_survive(end):
 
 def test_a_secret_too_short_to_recognise_is_not_learnt():
     redactor = Redactor()
-    assert not redactor.learn("eth0")
-    assert redactor.text("eth0 is up") == "eth0 is up"
+    assert not redactor.add_secret("eth0")
+    assert redactor.redact_text("eth0 is up") == "eth0 is up"
 
 
 @pytest.mark.parametrize("form", ["as it is", "base64", "in a URL"])
@@ -61,7 +63,7 @@ def test_a_learnt_secret_that_was_cut_in_two_is_hidden_at_either_end(form):
     """A stream that is cut may be cut within a secret: eight characters give it away."""
     redactor = Redactor()
     secret = "Pl4nt/0123+456789abcdef01"
-    redactor.learn(secret)
+    redactor.add_secret(secret)
     told = {
         "as it is": secret,
         # The last character depends on what follows.
@@ -69,8 +71,8 @@ def test_a_learnt_secret_that_was_cut_in_two_is_hidden_at_either_end(form):
         "in a URL": urllib.parse.quote(secret, safe=""),
     }[form]
     for size in range(8, len(told)):
-        assert redactor.text(f"it said {told[:size]}") == f"it said {MARK}"
-        rest = redactor.text(f"{told[-size:]} it said")
+        assert redactor.redact_text(f"it said {told[:size]}") == f"it said {REDACTED_MARKER}"
+        rest = redactor.redact_text(f"{told[-size:]} it said")
         assert not any(told[at : at + 8] in rest for at in range(len(told) - 7)), rest
     for size in range(1, 8):
-        assert redactor.text(f"it said {told[:size]}") == f"it said {told[:size]}"
+        assert redactor.redact_text(f"it said {told[:size]}") == f"it said {told[:size]}"

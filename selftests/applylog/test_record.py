@@ -6,14 +6,27 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rke2_acceptance.applylog.canonical import canonical, instant, moment
+from rke2_acceptance.applylog.canonical_json import (
+    encode_canonical,
+    format_timestamp,
+    parse_timestamp,
+)
 from rke2_acceptance.applylog.errors import RecordError
-from rke2_acceptance.applylog.record import EMPTY, GENESIS, GateRecord, Head, Kind, Line
+from rke2_acceptance.applylog.record import (
+    EMPTY_HEAD,
+    GENESIS_HASH,
+    GateRecord,
+    LineKind,
+    LogHead,
+    LogLine,
+)
 from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.applylog.story import Story, record_of
 
 AT = datetime(2026, 11, 30, 3, 4, 5, 678901, tzinfo=UTC)
-LINE = Line.after(EMPTY, at=AT, run="one", kind=Kind.STEP, fields={"text": "ü", "list": [1, 2.5]})
+LINE = LogLine.from_previous(
+    EMPTY_HEAD, at=AT, run="one", kind=LineKind.STEP, fields={"text": "ü", "list": [1, 2.5]}
+)
 
 values = st.recursive(
     st.none()
@@ -33,9 +46,11 @@ fields = st.dictionaries(
 
 @given(fields)
 def test_a_line_is_read_as_it_was_written(given_fields):
-    line = Line.after(EMPTY, at=AT, run="one", kind=Kind.STEP, fields=given_fields)
+    line = LogLine.from_previous(
+        EMPTY_HEAD, at=AT, run="one", kind=LineKind.STEP, fields=given_fields
+    )
     raw = line.encode()
-    assert Line.decode(raw) == line
+    assert LogLine.decode(raw) == line
     assert b"\n" not in raw
     assert raw.isascii()
 
@@ -44,14 +59,14 @@ def test_the_hash_covers_everything_but_itself():
     held = json.loads(LINE.encode())
     digest = held.pop("hash")
     spelled = json.dumps(held, sort_keys=True, separators=(",", ":")).encode()
-    assert held["prev"] == GENESIS
+    assert held["prev"] == GENESIS_HASH
     assert hashlib.sha256(spelled).hexdigest() == digest
 
 
 @given(st.binary(max_size=200))
 def test_bytes_of_any_kind_are_refused_with_a_sentence(raw):
     with pytest.raises(RecordError):
-        Line.decode(raw)
+        LogLine.decode(raw)
 
 
 @given(st.data())
@@ -60,7 +75,7 @@ def test_any_change_of_a_line_is_found(data):
     index = data.draw(st.integers(0, len(raw) - 1))
     raw[index] = data.draw(st.integers(0, 255).filter(lambda byte: byte != raw[index]))
     with pytest.raises(RecordError):
-        Line.decode(bytes(raw))
+        LogLine.decode(bytes(raw))
 
 
 @pytest.mark.parametrize(
@@ -93,38 +108,38 @@ def test_any_change_of_a_line_is_found(data):
 )
 def test_what_the_writer_does_not_write_is_refused(raw, why):
     with pytest.raises(RecordError, match=why):
-        Line.decode(raw)
+        LogLine.decode(raw)
 
 
 @pytest.mark.parametrize("value", [float("nan"), float("inf"), {1, 2}, b"bytes", object()])
 def test_what_is_not_json_cannot_be_written(value):
     with pytest.raises(ValueError, match=r"JSON"):
-        canonical({"value": value})
+        encode_canonical({"value": value})
 
 
 def test_times_are_utc_whatever_zone_they_come_from():
     elsewhere = AT.astimezone(timezone(timedelta(hours=5, minutes=30)))
-    assert instant(elsewhere) == "2026-11-30T03:04:05.678Z"
-    assert moment(instant(elsewhere)) == AT.replace(microsecond=678000)
+    assert format_timestamp(elsewhere) == "2026-11-30T03:04:05.678Z"
+    assert parse_timestamp(format_timestamp(elsewhere)) == AT.replace(microsecond=678000)
 
 
 @pytest.mark.parametrize("raw", [b"", b"{}\n", b'{"hash":"x","seq":1}\n', b'{"seq":1}', b"\xff"])
 def test_a_damaged_head_is_refused(raw):
     with pytest.raises(RecordError):
-        Head.decode(raw)
+        LogHead.decode(raw)
 
 
 def test_a_head_is_read_as_it_was_written():
-    assert Head.decode(LINE.head.encode()) == LINE.head
+    assert LogHead.decode(LINE.head.encode()) == LINE.head
 
 
 def gate_line(**changes):
     record = record_of("C.3[rke-cp01]", evidence=[{"host": "rke-cp01", "rc": 0}], stop="stop")
-    return Story().add(Kind.GATE, **record.fields() | changes).lines[0]
+    return Story().add(LineKind.GATE, **record.to_fields() | changes).lines[0]
 
 
 def test_a_gates_record_is_read_as_it_was_written():
-    record = GateRecord.of(gate_line(identity="ab"))
+    record = GateRecord.from_line(gate_line(identity="ab"))
     assert record.key == "C.3[rke-cp01]"
     assert record.verdict is Verdict.PASS
     assert record.evidence == [{"host": "rke-cp01", "rc": 0}]
@@ -134,10 +149,10 @@ def test_a_gates_record_is_read_as_it_was_written():
 
 @pytest.mark.parametrize("verdict", ["GREAT", "pass", 1, None, ["PASS"], {"a": 1}])
 def test_a_verdict_that_cannot_be_read_is_unknown(verdict):
-    assert GateRecord.of(gate_line(verdict=verdict)).verdict is Verdict.UNKNOWN
+    assert GateRecord.from_line(gate_line(verdict=verdict)).verdict is Verdict.UNKNOWN
 
 
 @pytest.mark.parametrize("field", ["node", "summary", "evidence", "facts", "started", "seconds"])
 @pytest.mark.parametrize("value", [None, 1, "x", [1], {"a": 1}, True])
 def test_a_gates_line_of_odd_shape_is_read_nevertheless(field, value):
-    assert GateRecord.of(gate_line(**{field: value})).gate == "C.3"
+    assert GateRecord.from_line(gate_line(**{field: value})).gate == "C.3"

@@ -3,7 +3,7 @@ import json
 
 import pytest
 
-from rke2_acceptance.applylog.redaction.redact import MARK, Redactor, redact
+from rke2_acceptance.applylog.redaction.redact import REDACTED_MARKER, Redactor, redact
 
 SECRET = "hunter2-Correct.Horse9"
 HEX32 = "0123456789abcdef" * 2
@@ -123,7 +123,7 @@ def test_planted_secrets_do_not_survive(name):
     assert SECRET not in cleaned
     assert B64 not in cleaned
     assert "hunter2" not in cleaned
-    assert MARK in cleaned
+    assert REDACTED_MARKER in cleaned
 
 
 @pytest.mark.parametrize("name", WHOLE)
@@ -138,7 +138,7 @@ def test_key_material_does_not_survive(name):
 @pytest.mark.parametrize("name", TOKENS)
 def test_known_token_shapes_do_not_survive(name):
     cleaned = redact(TOKENS[name])
-    assert MARK in cleaned
+    assert REDACTED_MARKER in cleaned
     for part in (HEX32, "0123456789abcdef", JWT[-16:], "a1B2a1B2", "a1B2_", "IOSFODNN7"):
         assert part not in cleaned
 
@@ -149,10 +149,14 @@ def test_evidence_survives(text):
 
 
 def test_the_rest_of_a_line_survives():
-    assert redact("a: 1\npassword: x y\nb: 2") == f"a: 1\npassword: {MARK}\nb: 2"
-    assert redact(f"tool --password {SECRET} --quiet") == f"tool --password {MARK} --quiet"
-    assert redact('{"password": "x", "b": 2}') == f'{{"password": "{MARK}", "b": 2}}'
-    assert redact(PEM) == (f"-----BEGIN RSA PRIVATE KEY-----{MARK}-----END RSA PRIVATE KEY-----\n")
+    assert redact("a: 1\npassword: x y\nb: 2") == f"a: 1\npassword: {REDACTED_MARKER}\nb: 2"
+    assert (
+        redact(f"tool --password {SECRET} --quiet") == f"tool --password {REDACTED_MARKER} --quiet"
+    )
+    assert redact('{"password": "x", "b": 2}') == f'{{"password": "{REDACTED_MARKER}", "b": 2}}'
+    assert redact(PEM) == (
+        f"-----BEGIN RSA PRIVATE KEY-----{REDACTED_MARKER}-----END RSA PRIVATE KEY-----\n"
+    )
 
 
 def secret_object(**data):
@@ -165,8 +169,8 @@ def test_a_secret_printed_as_json_keeps_its_keys_only():
     cleaned = redact(json.dumps(listed, indent=4))
     back = json.loads(cleaned)
     assert B64 not in cleaned
-    assert back["items"][0]["data"] == {"url": MARK, "sshKnown": MARK}
-    assert back["items"][1]["data"] == {"other": MARK}
+    assert back["items"][0]["data"] == {"url": REDACTED_MARKER, "sshKnown": REDACTED_MARKER}
+    assert back["items"][1]["data"] == {"other": REDACTED_MARKER}
     assert back["x"] == "kept"
     assert back["items"][0]["metadata"] == {"name": "repo"}
 
@@ -192,7 +196,7 @@ def test_a_secret_printed_as_yaml_keeps_its_keys_only():
     cleaned = redact(text)
     assert SECRET not in cleaned
     assert B64 not in cleaned
-    assert cleaned.endswith(f"  last: {MARK}\nkind: Secret\nmetadata:\n  name: repo\n")
+    assert cleaned.endswith(f"  last: {REDACTED_MARKER}\nkind: Secret\nmetadata:\n  name: repo\n")
 
 
 @pytest.mark.parametrize("any_", ["interface {}", "interface{}", "any"])
@@ -200,12 +204,12 @@ def test_an_object_as_kubectl_dumps_it_is_hidden(any_):
     head = "error: uid is not found.\n\tobject given to jsonpath engine was:\n"
     dump = f'map[string]{any_}{{"data":map[string]{any_}{{"url":"{B64}", "x":"{SECRET}"}}}}'
     cleaned = redact(f"{head}\t\t{dump}\n\nnext line")
-    assert cleaned == f"{head}\t\t{MARK}\n\nnext line"
+    assert cleaned == f"{head}\t\t{REDACTED_MARKER}\n\nnext line"
     assert redact("a map[string]string of labels") == "a map[string]string of labels"
 
 
 def test_values_under_keys_named_like_secrets_are_hidden():
-    found = Redactor().fields(
+    found = Redactor().redact_fields(
         {
             "password": "short",
             "pin": 1,
@@ -215,16 +219,22 @@ def test_values_under_keys_named_like_secrets_are_hidden():
         }
     )
     assert found == {
-        "password": MARK,
+        "password": REDACTED_MARKER,
         "pin": 1,
-        "adminToken": MARK,
-        "nested": [{"client_secret": [MARK, {"b": MARK}], "secret": False, "token": None}],
+        "adminToken": REDACTED_MARKER,
+        "nested": [
+            {
+                "client_secret": [REDACTED_MARKER, {"b": REDACTED_MARKER}],
+                "secret": False,
+                "token": None,
+            }
+        ],
         "sha256": CA,
     }
 
 
 def test_what_is_not_json_becomes_its_text_without_secrets():
-    found = Redactor().value(
+    found = Redactor().redact_value(
         {
             "tuple": (f"password={SECRET}", ({"token": SECRET},)),
             "set": {"b", "a"},
@@ -234,9 +244,9 @@ def test_what_is_not_json_becomes_its_text_without_secrets():
         }
     )
     assert found == {
-        "tuple": [f"password={MARK}", [{"token": MARK}]],
+        "tuple": [f"password={REDACTED_MARKER}", [{"token": REDACTED_MARKER}]],
         "set": ["a", "b"],
-        "error": f"password={MARK}",
+        "error": f"password={REDACTED_MARKER}",
         "nan": "nan",
         "1": "b'x'",
     }
@@ -244,6 +254,6 @@ def test_what_is_not_json_becomes_its_text_without_secrets():
 
 def test_a_text_that_was_clean_is_looked_at_again_once_a_secret_is_learnt():
     redactor = Redactor()
-    assert redactor.text("said marmalade-42") == "said marmalade-42"
-    redactor.learn("marmalade-42")
-    assert redactor.text("said marmalade-42") == "said [redacted]"
+    assert redactor.redact_text("said marmalade-42") == "said marmalade-42"
+    redactor.add_secret("marmalade-42")
+    assert redactor.redact_text("said marmalade-42") == "said [redacted]"

@@ -6,7 +6,7 @@ import urllib.parse
 
 import pytest
 
-from rke2_acceptance.applylog.redaction.redact import MARK, redact
+from rke2_acceptance.applylog.redaction.redact import REDACTED_MARKER, redact
 
 SECRET = "Zq9xHunter2Pass77"
 FIELD = {"name": "DB_PASSWORD", "value": SECRET}
@@ -106,7 +106,7 @@ KEPT = [
 @pytest.mark.parametrize("name", HIDDEN)
 def test_a_secret_is_hidden_wherever_it_is_told(name):
     hidden = redact(f"before\n{HIDDEN[name]}") if "\n" not in HIDDEN[name] else redact(HIDDEN[name])
-    assert MARK in hidden
+    assert REDACTED_MARKER in hidden
     assert not [each for each in SEEN if each in hidden]
     assert redact(hidden) == hidden
 
@@ -121,18 +121,18 @@ def test_what_only_looks_like_it_is_kept(text):
 def test_base64_of_a_line_of_base64_of_any_length_is_looked_into(size, end):
     lines = (encoded(text.ljust(60, "x"), 1)[:size] + end for text in ("password=", ""))
     secret, harmless = (encoded(line, 1) for line in lines)
-    assert (redact(secret), redact(harmless)) == (MARK, harmless)
+    assert (redact(secret), redact(harmless)) == (REDACTED_MARKER, harmless)
 
 
 def test_what_stands_beside_it_is_kept():
-    assert redact(HIDDEN["a table"]) == f"USER   PASSWORD   AGE\nadmin  {MARK}  3d\n"
+    assert redact(HIDDEN["a table"]) == f"USER   PASSWORD   AGE\nadmin  {REDACTED_MARKER}  3d\n"
     assert redact(f"{HIDDEN['separated by commas']}\nadmin,kept,x") == (
-        f"user,password,host\nadmin,{MARK},x\n\nadmin,kept,x"
+        f"user,password,host\nadmin,{REDACTED_MARKER},x\n\nadmin,kept,x"
     )
     fields = [FIELD, {"name": "ZONE", "value": "kept"}]
     assert json.loads(redact(json.dumps(fields))) == [
-        {"name": "DB_PASSWORD", "value": MARK},
+        {"name": "DB_PASSWORD", "value": REDACTED_MARKER},
         {"name": "ZONE", "value": "kept"},
     ]
-    assert redact(HIDDEN["mysql"]) == f"mysql -u root -p{MARK} db"
-    assert redact(HIDDEN["a property"]) == f'<property name="password" value="{MARK}"/>'
+    assert redact(HIDDEN["mysql"]) == f"mysql -u root -p{REDACTED_MARKER} db"
+    assert redact(HIDDEN["a property"]) == f'<property name="password" value="{REDACTED_MARKER}"/>'

@@ -2,7 +2,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from rke2_acceptance.applylog.redaction.redact import MARK, Redactor, redact
+from rke2_acceptance.applylog.redaction.redact import REDACTED_MARKER, Redactor, redact
 from selftests.applylog.test_redact import KEPT, PLANTED, TOKENS, WHOLE
 
 HOSTILE = [
@@ -40,7 +40,7 @@ def test_a_megabyte_of_mixed_hostile_text_is_finished(unit):
 fragments = st.lists(
     st.one_of(
         st.sampled_from(
-            [*HOSTILE, *PLANTED.values(), *WHOLE.values(), *TOKENS.values(), *KEPT, MARK]
+            [*HOSTILE, *PLANTED.values(), *WHOLE.values(), *TOKENS.values(), *KEPT, REDACTED_MARKER]
         ),
         st.text(max_size=20),
     ),
@@ -61,12 +61,12 @@ def test_redacting_twice_changes_nothing_more(text):
 
 def test_what_does_not_settle_is_hidden_whole(monkeypatch):
     redactor = Redactor()
-    monkeypatch.setattr(redactor, "_once", lambda text: f"{text}x")
-    assert redactor.text("a") == MARK
+    monkeypatch.setattr(redactor, "_redact_once", lambda text: f"{text}x")
+    assert redactor.redact_text("a") == REDACTED_MARKER
 
 
-@pytest.mark.parametrize("secret", ["redacted", MARK])
+@pytest.mark.parametrize("secret", ["redacted", REDACTED_MARKER])
 def test_the_mark_is_no_secret(secret):
     redactor = Redactor()
-    assert not redactor.learn(secret)
-    assert redactor.text("password=abc") == f"password={MARK}"
+    assert not redactor.add_secret(secret)
+    assert redactor.redact_text("password=abc") == f"password={REDACTED_MARKER}"

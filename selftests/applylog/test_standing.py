@@ -2,25 +2,25 @@
 
 import pytest
 
-from rke2_acceptance.applylog.counting.standing import standings
-from rke2_acceptance.applylog.record import Kind
+from rke2_acceptance.applylog.record import LineKind
+from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.gates import GATES
 from selftests.applylog.story import NODES, OTHER, Story, keys
 
 STATED = {gate.id for gate in GATES if gate.attested or gate.attestable}
-RECALLED = {gate.id for gate in GATES if gate.recallable}
+RECALLED = {gate.id for gate in GATES if gate.attestable_retroactively}
 OLDER = "older than the restore of 2026-11-30 03:04Z"
 
 
 def standing(story, key):
-    return next(each for each in standings(story.log) if each.key == key)
+    return next(each for each in list_gate_statuses(story.log) if each.key == key)
 
 
 def counts(story, key):
     """True, or the remark why not."""
     found = standing(story, key)
-    assert found.holds is found.shown
-    return found.holds or found.remark
+    assert found.is_satisfied is found.counts_as_done
+    return found.is_satisfied or found.invalid_reason
 
 
 def test_what_it_stands_on_fell(story):
@@ -45,10 +45,10 @@ def test_a_drill_nobody_authorized_says_so_itself(story):
 def test_a_word_counts_only_where_it_is_an_answer(applied, verdict, allowed, word):
     for key in (key for gate in GATES for key in keys(gate)):
         applied.decide(key, verdict)
-    for found in standings(applied.log):
+    for found in list_gate_statuses(applied.log):
         if found.record.verdict == verdict:
-            assert found.shown is (found.gate.id in allowed), found.key
-            assert found.shown or f"cannot be {word}" in found.remark
+            assert found.counts_as_done is (found.gate.id in allowed), found.key
+            assert found.counts_as_done or f"cannot be {word}" in found.invalid_reason
         else:
             assert found.gate.id in RECALLED, "a drill's own verdict is no statement's to replace"
 
@@ -58,7 +58,10 @@ def test_a_word_counts_only_where_it_is_an_answer(applied, verdict, allowed, wor
 def test_a_drill_of_before_the_log_is_shown_until_it_is_run(story, drill, measured):
     for verdict in ("ATTESTED", measured):
         found = standing(story.decide(drill, verdict).decide(drill, "ATTESTED"), drill)
-        assert (found.record.verdict, found.shown) == (verdict, verdict in {"ATTESTED", "PASS"})
+        assert (found.record.verdict, found.counts_as_done) == (
+            verdict,
+            verdict in {"ATTESTED", "PASS"},
+        )
 
 
 def test_what_was_deferred_for_want_of_a_cluster_is_due_once_there_is_one():
@@ -69,7 +72,11 @@ def test_what_was_deferred_for_want_of_a_cluster_is_due_once_there_is_one():
 
 def test_a_restore_leaves_what_came_before_it_shown_and_nothing_to_build_on(story):
     found = standing(story.decide("C.1").restore(), "C.1")
-    assert (found.shown, found.holds, found.remark.split(";")[0]) == (True, False, OLDER)
+    assert (found.counts_as_done, found.is_satisfied, found.invalid_reason.split(";")[0]) == (
+        True,
+        False,
+        OLDER,
+    )
     assert counts(story.decide("C.1"), "C.1") is True
 
 
@@ -89,9 +96,9 @@ def test_a_cluster_that_cannot_be_identified_shows_nothing_until_it_can(story):
 
 
 def test_a_node_that_no_run_selected_is_open_all_the_same(story):
-    story.add(Kind.RUN_START, gates=["C.3[rke-cp01]"], nodes=NODES | {"worker": []})
-    found = standings(story.decide("C.3[rke-cp01]").log)
-    shown = [(each.node, each.shown) for each in found if each.gate.id == "C.3"]
+    story.add(LineKind.RUN_START, gates=["C.3[rke-cp01]"], nodes=NODES | {"worker": []})
+    found = list_gate_statuses(story.decide("C.3[rke-cp01]").log)
+    shown = [(each.node, each.counts_as_done) for each in found if each.gate.id == "C.3"]
     assert shown == [("rke-cp01", True), ("rke-cp02", False), ("rke-cp03", False)]
 
 
@@ -103,11 +110,14 @@ def test_a_statement_is_about_one_plan(applied):
 
 def test_a_verdict_about_every_node_names_those_that_it_was_not_asked_of(applied):
     applied.decide("E.6", covered=["rke-cp01", "rke-platform01"])
-    (found,) = (each for each in standings(applied.log) if not each.shown)
-    assert "rke-platform02, rke-platform03 joined later" in found.remark
+    (found,) = (each for each in list_gate_statuses(applied.log) if not each.counts_as_done)
+    assert "rke-platform02, rke-platform03 joined later" in found.invalid_reason
 
 
 def test_revisions_that_went_back_are_a_restore(applied):
     for revision, shown in ((500, True), (900, True), (700, False)):
         applied.bind(workers=3, revisions={"rke-cp01": revision})
-        assert [standing(applied, key).shown for key in ("D2.nodes", "F6-2R")] == [shown, True]
+        assert [standing(applied, key).counts_as_done for key in ("D2.nodes", "F6-2R")] == [
+            shown,
+            True,
+        ]

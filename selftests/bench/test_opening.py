@@ -2,41 +2,48 @@
 
 import pytest
 
-from bench import logbook, opening
-from bench.opening import Opened, missed, told
+from bench import page_load, synthetic_log
+from bench.page_load import PageTimings, check_page_goals, format_comparison
 from rke2_acceptance.applylog import anchors
-from rke2_acceptance.applylog.reading import read
-from rke2_acceptance.applylog.record import Kind
+from rke2_acceptance.applylog.chain import read_log_lines
+from rke2_acceptance.applylog.record import LineKind
 
 
 def opened(entries, seconds, page=4_000_000):
-    return Opened(entries, 9_000_000, page, 1.0, (seconds, seconds, 9.0), (0.1, 0.1, 0.1))
+    return PageTimings(entries, 9_000_000, page, 1.0, (seconds, seconds, 9.0), (0.1, 0.1, 0.1))
 
 
 def test_the_log_holds_so_many_verdicts_and_verifies(tmp_path):
-    size = logbook.write(tmp_path / "lab", 250)
-    lines = list(read(tmp_path / "lab"))
-    assert sum(line.kind is Kind.GATE for line in lines) == 250
-    assert {line.kind for line in lines} >= {Kind.STEP, Kind.SAMPLE, Kind.DEVIATION, Kind.RUN_END}
+    size = synthetic_log.write_synthetic_log(tmp_path / "lab", 250)
+    lines = list(read_log_lines(tmp_path / "lab"))
+    assert sum(line.kind is LineKind.GATE for line in lines) == 250
+    assert {line.kind for line in lines} >= {
+        LineKind.STEP,
+        LineKind.SAMPLE,
+        LineKind.DEVIATION,
+        LineKind.RUN_END,
+    }
     assert size == (tmp_path / "lab" / "apply-log.jsonl").stat().st_size
-    assert anchors.verify(tmp_path / "lab").problems == ()
+    assert anchors.verify_log(tmp_path / "lab").problems == ()
 
 
 def test_the_median_is_told_with_its_ratio():
-    lines = told(opened(100, 0.1), opened(10_000, 0.5))
+    lines = format_comparison(opened(100, 0.1), opened(10_000, 0.5))
     assert "10,000 entries: usable after 600 ms (500 ms loaded, then 100 ms" in lines[1]
     assert lines[2].startswith("100 times as many entries: 3.0 times as long to open, 1.0 times")
 
 
 def test_a_missed_goal_is_named():
-    assert missed(opened(10_000, 0.5)) == []
-    assert missed(opened(10_000, 0.95)) == ["apply-log.html of 10,000 entries: usable within 1 s"]
-    assert missed(opened(10_000, 0.5, 6_000_000)) == [
+    assert check_page_goals(opened(10_000, 0.5)) == []
+    assert check_page_goals(opened(10_000, 0.95)) == [
+        "apply-log.html of 10,000 entries: usable within 1 s"
+    ]
+    assert check_page_goals(opened(10_000, 0.5, 6_000_000)) == [
         "apply-log.html of 10,000 entries: below 6 MB"
     ]
 
 
 @pytest.mark.external
 def test_a_page_is_measured_and_told(monkeypatch):
-    monkeypatch.setattr(opening, "ENTRIES", opening.FEW)
-    assert "MB of a log of" in opening.told(*opening.measured())[0]
+    monkeypatch.setattr(page_load, "LONG_LOG_ENTRIES", page_load.SHORT_LOG_ENTRIES)
+    assert "MB of a log of" in page_load.format_comparison(*page_load.measure_pages())[0]

@@ -8,7 +8,7 @@ from bench.relay import Relay, RelayProcess
 
 
 async def echo(reader, writer):
-    while piece := await reader.read(1024):
+    while piece := await reader.read_file(1024):
         writer.write(piece)
         await writer.drain()
     writer.close()

@@ -4,19 +4,19 @@ import re
 
 import pytest
 
-from rke2_acceptance.gates import lookup
-from rke2_acceptance.session.outcomes import message
+from rke2_acceptance.gates import get_gate
+from rke2_acceptance.session.outcomes import format_error
 
 
 def test_an_attribute_error_names_the_line_in_the_test():
     with pytest.raises(AttributeError) as caught:
-        _ = lookup("0.7").nonesuch
+        _ = get_gate("0.7").nonesuch
     assert re.fullmatch(
-        r"the test raised AttributeError: .*test_blame.py:\d+\)", message(caught.value)
+        r"the test raised AttributeError: .*test_blame.py:\d+\)", format_error(caught.value)
     )
 
 
 def test_an_error_inside_the_package_is_a_defect():
     with pytest.raises(KeyError) as caught:
-        lookup("nonesuch")
-    assert message(caught.value).startswith("a defect of this suite")
+        get_gate("nonesuch")
+    assert format_error(caught.value).startswith("a defect of this suite")

@@ -4,9 +4,9 @@ import threading
 import time
 
 from rke2_acceptance.drills.availability.sampler import Sampler
-from rke2_acceptance.drills.availability.samples import Target
+from rke2_acceptance.drills.availability.samples import SampleTarget
 
-ALL = tuple(Target)
+ALL = tuple(SampleTarget)
 PATIENCE = 20.0
 
 

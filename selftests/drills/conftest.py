@@ -7,11 +7,11 @@ from typing import Any
 import asyncssh
 import pytest
 
-from rke2_acceptance.drills.availability.probes import probes
-from rke2_acceptance.drills.availability.sampler import Pace, Sampler
+from rke2_acceptance.drills.availability.probes import build_probes
+from rke2_acceptance.drills.availability.sampler import Sampler, SamplingSchedule
 from selftests.drills.clock import PatientClock, Stepped
 from selftests.drills.readyz import PORT, VIP, Certificates, ReadyzServer
-from selftests.reach.conftest import Site, site, wetopi
+from selftests.transport.conftest import Site, site, wetopi
 
 __all__ = ["site", "wetopi"]
 
@@ -40,8 +40,8 @@ class Stage:
 
     def stepped(self, bastion=None, *, interval=0.25, limit=5.0):
         """A sampler of the API through the bastion."""
-        targets = probes(bastion or self.link(), VIP, PORT, self.certificates.client)
-        stepper = Stepped(targets, Pace(interval, limit))
+        targets = build_probes(bastion or self.link(), VIP, PORT, self.certificates.client)
+        stepper = Stepped(targets, SamplingSchedule(interval, limit))
         self.steppers.append(stepper)
         return stepper
 
@@ -49,8 +49,8 @@ class Stage:
         """A sampler that goes on by itself."""
         clock = PatientClock()
         return Sampler(
-            probes(self.link(), VIP, PORT, self.certificates.client),
-            Pace(0.05, 5.0),
+            build_probes(self.link(), VIP, PORT, self.certificates.client),
+            SamplingSchedule(0.05, 5.0),
             sink=self.records.append,
             on_change=lambda _change: None,
             clock=clock,

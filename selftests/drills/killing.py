@@ -16,8 +16,8 @@ from pathlib import Path
 
 from rke2_acceptance.applylog import ledger
 from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.applylog.record import Kind
-from rke2_acceptance.asking.milestones import LOOKED_AFTER
+from rke2_acceptance.applylog.record import LineKind
+from rke2_acceptance.queries.milestones import INSPECTED_AFTERWARDS
 
 _write = Ledger.append
 _steps = count(1)
@@ -32,8 +32,8 @@ def pytest_configure():
 def _append(self, kind, /, **fields):
     line = _write(self, kind, **fields)
     wanted, at = os.environ["KILL_GATE"], os.environ["KILL_AT"]
-    told = kind in {Kind.STEP, Kind.LATCH} and fields.get("gate") == wanted
-    own = told and fields["step"] != LOOKED_AFTER
+    told = kind in {LineKind.STEP, LineKind.LATCH} and fields.get("gate") == wanted
+    own = told and fields["step"] != INSPECTED_AFTERWARDS
     named = f"{fields.get('step')}: {fields.get('state')}: {fields.get('host')}"
     if own and at in {str(next(_steps)), named}:
         _strike(f"{fields['step']}: {fields['state']}")

@@ -8,16 +8,16 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TypeVar
 
+from rke2_acceptance.components.restore.seal import SEAL_DIR
 from rke2_acceptance.lab import inventory
-from rke2_acceptance.lab.model.host import Link
-from rke2_acceptance.lab.model.pace import Pace
+from rke2_acceptance.lab.components.nodes import taints
+from rke2_acceptance.lab.components.preconditions import workstation
+from rke2_acceptance.lab.model.delays import Delays
+from rke2_acceptance.lab.model.host import LinkState
 from rke2_acceptance.lab.model.phase import Phase
-from rke2_acceptance.lab.server import Lab, Settings
+from rke2_acceptance.lab.server import Lab, LabSettings
 from rke2_acceptance.lab.shell.interpreter import Shell
 from rke2_acceptance.lab.shell.streams import Streams
-from rke2_acceptance.lab.subjects.nodes import taints
-from rke2_acceptance.lab.subjects.preconditions import controller
-from rke2_acceptance.subjects.restore.seal import MARKS
 
 T = TypeVar("T")
 
@@ -39,23 +39,23 @@ LIMITS = {
     "undo_drain": 30.0,
     "ready_holds": 0.2,
 }
-PACE = Pace(
-    fall=0.05,
-    rise=0.03,
-    takeover=0.1,
-    preempt=0.02,
-    election=0.02,
-    supervisor=0.02,
-    etcd=0.02,
-    api=0.02,
-    ready=0.01,
-    join=0.02,
-    promote=0.03,
-    flag=0.05,
-    status=0.03,
-    grace=0.3,
-    reset=0.1,
-    refusal=0.05,
+PACE = Delays(
+    keepalived_fall=0.05,
+    keepalived_rise=0.03,
+    vip_takeover=0.1,
+    vip_preempt=0.02,
+    etcd_election=0.02,
+    supervisor_start=0.02,
+    etcd_start=0.02,
+    api_start=0.02,
+    server_ready=0.01,
+    join_retry=0.02,
+    learner_promotion=0.03,
+    reset_flag_removal=0.05,
+    voter_condition_update=0.03,
+    node_monitor_grace=0.3,
+    cluster_reset=0.1,
+    cluster_reset_failure=0.05,
 )
 
 
@@ -119,7 +119,7 @@ class Outliving:
     """
 
     def __init__(self, folder, *, phase=Phase.C, nodes=3, **limits):
-        self.lab = Lab(Settings(folder / "labs", phase=phase, nodes=nodes))
+        self.lab = Lab(LabSettings(folder / "labs", phase=phase, nodes=nodes))
         self.relay = Relay()
         self.control = folder / "control"
         self.holding, self.go = threading.Event(), threading.Event()
@@ -144,18 +144,18 @@ class Outliving:
         await self.relay.listen(self.lab.port)
         await asyncio.start_unix_server(self._obey, self.control)
         self.world.limits |= self._limits
-        self.world.pace = PACE
-        controller.lay_out(self._folder, self.world, self.relay.port, ())
-        self.inventory = inventory.write(
-            self.world, self._folder, self.relay.port, scenario=False, rtt=0.0
+        self.world.delays = PACE
+        workstation.create_workstation(self._folder, self.world, self.relay.port, ())
+        self.inventory = inventory.write_inventory_files(
+            self.world, self._folder, self.relay.port, has_scenario=False, rtt=0.0
         )
 
     async def _obey(self, reader, writer):
-        means, *seconds = (await reader.read()).decode().split()
+        means, *seconds = (await reader.read_file()).decode().split()
         if means == "cut":
             self.relay.cut(float((seconds or ["inf"])[0]))
         elif means == "stop":
-            self.world.bastion.files.file(STOP, b"grace: not now\n", 0o600, "ubuntu")
+            self.world.bastion.files.add_file(STOP, b"grace: not now\n", 0o600, "ubuntu")
         else:
             self.holding.set()
             await asyncio.to_thread(self.go.wait, 90)
@@ -181,8 +181,8 @@ class Outliving:
 
         def repair():
             self.relay.mend()
-            self.lab.renew()
-            self.world.pace = PACE
+            self.lab.reset_world()
+            self.world.delays = PACE
 
         self.inside(repair)
 
@@ -192,7 +192,7 @@ class Outliving:
 
     def hurry(self):
         """Let so much time pass that every timer has fired."""
-        self.inside(self.world.timeline.hurry)
+        self.inside(self.world.timeline.fast_forward)
 
     def eventually(self, look, within=8.0):
         """What a look inside still finds when it finds nothing, or when the time is over."""
@@ -207,12 +207,12 @@ class Outliving:
         found = [each for host in world.control_planes for each in _of(host)]
         for machine in world.layout.workers:
             found += _of_worker(world.hosts[machine.name], world.objects)
-        holders = [host.name for host in world.holders()]
+        holders = [host.name for host in world.list_vip_holders()]
         if holders != ["rke-cp01"]:
             found.append(f"the VIP is on {holders}")
-        clusters = [world.with_life(cluster) for cluster in world.etcd]
+        clusters = [world.refresh_live_members(cluster) for cluster in world.etcd]
         voters = [
-            m.node for c in clusters for m in c.members if not m.learner and m.node in c.alive
+            m.node for c in clusters for m in c.members if not m.learner and m.node in c.alive_nodes
         ]
         if sorted(voters) != [host.name for host in world.control_planes]:
             found.append(f"etcd votes on {voters}")
@@ -234,13 +234,14 @@ class Outliving:
     def latched(self):
         """Whether the bastion and the first control plane have a latch."""
         first = self.world.first_control_plane
-        return self.world.bastion.files.has(LATCH), any(
-            each.startswith(("reset-", "restored-")) for each in first.files.children(MARKS)
+        return self.world.bastion.files.exists(LATCH), any(
+            each.startswith(("reset-", "restored-"))
+            for each in first.files.list_directory(SEAL_DIR)
         )
 
     def locked(self):
         """Whether a run has the lock."""
-        return self.world.bastion.files.has(LOCK)
+        return self.world.bastion.files.exists(LOCK)
 
 
 def _of(host):
@@ -253,7 +254,7 @@ def _of(host):
 
 def _of_worker(host, store):
     # For a while a node is Ready whose machine is away.
-    if host.link is not Link.UP or not host.active("rke2-agent.service"):
+    if host.link is not LinkState.UP or not host.is_unit_active("rke2-agent.service"):
         yield f"{host.name} is away, or its agent does not run"
     node = store.get("Node", "", host.name)
     assert node is not None

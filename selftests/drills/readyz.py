@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 
 from rke2_acceptance.lab.model.pki import Pki
 from rke2_acceptance.lab.model.seed import Seed
-from selftests.reach.loop import BACKGROUND
+from selftests.transport.loop import BACKGROUND
 
 OK = (200, b"ok")
 VIP = "10.72.0.20"
@@ -33,14 +33,16 @@ class Certificates:
 
         def serving(name, *, foreign=False):
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-            context.load_cert_chain(held(name, pki.serving(name, (VIP,), foreign=foreign)))
+            context.load_cert_chain(
+                held(name, pki.issue_serving_certificate(name, (VIP,), use_foreign_ca=foreign))
+            )
             context.load_verify_locations(cadata=pki.client_ca.certificate.decode())
             context.verify_mode = ssl.CERT_REQUIRED
             return context
 
         client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         client.load_verify_locations(cadata=pki.server_ca.certificate.decode())
-        client.load_cert_chain(held("admin", pki.admin()))
+        client.load_cert_chain(held("admin", pki.issue_admin_certificate()))
         return cls(serving("server"), client, serving("foreign", foreign=True))
 
 

@@ -6,13 +6,13 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from itertools import count
 
-from rke2_acceptance.applylog.counting.log import Log
+from rke2_acceptance.applylog.chain import read_log_lines
 from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.applylog.reading import read
-from rke2_acceptance.asking.milestones import LOOKED_AFTER
+from rke2_acceptance.applylog.state.log_state import LogState
 from rke2_acceptance.gates import GATES
+from rke2_acceptance.queries.milestones import INSPECTED_AFTERWARDS
 from rke2_acceptance.report.command import main as applylog
-from rke2_acceptance.report.console import status_lines
+from rke2_acceptance.report.console import format_status_lines
 from selftests.advice import checking
 from selftests.passed import CONTROL_PLANES, RUN, write
 from selftests.session.suite import begin, log_lines
@@ -103,7 +103,7 @@ class Runners:
     def steps(self, gate):
         """The last run's step lines of that gate's drill."""
         lines = self.last_lines("step", gate=gate)
-        return [line for line in lines if line["step"] != LOOKED_AFTER]
+        return [line for line in lines if line["step"] != INSPECTED_AFTERWARDS]
 
     def titles(self, gate):
         """Their steps and states."""
@@ -122,19 +122,24 @@ class Runners:
         """What the last run told of an unfinished drill of that run, before it did anything."""
         mine = [each for each in self.lines if each["run"] == self.last_run]
         told = next(
-            each for each in mine if each.get("step") == LOOKED_AFTER and each.get("of") == run
+            each
+            for each in mine
+            if each.get("step") == INSPECTED_AFTERWARDS and each.get("of") == run
         )
         before = [each for each in mine if each["seq"] < told["seq"]]
         # What it did before was to undo that drill.
         others = [each for each in before if each.get("of") != run]
-        kinds = {each["kind"] for each in others if each.get("step") != LOOKED_AFTER}
+        kinds = {each["kind"] for each in others if each.get("step") != INSPECTED_AFTERWARDS}
         assert kinds == {"run-start"}
         return told
 
     @property
     def undos(self):
         """What the log says is not known to be brought back."""
-        return [f"{each.key} {each.verdict}" for each in Log.of(read(self.reports / "lab")).undos]
+        return [
+            f"{each.key} {each.verdict}"
+            for each in LogState.from_lines(read_log_lines(self.reports / "lab")).open_undos
+        ]
 
     def owed(self, gate):
         """The same, as the last run's steps have it, which was killed."""
@@ -145,7 +150,11 @@ class Runners:
 
     def status(self):
         """The lines of `applylog status`."""
-        return list(status_lines(Log.of(read(self.reports / "lab")), datetime.now(UTC)))
+        return list(
+            format_status_lines(
+                LogState.from_lines(read_log_lines(self.reports / "lab")), datetime.now(UTC)
+            )
+        )
 
     def verify(self):
         """The log holds."""

@@ -2,19 +2,19 @@
 
 import pytest
 
-from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.drills.units import (
     DrillUnits,
-    Progress,
-    Transient,
-    parse_leftovers,
-    parse_services,
-    parse_transients,
+    TransientUnit,
+    UnitProgress,
+    parse_leftover_units,
+    parse_server_services,
+    parse_transient_units,
 )
-from rke2_acceptance.inventory.verdicts import Undecided
-from selftests.subjects.drilling import drilled, node
-from selftests.subjects.texts import unit
-from selftests.subjects.world import Reply
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.results import ParseError
+from selftests.components.drilling import drilled, node
+from selftests.components.texts import unit
+from selftests.components.world import Reply
 
 HOST = "rke-cp02"
 NAME = "rke2-drill-20261130T120000Z-ab12-C-6-1"
@@ -45,7 +45,7 @@ def test_services():
 
 def test_a_masked_server_is_told_apart_from_a_missing_one():
     masked = {"LoadState": "masked", "ActiveState": "inactive", "UnitFileState": "masked"}
-    services = parse_services(
+    services = parse_server_services(
         unit("keepalived.service") + "\n" + unit("rke2-server.service", **masked)
     )
     assert (services.server.load, services.server.enabled) == ("masked", False)
@@ -61,31 +61,31 @@ def test_a_masked_server_is_told_apart_from_a_missing_one():
     ],
 )
 def test_other_units_are_refused(text):
-    with pytest.raises(Misread):
-        parse_services(text)
+    with pytest.raises(ParseError):
+        parse_server_services(text)
 
 
 @pytest.mark.parametrize(
     ("states", "result", "status", "course"),
     [
-        ("loaded active exited", "success", "0", Progress.DONE),
-        ("loaded activating start", "success", "0", Progress.RUNNING),
-        ("loaded deactivating stop", "success", "0", Progress.RUNNING),
-        ("loaded inactive dead", "success", "0", Progress.WAITING),
-        ("loaded failed failed", "exit-code", "1", Progress.FAILED),
-        ("loaded failed failed", "signal", "15", Progress.FAILED),
-        ("loaded failed failed", "oom-kill", "9", Progress.FAILED),
-        ("loaded activating start", "timeout", "0", Progress.FAILED),
-        ("loaded active exited", "success", "7", Progress.FAILED),
-        ("not-found inactive dead", "success", "0", Progress.ABSENT),
+        ("loaded active exited", "success", "0", UnitProgress.DONE),
+        ("loaded activating start", "success", "0", UnitProgress.RUNNING),
+        ("loaded deactivating stop", "success", "0", UnitProgress.RUNNING),
+        ("loaded inactive dead", "success", "0", UnitProgress.WAITING),
+        ("loaded failed failed", "exit-code", "1", UnitProgress.FAILED),
+        ("loaded failed failed", "signal", "15", UnitProgress.FAILED),
+        ("loaded failed failed", "oom-kill", "9", UnitProgress.FAILED),
+        ("loaded activating start", "timeout", "0", UnitProgress.FAILED),
+        ("loaded active exited", "success", "7", UnitProgress.FAILED),
+        ("not-found inactive dead", "success", "0", UnitProgress.ABSENT),
     ],
 )
 def test_the_course_of_a_step(states, result, status, course):
     world = drilled()
     text = shown(f"{NAME}.service", *states.split(), Result=result, ExecMainStatus=status)
     world.say(HOST, SHOW_STEP, Reply(text))
-    step = DrillUnits(world.cluster, world).step(node(), NAME)
-    assert (step.course, step.status) == (course, int(status))
+    step = DrillUnits(world.cluster, world).step_unit(node(), NAME)
+    assert (step.progress, step.status) == (course, int(status))
 
 
 TIMER, SERVICE = f"{UNDO}.timer", f"{UNDO}.service"
@@ -106,8 +106,8 @@ def test_an_undo(timer, service, armed, gone):
     world = drilled()
     text = shown(TIMER, *timer.split()) + "\n" + shown(SERVICE, *service.split())
     world.say(HOST, SHOW_UNDO, Reply(text))
-    undo = DrillUnits(world.cluster, world).undo(node(), UNDO)
-    assert (undo.armed, undo.gone) == (armed, gone)
+    undo = DrillUnits(world.cluster, world).undo_units(node(), UNDO)
+    assert (undo.armed, undo.is_removed) == (armed, gone)
 
 
 @pytest.mark.parametrize(
@@ -121,15 +121,15 @@ def test_an_undo(timer, service, armed, gone):
     ],
 )
 def test_what_is_no_such_unit_is_refused(text):
-    with pytest.raises(Misread):
-        parse_transients(text, f"{NAME}.service")
+    with pytest.raises(ParseError):
+        parse_transient_units(text, f"{NAME}.service")
 
 
 @pytest.mark.parametrize("name", ["", "a b", "a;reboot", "-x", "a.service", "a\n"])
 def test_a_name_that_is_none_is_never_sent(name):
     world = drilled()
     with pytest.raises(ValueError, match="not a unit's name"):
-        DrillUnits(world.cluster, world).step(node(), name)
+        DrillUnits(world.cluster, world).step_unit(node(), name)
     assert not world.sent
 
 
@@ -148,21 +148,21 @@ def test_leftovers():
 
 
 def test_no_leftovers_is_an_answer():
-    assert parse_leftovers("") == ()
+    assert parse_leftover_units("") == ()
 
 
 @pytest.mark.parametrize("line", ["0 loaded units listed.", "ssh.service loaded active running x"])
 def test_what_is_no_leftover_is_refused(line):
-    with pytest.raises(Misread):
-        parse_leftovers(line)
+    with pytest.raises(ParseError):
+        parse_leftover_units(line)
 
 
 def test_a_silent_node_is_undecided():
     world = drilled()
     world.say(HOST, SHOW_STEP, Reply(silent="rke-cp02: no answer"))
-    with pytest.raises(Undecided, match="rke-cp02: no answer"):
-        DrillUnits(world.cluster, world).step(node(), NAME)
+    with pytest.raises(InconclusiveError, match="rke-cp02: no answer"):
+        DrillUnits(world.cluster, world).step_unit(node(), NAME)
 
 
 def test_a_unit_without_a_known_status_is_judged_by_its_state():
-    assert Transient("a.service", "loaded", "active", "exited").course is Progress.DONE
+    assert TransientUnit("a.service", "loaded", "active", "exited").progress is UnitProgress.DONE

@@ -9,22 +9,22 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import asdict
 
-from rke2_acceptance.asking.requests import (
+from rke2_acceptance.components.argocd.drift_edit import ConfigMapEdit
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.requests import (
+    CommandResult,
     HostCommand,
+    HttpResponse,
     KubeChange,
     KubeGet,
-    Output,
-    Response,
-    Silence,
+    NoResponse,
 )
-from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.subjects.argocd.drift_edit import Edit
-from selftests.subjects.argocd.test_drift import config_map
-from selftests.subjects.drilling import context_in
-from selftests.subjects.world import AT
+from selftests.components.argocd.test_drift import config_map
+from selftests.components.drilling import context_in
+from selftests.components.world import AT
 
 ITEM = config_map({"tier": "x", "region": "gra"}, uid="uid-1")
-EDIT = Edit.of(ITEM)
+EDIT = ConfigMapEdit.from_config_map(ITEM)
 
 
 @dataclass
@@ -40,23 +40,23 @@ class Cluster:
     log: list[str] = field(default_factory=list)
     fields: list[dict[str, Any]] = field(default_factory=list)
 
-    def ask(self, requests):
+    def send(self, requests):
         return {each: self._answer(each) for each in requests}
 
-    refresh = ask
+    refresh = send
 
     def _answer(self, request):
         if isinstance(request, HostCommand):
-            return Output(request, 0, b"", b"", AT, 0.01)
+            return CommandResult(request, 0, b"", b"", AT, 0.01)
         if isinstance(request, KubeChange):
             self.sent.append(json.loads(request.body or ""))
             if self.answers is None:
-                return Silence(request, "the link was lost", AT, 1.0)
-            return Response(request, self.answers, b'{"message":"modified"}', AT, 0.01)
+                return NoResponse(request, "the link was lost", AT, 1.0)
+            return HttpResponse(request, self.answers, b'{"message":"modified"}', AT, 0.01)
         assert isinstance(request, KubeGet)
         if not self.there:
             status = {"reason": "NotFound", "details": {"name": "settings"}}
-            return Response(request, 404, json.dumps(status).encode(), AT, 0.01)
+            return HttpResponse(request, 404, json.dumps(status).encode(), AT, 0.01)
         about = {
             "name": "settings",
             "namespace": "platform",
@@ -64,7 +64,7 @@ class Cluster:
             "resourceVersion": "9",
         }
         item = {"kind": "ConfigMap", "metadata": about, "data": self.data}
-        return Response(request, 200, json.dumps(item).encode(), AT, 0.01)
+        return HttpResponse(request, 200, json.dumps(item).encode(), AT, 0.01)
 
     def step(self, what, /, **fields):
         self.log.append(f"{what}: {fields.get('state')}")
@@ -78,7 +78,7 @@ class Cluster:
 
 def test_it_is_made_of_exactly_the_state_that_was_seen_and_the_log_has_no_value():
     cluster = Cluster()
-    EDIT.make(cluster.context, ITEM)
+    EDIT.apply(cluster.context, ITEM)
     assert cluster.sent == [{"metadata": {"resourceVersion": "7"}, "data": {"region": "gra\n"}}]
     assert cluster.log == ["edit what Git manages: sending", "edit what Git manages: done"]
     assert "gra" not in json.dumps(cluster.fields)
@@ -89,19 +89,19 @@ def test_it_is_made_of_exactly_the_state_that_was_seen_and_the_log_has_no_value(
 )
 def test_what_is_not_made_is_told_and_not_sent_again(answers, state):
     cluster = Cluster(answers=answers)
-    with pytest.raises(Undecided):
-        EDIT.make(cluster.context, ITEM)
+    with pytest.raises(InconclusiveError):
+        EDIT.apply(cluster.context, ITEM)
     assert len(cluster.sent) == 1
     assert cluster.log[-1] == f"edit what Git manages: {state}"
 
 
 def test_what_cannot_be_recorded_is_not_made_but_is_taken_back():
     cluster = Cluster(log_breaks=True)
-    with pytest.raises(Undecided, match="the apply log is broken"):
-        EDIT.make(cluster.context, ITEM)
+    with pytest.raises(InconclusiveError, match="the apply log is broken"):
+        EDIT.apply(cluster.context, ITEM)
     assert cluster.sent == []
     cluster.data["region"] = "gra\n"
-    EDIT.take_back(cluster.context)
+    EDIT.revert(cluster.context)
     assert len(cluster.sent) == 1
 
 
@@ -119,27 +119,27 @@ def test_what_cannot_be_recorded_is_not_made_but_is_taken_back():
 )
 def test_only_the_edit_itself_is_taken_back(changes, found, sent):
     cluster = Cluster(**changes)
-    assert EDIT.take_back(cluster.context).endswith(found)
+    assert EDIT.revert(cluster.context).endswith(found)
     wanted = [{"metadata": {"resourceVersion": "9"}, "data": {"region": "gra"}}]
     assert cluster.sent == (wanted if sent else [])
 
 
 def test_what_is_not_taken_back_is_undecided():
-    with pytest.raises(Undecided, match="409"):
-        EDIT.take_back(Cluster(data={"region": "gra\n"}, answers=409).context)
+    with pytest.raises(InconclusiveError, match="409"):
+        EDIT.revert(Cluster(data={"region": "gra\n"}, answers=409).context)
 
 
 @given(st.text(max_size=30), st.text(min_size=1, max_size=10))
 def test_the_next_run_knows_it_by_what_the_log_keeps(value, entry):
-    edit = Edit.of(config_map({entry: value}))
-    assert Edit.told({"edit": asdict(edit)}) == edit
+    edit = ConfigMapEdit.from_config_map(config_map({entry: value}))
+    assert ConfigMapEdit.from_log_fields({"edit": asdict(edit)}) == edit
     for name in asdict(edit):
-        assert Edit.told({"edit": {**asdict(edit), name: None}}) is None
+        assert ConfigMapEdit.from_log_fields({"edit": {**asdict(edit), name: None}}) is None
     cluster = Cluster(data={entry: value + "\n"}, uid="u")
-    edit.take_back(cluster.context)
+    edit.revert(cluster.context)
     assert cluster.sent[0]["data"] == {entry: value}
 
 
 @pytest.mark.parametrize("fields", [{}, {"edit": None}, {"edit": "x"}, {"edit": {}}])
 def test_a_line_without_an_edit_tells_of_none(fields):
-    assert Edit.told(fields) is None
+    assert ConfigMapEdit.from_log_fields(fields) is None

@@ -8,9 +8,9 @@ from itertools import count
 
 import pytest
 
+from rke2_acceptance.lab.components.argocd import gitops
+from rke2_acceptance.lab.components.ceph.storage import create_pending_secret
 from rke2_acceptance.lab.model.phase import Phase
-from rke2_acceptance.lab.subjects.argocd import gitops
-from rke2_acceptance.lab.subjects.ceph.storage import missed
 from selftests.drills.killed import lab_and_runners
 from selftests.drills.outliving import STOP
 from selftests.drills.runners import Kill
@@ -35,12 +35,14 @@ def expose(lab, runners):
 
     def put():
         world = lab.world
-        world.storage.raw[gitops.NAMESPACE, gitops.SECRET] = "plaintext"
+        world.storage.secret_format_overrides[gitops.NAMESPACE, gitops.REPOSITORY_SECRET] = (
+            "plaintext"
+        )
         for path in (STOP_FILE, STOP):
-            if world.bastion.files.has(path):
+            if world.bastion.files.exists(path):
                 world.bastion.files.remove(path)
-        gitops.prepare(world)
-        missed(world, world.objects, gitops.NAMESPACE, gitops.SECRET)
+        gitops.set_up_argocd(world)
+        create_pending_secret(world, world.objects, gitops.NAMESPACE, gitops.REPOSITORY_SECRET)
 
     lab.inside(put)
     if lab.inside(lab.locked):
@@ -49,7 +51,9 @@ def expose(lab, runners):
 
 def there(lab):
     return lab.inside(
-        lambda: lab.world.objects.peek("Secret", gitops.NAMESPACE, gitops.SECRET) is not None
+        lambda: (
+            lab.world.objects.peek("Secret", gitops.NAMESPACE, gitops.REPOSITORY_SECRET) is not None
+        )
     )
 
 
@@ -57,8 +61,8 @@ def others(lab):
     """Every other Secret."""
 
     def look():
-        names = {each["metadata"]["name"] for each in lab.world.objects.each("Secret")}
-        return names - {gitops.SECRET}
+        names = {each["metadata"]["name"] for each in lab.world.objects.iterate("Secret")}
+        return names - {gitops.REPOSITORY_SECRET}
 
     return lab.inside(look)
 

@@ -4,8 +4,8 @@ from itertools import count
 
 import pytest
 
+from rke2_acceptance.lab.components.argocd import gitops
 from rke2_acceptance.lab.model.phase import Phase
-from rke2_acceptance.lab.subjects.argocd import gitops
 from selftests.drills.killed import drill, kinds, lab_and_runners
 from selftests.drills.outliving import LATCH
 from selftests.drills.runners import Kill
@@ -25,16 +25,20 @@ def manage(lab, *, heals):
 
     def put():
         world = lab.world
-        world.gitops.heals = heals
-        gitops.track(world)
+        world.gitops.self_heals = heals
+        gitops.add_tracked_configmap(world)
         status = {"sync": {"status": "Synced"}}
-        world.objects.merge("Application", gitops.NAMESPACE, gitops.ROOT, {"status": status})
+        world.objects.merge(
+            "Application", gitops.NAMESPACE, gitops.ROOT_APPLICATION, {"status": status}
+        )
 
     lab.inside(put)
 
 
 def data(lab):
-    item = lab.inside(lambda: lab.world.objects.peek("ConfigMap", gitops.TARGET, "settings"))
+    item = lab.inside(
+        lambda: lab.world.objects.peek("ConfigMap", gitops.TARGET_NAMESPACE, "settings")
+    )
     assert item is not None
     return item["data"]
 
@@ -42,7 +46,9 @@ def data(lab):
 def write(lab, value):
     """Somebody changes the value that the drill has edited."""
     patch = {"data": {"region": value}}
-    lab.inside(lambda: lab.world.objects.merge("ConfigMap", gitops.TARGET, "settings", patch))
+    lab.inside(
+        lambda: lab.world.objects.merge("ConfigMap", gitops.TARGET_NAMESPACE, "settings", patch)
+    )
 
 
 def edited(lab):
@@ -120,4 +126,4 @@ def test_an_undo_that_cannot_be_sent_forbids_further_drills_and_is_done_by_the_n
         lab.inside(lab.relay.mend)
         looked = runners.run(LOOK)
         assert data(lab) == DATA, looked.text
-        assert not lab.inside(lambda: lab.world.bastion.files.has(LATCH))
+        assert not lab.inside(lambda: lab.world.bastion.files.exists(LATCH))

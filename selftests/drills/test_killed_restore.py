@@ -4,8 +4,8 @@ import time
 
 import pytest
 
-from rke2_acceptance.lab.model.host import Link
-from rke2_acceptance.subjects.restore.seal import MARKS, command
+from rke2_acceptance.components.restore.seal import SEAL_DIR, build_seal_command
+from rke2_acceptance.lab.model.host import LinkState
 from selftests.advice.following import FOLLOW_ALL
 from selftests.drills.killed import SELECTED, drill, lab_and_runners
 from selftests.drills.runners import Kill
@@ -38,14 +38,14 @@ def both(tmp_path):
     with lab_and_runners(tmp_path, undo_outage=60) as (lab, runners):
         yield lab, runners
         runners.verify()
-        serving = [each for each in lab.world.etcd if lab.world.with_life(each).quorum]
+        serving = [each for each in lab.world.etcd if lab.world.refresh_live_members(each).quorum]
         assert len(serving) <= 1, "a second cluster"
 
 
 def timers_heal(lab):
     def stopped():
-        lab.world.timeline.hurry()
-        return lab.stopped()
+        lab.world.timeline.fast_forward()
+        return lab.as_stopped()
 
     assert lab.eventually(stopped) == []
     assert len(lab.world.etcd) == 1, "there was a reset"
@@ -54,8 +54,8 @@ def timers_heal(lab):
 def as_before(lab):
     assert lab.eventually(lab.unhealthy) == []
     for host in lab.world.control_planes:
-        assert set(host.files.children(MARKS)) <= {"seal.sh"}
-        assert not host.files.children("/etc/systemd/system/rke2-server.service.d")
+        assert set(host.files.list_directory(SEAL_DIR)) <= {"seal.sh"}
+        assert not host.files.list_directory("/etc/systemd/system/rke2-server.service.d")
 
 
 def held(lab, runners, at):
@@ -68,7 +68,7 @@ def test_these_are_its_steps_and_timers_that_fire_after_the_reset_harm_nothing(b
     held(lab, runners, f"start rke2-server: sending: {CP02}")
     lab.hurry()
     time.sleep(0.3)
-    assert lab.inside(lab.stopped) == [CP02, CP03]
+    assert lab.inside(lab.as_stopped) == [CP02, CP03]
     lab.go.set()
     assert runners.end().status == 0
     marks = " ".join(each.split()[0] for each in runners.timeline("F6-3"))
@@ -112,12 +112,12 @@ def test_the_next_run_starts_them_at_once_and_what_comes_late_is_refused(both, a
             lab.type(peer, "systemctl reboot")
         time.sleep(1.5)
         assert lab.type(CP02, "systemctl start rke2-server") == 1
-        assert lab.inside(lab.stopped) == [CP01, CP02, CP03]
+        assert lab.inside(lab.as_stopped) == [CP01, CP02, CP03]
     assert "no reset began: every server is started again" in runners.run(LOOK).text
     assert "FROZEN" not in runners.status()[0]
-    assert lab.type(CP01, command("commit", dead)) == 75
-    assert lab.type(CP02, command("seal", dead)) == 75
-    assert lab.type(CP02, command("do", dead, 9, "systemctl stop rke2-server")) == 75
+    assert lab.type(CP01, build_seal_command("commit", dead)) == 75
+    assert lab.type(CP02, build_seal_command("seal", dead)) == 75
+    assert lab.type(CP02, build_seal_command("do", dead, 9, "systemctl stop rke2-server")) == 75
     as_before(lab)
     assert runners.run("--clear-latch=grace: whole").status == 0
     assert runners.undos == []
@@ -126,12 +126,12 @@ def test_the_next_run_starts_them_at_once_and_what_comes_late_is_refused(both, a
 def test_without_the_first_control_plane_no_peer_is_touched(both):
     lab, runners = both
     drill(runners, Kill("F6-3", SEALED))
-    lab.world.hosts[CP01].link = Link.DOWN
+    lab.world.hosts[CP01].link = LinkState.DOWN
     assert "whether its reset began is unknown" in runners.run(LOOK).text
     cleared = runners.run("--clear-latch=grace: it will be fine")
     assert (cleared.status, runners.undos) == (1, ["F6-3.undo UNKNOWN"])
     assert f"{CP02}: rke2-server.service is inactive" in cleared.text
-    assert lab.inside(lab.stopped) == [CP01, CP02, CP03]
+    assert lab.inside(lab.as_stopped) == [CP01, CP02, CP03]
 
 
 @pytest.mark.parametrize(
@@ -151,14 +151,16 @@ def test_a_start_by_hand_or_by_a_timer_just_then_means_no_reset(both, at, host):
 def test_a_peer_that_is_lost_while_it_is_sealed(tmp_path):
     with lab_and_runners(tmp_path, undo_outage=12) as (lab, runners):
         held(lab, runners, f"seal the old database: sending: {CP02}")
-        lab.type(CP02, command("seal", runners.last_run))
-        lab.world.hosts[CP02].link = Link.DOWN
-        lab.inside(lab.world.timeline.changed)
+        lab.type(CP02, build_seal_command("seal", runners.last_run))
+        lab.world.hosts[CP02].link = LinkState.DOWN
+        lab.inside(lab.world.timeline.notify_watchers)
         lab.go.set()
         ended = runners.end()
-        assert not {CP01, CP03} & set(lab.inside(lab.stopped))
-        assert f"sudo {command('free', runners.last_run)}" in " ".join(runners.status()), ended.text
-        lab.world.hosts[CP02].link = Link.UP
+        assert not {CP01, CP03} & set(lab.inside(lab.as_stopped))
+        assert f"sudo {build_seal_command('free', runners.last_run)}" in " ".join(
+            runners.status()
+        ), ended.text
+        lab.world.hosts[CP02].link = LinkState.UP
         timers_heal(lab)
 
 
@@ -190,7 +192,7 @@ def test_after_its_reset_it_is_frozen(both, done, means):
     lab.inside(lab.relay.mend)
     lab.hurry()
     assert "FROZEN: its reset began on rke-cp01; touch nothing" in runners.run(LOOK).text
-    assert lab.inside(lab.stopped) == list(CONTROL_PLANES[done:])
+    assert lab.inside(lab.as_stopped) == list(CONTROL_PLANES[done:])
     assert lab.inside(lab.latched) == (True, True)
     worst, *_, step = runners.status()
     assert "FROZEN" in worst

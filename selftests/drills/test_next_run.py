@@ -123,7 +123,7 @@ def test_a_full_disk_does_not_stop_an_undo(tmp_path):
 def test_a_failed_undo_is_a_red_row_of_its_own_and_latches(tmp_path):
     junit = tmp_path / "junit.xml"
     with lab_and_runners(tmp_path, peer_rejoin=1.0) as (lab, runners):
-        lab.inside(lambda: lab.world.trouble.start_fails.add("rke-cp02"))
+        lab.inside(lambda: lab.world.faults.start_failure_nodes.add("rke-cp02"))
         ended = runners.run("--gate=C.6,C.5", "--authorize=ada", f"--junitxml={junit}")
         assert ended.status == 1
         assert "Traceback" not in ended.text

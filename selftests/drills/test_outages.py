@@ -6,20 +6,30 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rke2_acceptance.drills.availability.allowance import Allowance, judge, unseen
-from rke2_acceptance.drills.availability.gaps import measure
-from rke2_acceptance.drills.availability.samples import Kind, Sample, Seen, State, Target
+from rke2_acceptance.drills.availability.allowance import (
+    AllowedGap,
+    check_api_availability,
+    check_sampling_complete,
+)
+from rke2_acceptance.drills.availability.gaps import compute_availability
+from rke2_acceptance.drills.availability.samples import (
+    ProbeResult,
+    ResultKind,
+    Sample,
+    SampleState,
+    SampleTarget,
+)
 from rke2_acceptance.inventory.limits import Limits
-from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.inventory.verdicts import InconclusiveError
 
 STEP = 0.25
 LETTERS = {
-    ".": Kind.OK,
-    "x": Kind.REFUSED,
-    "t": Kind.TIMEOUT,
-    "l": Kind.LINK,
-    "m": Kind.MISSED,
-    "5": Kind.STATUS,
+    ".": ResultKind.OK,
+    "x": ResultKind.REFUSED,
+    "t": ResultKind.TIMEOUT,
+    "l": ResultKind.LINK,
+    "m": ResultKind.MISSED,
+    "5": ResultKind.STATUS,
 }
 LIMITS = Limits()
 series = st.text(alphabet="..xtl", min_size=1, max_size=60)
@@ -29,7 +39,11 @@ def lane(target, letters, took=0.01):
     """One letter a start time; a blank is no sample; time-outs take a second."""
     return [
         Sample(
-            target, slot, slot * STEP, slot * STEP + (1.0 if letter == "t" else took), Seen(kind)
+            target,
+            slot,
+            slot * STEP,
+            slot * STEP + (1.0 if letter == "t" else took),
+            ProbeResult(kind),
         )
         for slot, letter in enumerate(letters)
         if (kind := LETTERS.get(letter)) is not None
@@ -39,8 +53,11 @@ def lane(target, letters, took=0.01):
 def measured(new, reused=None, control=None):
     reused = "." * len(new) if reused is None else reused
     control = "." * len(new) if control is None else control
-    return measure(
-        lane(Target.NEW, new) + lane(Target.REUSED, reused) + lane(Target.CONTROL, control), STEP
+    return compute_availability(
+        lane(SampleTarget.NEW, new)
+        + lane(SampleTarget.REUSED, reused)
+        + lane(SampleTarget.CONTROL, control),
+        STEP,
     )
 
 
@@ -49,7 +66,7 @@ def gaps(availability):
 
 
 def after(longest=10.0, at=0.1, within=15.0):
-    return [Allowance("the stop of rke-cp02", at, within, longest)]
+    return [AllowedGap("the stop of rke-cp02", at, within, longest)]
 
 
 @pytest.mark.parametrize(
@@ -84,9 +101,13 @@ def test_gaps(new, reused, control, expected):
 
 def test_each_connection_has_its_own_account():
     both = measured(".xx..t..", ".x....5.")
-    assert (both.new.longest, both.new.total, len(both.new.gaps)) == (0.5, 0.75, 2)
-    assert (both.reused.longest, both.reused.total, len(both.reused.gaps)) == (0.25, 0.5, 2)
-    assert (both.combined.longest, both.combined.total) == (0.5, 1.0)
+    assert (both.new.longest_gap, both.new.total_gap_seconds, len(both.new.gaps)) == (0.5, 0.75, 2)
+    assert (both.reused.longest_gap, both.reused.total_gap_seconds, len(both.reused.gaps)) == (
+        0.25,
+        0.5,
+        2,
+    )
+    assert (both.combined.longest_gap, both.combined.total_gap_seconds) == (0.5, 1.0)
     assert (both.new.first_failure, both.new.last_failure) == (0.25, 1.25)
     assert (both.reused.first_failure, both.reused.last_failure) == (0.25, 1.5)
     assert both.combined.kinds == {"ok": 11, "refused": 3, "timeout": 1, "status": 1}
@@ -113,27 +134,27 @@ def test_blind_time(new, control, longest, total):
 def test_a_lane_that_was_never_sampled_is_blind_throughout():
     seen = measured("....", reused="")
     assert seen.total_blind == 1.0
-    assert seen.reused.runs[0].state is State.BLIND
+    assert seen.reused.intervals[0].state is SampleState.BLIND
 
 
 def test_no_samples_measure_nothing():
     nothing = measured("")
     assert nothing.seconds == 0
     assert gaps(nothing) == []
-    with pytest.raises(Undecided, match="not sampled at all"):
-        judge(nothing, after(), LIMITS, begin=0.0)
+    with pytest.raises(InconclusiveError, match="not sampled at all"):
+        check_api_availability(nothing, after(), LIMITS, fault_time=0.0)
 
 
 @given(series, series, series, st.randoms())
 def test_the_order_of_the_samples_does_not_matter(new, reused, control, random):
     samples = [
-        *lane(Target.NEW, new),
-        *lane(Target.REUSED, reused),
-        *lane(Target.CONTROL, control),
+        *lane(SampleTarget.NEW, new),
+        *lane(SampleTarget.REUSED, reused),
+        *lane(SampleTarget.CONTROL, control),
     ]
     shuffled = list(samples)
     random.shuffle(shuffled)
-    assert measure(shuffled, STEP) == measure(samples, STEP)
+    assert compute_availability(shuffled, STEP) == compute_availability(samples, STEP)
 
 
 @given(series, series, series)
@@ -142,18 +163,22 @@ def test_the_account_adds_up(new, reused, control):
     seen = measured(new[:size], reused[:size], control[:size])
     assert seen.seconds == size * STEP
     for each in (seen.new, seen.reused, seen.combined, seen.control):
-        ends = [run.end for run in each.runs]
-        assert [run.start for run in each.runs] == [0.0, *ends[:-1]]
+        ends = [run.end for run in each.intervals]
+        assert [run.start for run in each.intervals] == [0.0, *ends[:-1]]
         assert ends[-1] == seen.seconds
-        assert all(a.state is not b.state for a, b in zip(each.runs, each.runs[1:], strict=False))
-        assert each.longest <= each.total <= seen.seconds
+        assert all(
+            a.state is not b.state for a, b in zip(each.intervals, each.intervals[1:], strict=False)
+        )
+        assert each.longest <= each.total_gap_seconds <= seen.seconds
         for gap in each.gaps:
             assert 0 <= gap.blind < gap.seconds
             assert gap.end is None or gap.seconds == gap.end - gap.start
-    assert seen.combined.total >= max(seen.new.total, seen.reused.total)
+    assert seen.combined.total_gap_seconds >= max(
+        seen.new.total_gap_seconds, seen.reused.total_gap_seconds
+    )
     assert seen.longest_blind <= seen.total_blind <= seen.seconds
     assert seen.control.gaps == ()
-    json.dumps(seen.totals(), allow_nan=False)
+    json.dumps(seen.to_log_fields(), allow_nan=False)
 
 
 @given(
@@ -164,13 +189,15 @@ def test_the_account_adds_up(new, reused, control):
 def test_one_outage_is_measured_right_within_one_interval(begin, length, interval):
     slots = int((begin + length + 1) / interval) + 1
     samples = [
-        Sample(target, slot, slot * interval, slot * interval, Seen(kind))
+        Sample(target, slot, slot * interval, slot * interval, ProbeResult(kind))
         for slot in range(slots)
-        for target in Target
+        for target in SampleTarget
         for down in [begin <= slot * interval < begin + length]
-        for kind in [Kind.REFUSED if down and target is not Target.CONTROL else Kind.OK]
+        for kind in [
+            ResultKind.REFUSED if down and target is not SampleTarget.CONTROL else ResultKind.OK
+        ]
     ]
-    (gap,) = measure(samples, interval).combined.gaps
+    (gap,) = compute_availability(samples, interval).combined.gaps
     assert gap.end is not None
     assert 0 <= gap.start - begin < interval + 1e-9
     assert 0 <= gap.end - (begin + length) < interval + 1e-9
@@ -186,29 +213,31 @@ def test_one_outage_is_measured_right_within_one_interval(begin, length, interva
         ("." * 20 + "x" * 40 + "." * 10, after(at=4.9)),
         (
             ".xx......xx....",
-            [Allowance("the stop", 0.1, 1, 0.5), Allowance("the return", 2.2, 1, 0.5)],
+            [AllowedGap("the stop", 0.1, 1, 0.5), AllowedGap("the return", 2.2, 1, 0.5)],
         ),
         # The return is set off while the stop's window is open.
         (
             ".xx...x......",
-            [Allowance("the stop", 0.1, 3, 0.5), Allowance("the return", 1.4, 3, 0.5)],
+            [AllowedGap("the stop", 0.1, 3, 0.5), AllowedGap("the return", 1.4, 3, 0.5)],
         ),
         # An election, as a real API server shows it: /readyz repeats a cached `ok` at first.
         ("...t...t...tt" + "5" * 17 + "....", after()),
         # Nothing was felt of the stop; the return's gap is measured from the return.
         (
             ".........xx....",
-            [Allowance("the stop", 0.1, 2.5, 1), Allowance("the return", 2.0, 2.5, 1)],
+            [AllowedGap("the stop", 0.1, 2.5, 1), AllowedGap("the return", 2.0, 2.5, 1)],
         ),
         # The second gap's sample was under way when the return was set off.
         (
             ".x...x......",
-            [Allowance("the stop", 0.1, 3, 0.5), Allowance("the return", 1.255, 3, 0.5)],
+            [AllowedGap("the stop", 0.1, 3, 0.5), AllowedGap("the return", 1.255, 3, 0.5)],
         ),
     ],
 )
 def test_what_a_drill_allows(new, allowances):
-    assert judge(measured(new), allowances, LIMITS, begin=allowances[0].at) == ()
+    assert (
+        check_api_availability(measured(new), allowances, LIMITS, fault_time=allowances[0].at) == ()
+    )
 
 
 @pytest.mark.parametrize(
@@ -227,7 +256,7 @@ def test_what_a_drill_allows(new, allowances):
         (
             ".x..x..x....",
             None,
-            [Allowance("the stop", 0.1, 3, 0.5), Allowance("the return", 1.5, 3, 0.5)],
+            [AllowedGap("the stop", 0.1, 3, 0.5), AllowedGap("the return", 1.5, 3, 0.5)],
             "2 times after the stop",
         ),
         # What cannot be seen does not excuse what can.
@@ -237,7 +266,9 @@ def test_what_a_drill_allows(new, allowances):
 )
 def test_what_a_drill_does_not_allow(new, control, allowances, said):
     begin = allowances[0].at if allowances else 0.0
-    findings = judge(measured(new, control=control), allowances, LIMITS, begin=begin)
+    findings = check_api_availability(
+        measured(new, control=control), allowances, LIMITS, fault_time=begin
+    )
     assert any(said in finding for finding in findings), findings
 
 
@@ -253,18 +284,22 @@ def test_what_a_drill_does_not_allow(new, control, allowances, said):
     ],
 )
 def test_what_cannot_be_decided(new, control, said):
-    with pytest.raises(Undecided) as undecided:
-        judge(measured(new, control=control), after(longest=2.5, at=0.9), LIMITS, begin=0.9)
+    with pytest.raises(InconclusiveError) as undecided:
+        check_api_availability(
+            measured(new, control=control), after(longest=2.5, at=0.9), LIMITS, fault_time=0.9
+        )
     assert said in str(undecided.value)
 
 
 def test_before_a_fault_that_allows_no_gap_the_api_must_have_been_steady():
-    with pytest.raises(Undecided, match="not steady before the drill's fault"):
-        judge(measured(".x......"), [], LIMITS, begin=1.2)
-    (finding,) = judge(measured("......x."), [], LIMITS, begin=1.2)
+    with pytest.raises(InconclusiveError, match="not steady before the drill's fault"):
+        check_api_availability(measured(".x......"), [], LIMITS, fault_time=1.2)
+    (finding,) = check_api_availability(measured("......x."), [], LIMITS, fault_time=1.2)
     assert "at a time no drill allows" in finding
 
 
 def test_trouble_with_the_record_cannot_be_decided():
-    troubled = measure(lane(Target.NEW, "."), STEP, trouble="the samples could not be recorded")
-    assert "could not be recorded" in unseen(troubled, LIMITS)[0]
+    troubled = compute_availability(
+        lane(SampleTarget.NEW, "."), STEP, sampling_error="the samples could not be recorded"
+    )
+    assert "could not be recorded" in check_sampling_complete(troubled, LIMITS)[0]

@@ -6,10 +6,10 @@ from dataclasses import replace
 import pytest
 
 from rke2_acceptance.gates import Phase
+from selftests.components.world import wetopi
 from selftests.drills.plans import Block, blocks, differences
 from selftests.passed import pass_all_before
 from selftests.session.suite import log_lines, suite, verdicts
-from selftests.subjects.world import wetopi
 
 ALL = "gate_b or gate_c or destructive"
 

@@ -9,25 +9,25 @@ from dataclasses import dataclass, field
 import pytest
 
 from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.applylog.record import Kind as LineKind
+from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.drills.availability import recorder, sampler
-from rke2_acceptance.drills.availability.allowance import unseen
-from rke2_acceptance.drills.availability.sampler import Pace, Sampler
-from rke2_acceptance.drills.availability.samples import Kind, Seen, Target
+from rke2_acceptance.drills.availability.allowance import check_sampling_complete
+from rke2_acceptance.drills.availability.sampler import Sampler, SamplingSchedule
+from rke2_acceptance.drills.availability.samples import ProbeResult, ResultKind, SampleTarget
 from rke2_acceptance.inventory.limits import Limits
-from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.inventory.verdicts import InconclusiveError
 from selftests.drills.clock import PatientClock, Stepped, wait_until
 
-PACE = Pace(0.25, 1.0)
-OK = Seen(Kind.OK)
-CONTROL = (Target.CONTROL,)
+PACE = SamplingSchedule(0.25, 1.0)
+OK = ProbeResult(ResultKind.OK)
+CONTROL = (SampleTarget.CONTROL,)
 
 
 @dataclass
 class Puppet:
     """A probe that sees what it is told, and waits while it is held."""
 
-    seen: Seen | Exception = OK
+    seen: ProbeResult | Exception = OK
     held: threading.Event = field(default_factory=threading.Event)
     closed: bool = False
     looks: int = 0
@@ -36,7 +36,7 @@ class Puppet:
     def __post_init__(self):
         self.held.set()
 
-    def look(self, limit):
+    def sample(self, timeout):
         self.looks += 1
         assert self.held.wait(20)
         if isinstance(self.seen, Exception):
@@ -48,14 +48,14 @@ class Puppet:
 
 
 def puppets():
-    return {target: Puppet() for target in Target}
+    return {target: Puppet() for target in SampleTarget}
 
 
 def running(probes, sink=lambda _record: None):
     clock = PatientClock()
     return Sampler(
         probes,
-        Pace(0.01, 10.0),
+        SamplingSchedule(0.01, 10.0),
         sink=sink,
         on_change=lambda _change: None,
         clock=clock,
@@ -65,7 +65,7 @@ def running(probes, sink=lambda _record: None):
 
 def test_a_record_is_what_the_log_holds():
     probes = puppets()
-    probes[Target.NEW].seen = Seen(Kind.REFUSED, "Connection refused")
+    probes[SampleTarget.NEW].seen = ProbeResult(ResultKind.REFUSED, "Connection refused")
     stepper = Stepped(probes, PACE)
     stepper.step(2)
     stepper.stop()
@@ -85,7 +85,7 @@ def test_a_change_can_be_a_line_of_the_apply_log(tmp_path):
     probes = puppets()
     stepper = Stepped(probes, PACE)
     stepper.step()
-    probes[Target.NEW].seen = Seen(Kind.STATUS, "500: [-]etcd failed")
+    probes[SampleTarget.NEW].seen = ProbeResult(ResultKind.STATUS, "500: [-]etcd failed")
     stepper.step()
     stepper.stop()
     ledger = Ledger.open(tmp_path, "lab")
@@ -99,7 +99,7 @@ def test_a_change_can_be_a_line_of_the_apply_log(tmp_path):
 
 def test_changes_come_in_order_of_start_times_not_of_answers():
     probes = puppets()
-    new = probes[Target.NEW]
+    new = probes[SampleTarget.NEW]
     stepper = Stepped(probes, PACE)
     stepper.step()
     new.held.clear()
@@ -108,11 +108,11 @@ def test_changes_come_in_order_of_start_times_not_of_answers():
     wait_until(lambda: new.looks == 2)
     new.held = threading.Event()
     new.held.set()
-    new.seen = Seen(Kind.REFUSED)
+    new.seen = ProbeResult(ResultKind.REFUSED)
     stepper.step()
     assert not [each for each in stepper.changes if each["to"] == "down"]
     slow.set()
-    stepper.wait_for((Target.NEW, 1))
+    stepper.wait_for((SampleTarget.NEW, 1))
     stepper.stop()
     down = [each["t"] for each in stepper.changes if each["to"] == "down"]
     assert down == [0.25]
@@ -120,11 +120,11 @@ def test_changes_come_in_order_of_start_times_not_of_answers():
 
 def test_no_more_are_on_their_way_than_the_limit_explains():
     probes = puppets()
-    probes[Target.NEW].held.clear()
+    probes[SampleTarget.NEW].held.clear()
     stepper = Stepped(probes, PACE)
     stepper.step(8, until=CONTROL)
-    assert probes[Target.NEW].looks == PACE.most == 5
-    probes[Target.NEW].held.set()
+    assert probes[SampleTarget.NEW].looks == PACE.max_in_flight == 5
+    probes[SampleTarget.NEW].held.set()
     measured = stepper.stop()
     assert measured.new.kinds == {"ok": 5, "missed": 3}
     assert measured.total_blind == 0.75
@@ -134,17 +134,17 @@ def test_start_times_that_were_slept_through_are_recorded_as_missed():
     stepper = Stepped(puppets(), PACE)
     stepper.step()
     stepper.clock.go_to(2.3)
-    stepper.wait_for(*((target, 9) for target in Target))
+    stepper.wait_for(*((target, 9) for target in SampleTarget))
     measured = stepper.stop()
     assert measured.new.kinds == measured.control.kinds == {"ok": 2, "missed": 8}
     assert measured.longest_blind == 2.0
-    assert unseen(measured, Limits(sampler_blind=1.9)) != ()
-    assert unseen(measured, Limits(sampler_blind=2.0)) == ()
+    assert check_sampling_complete(measured, Limits(sampler_blind=1.9)) != ()
+    assert check_sampling_complete(measured, Limits(sampler_blind=2.0)) == ()
 
 
 def test_a_mistake_of_a_probe_is_blind_and_not_lost():
     probes = puppets()
-    probes[Target.REUSED].seen = ZeroDivisionError("one\ntwo")
+    probes[SampleTarget.REUSED].seen = ZeroDivisionError("one\ntwo")
     stepper = Stepped(probes, PACE)
     stepper.step(2)
     measured = stepper.stop()
@@ -157,7 +157,7 @@ def test_a_mistake_of_a_probe_is_blind_and_not_lost():
 
 def test_stop_waits_for_what_is_on_its_way_and_closes_afterwards():
     probes = puppets()
-    new = probes[Target.NEW]
+    new = probes[SampleTarget.NEW]
     new.held.clear()
     stepper = Stepped(probes, PACE)
     stepper.step(until=CONTROL)
@@ -168,24 +168,24 @@ def test_stop_waits_for_what_is_on_its_way_and_closes_afterwards():
 
 
 def test_stop_never_waits_for_ever(monkeypatch):
-    monkeypatch.setattr(sampler, "_GRACE", 0.05)
+    monkeypatch.setattr(sampler, "_GRACE_SECONDS", 0.05)
     probes = puppets()
-    probes[Target.NEW].held.clear()
-    stepper = Stepped(probes, Pace(0.25, 0.1))
+    probes[SampleTarget.NEW].held.clear()
+    stepper = Stepped(probes, SamplingSchedule(0.25, 0.1))
     stepper.step(until=CONTROL)
     measured = stepper.stop()
     assert measured.new.kinds == {"unfinished": 1}
     assert measured.combined.gaps == ()
     assert measured.total_blind == 0.25
-    probes[Target.NEW].held.set()
+    probes[SampleTarget.NEW].held.set()
     assert stepper.stop().new.kinds == {"unfinished": 1}
-    assert stepper.kinds(Target.NEW) == ["unfinished"]
+    assert stepper.kinds(SampleTarget.NEW) == ["unfinished"]
 
 
 def test_stop_before_the_start_measures_nothing():
     measured = running(puppets()).stop()
     assert measured.seconds == 0
-    assert unseen(measured, Limits()) == ("the API was not sampled at all",)
+    assert check_sampling_complete(measured, Limits()) == ("the API was not sampled at all",)
 
 
 def test_ctrl_c_inside_stops_the_threads():
@@ -193,7 +193,7 @@ def test_ctrl_c_inside_stops_the_threads():
 
     def drill():
         with running(probes) as sampling:
-            sampling.baseline(0.02)
+            sampling.require_stable_baseline(0.02)
             raise KeyboardInterrupt
 
     with pytest.raises(KeyboardInterrupt):
@@ -210,54 +210,58 @@ def test_a_full_disk_stops_nothing_but_forbids_a_verdict():
         raise OSError(28, "No space left on device")
 
     with running(puppets(), full) as sampling:
-        sampling.baseline(0.05)
+        sampling.require_stable_baseline(0.05)
     measured = sampling.stop()
-    assert measured.combined.kinds[Kind.OK] >= 10
-    (reason,) = unseen(measured, Limits())
+    assert measured.combined.kinds[ResultKind.OK] >= 10
+    (reason,) = check_sampling_complete(measured, Limits())
     assert "could not be recorded" in reason
     assert "No space left on device" in reason
 
 
 def test_a_hanging_disk_delays_no_sample(monkeypatch):
-    monkeypatch.setattr(recorder, "_PATIENCE", 0.05)
+    monkeypatch.setattr(recorder, "_STOP_TIMEOUT_SECONDS", 0.05)
     release = threading.Event()
     with running(puppets(), lambda _record: release.wait(20)) as sampling:
-        sampling.baseline(0.05)
+        sampling.require_stable_baseline(0.05)
     measured = sampling.stop()
-    assert "not recorded within" in measured.trouble
+    assert "not recorded within" in measured.sampling_error
     release.set()
 
 
 def test_a_baseline_is_told_at_once_what_is_wrong():
     probes = puppets()
-    probes[Target.CONTROL].seen = Seen(Kind.LINK, "the connection was lost")
+    probes[SampleTarget.CONTROL].seen = ProbeResult(ResultKind.LINK, "the connection was lost")
     with (
         running(probes) as sampling,
-        pytest.raises(Undecided, match=r"way to the bastion was not steady.*connection was lost"),
+        pytest.raises(
+            InconclusiveError, match=r"way to the bastion was not steady.*connection was lost"
+        ),
     ):
-        sampling.baseline(3600)
+        sampling.require_stable_baseline(3600)
 
 
 def test_a_baseline_without_samples_is_no_baseline(monkeypatch):
-    monkeypatch.setattr(sampler, "_GRACE", 0.05)
-    stepper = Stepped(puppets(), Pace(0.01, 0.1))
+    monkeypatch.setattr(sampler, "_GRACE_SECONDS", 0.05)
+    stepper = Stepped(puppets(), SamplingSchedule(0.01, 0.1))
     stepper.step()
-    with pytest.raises(Undecided, match=r"no drill: 0 of 15 samples"):
-        stepper.sampler.baseline(0.05)
+    with pytest.raises(InconclusiveError, match=r"no drill: 0 of 15 samples"):
+        stepper.sampler.require_stable_baseline(0.05)
     stepper.stop()
 
 
 def test_a_thread_that_cannot_go_on_is_said(monkeypatch):
-    monkeypatch.setattr(sampler, "_GRACE", 0.05)
-    stepper = Stepped(puppets(), Pace(0.25, 0.05))
+    monkeypatch.setattr(sampler, "_GRACE_SECONDS", 0.05)
+    stepper = Stepped(puppets(), SamplingSchedule(0.25, 0.05))
     stepper.step()
 
     def broken(*_args):
         raise RuntimeError("can't start new thread")
 
-    monkeypatch.setattr(stepper.sampler, "_launch", broken)
+    monkeypatch.setattr(stepper.sampler, "_start_slot", broken)
     stepper.clock.go_to(0.25)
-    wait_until(lambda: bool(stepper.sampler._trouble))
+    wait_until(lambda: bool(stepper.sampler._error_message))
     measured = stepper.stop()
-    assert measured.trouble == "the sampling ended early: RuntimeError: can't start new thread"
-    assert unseen(measured, Limits()) == (measured.trouble,)
+    assert (
+        measured.sampling_error == "the sampling ended early: RuntimeError: can't start new thread"
+    )
+    assert check_sampling_complete(measured, Limits()) == (measured.sampling_error,)

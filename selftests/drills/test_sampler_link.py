@@ -2,10 +2,10 @@
 
 import pytest
 
-from rke2_acceptance.drills.availability.samples import State, Target
-from rke2_acceptance.reach.errors import SilentError
+from rke2_acceptance.drills.availability.samples import SampleState, SampleTarget
+from rke2_acceptance.transport.errors import ResponseTimeoutError
 from selftests.drills.conftest import PROHIBITED
-from selftests.reach.sockets import Relay
+from selftests.transport.sockets import Relay
 
 
 def test_a_cut_link_is_blind_and_no_outage(stage):
@@ -19,7 +19,7 @@ def test_a_cut_link_is_blind_and_no_outage(stage):
     measured = stepper.stop()
     assert measured.combined.gaps == ()
     assert measured.longest_blind == measured.total_blind == 0.5
-    assert stepper.kinds(Target.NEW) == ["ok", "ok", "link", "link"]
+    assert stepper.kinds(SampleTarget.NEW) == ["ok", "ok", "link", "link"]
     assert [each["ok"] for each in stepper.records[-6:]] == [None] * 6
 
 
@@ -29,14 +29,14 @@ def test_a_link_that_comes_back_is_used_again(stage):
     stepper = stage.stepped(link)
     stepper.step(2)
     relay.cut()
-    connection = link.host("wetopi-ops01").link.live
+    connection = link.get_host("wetopi-ops01").connector.current_connection
     assert connection is not None
     connection.join(10)
     stepper.step(2)
     measured = stepper.stop()
-    assert measured.combined.longest == 0
+    assert measured.combined.longest_gap == 0
     assert link.connections == 2
-    assert stepper.kinds(Target.CONTROL) == ["ok"] * 4
+    assert stepper.kinds(SampleTarget.CONTROL) == ["ok"] * 4
     assert measured.connections == 2
 
 
@@ -48,7 +48,7 @@ def test_a_frozen_link_is_blind_and_no_outage(stage):
     relay.freeze()
     stepper.step(2)
     measured = stepper.stop()
-    assert stepper.kinds(Target.NEW) == ["ok", "ok", "timeout", "timeout"]
+    assert stepper.kinds(SampleTarget.NEW) == ["ok", "ok", "timeout", "timeout"]
     assert measured.combined.gaps == ()
     assert measured.total_blind == pytest.approx(0.2)
     # A short silence must not end the connection on which the drill's undo may be waiting.
@@ -63,20 +63,20 @@ class _NoControl:
         self.link = link
         self.error = None
 
-    def channel(self, address, port, limit):
-        return self.link.channel(address, port, limit)
+    def open_tunnel(self, address, port, timeout):
+        return self.link.open_tunnel(address, port, timeout)
 
-    def round_trip(self, limit):
+    def round_trip(self, timeout):
         if self.error is not None:
             raise self.error
-        self.link.round_trip(limit)
+        self.link.round_trip(timeout)
 
 
 def test_the_control_target_lost_alone_is_blind(stage):
     bastion = _NoControl(stage.link())
     stepper = stage.stepped(bastion)
     stepper.step(2)
-    bastion.error = SilentError("no sign of life within 5 s")
+    bastion.error = ResponseTimeoutError("no sign of life within 5 s")
     stepper.step(3)
     bastion.error = None
     stepper.step()
@@ -84,7 +84,11 @@ def test_the_control_target_lost_alone_is_blind(stage):
     assert measured.new.kinds == {"ok": 6}
     assert measured.combined.gaps == ()
     assert [(run.start, run.end) for run in measured.blind] == [(0.5, 1.25)]
-    assert [run.state for run in measured.control.runs] == [State.UP, State.BLIND, State.UP]
+    assert [run.state for run in measured.control.intervals] == [
+        SampleState.UP,
+        SampleState.BLIND,
+        SampleState.UP,
+    ]
 
 
 def test_a_bastion_that_forwards_nothing_is_blind(stage):
@@ -93,5 +97,5 @@ def test_a_bastion_that_forwards_nothing_is_blind(stage):
     stage.forward(PROHIBITED)
     stepper.step()
     measured = stepper.stop()
-    assert stepper.kinds(Target.NEW) == ["ok", "link"]
+    assert stepper.kinds(SampleTarget.NEW) == ["ok", "link"]
     assert measured.combined.gaps == ()

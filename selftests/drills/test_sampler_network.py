@@ -6,15 +6,15 @@ import pytest
 
 from rke2_acceptance.drills.availability.probes import ApiProbe
 from rke2_acceptance.drills.availability.sampler import Sampler
-from rke2_acceptance.drills.availability.samples import Target
-from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.drills.availability.samples import SampleTarget
+from rke2_acceptance.inventory.verdicts import InconclusiveError
 from selftests.drills.clock import wait_until
 from selftests.drills.conftest import NO_ROUTE, REFUSED
 from selftests.drills.readyz import OK
-from selftests.reach.sockets import RawServer, saying, silent
+from selftests.transport.sockets import RawServer, saying, silent
 
-API = (Target.NEW, Target.REUSED)
-CONTROL = (Target.CONTROL,)
+API = (SampleTarget.NEW, SampleTarget.REUSED)
+CONTROL = (SampleTarget.CONTROL,)
 
 
 def test_a_steady_api_is_up_over_one_kept_connection(stage):
@@ -48,7 +48,7 @@ def test_an_outage_of_one_second(stage, how, kind):
     for lane in (measured.new, measured.reused, measured.combined):
         (gap,) = lane.gaps
         assert (gap.start, gap.end, gap.seconds) == (0.75, 1.75, 1.0)
-        assert (lane.longest, lane.total) == (1.0, 1.0)
+        assert (lane.longest_gap, lane.total_gap_seconds) == (1.0, 1.0)
         assert (lane.first_failure, lane.last_failure) == (0.75, 1.5)
     assert measured.new.kinds == {"ok": 6, kind: 4}
     assert measured.blind == ()
@@ -71,7 +71,7 @@ def test_an_outage_of_300_ms_is_right_within_one_interval(stage, begin):
         stepper.step()
     measured = stepper.stop()
     assert len(measured.combined.gaps) == 1
-    assert measured.combined.longest == pytest.approx(0.3, abs=0.25)
+    assert measured.combined.longest_gap == pytest.approx(0.3, abs=0.25)
 
 
 def test_a_flap_is_two_gaps(stage):
@@ -82,7 +82,7 @@ def test_a_flap_is_two_gaps(stage):
     measured = stepper.stop()
     for lane in (measured.new, measured.reused):
         assert [gap.seconds for gap in lane.gaps] == [0.25, 0.5]
-        assert lane.total == 0.75
+        assert lane.total_gap_seconds == 0.75
 
 
 @pytest.mark.parametrize(
@@ -103,8 +103,12 @@ def test_answered_but_not_ready_is_an_outage(stage, answer, kind, detail):
     stage.api.answer = (200, b"ok")
     stepper.step()
     measured = stepper.stop()
-    assert stepper.kinds(Target.NEW) == stepper.kinds(Target.REUSED) == ["ok", kind, kind, "ok"]
-    assert measured.new.longest == measured.reused.longest == 0.5
+    assert (
+        stepper.kinds(SampleTarget.NEW)
+        == stepper.kinds(SampleTarget.REUSED)
+        == ["ok", kind, kind, "ok"]
+    )
+    assert measured.new.longest_gap == measured.reused.longest_gap == 0.5
     assert measured.connections == 1
     bad = next(each for each in stepper.records if each["kind"] == kind)
     assert bad["ok"] is False
@@ -118,16 +122,16 @@ def test_answered_but_not_ready_is_an_outage(stage, answer, kind, detail):
 def test_a_baseline_that_is_not_ready_forbids_the_drill(stage, status, said):
     stage.api.answer = (status, b"no")
     with stage.running() as sampler:
-        with pytest.raises(Undecided, match=f"no drill: .*{said}.*{status}: no"):
-            sampler.baseline(1)
+        with pytest.raises(InconclusiveError, match=f"no drill: .*{said}.*{status}: no"):
+            sampler.require_stable_baseline(1)
         stage.api.answer = OK
     assert sampler.stop().combined.gaps
 
 
 def test_a_steady_api_is_a_baseline(stage):
     with stage.running() as sampler:
-        sampler.baseline(0.25)
-        assert sampler.now >= 0.2
+        sampler.require_stable_baseline(0.25)
+        assert sampler.elapsed >= 0.2
     assert sampler.stop().combined.gaps == ()
     assert {each["ok"] for each in stage.records} == {True}
     due = [each["t"] for each in stage.records if each["target"] == "new"]
@@ -137,7 +141,7 @@ def test_a_steady_api_is_a_baseline(stage):
 def test_the_cluster_s_own_sampler_runs_in_real_time(stage):
     link = stage.link(sampler_interval=0.02, sampler_request=5)
     records = []
-    sampler = Sampler.of(
+    sampler = Sampler.from_cluster(
         link.cluster,
         link,
         stage.certificates.client,
@@ -187,9 +191,9 @@ def test_a_stuck_connection_delays_nobody_else(stage):
     stepper.step(2, until=CONTROL)
     stepper.wait_for(*((target, slot) for target in API for slot in range(8)))
     measured = stepper.stop()
-    assert stepper.kinds(Target.NEW) == ["ok"] * 2 + ["timeout"] * 4 + ["ok"] * 2
-    assert stepper.kinds(Target.REUSED) == ["ok"] * 2 + ["timeout"] * 4 + ["ok"] * 2
-    assert measured.new.longest == measured.reused.longest == pytest.approx(0.2)
+    assert stepper.kinds(SampleTarget.NEW) == ["ok"] * 2 + ["timeout"] * 4 + ["ok"] * 2
+    assert stepper.kinds(SampleTarget.REUSED) == ["ok"] * 2 + ["timeout"] * 4 + ["ok"] * 2
+    assert measured.new.longest_gap == measured.reused.longest_gap == pytest.approx(0.2)
     assert measured.blind == ()
     stuck.stop()
 
@@ -199,14 +203,14 @@ def test_a_slow_answer_is_up_and_shifts_nothing(stage):
     stepper.step()
     stage.api.hold()
     stepper.step(3, until=CONTROL)
-    assert stepper.kinds(Target.NEW) == ["ok"]
+    assert stepper.kinds(SampleTarget.NEW) == ["ok"]
     wait_until(lambda: stage.api.requests == 8)
     stage.api.release()
     stepper.wait_for(*((target, 3) for target in API))
     stepper.step(2)
     measured = stepper.stop()
     assert measured.combined.gaps == ()
-    assert stepper.kinds(Target.NEW) == stepper.kinds(Target.REUSED) == ["ok"] * 6
+    assert stepper.kinds(SampleTarget.NEW) == stepper.kinds(SampleTarget.REUSED) == ["ok"] * 6
     # Two more were made while the first waited; one is kept.
     assert measured.connections == 3
     assert stage.api.requests == 12
@@ -236,11 +240,11 @@ def test_an_outage_that_lasts_beyond_the_end_is_not_over(stage):
 def test_a_kept_connection_closed_between_requests_is_replaced(stage):
     stage.api.ending = "close"
     stepper = stage.stepped()
-    probe = stepper.probes[Target.REUSED]
+    probe = stepper.probes[SampleTarget.REUSED]
     assert isinstance(probe, ApiProbe)
     for _ in range(3):
         stepper.step()
-        wait_until(lambda: any(not wire.usable() for wire in probe._idle))
+        wait_until(lambda: any(not wire.is_usable() for wire in probe._idle))
     measured = stepper.stop()
     assert measured.combined.gaps == ()
     assert measured.connections == 3
@@ -254,6 +258,6 @@ def test_a_kept_connection_closed_under_a_request_is_a_short_outage(stage):
     stage.api.ending = "keep"
     stepper.step(2)
     measured = stepper.stop()
-    assert stepper.kinds(Target.REUSED) == ["ok", "ok", "closed", "ok", "ok"]
-    assert measured.reused.longest == 0.25
+    assert stepper.kinds(SampleTarget.REUSED) == ["ok", "ok", "closed", "ok", "ok"]
+    assert measured.reused.longest_gap == 0.25
     assert measured.connections == 2

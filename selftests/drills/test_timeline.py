@@ -7,21 +7,30 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rke2_acceptance.drills.availability.gaps import measure
-from rke2_acceptance.drills.availability.samples import Kind, Sample, Seen, Target
-from rke2_acceptance.drills.availability.timeline import Mark, svg
+from rke2_acceptance.drills.availability.gaps import compute_availability
+from rke2_acceptance.drills.availability.samples import (
+    ProbeResult,
+    ResultKind,
+    Sample,
+    SampleTarget,
+)
+from rke2_acceptance.drills.availability.timeline import TimelineMark, render_timeline_svg
 
 NS = "{http://www.w3.org/2000/svg}"
 MOST = 60 * 1024
 
 
 def series(slots, bad, interval=0.25):
-    return measure(
+    return compute_availability(
         [
-            Sample(target, slot, slot * interval, slot * interval, Seen(kind))
+            Sample(target, slot, slot * interval, slot * interval, ProbeResult(kind))
             for slot in range(slots)
-            for target in Target
-            for kind in [Kind.OK if target is Target.CONTROL or not bad(slot) else Kind.REFUSED]
+            for target in SampleTarget
+            for kind in [
+                ResultKind.OK
+                if target is SampleTarget.CONTROL or not bad(slot)
+                else ResultKind.REFUSED
+            ]
         ],
         interval,
     )
@@ -42,8 +51,10 @@ def bars(picture, state):
 
 
 def test_it_says_in_words_what_it_shows():
-    picture = svg(
-        series(80, lambda slot: 8 <= slot < 16), [Mark(1.9, "fault"), Mark(9, "recovery")], "C.6"
+    picture = render_timeline_svg(
+        series(80, lambda slot: 8 <= slot < 16),
+        [TimelineMark(1.9, "fault"), TimelineMark(9, "recovery")],
+        "C.6",
     )
     root = ET.fromstring(picture)
     assert root.get("role") == "img"
@@ -58,23 +69,29 @@ def test_it_says_in_words_what_it_shows():
 
 
 def test_bars_stand_where_the_samples_do():
-    picture = svg(series(80, lambda slot: 8 <= slot < 16))
+    picture = render_timeline_svg(series(80, lambda slot: 8 <= slot < 16))
     assert bars(picture, "down") == [(76 + 80, 80)] * 2
     assert bars(picture, "up") == [(76, 80), (76 + 160, 640)] * 2 + [(76, 800)]
 
 
 def test_no_outage_is_too_short_to_be_seen():
-    assert bars(svg(series(14400, lambda slot: slot == 7777)), "down") == [(76 + 432, 1)] * 2
+    assert (
+        bars(render_timeline_svg(series(14400, lambda slot: slot == 7777)), "down")
+        == [(76 + 432, 1)] * 2
+    )
 
 
 @pytest.mark.parametrize("every", [2, 3, 7])
 def test_ten_minutes_of_flapping_stay_small(every):
-    marks = [Mark(n * 3.0, "&" * 500) for n in range(200)]
-    assert len(svg(series(2400, lambda slot: slot % every == 0), marks, "<" * 500)) < MOST
+    marks = [TimelineMark(n * 3.0, "&" * 500) for n in range(200)]
+    assert (
+        len(render_timeline_svg(series(2400, lambda slot: slot % every == 0), marks, "<" * 500))
+        < MOST
+    )
 
 
 def test_it_refers_to_nothing_outside():
-    picture = svg(series(40, lambda slot: slot == 3), [Mark(1, "fault")])
+    picture = render_timeline_svg(series(40, lambda slot: slot == 3), [TimelineMark(1, "fault")])
     assert not re.search(r"href|url\(|<script|<image|<foreignObject|@import| on\w+=", picture)
     assert picture.count("http") == 1
     assert "prefers-color-scheme:dark" in picture
@@ -82,7 +99,9 @@ def test_it_refers_to_nothing_outside():
 
 @given(st.text(max_size=80), st.text(max_size=80), st.floats(-10, 1000), st.integers(0, 50))
 def test_any_text_is_only_text(title, name, at, slots):
-    picture = svg(series(slots, lambda slot: slot % 5 == 1), [Mark(at, name)], title)
+    picture = render_timeline_svg(
+        series(slots, lambda slot: slot % 5 == 1), [TimelineMark(at, name)], title
+    )
     tags = {each.tag.removeprefix(NS) for each in ET.fromstring(picture).iter()}
     assert tags <= {"svg", "title", "desc", "style", "rect", "text", "path"}
     assert all(char.isprintable() for char in picture)

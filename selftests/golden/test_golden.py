@@ -4,8 +4,8 @@ import re
 
 import pytest
 
-from rke2_acceptance.asking.commands import KUBECTL
 from rke2_acceptance.gates import Phase
+from rke2_acceptance.queries.commands import KUBECTL
 from selftests.golden.files import hold, lines_of
 from selftests.scenarios.replay import SCENARIOS
 from selftests.session.planting import Planted

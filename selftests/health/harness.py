@@ -26,14 +26,14 @@ from rke2_acceptance.applylog.health.history import HealthHistory
 from rke2_acceptance.applylog.health.results import Finding, get_findings, get_measurements
 from rke2_acceptance.applylog.record import GateRecord
 from rke2_acceptance.health.context import HealthContext
-from rke2_acceptance.inventory.file import load as load_inventory
 from rke2_acceptance.inventory.health.catalog import find_check
-from rke2_acceptance.inventory.verdicts import DoesNotHold, Undecided, Verdict
+from rke2_acceptance.inventory.loader import load_inventory
+from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError, Verdict
 from rke2_acceptance.lab import scenario
 from rke2_acceptance.lab.model.phase import Phase
-from rke2_acceptance.lab.server import Lab, Settings
-from rke2_acceptance.reach.asker import RemoteAsker
-from rke2_acceptance.reach.ssh.bastion import BastionLink
+from rke2_acceptance.lab.server import Lab, LabSettings
+from rke2_acceptance.transport.remote_client import RemoteClient
+from rke2_acceptance.transport.ssh.bastion import BastionTransport
 
 ROOT = Path(__file__).resolve().parents[2]
 IDENTITY = "the lab's cluster"
@@ -141,37 +141,40 @@ class HealthLab:
 
     def _run(self, tests, changes, *, ago=timedelta(), limits=None, phase="g", nodes=6, **cluster):
         scenarios = tuple(map(self._load_scenario, changes))
-        with _serve(Settings(self.directory, scenarios, nodes, Phase.named(phase))) as (lab, path):
+        with _serve(LabSettings(self.directory, scenarios, nodes, Phase.from_name(phase))) as (
+            lab,
+            path,
+        ):
             loaded = load_inventory(path)
             chosen = replace(loaded.limits, **_TIMEOUTS | lab.world.limits | (limits or {}))
             loaded = replace(loaded, limits=chosen, **cluster)
-            asker = RemoteAsker(loaded, BastionLink(loaded))
+            client = RemoteClient(loaded, BastionTransport(loaded))
             try:
                 now = datetime.now(UTC) - ago
-                results = {id_: self._check(id_, test, asker, now) for id_, test in tests.items()}
-                self.requests = [answer.request for answer in asker.used()]
+                results = {id_: self._check(id_, test, client, now) for id_, test in tests.items()}
+                self.requests = [answer.request for answer in client.pop_evidence()]
                 return results
             finally:
-                asker.close()
+                client.close()
 
-    def _check(self, check, test, asker, now):
+    def _check(self, check, test, client, now):
         facts = {}
         ctx = HealthContext(
-            asker.cluster,
-            asker,
+            client.cluster,
+            client,
             check=check,
             now=now,
             facts=facts,
             previous_facts=self._facts.get(check, {}),
             history=self.history.get(IDENTITY, check),
-            drills=self.history.count_drills(check),
+            drill_count=self.history.count_drills(check),
         )
         try:
             test(ctx)
             verdict = Verdict.PASS
-        except DoesNotHold:
+        except CheckFailedError:
             verdict = Verdict.FAIL
-        except Undecided:
+        except InconclusiveError:
             verdict = Verdict.UNKNOWN
         # The next run reads the facts from the log, where they are JSON.
         self._facts[check] = facts = json.loads(json.dumps(facts))
@@ -185,8 +188,8 @@ class HealthLab:
         if isinstance(change, dict):
             path = self.directory / "scenario.yaml"
             path.write_text(json.dumps({"name": "test", **change}))
-            return scenario.load(path)
-        return scenario.load(change)
+            return scenario.load_scenario(path)
+        return scenario.load_scenario(change)
 
 
 @cache

@@ -6,9 +6,9 @@ from datetime import date, timedelta
 import pytest
 
 from rke2_acceptance.health.checks.addons.argocd import check_applications
-from rke2_acceptance.inventory.cluster import Accepted
+from rke2_acceptance.inventory.cluster import Waiver
+from selftests.components.captured import titled
 from selftests.health.harness import delete, fault, merge, timestamp
-from selftests.subjects.captured import titled
 
 MANUAL = {"syncPolicy": {"automated": None}}
 OUT_OF_SYNC = {"status": "OutOfSync"}
@@ -159,7 +159,7 @@ def test_a_tenant_does_not_fail_the_platform_but_the_root_application_does(lab):
 
 
 def test_a_waiver_names_the_application_as_in_release_0_2(lab):
-    waiver = Accepted("H27", "argocd/shop", "Ada", date.max)
+    waiver = Waiver("H27", "argocd/shop", "Ada", date.max)
     assert h27(lab, shop(health={"status": "Degraded"}), accepted=(waiver,)).verdict == "PASS"
 
 

@@ -6,9 +6,9 @@ from datetime import date, timedelta
 import pytest
 
 from rke2_acceptance.health.checks.addons.cilium import check_cilium, check_lost_events
-from rke2_acceptance.inventory.cluster import Accepted
+from rke2_acceptance.inventory.cluster import Waiver
+from selftests.components.captured import titled
 from selftests.health.harness import fault, merge, reply, timestamp
-from selftests.subjects.captured import titled
 
 BASTION, WORKER = "wetopi-ops01", "rke-platform02"
 AGENTS = "workload kube-system/cilium"
@@ -41,7 +41,7 @@ def agent_not_ready(minutes, reason="PodInitializing"):
 
 
 def waiver(place):
-    return (Accepted("H25", place, "Ada", date.max),)
+    return (Waiver("H25", place, "Ada", date.max),)
 
 
 def test_a_healthy_cluster_passes_and_records_its_values(lab):

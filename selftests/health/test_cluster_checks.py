@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from rke2_acceptance.applylog.health.counters import Counter
 from rke2_acceptance.health.queries.pods import parse_quantity
-from rke2_acceptance.inventory.cluster import Accepted
+from rke2_acceptance.inventory.cluster import Waiver
 from rke2_acceptance.report.health.causes import group_by_cause
 from selftests.health.cluster_changes import (
     WORKER,
@@ -73,7 +73,7 @@ def test_pods_after_the_first_page_are_judged(lab):
 
 
 def mark_pods_not_ready(world):
-    for item in world.objects.select("Pod", on=WORKER):
+    for item in world.objects.select("Pod", node_name=WORKER):
         status = condition("Ready", "False", "2020-01-01T00:00:00Z")
         world.objects.merge(
             "Pod", *map(item["metadata"].get, ("namespace", "name")), {"status": status}
@@ -110,7 +110,7 @@ def test_a_tenant_gives_one_warning_that_does_not_notify(lab):
 
 
 def test_a_waiver_for_a_pod_also_covers_its_controller(lab):
-    waivers = (Accepted("H17", "shop/web-*", "Ada", date.max),)
+    waivers = (Waiver("H17", "shop/web-*", "Ada", date.max),)
     findings = find_all(
         lab, CRASH_LOOP, controller("Deployment", availableReplicas=2), accepted=waivers
     )

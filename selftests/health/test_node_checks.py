@@ -15,6 +15,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from rke2_acceptance.health.batch import collect_requests
 from rke2_acceptance.health.causes import ETCD_NOSPACE_CAUSE, ETCD_QUORUM_CAUSE
 from rke2_acceptance.inventory.health.catalog import find_check
+from selftests.components.world import wetopi
 from selftests.health.harness import fault, merge, reply, timestamp
 from selftests.health.node_changes import (
     BASTION,
@@ -27,7 +28,6 @@ from selftests.health.node_changes import (
     metrics,
     write,
 )
-from selftests.subjects.world import wetopi
 
 CHECKS = [f"H{number}" for number in (*range(1, 14), 15, 24, 29, 40, 41, 42)]
 DATA = "/var/lib/rancher/rke2"
@@ -205,11 +205,11 @@ def test_no_check_passes_without_usable_output(lab, change):
 def test_rke2_is_found_under_another_prefix_and_data_directory(lab):
     def relocate(world):
         files = world.hosts[SERVER].files
-        files.folder("/opt/rke2/bin")
+        files.add_directory("/opt/rke2/bin")
         files.move("/usr/local/bin/rke2", "/opt/rke2/bin/rke2")
         files.move(DATA, "/opt/data")
         unit = "/usr/local/lib/systemd/system/rke2-server.service"
-        files.file(unit, files.read(unit).replace(b"/usr/local/bin", b"/opt/rke2/bin"))
+        files.add_file(unit, files.read(unit).replace(b"/usr/local/bin", b"/opt/rke2/bin"))
 
     moved = relocate, configure('{"token": "secret", "data-dir": "/opt/data"}')
     results = lab.run_all(["H1", "H3", "H11", "H15", "H29"], *moved)

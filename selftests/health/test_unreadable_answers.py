@@ -6,10 +6,10 @@ from types import SimpleNamespace
 import pytest
 
 from rke2_acceptance.applylog.health.history import CheckHistory
-from rke2_acceptance.asking.requests import HostCommand, Response
 from rke2_acceptance.health.context import HealthContext
-from rke2_acceptance.inventory.verdicts import Undecided
-from selftests.subjects.world import AT, ROOT, Reply, answer, wetopi
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.requests import HostCommand, HttpResponse
+from selftests.components.world import AT, ROOT, Reply, answer, wetopi
 
 CHECKS = {
     mark.args[0]: function
@@ -27,12 +27,12 @@ class UniformAsker(SimpleNamespace):
     def once(self, request):
         if isinstance(request, HostCommand):
             return answer(request, self.reply)
-        return Response(request, self.status, self.reply.stdout.encode(), AT, 0.1)
+        return HttpResponse(request, self.status, self.reply.stdout.encode(), AT, 0.1)
 
-    def ask(self, requests):
+    def send(self, requests):
         return {request: self.once(request) for request in requests}
 
-    refresh = ask
+    refresh = send
 
 
 @pytest.mark.parametrize("check", CHECKS)
@@ -45,6 +45,6 @@ class UniformAsker(SimpleNamespace):
     ],
 )
 def test_an_unreadable_answer_is_unknown(check, reply, status):
-    asker = UniformAsker(reply=reply, status=status)
-    with pytest.raises(Undecided):
-        CHECKS[check](HealthContext(wetopi(), asker, check, AT, {}, {}, CheckHistory()))
+    client = UniformAsker(reply=reply, status=status)
+    with pytest.raises(InconclusiveError):
+        CHECKS[check](HealthContext(wetopi(), client, check, AT, {}, {}, CheckHistory()))

@@ -2,7 +2,7 @@
 
 import pytest
 
-from rke2_acceptance.inventory.file import InventoryError, load
+from rke2_acceptance.inventory.loader import InventoryError, load_inventory
 
 GOOD = """\
 name: example
@@ -123,5 +123,5 @@ def write(tmp_path):
 
 def refused(path, hosts=None):
     with pytest.raises(InventoryError) as caught:
-        load(path, hosts_json=hosts)
+        load_inventory(path, hosts_json=hosts)
     return caught.value

@@ -21,4 +21,6 @@ from rke2_acceptance.inventory import document, values
 )
 def test_the_message_names_the_cause(text, cause):
     with pytest.raises(document.InventoryError, match=cause):
-        values.port(document.parse(text.encode(), "f").table(("name", "port")).need("port"))
+        values.read_port(
+            document.parse_document(text.encode(), "f").as_table(("name", "port")).require("port")
+        )

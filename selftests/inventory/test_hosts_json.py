@@ -7,7 +7,7 @@ from ipaddress import IPv4Address
 
 import pytest
 
-from rke2_acceptance.inventory.file import load
+from rke2_acceptance.inventory.loader import load_inventory
 from selftests.inventory.conftest import refused
 
 JUMP = {"ansible_ssh_common_args": "-o ProxyJump=ubuntu@192.0.2.10"}
@@ -77,30 +77,30 @@ def bare(good):
 def test_it_gives_or_repeats_every_address(shape, indent, good, bare, write):
     hosts = write(json.dumps(shape(ADDRESSES), indent=indent), "hosts.json")
     for inventory in (bare, good):
-        cluster = load(write(inventory), hosts_json=hosts)
+        cluster = load_inventory(write(inventory), hosts_json=hosts)
         machines = (cluster.bastion, *cluster.nodes, cluster.gateway)
         assert {each.name: str(each.address) for each in machines} == ADDRESSES
         assert cluster.bastion.lan_address == IPv4Address("10.72.0.10")
-        assert cluster.nodes == load(write(good)).nodes
+        assert cluster.nodes == load_inventory(write(good)).nodes
 
 
 def test_the_key_names_it_relative_to_the_inventory_and_the_argument_beats_the_key(bare, write):
     write(json.dumps(grouped(ADDRESSES)), "hosts.json")
     path = write(f"{bare}hosts_json: hosts.json\n")
-    assert load(path).nodes[0].address == IPv4Address("10.72.0.21")
+    assert load_inventory(path).nodes[0].address == IPv4Address("10.72.0.21")
     other = write(json.dumps(grouped({**ADDRESSES, "worker01": "10.72.0.49"})), "other.json")
-    assert load(path, hosts_json=other).nodes[3].address == IPv4Address("10.72.0.49")
+    assert load_inventory(path, hosts_json=other).nodes[3].address == IPv4Address("10.72.0.49")
 
 
 def test_both_files_are_in_the_digest(bare, write):
     path, hosts = write(bare), write(json.dumps(grouped(ADDRESSES)), "hosts.json")
     both = hashlib.sha256(path.read_bytes() + hosts.read_bytes()).hexdigest()
-    assert load(path, hosts_json=hosts).sha256 == both
+    assert load_inventory(path, hosts_json=hosts).sha256 == both
 
 
 def test_the_bastion_may_be_known_by_its_lan_address(good, write):
     hosts = write(json.dumps(grouped({**ADDRESSES, "ops01": "10.72.0.10"})), "hosts.json")
-    assert load(write(good), hosts_json=hosts).bastion.address == "192.0.2.10"
+    assert load_inventory(write(good), hosts_json=hosts).bastion.address == "192.0.2.10"
 
 
 @shapes
@@ -189,4 +189,4 @@ def test_a_missing_file(bare, write, tmp_path):
 def test_an_empty_meta_and_the_older_name_of_the_address(top, key, good, bare, write):
     tree = top | {"all": {"hosts": {name: {key: each} for name, each in ADDRESSES.items()}}}
     hosts = write(json.dumps(tree), "hosts.json")
-    assert load(write(bare), hosts_json=hosts).nodes == load(write(good)).nodes
+    assert load_inventory(write(bare), hosts_json=hosts).nodes == load_inventory(write(good)).nodes

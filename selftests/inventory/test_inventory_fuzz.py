@@ -8,7 +8,7 @@ import yaml
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from rke2_acceptance.inventory.file import InventoryError, load
+from rke2_acceptance.inventory.loader import InventoryError, load_inventory
 
 RELAXED = settings(
     deadline=None,
@@ -38,7 +38,7 @@ TREES = st.recursive(
 def judged(path, hosts=None):
     """Whether it loads; anything but a cluster or one printable line is a failed test."""
     try:
-        return bool(load(path, hosts_json=hosts))
+        return bool(load_inventory(path, hosts_json=hosts))
     except InventoryError as error:
         said = str(error)
     assert said.isprintable()
@@ -136,6 +136,6 @@ def test_valid_variations_load(data, path, good):
     indent, flow = data.draw(st.integers(2, 6)), data.draw(st.sampled_from([True, None]))
     text = yaml.safe_dump(tree, sort_keys=False, indent=indent, default_flow_style=flow)
     path.write_text(f"# comment\n{text}", encoding="utf-8")
-    cluster = load(path)
+    cluster = load_inventory(path)
     assert (cluster.name, cluster.bastion.port, cluster.limits.connect) == (name, port, connect)
     assert [node.vip_priority for node in cluster.control_planes] == priorities

@@ -15,11 +15,11 @@ from rke2_acceptance.inventory.cluster import (
     Taint,
     Vm,
 )
-from rke2_acceptance.inventory.file import load
+from rke2_acceptance.inventory.loader import load_inventory
 
 
 def test_values_have_their_types(good, write):
-    cluster = load(write(good))
+    cluster = load_inventory(write(good))
     assert cluster.rehearsal is True
     assert cluster.stop_method is StopMethod.KILLALL
     assert cluster.versions == {"rke2": "v1.36.3+rke2r1"}
@@ -41,7 +41,7 @@ def test_values_have_their_types(good, write):
 
 
 def test_lookups(good, write):
-    cluster = load(write(good))
+    cluster = load_inventory(write(good))
     assert [node.name for node in cluster.control_planes] == ["cp01", "cp02", "cp03"]
     assert [node.name for node in cluster.workers] == ["worker01"]
     assert cluster.first_control_plane.name == "cp01"
@@ -51,14 +51,14 @@ def test_lookups(good, write):
 
 
 def test_who_is_asked_about_a_vm(good, write):
-    cluster = load(write(good))
+    cluster = load_inventory(write(good))
     node = ProxmoxNode("ns1", "192.0.2.11", 2201, "root")
     assert cluster.proxmox == (node,)
     assert list(cluster.vms) == ["ops01", "cp01", "cp02", "cp03", "worker01", "natgw01"]
-    asked = {name: cluster.proxmox_node(vm) for name, vm in cluster.vms.items()}
+    asked = {name: cluster.find_proxmox_node(vm) for name, vm in cluster.vms.items()}
     assert {name for name, whom in asked.items() if whom == node} == {"ops01", "cp01", "natgw01"}
     assert {whom for whom in asked.values() if whom != node} == {None}
-    plain = load(write(good.replace("    port: 2201\n    user: root\n", "")))
+    plain = load_inventory(write(good.replace("    port: 2201\n    user: root\n", "")))
     assert plain.proxmox == (ProxmoxNode("ns1", "192.0.2.11", 22, "ubuntu"),)
 
 
@@ -67,7 +67,7 @@ def test_defaults(good, write):
     text = text.replace("  key: keys/id\n", "").replace("  api_port: 6443\n", "")
     text = text.replace("  supervisor_port: 9345\n", "")
     text = text[: text.index("limits:")]
-    cluster = load(write(text))
+    cluster = load_inventory(write(text))
     assert cluster.rehearsal is False
     assert cluster.bastion.port == 22
     assert cluster.bastion.key is None
@@ -81,7 +81,7 @@ def test_local_paths_are_relative_to_the_file_and_remote_ones_stay_text(
     monkeypatch.setenv("HOME", "/home/operator")
     monkeypatch.chdir("/")
     path = write(good.replace("known_hosts: known_hosts", "known_hosts: ~/.ssh/known_hosts"))
-    cluster = load(path)
+    cluster = load_inventory(path)
     assert str(cluster.bastion.known_hosts) == "/home/operator/.ssh/known_hosts"
     assert cluster.bastion.key == tmp_path / "keys" / "id"
     assert cluster.controller == {"infrastructure": tmp_path / ".." / "infrastructure"}
@@ -94,17 +94,17 @@ def test_a_relative_inventory_and_one_under_the_home_folder_load(
     path = write(good)
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.chdir(tmp_path)
-    assert load(path.relative_to(tmp_path)).bastion.key == tmp_path / "keys" / "id"
-    assert load(type(path)("~/inventory.yaml")).source == path
+    assert load_inventory(path.relative_to(tmp_path)).bastion.key == tmp_path / "keys" / "id"
+    assert load_inventory(type(path)("~/inventory.yaml")).source == path
 
 
 def test_the_digest_is_that_of_the_file(good, write):
     path = write(good)
-    assert load(path).sha256 == hashlib.sha256(path.read_bytes()).hexdigest()
+    assert load_inventory(path).sha256 == hashlib.sha256(path.read_bytes()).hexdigest()
 
 
 def test_windows_line_ends_are_fine(good, write):
-    assert load(write(good.replace("\n", "\r\n"))).name == "example"
+    assert load_inventory(write(good.replace("\n", "\r\n"))).name == "example"
 
 
 @pytest.mark.parametrize("count", [1, 5])
@@ -116,4 +116,4 @@ def test_other_odd_numbers_of_control_planes_load(count, good, write):
     )
     san = ", ".join(["10.72.0.20", *(f"10.72.0.{30 + i}" for i in range(1, count + 1))])
     rest = rest.replace("10.72.0.20, 10.72.0.21, 10.72.0.22, 10.72.0.23", san)
-    assert len(load(write(f"{head}nodes:\n{nodes}{rest}")).control_planes) == count
+    assert len(load_inventory(write(f"{head}nodes:\n{nodes}{rest}")).control_planes) == count

@@ -13,13 +13,13 @@ def test_source_and_value():
     of_health = "".join(map(inspect.getsource, Limits.__bases__))
     described = re.findall(r'(\w+): .*\n    """', of_health)
     described += re.findall(source, inspect.getsource(Limits))
-    assert sorted(described) == sorted(Limits.names())
-    assert all(0 < getattr(Limits(), name) < math.inf for name in Limits.names())
+    assert sorted(described) == sorted(Limits.list_keys())
+    assert all(0 < getattr(Limits(), name) < math.inf for name in Limits.list_keys())
 
 
 def test_whole_limits():
     counted = {"parallel_commands", "read_cap_bytes", "evidence_cap_bytes", "hubble_last"}
-    assert Limits.whole() >= counted
+    assert Limits.list_integer_keys() >= counted
 
 
 def test_each_limit_limits_something():
@@ -31,4 +31,4 @@ def test_each_limit_limits_something():
         if not path.name.endswith("limits.py")
     ]
     read = {name for text in texts for name in re.findall(r"\blimits\.(\w+)", text)}
-    assert set(Limits.names()) - read == set()
+    assert set(Limits.list_keys()) - read == set()

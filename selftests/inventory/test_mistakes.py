@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from rke2_acceptance.inventory.file import load
+from rke2_acceptance.inventory.loader import load_inventory
 from selftests.inventory.conftest import refused
 
 FILES = sorted((Path(__file__).parent / "mistakes").glob("*.yaml"))
@@ -67,7 +67,7 @@ def test_a_required_key_is_named_when_it_is_missing(key, good, write):
 
 @pytest.mark.parametrize("key", _dotted(OPTIONAL))
 def test_an_optional_key_may_be_missing(key, good, write):
-    load(write(_without(good, key)))
+    load_inventory(write(_without(good, key)))
 
 
 def test_a_missing_stop_method_names_both_choices_and_why_there_is_no_default(good, write):

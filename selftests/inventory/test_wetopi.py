@@ -9,7 +9,7 @@ import yaml
 
 from rke2_acceptance.inventory import cluster
 from rke2_acceptance.inventory.cluster import Label, Limits, Node, Role, StopMethod, Taint, Vm
-from rke2_acceptance.inventory.file import load
+from rke2_acceptance.inventory.loader import load_inventory
 
 PATH = Path(__file__).parents[2] / "inventories" / "wetopi.yaml"
 HOME = "/home/operator"
@@ -18,7 +18,7 @@ HOME = "/home/operator"
 @pytest.fixture
 def wetopi(monkeypatch):
     monkeypatch.setenv("HOME", HOME)
-    return load(PATH)
+    return load_inventory(PATH)
 
 
 def cp(n, priority, proxmox):
@@ -97,7 +97,7 @@ def test_network(wetopi):
 
 def test_the_plan_of_the_leg(wetopi):
     assert wetopi.tofu == cluster.Tofu(
-        on_controller=False,
+        on_workstation=False,
         program="tofu",
         chdir="~/wetopi-infrastructure/tofu/proxmox/environments/prod",
         plan="ceph-leg.tfplan",

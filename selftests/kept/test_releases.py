@@ -135,7 +135,7 @@ def test_drill_of_the_manual_of_0_1(tmp_path):
 def test_gate_row_of_the_manual_of_0_1(tmp_path):
     example = runpy.run_path(str(checkout_of("0.1", tmp_path) / "examples/old_gate_row.py"))
     row = example["Gate"]("0.10", Phase.ZERO, "title", "section", "stop", ("checkouts.docs",))
-    assert (row.asks, row.short) == (("checkouts.docs",), "")
+    assert (row.asks, row.short_title) == (("checkouts.docs",), "")
     assert isinstance(GATES[0], example["Gate"])
 
 

@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 import yaml
 
-from rke2_acceptance.gates import Phase, lookup
-from rke2_acceptance.inventory.file import InventoryError, load
+from rke2_acceptance.gates import Phase, get_gate
 from rke2_acceptance.inventory.limits import Limits
+from rke2_acceptance.inventory.loader import InventoryError, load_inventory
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.lab import scenario
 from selftests.passed import pass_all_before
@@ -53,8 +53,8 @@ def test_gates_and_verdicts():
     listed = suite("--collect-only", "-q", f"--gate={','.join(gates)}")
     assert listed.text.count("::test_") == len(gates), listed.text
     for name, detail in gates.items():
-        gate, (phase, each, *flags) = lookup(name), detail.split()
-        assert (phase, each) == (f"phase={gate.phase.value}", f"each={gate.each}")
+        gate, (phase, each, *flags) = get_gate(name), detail.split()
+        assert (phase, each) == (f"phase={gate.phase.value}", f"each={gate.scope}")
         assert all(getattr(gate, flag) for flag in flags), name
     assert set(offered("verdict")) <= set(Verdict)
 
@@ -121,8 +121,11 @@ def complaint(read, document, key, value, path):
 @pytest.mark.parametrize("kind", ["inventory", "scenario"])
 def test_keys_and_values(kind, tmp_path):
     read, document = {
-        "inventory": (load, yaml.safe_load(Path(WETOPI).read_text("utf-8"))),
-        "scenario": (scenario.load, {"name": "kept", "files": [{"path": "docs", "git": "behind"}]}),
+        "inventory": (load_inventory, yaml.safe_load(Path(WETOPI).read_text("utf-8"))),
+        "scenario": (
+            scenario.load_scenario,
+            {"name": "kept", "files": [{"path": "docs", "git": "behind"}]},
+        ),
     }[kind]
 
     def of(key, value="1"):

@@ -7,8 +7,8 @@ import os
 from pathlib import Path
 
 from rke2_acceptance.lab.api import server
-from rke2_acceptance.lab.model.pki import client_of
-from rke2_acceptance.lab.shell.commands import Chunk, CommandLog, Ended, run
+from rke2_acceptance.lab.model.pki import parse_client_identity
+from rke2_acceptance.lab.shell.commands import CommandExit, CommandLog, OutputChunk, run_ssh_command
 from rke2_acceptance.lab.shell.streams import Stdin
 from selftests.lab.world import KUBECTL, Said, world_at
 
@@ -27,12 +27,14 @@ class Living:
         """Run a command line as ubuntu: status, stdout, stderr."""
         log = _Mysteries()
         out, err, rc = b"", b"", 255
-        async for piece in run(self.world, self.world.hosts[host], line, log, Stdin(stdin)):
-            if isinstance(piece, Ended):
+        async for piece in run_ssh_command(
+            self.world, self.world.hosts[host], line, log, Stdin(stdin)
+        ):
+            if isinstance(piece, CommandExit):
                 rc = piece.rc
-            elif isinstance(piece, Chunk) and piece.error:
+            elif isinstance(piece, OutputChunk) and piece.is_stderr:
                 err += piece.data
-            elif isinstance(piece, Chunk):
+            elif isinstance(piece, OutputChunk):
                 out += piece.data
         assert log.found == [], f"{line}: {log.found}"
         return rc, out, err
@@ -63,11 +65,11 @@ class Living:
 
     def holders(self):
         """Who has the VIP."""
-        return [host.name for host in self.world.holders()]
+        return [host.name for host in self.world.list_vip_holders()]
 
     def ready(self, name):
         """Whether that control plane's API says `ok`."""
-        return self.world.api_ready(self.world.hosts[name])
+        return self.world.is_api_ready(self.world.hosts[name])
 
     async def stop(self, *names):
         """Take servers away, containers and all."""
@@ -93,14 +95,14 @@ class Living:
 
     def request(self, method, path, body=None):
         answer = api(self.world, method, path, body)
-        assert answer.known, f"{method} {path}"
+        assert answer.is_modelled, f"{method} {path}"
         return answer
 
     def make(self, path, name, labels=(), **spec):
         body = {"metadata": {"name": name, "labels": dict(labels)}, "spec": spec}
         answer = self.request("POST", path, body)
         assert answer.status == 201, answer.body
-        return answer.document
+        return answer.json_body
 
     def pod(self, name, *argv, image="busybox:1.36", **spec):
         container = {"name": "main", "image": image, "command": argv}
@@ -129,7 +131,7 @@ def live(test, *faults, factor=0.1, phase="c", nodes=6):
 
     async def lived():
         world = world_at(phase, ("pace", factor), *faults, nodes=nodes)
-        world.begin()
+        world.start()
         try:
             await asyncio.wait_for(test(Living(world)), 20.0)
         finally:
@@ -154,9 +156,11 @@ def living(*faults, **settings):
 
 def api(world, method, path, body=None):
     """The first control plane's answer to the administrator; no TLS in between."""
-    client = client_of(world.pki.admin().certificate)
+    client = parse_client_identity(world.pki.issue_admin_certificate().certificate)
     sent = b"" if body is None else json.dumps(body).encode()
-    return server.answer(world, world.first_control_plane, method, path, client, body=sent)
+    return server.handle_api_request(
+        world, world.first_control_plane, method, path, client, body=sent
+    )
 
 
 def condition(item, kind):
@@ -170,6 +174,6 @@ class _Mysteries(CommandLog):
         self.found = []
         super().__init__(Path(os.devnull))
 
-    def write(self, host, command, rc, mysteries):
-        self.found += mysteries
+    def write(self, host, command, rc, unsupported):
+        self.found += unsupported
         self.close()

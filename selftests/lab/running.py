@@ -9,7 +9,7 @@ import asyncssh
 
 from rke2_acceptance.lab.faults.catalog import FAULTS
 from rke2_acceptance.lab.model.phase import Phase
-from rke2_acceptance.lab.server import Lab, Settings
+from rke2_acceptance.lab.server import Lab, LabSettings
 
 
 @dataclass
@@ -39,14 +39,14 @@ async def lab_at(reports, phase, *faults, **settings):
 @asynccontextmanager
 async def unconnected(reports, phase, *faults, **settings):
     """The same without a connection, and the options to connect with."""
-    lab = Lab(Settings(reports, phase=Phase.named(phase), **settings))
+    lab = Lab(LabSettings(reports, phase=Phase.from_name(phase), **settings))
     for name, parameters in faults:
         FAULTS[name].apply(lab.world, parameters)
     await lab.start()
     options = {
         "username": "ubuntu",
-        "client_keys": [str(lab.folder / "id_ed25519")],
-        "known_hosts": str(lab.folder / "known_hosts"),
+        "client_keys": [str(lab.run_directory / "id_ed25519")],
+        "known_hosts": str(lab.run_directory / "known_hosts"),
         "config": None,
         "agent_path": None,
         "login_timeout": 5,

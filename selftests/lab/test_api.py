@@ -40,11 +40,11 @@ def test_readyz_needs_a_certificate(tmp_path):
     async def test():
         async with lab_at(tmp_path, "c") as running:
             pki = running.lab.world.pki
-            assert await get(running, "/readyz", pki.admin()) == (200, b"ok")
+            assert await get(running, "/readyz", pki.issue_admin_certificate()) == (200, b"ok")
             status, body = await get(running, "/readyz")
             assert status == 401
             assert json.loads(body)["reason"] == "Unauthorized"
-            status, _ = await get(running, "/readyz", pki.admin(expired=True))
+            status, _ = await get(running, "/readyz", pki.issue_admin_certificate(expired=True))
             assert status == 401
 
     run(test())
@@ -53,7 +53,7 @@ def test_readyz_needs_a_certificate(tmp_path):
 def test_a_dead_etcd_makes_it_fail(tmp_path):
     async def test():
         async with lab_at(tmp_path, "c", ("api-not-ready", "rke-cp02")) as running:
-            admin = running.lab.world.pki.admin()
+            admin = running.lab.world.pki.issue_admin_certificate()
             status, body = await get(running, "/readyz", admin, address="10.72.0.22")
             assert status == 500
             assert b"[-]etcd failed" in body
@@ -74,7 +74,7 @@ def test_certificates_that_are_not_the_vips(tmp_path, fault, said):
     async def test():
         async with lab_at(tmp_path, "c", fault) as running:
             with pytest.raises(ssl.SSLCertVerificationError, match=said):
-                await get(running, "/readyz", running.lab.world.pki.admin())
+                await get(running, "/readyz", running.lab.world.pki.issue_admin_certificate())
 
     run(test())
 
@@ -82,7 +82,7 @@ def test_certificates_that_are_not_the_vips(tmp_path, fault, said):
 def test_resources(tmp_path):
     async def test():
         async with lab_at(tmp_path, "d") as running:
-            admin = running.lab.world.pki.admin()
+            admin = running.lab.world.pki.issue_admin_certificate()
             status, body = await get(running, "/api/v1/nodes", admin)
             listed = json.loads(body)
             assert (status, listed["kind"], len(listed["items"])) == (200, "NodeList", 6)
@@ -100,7 +100,7 @@ def test_resources(tmp_path):
             assert (status, missing["reason"]) == (404, "NotFound")
             assert missing["details"] == {"name": "none", "kind": "nodes"}
             assert (await get(running, "/apis/none/v1/things", admin))[0] == 404
-            log = (running.lab.folder / "commands.jsonl").read_text()
+            log = (running.lab.run_directory / "commands.jsonl").read_text()
             assert '"known": false' in log.splitlines()[-1]
 
     run(test())

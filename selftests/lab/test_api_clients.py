@@ -6,23 +6,23 @@ import re
 
 import pytest
 
-from rke2_acceptance.asking.requests import (
-    Executed,
+from rke2_acceptance.inventory.loader import load_inventory
+from rke2_acceptance.lab.faults.catalog import FAULTS
+from rke2_acceptance.lab.model.phase import Phase
+from rke2_acceptance.lab.replies import CannedReply
+from rke2_acceptance.lab.server import Lab, LabSettings
+from rke2_acceptance.queries.requests import (
+    ExecResult,
+    HttpResponse,
     KubeChange,
     KubeExec,
     KubeGet,
-    Response,
-    Silence,
+    NoResponse,
 )
-from rke2_acceptance.inventory.file import load
-from rke2_acceptance.lab.faults.catalog import FAULTS
-from rke2_acceptance.lab.model.phase import Phase
-from rke2_acceptance.lab.replies import Reply
-from rke2_acceptance.lab.server import Lab, Settings
-from rke2_acceptance.reach.asker import RemoteAsker
-from rke2_acceptance.reach.kube import pages
-from rke2_acceptance.reach.ssh.bastion import BastionLink
-from selftests.reach.loop import BACKGROUND
+from rke2_acceptance.transport.kube import pagination
+from rke2_acceptance.transport.remote_client import RemoteClient
+from rke2_acceptance.transport.ssh.bastion import BastionTransport
+from selftests.transport.loop import BACKGROUND
 
 ETCD = ("kube-system", "etcd-rke-cp01", "etcd")
 
@@ -30,15 +30,15 @@ ETCD = ("kube-system", "etcd-rke-cp01", "etcd")
 class Met:
     """A lab at phase D2 and an asker."""
 
-    def __init__(self, lab, asker):
+    def __init__(self, lab, client):
         self.lab = lab
-        self.asker = asker
+        self.client = client
 
     def fault(self, name, parameters=None):
         BACKGROUND.call(FAULTS[name].apply, self.lab.world, parameters)
 
     def ask(self, request):
-        return self.asker.refresh([request])[request]
+        return self.client.refresh([request])[request]
 
     def get(self, path, limit=5):
         return self.ask(KubeGet(path, limit))
@@ -48,20 +48,20 @@ class Met:
         return self.ask(KubeExec(*ETCD, argv, limit))
 
     def logged(self):
-        text = (self.lab.folder / "commands.jsonl").read_text(encoding="utf-8")
+        text = (self.lab.run_directory / "commands.jsonl").read_text(encoding="utf-8")
         return [json.loads(line) for line in text.splitlines()]
 
 
 @pytest.fixture(scope="module")
 def lab(tmp_path_factory):
     async def start():
-        lab = Lab(Settings(tmp_path_factory.mktemp("reports"), phase=Phase.D2))
-        cluster = load(await lab.start())
-        return lab, RemoteAsker(cluster, BastionLink(cluster))
+        lab = Lab(LabSettings(tmp_path_factory.mktemp("reports"), phase=Phase.D2))
+        cluster = load_inventory(await lab.start())
+        return lab, RemoteClient(cluster, BastionTransport(cluster))
 
-    lab, asker = BACKGROUND.run(start())
-    yield Met(lab, asker)
-    asker.close()
+    lab, client = BACKGROUND.run(start())
+    yield Met(lab, client)
+    client.close()
     BACKGROUND.run(lab.stop())
 
 
@@ -70,7 +70,7 @@ def met(lab):
     yield lab
     lab.lab.world.api_rules.clear()
     lab.lab.world.replies.clear()
-    lab.asker.forget()
+    lab.client.clear_cache()
 
 
 def test_the_whole_cluster_through_the_vip(met):
@@ -79,7 +79,7 @@ def test_the_whole_cluster_through_the_vip(met):
 
 def test_a_program_as_kubectl_exec_runs_it(met):
     answer = met.execute("etcdctl", "version-of-nothing")
-    assert isinstance(answer, Executed)
+    assert isinstance(answer, ExecResult)
     assert (answer.rc, answer.stdout) == (1, b"")
     assert answer.stderr.startswith(b'Error: unknown command "version-of-nothing"')
     last = met.logged()[-1]
@@ -102,14 +102,16 @@ def test_a_program_that_cannot_start(met, pod, container, status, said):
 
 def test_streams_codes_and_losses_of_programs(met):
     replies = met.lab.world.replies
-    replies.append(Reply(re.compile("three"), pod="*", stdout=b"o\xff", stderr=b"e" * (4 << 20)))
+    replies.append(
+        CannedReply(re.compile("three"), pod="*", stdout=b"o\xff", stderr=b"e" * (4 << 20))
+    )
     replies[-1].rc = 3
     answer = met.execute("three", limit=20)
-    assert isinstance(answer, Executed)
+    assert isinstance(answer, ExecResult)
     assert (answer.rc, answer.stdout, len(answer.stderr)) == (3, b"o\xff", 4 << 20)
     met.fault("exec-loses-status", "three")
     answer = met.execute("three", limit=20)
-    assert isinstance(answer, Silence)
+    assert isinstance(answer, NoResponse)
     assert "how the program ended was not reported" in answer.reason
 
 
@@ -143,31 +145,31 @@ def test_faults_that_answer(met, fault, parameters, status):
 def test_faults_that_do_not_answer_in_time(met, fault, parameters):
     met.fault(fault, parameters)
     answer = met.get("/apis/coordination.k8s.io/v1/leases", limit=0.4)
-    assert isinstance(answer, Silence)
+    assert isinstance(answer, NoResponse)
     assert "within 0.4 s" in answer.reason
 
 
 def test_a_slow_api_is_none_that_is_silent(met):
     met.fault("api-slow", {"seconds": 0.3})
     answer = met.get("/api/v1/nodes")
-    assert isinstance(answer, Response)
+    assert isinstance(answer, HttpResponse)
     assert answer.seconds >= 0.3
 
 
 def test_an_answer_that_is_cut(met):
     met.fault("api-cuts", {"request": "/leases", "times": 1})
-    assert not isinstance(met.get("/apis/coordination.k8s.io/v1/leases"), Response)
-    assert isinstance(met.get("/apis/coordination.k8s.io/v1/leases"), Response)
+    assert not isinstance(met.get("/apis/coordination.k8s.io/v1/leases"), HttpResponse)
+    assert isinstance(met.get("/apis/coordination.k8s.io/v1/leases"), HttpResponse)
 
 
 def test_a_list_in_pages_and_one_that_changes(met, monkeypatch):
     whole = met.get("/api/v1/pods")
-    monkeypatch.setattr(pages, "PAGE", 7)
+    monkeypatch.setattr(pagination, "PAGE_SIZE", 7)
     paged = met.get("/api/v1/pods")
     assert json.loads(whole.body)["items"] == json.loads(paged.body)["items"]
     met.fault("list-changes-midway")
     answer = met.get("/api/v1/pods")
-    assert isinstance(answer, Silence)
+    assert isinstance(answer, NoResponse)
     assert "the list changed while it was read" in answer.reason
 
 
@@ -181,8 +183,8 @@ def test_writes_reach_the_world(met):
 
 
 def test_what_nobody_waits_for_any_more_is_given_up(met):
-    met.lab.world.replies.append(Reply(re.compile("hang"), pod="*", after=float("inf")))
-    assert isinstance(met.execute("hang", limit=0.3), Silence)
+    met.lab.world.replies.append(CannedReply(re.compile("hang"), pod="*", after=float("inf")))
+    assert isinstance(met.execute("hang", limit=0.3), NoResponse)
 
     async def settled():
         while not any("hang" in str(line["command"]) for line in met.logged()):
@@ -202,11 +204,11 @@ def test_what_nobody_waits_for_any_more_is_given_up(met):
     ],
 )
 def test_a_kubeconfig_that_is_not_as_the_runbook_has_it(met, fault, parameters, said):
-    BACKGROUND.call(met.lab.renew)
+    BACKGROUND.call(met.lab.reset_world)
     met.fault(fault, parameters)
-    asker = RemoteAsker(met.asker.cluster, met.asker.bastion)
+    client = RemoteClient(met.client.cluster, met.client.bastion)
     request = KubeGet("/api/v1/nodes", 5)
-    answer = asker.ask([request])[request]
-    BACKGROUND.call(met.lab.renew)
-    assert not isinstance(answer, Response)
+    answer = client.send([request])[request]
+    BACKGROUND.call(met.lab.reset_world)
+    assert not isinstance(answer, HttpResponse)
     assert said in answer.reason

@@ -21,7 +21,7 @@ def world():
 
 def ask(world, *request):
     answer = Living(world).request(*request)
-    return answer.status, answer.document
+    return answer.status, answer.json_body
 
 
 def said(answer):
@@ -77,7 +77,7 @@ def test_the_real_servers_answers(world):
     path = Path(__file__).parent / "captures" / "api-writes.jsonl"
     for each in map(json.loads, path.read_text(encoding="utf-8").splitlines()):
         answer = api(world, *each["request"].split(" "), each["sent"])
-        found = answer.document if isinstance(each["answer"], dict) else answer.body.strip()
+        found = answer.json_body if isinstance(each["answer"], dict) else answer.body.strip()
         assert answer.status == each["status"], each
         assert comparable(found) == comparable(each["answer"]), each["request"]
 
@@ -151,7 +151,7 @@ def test_pages_are_of_one_moment(world):
 
 def test_a_page_of_a_list_that_is_gone(world):
     token = ask(world, "GET", "/api/v1/nodes?limit=1")[1]["metadata"]["continue"]
-    apilists.forget(world.objects)
+    apilists.expire_continue_tokens(world.objects)
     status, reason, message = said(ask(world, "GET", f"/api/v1/nodes?continue={token}"))
     assert (status, reason) == (410, "Expired")
     assert message.startswith("The provided continue parameter is too old")

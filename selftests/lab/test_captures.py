@@ -72,7 +72,7 @@ def test_etcdctl_through_kubectl(label, words, state, form):
 )
 def test_etcdctl_without_quorum_where_no_kubectl_reaches_it(label, words):
     world = world_at(*NO_QUORUM)
-    world.hosts[CP].files.binary("/usr/bin/etcdctl", "etcdctl")
+    world.hosts[CP].files.add_binary("/usr/bin/etcdctl", "etcdctl")
     lab, real = ask(world, CP, f"{ETCDCTL} {words}"), ETCD[f"{label} without quorum"]
     assert (lab.rc, text(lab.out), text(lab.err)) == (real.rc, text(real.out), text(real.err))
 

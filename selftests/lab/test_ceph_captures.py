@@ -4,8 +4,8 @@ import re
 
 import pytest
 
+from selftests.components.captured import like
 from selftests.lab.world import ask, world_at
-from selftests.subjects.captured import like
 
 NODE, GATEWAY = "rke-cp01", "wetopi-natgw01"
 # What differs between two honest runs.
@@ -67,6 +67,6 @@ def test_git_tells_when_the_flip_was_committed():
     world = world_at("f")
     host, path = next(iter(world.operations.repositories))
     line = f"git -C {path} log -1 --format=%ct -G'^natgw_ceph_routing_enabled:' HEAD"
-    assert 0 < int(ask(world, host, line).out) < world.seed.born.timestamp()
+    assert 0 < int(ask(world, host, line).out) < world.seed.created_at.timestamp()
     said = ask(world_at("f", "ceph-not-flipped"), host, line)
     assert (said.rc, said.out, said.known) == (0, "", True)

@@ -5,34 +5,34 @@ from dataclasses import replace
 
 import pytest
 
-from rke2_acceptance.inventory.file import load
-from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.subjects.cilium.traffic.connectivity import (
-    Reader,
-    command,
-    everything_passed,
+from rke2_acceptance.components.cilium.traffic.connectivity import (
+    ConnectivityParser,
+    build_connectivity_command,
+    check_connectivity_passed,
 )
+from rke2_acceptance.inventory.loader import load_inventory
+from rke2_acceptance.inventory.verdicts import InconclusiveError
 from selftests.lab.running import lab_at, run
 from selftests.scenarios.replay import ROOT
 
-CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")
+CLUSTER = load_inventory(ROOT / "inventories" / "wetopi.yaml")
 SPACES = {"cilium-test-1", "cilium-test-ccnp1", "cilium-test-ccnp2"}
 
 
 async def followed(lab, limit=30.0):
     """The report, and when its lines came."""
     limits = replace(CLUSTER.limits, connectivity_test=limit, connectivity_end=1.0)
-    line = command(replace(CLUSTER, limits=limits)).command
-    reader, came = Reader(), list[float]()
+    line = build_connectivity_command(replace(CLUSTER, limits=limits)).command
+    reader, came = ConnectivityParser(), list[float]()
     async with lab.bastion.create_process(line) as process:
         async for text in process.stdout:
-            reader.line(text.rstrip("\n"))
+            reader.feed_line(text.rstrip("\n"))
             came.append(time.monotonic())
         for text in (await process.stderr.read()).splitlines():
-            reader.line(text)
+            reader.feed_line(text)
         await process.wait()
         assert process.returncode is not None
-        return reader.report(process.returncode), came
+        return reader.build_report(process.returncode), came
 
 
 def decided(reports, fault, limit=30.0):
@@ -47,8 +47,8 @@ def decided(reports, fault, limit=30.0):
 
     run(test())
     try:
-        findings = everything_passed(found[0])
-    except Undecided as undecided:
+        findings = check_connectivity_passed(found[0])
+    except InconclusiveError as undecided:
         return "UNKNOWN", str(undecided), found[0].rc
     return ("FAIL" if findings else "PASS"), "; ".join(findings), found[0].rc
 
@@ -57,14 +57,16 @@ def test_it_passes_line_by_line_and_leaves_its_namespaces(tmp_path):
     async def test():
         async with lab_at(tmp_path, "d2") as lab:
             report, came = await followed(lab)
-            assert everything_passed(report) == ()
+            assert check_connectivity_passed(report) == ()
             assert report.totals[0].tests == len(report.tests) == 23
             assert len(report.skipped) == report.totals[0].skipped == 7
             assert came[-1] - came[0] > 0.15
-            names = {item["metadata"]["name"] for item in lab.lab.world.objects.each("Namespace")}
+            names = {
+                item["metadata"]["name"] for item in lab.lab.world.objects.iterate("Namespace")
+            }
             assert names >= SPACES
             again, _ = await followed(lab)
-            assert everything_passed(again) == ()
+            assert check_connectivity_passed(again) == ()
 
     run(test(), limit=30)
 

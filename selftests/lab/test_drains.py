@@ -36,7 +36,7 @@ def on(lab, node):
     """What a drain leaves behind there that it should not."""
     return {
         pod["metadata"]["name"]
-        for pod in lab.store.select("Pod", on=node)
+        for pod in lab.store.select("Pod", node_name=node)
         if (pod["metadata"].get("ownerReferences") or [{}])[0].get("kind")
         not in ("DaemonSet", "Node")
     }
@@ -131,7 +131,7 @@ async def test_a_budget_counts_and_answers_429(lab):
     await lab.until(lambda: status()["currentHealthy"] == 3)
     assert (status()["desiredHealthy"], status()["disruptionsAllowed"]) == (2, 1)
     assert [evict(name).status for name in "ab"] == [201, 429]
-    refusal = evict("b").document
+    refusal = evict("b").json_body
     assert refusal["reason"] == "TooManyRequests"
     assert refusal["message"] == "Cannot evict pod as it would violate the pod's disruption budget."
     why = "The disruption budget web needs 2 healthy pods and has 2 currently"

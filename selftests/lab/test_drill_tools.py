@@ -31,7 +31,7 @@ def test_a_lock_is_taken_once_and_kept_private():
 def test_a_copy_goes_on_where_it_was_cut():
     async def test(lab):
         content = bytes(range(256)) * 1024
-        lab.world.hosts[CP].files.file("/var/lib/snapshot", content, 0o600)
+        lab.world.hosts[CP].files.add_file("/var/lib/snapshot", content, 0o600)
         await lab.must(OPS, "mkdir -m 700 -p ~/rke2-snapshots")
         write = (
             "umask 077; dd of=rke2-snapshots/x.part bs=65536 conv=notrunc oflag=append status=none"
@@ -99,7 +99,8 @@ def test_the_runtime_knows_static_pods_by_their_manifest():
         rows = json.loads(await lab.must(CP, crictl))["items"]
         ready = {row["metadata"]["uid"] for row in rows if row["state"] == "SANDBOX_READY"}
         notes = [
-            pod["metadata"].get("annotations") for pod in lab.world.objects.select("Pod", on=CP)
+            pod["metadata"].get("annotations")
+            for pod in lab.world.objects.select("Pod", node_name=CP)
         ]
         mirrors = {each["kubernetes.io/config.mirror"] for each in notes if each}
         assert mirrors <= ready

@@ -36,7 +36,7 @@ def test_says_what_it_does_in_one_line_and_applies_at_every_phase(name):
     fault = FAULTS[name]
     assert "\n" not in fault.summary
     assert not fault.summary.endswith(".")
-    assert fault.parameters
+    assert fault.parameter_usage
     _, *wanted = inspect.signature(fault.function).parameters.values()
     if all(each.name in SAMPLES for each in wanted):
         given = {each.name: SAMPLES[each.name] for each in wanted if each.default is each.empty}

@@ -4,36 +4,39 @@ import json
 
 import pytest
 
-from rke2_acceptance.inventory.file import load
-from rke2_acceptance.subjects.cilium.traffic.hubble import parse_flows, parse_status
-from rke2_acceptance.subjects.cilium.traffic.hubble_relay import NO_FORWARD, through_relay
+from rke2_acceptance.components.cilium.traffic.hubble import parse_flows, parse_hubble_status
+from rke2_acceptance.components.cilium.traffic.hubble_relay import (
+    PORT_FORWARD_FAILED_STATUS,
+    build_hubble_command,
+)
+from rke2_acceptance.inventory.loader import load_inventory
 from selftests.lab.world import ask, world_at
 from selftests.scenarios.replay import ROOT
 
-CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")
+CLUSTER = load_inventory(ROOT / "inventories" / "wetopi.yaml")
 OPS01 = CLUSTER.bastion.name
 NODES = [node.name for node in CLUSTER.nodes]
 
 
 def through(world, question):
-    said = ask(world, OPS01, through_relay(CLUSTER, question).command)
+    said = ask(world, OPS01, build_hubble_command(CLUSTER, question).command)
     assert said.known
-    assert not world.flows.forwards, "the forward outlived its question"
+    assert not world.flows.forwarded_ports, "the forward outlived its question"
     assert ask(world, OPS01, "ls /tmp").out == ""
     return said
 
 
 def test_the_relay_is_connected_to_every_node_and_sees_more_and_more():
     world = world_at("d2")
-    first, second = (parse_status(through(world, "status -o json").out) for _ in range(2))
+    first, second = (parse_hubble_status(through(world, "status -o json").out) for _ in range(2))
     assert (first.healthy, first.connected, first.unavailable) == (True, 6, 0)
-    assert second.seen > first.seen
+    assert second.seen_flows > first.seen_flows
 
 
 def test_flows_have_identities_and_verdicts():
     seen = parse_flows(through(world_at("d2"), "observe --since 300s --last 20 -o jsonpb").out)
     assert len(seen.flows) == 6 * 20
-    assert all(flow.identified and flow.verdict == "FORWARDED" for flow in seen.flows)
+    assert all(flow.has_identities and flow.verdict == "FORWARDED" for flow in seen.flows)
     assert {flow.node for flow in seen.flows} == {f"default/{name}" for name in NODES}
 
 
@@ -46,7 +49,7 @@ def test_a_recorded_drop_is_seen_by_the_agent_of_the_destination():
     (flow,) = parse_flows(
         through(world, "observe --since 60s --namespace elsewhere -o jsonpb").out
     ).flows
-    assert flow.dropped
+    assert flow.is_dropped
     assert flow.drop_reason == "POLICY_DENIED"
     assert flow.destination.pod == relay["metadata"]["name"]
     assert flow.node == f"default/{relay['spec']['nodeName']}"
@@ -54,12 +57,12 @@ def test_a_recorded_drop_is_seen_by_the_agent_of_the_destination():
 
 def test_nodes_that_are_missing_are_named_and_have_no_flows():
     world = world_at("d2", ("hubble-unavailable-node", {"nodes": ["rke-platform02"]}))
-    status = parse_status(through(world, "status -o json").out)
+    status = parse_hubble_status(through(world, "status -o json").out)
     assert (status.connected, status.unavailable) == (5, 1)
-    assert status.names == ("default/rke-platform02",)
+    assert status.unavailable_names == ("default/rke-platform02",)
     said = through(world, "observe --since 300s --last 20 -o jsonpb")
     seen = parse_flows(said.out, said.err)
-    assert seen.missing == ("default/rke-platform02",)
+    assert seen.missing_nodes == ("default/rke-platform02",)
     assert "default/rke-platform02" not in {flow.node for flow in seen.flows}
     plain = through(world, "status").out.splitlines()
     assert plain[0].startswith("Healthcheck (via 127.0.0.1:")
@@ -68,7 +71,7 @@ def test_nodes_that_are_missing_are_named_and_have_no_flows():
         "Unavailable Nodes: 1",
         "  - default/rke-platform02",
     ]
-    world.flows.apart.update(NODES)
+    world.flows.unavailable_nodes.update(NODES)
     assert "Connected Nodes: 0/6" in through(world, "status").out
 
 
@@ -82,10 +85,10 @@ def test_frozen_and_empty():
 @pytest.mark.parametrize(
     ("fault", "rc", "text"),
     [
-        ("port-forward-refused", NO_FORWARD, "pods is forbidden"),
+        ("port-forward-refused", PORT_FORWARD_FAILED_STATUS, "pods is forbidden"),
         ("hubble-relay-down", 1, "error reading server preface"),
-        (("vip-held-by", []), NO_FORWARD, "connect: no route to host"),
-        ("admin-certificate-expired", NO_FORWARD, "Unauthorized"),
+        (("vip-held-by", []), PORT_FORWARD_FAILED_STATUS, "connect: no route to host"),
+        ("admin-certificate-expired", PORT_FORWARD_FAILED_STATUS, "Unauthorized"),
     ],
 )
 def test_what_stands_in_the_way(fault, rc, text):

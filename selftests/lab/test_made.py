@@ -1,15 +1,15 @@
 """What an operator makes by hand between two runs of one lab."""
 
+from rke2_acceptance.lab.components.ceph.storage import CSI_SECRET, create_pending_secret
 from rke2_acceptance.lab.model.phase import Phase
-from rke2_acceptance.lab.scenario import load
-from rke2_acceptance.lab.server import Lab, Settings
-from rke2_acceptance.lab.subjects.ceph.storage import SECRET, missed
+from rke2_acceptance.lab.scenario import load_scenario
+from rke2_acceptance.lab.server import Lab, LabSettings
 
-NAMESPACE, NAME = SECRET
+NAMESPACE, NAME = CSI_SECRET
 
 
 def lab(reports, *scenarios):
-    return Lab(Settings(reports, scenarios, phase=Phase.F))
+    return Lab(LabSettings(reports, scenarios, phase=Phase.F))
 
 
 def seen(started):
@@ -19,7 +19,7 @@ def seen(started):
 def test_a_secret_that_was_made_is_there_in_the_next_run_with_its_time(tmp_path):
     first = lab(tmp_path)
     assert seen(first) is None
-    missed(first.world, first.world.objects, NAMESPACE, NAME)
+    create_pending_secret(first.world, first.world.objects, NAMESPACE, NAME)
     made = seen(first)
     assert made is not None
     assert seen(lab(tmp_path)) == made
@@ -29,8 +29,8 @@ def test_a_secret_that_was_made_is_there_in_the_next_run_with_its_time(tmp_path)
 def test_what_a_scenario_has_made_is_over_with_its_run(tmp_path):
     path = tmp_path / "anything.yaml"
     path.write_text("name: nothing of note\nfaults: []\n")
-    first = lab(tmp_path, load(path))
-    missed(first.world, first.world.objects, NAMESPACE, NAME)
+    first = lab(tmp_path, load_scenario(path))
+    create_pending_secret(first.world, first.world.objects, NAMESPACE, NAME)
     assert seen(first) is not None
     assert seen(lab(tmp_path)) is None
 

@@ -2,18 +2,18 @@
 
 import pytest
 
-from rke2_acceptance.asking.host.git import parse_changes, parse_flag, parse_head
-from rke2_acceptance.asking.host.tcp import Door
-from rke2_acceptance.lab.subjects.cilium.cilium import agent_on
-from rke2_acceptance.lab.subjects.preconditions.checkouts import infrastructure
-from rke2_acceptance.subjects.cilium.health import parse_health
-from rke2_acceptance.subjects.cilium.lan import parse_knocks
-from rke2_acceptance.subjects.cilium.release import parse_releases
-from rke2_acceptance.subjects.cilium.status import parse_status
-from rke2_acceptance.subjects.preconditions.bastion.tools import parse_version
+from rke2_acceptance.components.cilium.health import parse_agent_health
+from rke2_acceptance.components.cilium.lan import parse_port_probes
+from rke2_acceptance.components.cilium.release import parse_helm_releases
+from rke2_acceptance.components.cilium.status import parse_cilium_status
+from rke2_acceptance.components.preconditions.bastion.tools import parse_tool_version
+from rke2_acceptance.lab.components.cilium.cilium import find_agent_pod
+from rke2_acceptance.lab.components.preconditions.checkouts import build_infrastructure_history
+from rke2_acceptance.queries.host.git import parse_commit_id, parse_git_boolean, parse_git_status
+from rke2_acceptance.queries.host.tcp import TcpResult
+from selftests.components import installed
+from selftests.components.installed import FIRST, OPS, knocking
 from selftests.lab.world import KUBECTL, ask, world_at
-from selftests.subjects import installed
-from selftests.subjects.installed import FIRST, OPS, knocking
 
 CPS = ("rke-cp01", "rke-cp02", "rke-cp03")
 ADDRESSES = [installed.address(name) for name in CPS if name != FIRST]
@@ -26,7 +26,7 @@ def known(world, line, host=OPS):
 
 
 def health(world, node):
-    agent = agent_on(world.objects, world.hosts[node])
+    agent = find_agent_pod(world.objects, world.hosts[node])
     name = agent["metadata"]["name"]
     line = f"{KUBECTL} -n kube-system exec {name} -c cilium-agent -- cilium-health status -o json"
     return known(world, line, FIRST)
@@ -45,7 +45,7 @@ def health(world, node):
 def test_every_program_tells_its_version(line, name, version):
     said = known(world_at("e"), line)
     assert (said.rc, said.err) == (0, "")
-    assert parse_version(said.out, name) == version
+    assert parse_tool_version(said.out, name) == version
 
 
 def test_nothing_is_provisioned_before_phase_e():
@@ -69,22 +69,22 @@ def test_nothing_is_provisioned_before_phase_e():
 )
 def test_git_answers_of_the_checkout(how, codes):
     world = world_at("e", *([("ops-checkout", how)] if how else []))
-    contains = installed.CONTAINS.replace("d553643", infrastructure().wanted)
+    contains = installed.CONTAINS.replace("d553643", build_infrastructure_history().required_commit)
     lines = (installed.HEAD, contains, installed.REVIEWED)
     assert tuple(known(world, line).rc for line in lines) == codes
     if how == "absent":
         return
-    assert parse_head(known(world, installed.HEAD).out)
-    assert parse_flag(known(world, installed.SHALLOW).out) is (how == "shallow")
-    assert bool(parse_changes(known(world, installed.CHANGES).out)) is (how == "changed")
+    assert parse_commit_id(known(world, installed.HEAD).out)
+    assert parse_git_boolean(known(world, installed.SHALLOW).out) is (how == "shallow")
+    assert bool(parse_git_status(known(world, installed.CHANGES).out)) is (how == "changed")
 
 
 def test_helm_lists_every_release_in_every_state():
     world = world_at("e", ("cilium-release", {"status": "pending-upgrade"}))
-    rows = parse_releases(known(world, installed.LIST).out)
+    rows = parse_helm_releases(known(world, installed.LIST).out)
     assert [each.status for each in rows if each.name == "cilium"] == ["pending-upgrade"]
     shown = known(world, installed.LIST.replace(" -a ", " ")).out
-    assert "cilium" not in {each.name for each in parse_releases(shown)}
+    assert "cilium" not in {each.name for each in parse_helm_releases(shown)}
 
 
 def test_an_api_that_does_not_answer_is_no_empty_list():
@@ -95,8 +95,8 @@ def test_an_api_that_does_not_answer_is_no_empty_list():
 
 @pytest.mark.parametrize(("phase", "nodes"), [("e", 3), ("d", 6)])
 def test_the_counts_are_of_the_nodes_that_are_there(phase, nodes):
-    status = parse_status(known(world_at(phase), installed.STATUS).out)
-    (counts,) = (each for name, each in status.counts if name == "cilium")
+    status = parse_cilium_status(known(world_at(phase), installed.STATUS).out)
+    (counts,) = (each for name, each in status.pod_counts if name == "cilium")
     assert (counts.desired, counts.ready, counts.available) == (nodes, nodes, nodes)
 
 
@@ -104,8 +104,8 @@ def test_the_counts_are_of_the_nodes_that_are_there(phase, nodes):
 def test_each_agent_tells_of_every_node(phase, nodes):
     world = world_at(phase)
     for node in CPS:
-        said = parse_health(health(world, node).out)
-        assert said.local == node
+        said = parse_agent_health(health(world, node).out)
+        assert said.local_node == node
         assert len(said.nodes) == nodes
 
 
@@ -118,23 +118,23 @@ def test_without_its_socket_cilium_health_ends_otherwise():
 @pytest.mark.parametrize(
     ("fault", "ways"),
     [
-        (None, (Door.OPEN, Door.OPEN)),
-        (("hubble-port-dropped", "rke-cp02"), (Door.TIMED_OUT, Door.OPEN)),
-        (("host-unreachable", "rke-cp02"), (Door.TIMED_OUT, Door.OPEN)),
-        (("host-down", "rke-cp02"), (Door.NO_ROUTE, Door.OPEN)),
-        (("cilium-not-installed", None), (Door.REFUSED, Door.REFUSED)),
+        (None, (TcpResult.OPEN, TcpResult.OPEN)),
+        (("hubble-port-dropped", "rke-cp02"), (TcpResult.TIMED_OUT, TcpResult.OPEN)),
+        (("host-unreachable", "rke-cp02"), (TcpResult.TIMED_OUT, TcpResult.OPEN)),
+        (("host-down", "rke-cp02"), (TcpResult.NO_ROUTE, TcpResult.OPEN)),
+        (("cilium-not-installed", None), (TcpResult.REFUSED, TcpResult.REFUSED)),
     ],
 )
 def test_a_port_nobody_answers_at_is_named(fault, ways):
     world = world_at("e", *([fault] if fault else []))
     line = knocking(FIRST, CPS).replace("timeout 10", "timeout 0.2")
-    found = parse_knocks(known(world, line, FIRST).out, ADDRESSES)
+    found = parse_port_probes(known(world, line, FIRST).out, ADDRESSES)
     assert tuple(found[address] for address in ADDRESSES) == ways
 
 
 def test_find_prints_what_was_left_and_only_that():
     world = world_at("e", ("left-in-tmp", {"name": "pre-addons-fase6-x"}))
-    world.hosts[FIRST].files.file("/tmp/notes", b"")
+    world.hosts[FIRST].files.add_file("/tmp/notes", b"")
     said = known(world, installed.FIND, FIRST)
     assert (said.rc, said.out) == (0, "/tmp/pre-addons-fase6-x\n")
     assert known(world, installed.FIND).out == ""

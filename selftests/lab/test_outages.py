@@ -43,10 +43,10 @@ async def test_a_check_that_fails_gives_the_vip_away_only_after_its_fall(lab):
 async def test_a_short_failure_of_the_check_moves_nothing(lab):
     host = lab.world.hosts[CP[0]]
     host.processes.discard("supervisor")
-    lab.world.timeline.changed()
+    lab.world.timeline.notify_watchers()
     host.processes.add("supervisor")
-    lab.world.timeline.changed()
-    await lab.world.timeline.pause(2 * lab.world.pace.fall)
+    lab.world.timeline.notify_watchers()
+    await lab.world.timeline.sleep(2 * lab.world.delays.keepalived_fall)
     assert lab.holders() == [CP[0]]
 
 
@@ -72,7 +72,7 @@ async def test_a_vip_that_does_not_come_back(lab):
     await lab.must(CP[0], STOP)
     await lab.until(lambda: lab.holders() == [CP[1]])
     await lab.must(CP[0], START)
-    await lab.world.timeline.pause(3 * lab.world.pace.fall)
+    await lab.world.timeline.sleep(3 * lab.world.delays.keepalived_fall)
     assert lab.holders() == [CP[1]]
     await lab.must(CP[1], STOP)
     await lab.until(lambda: lab.holders() == [CP[0]])
@@ -92,7 +92,7 @@ async def test_a_stop_of_the_unit_leaves_etcd_and_the_api(lab):
 @living()
 async def test_a_server_that_returns_is_a_voter_again(lab):
     await lab.stop(CP[1])
-    await lab.world.timeline.pause(2 * lab.world.pace.status)
+    await lab.world.timeline.sleep(2 * lab.world.delays.voter_condition_update)
     assert await voter(lab, CP[1]) == ("False", "Unhealthy")
     words = f"-n kube-system exec etcd-{CP[0]} -- {ETCDCTL}"
     listed = json.loads((await lab.kubectl(CP[0], f"{words} member list -w json")).out)
@@ -101,7 +101,7 @@ async def test_a_server_that_returns_is_a_voter_again(lab):
     await lab.start(CP[1])
     assert lab.world.hosts[CP[1]].units[SERVER].active == "activating"
     await lab.until(lambda: lab.world.hosts[CP[1]].active(SERVER))
-    await lab.world.timeline.pause(2 * lab.world.pace.status)
+    await lab.world.timeline.sleep(2 * lab.world.delays.voter_condition_update)
     assert await voter(lab, CP[1]) == ("True", "MemberNotLearner")
     assert (await lab.kubectl(CP[0], f"{words} endpoint health --cluster")).rc == 0
 
@@ -112,7 +112,7 @@ async def test_without_quorum_nobody_is_ready_until_a_second_one_is_there(lab):
     assert not lab.ready(CP[0])
     await lab.stop(CP[0])
     await lab.start(CP[0])
-    await lab.world.timeline.pause(0.2)
+    await lab.world.timeline.sleep(0.2)
     assert lab.world.hosts[CP[0]].units[SERVER].active == "activating"
     await lab.start(CP[1])
     await lab.until(lambda: lab.ready(CP[0]) and lab.ready(CP[1]))

@@ -4,14 +4,14 @@ import asyncio
 
 import pytest
 
+from rke2_acceptance.lab.components.pods.in_container import run_in_pod
+from rke2_acceptance.lab.components.pods.objects import PodTemplate, build_pod
+from rke2_acceptance.lab.components.program_helpers import build_metadata
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.shell.interpreter import Shell
 from rke2_acceptance.lab.shell.streams import Streams
-from rke2_acceptance.lab.subjects.imitation import metadata_of
-from rke2_acceptance.lab.subjects.pods.in_container import run_in_pod
-from rke2_acceptance.lab.subjects.pods.objects import PodShape, pod
+from selftests.components.captured import captured
 from selftests.lab.world import SEED, Said, world_at
-from selftests.subjects.captured import captured
 
 FQDN = "kubernetes.default.svc.cluster.local"
 BUSYBOX, BIND = "busybox:1.36", "registry.k8s.io/e2e-test-images/jessie-dnsutils:1.7"
@@ -20,18 +20,18 @@ CAPTURED = {each.command: each for each in captured("dns2.out")}
 
 def put(world, image, name="client", address="10.64.3.200"):
     """A pod that runs on a worker."""
-    shape = PodShape(name, "default", "rke-platform01", {"app": name}, None, "main", image)
+    shape = PodTemplate(name, "default", "rke-platform01", {"app": name}, None, "main", image)
     shape.address, shape.host_address = address, "10.72.0.41"
-    world.objects.put(pod(world.seed, shape, SEED.born))
+    world.objects.put(build_pod(world.seed, shape, SEED.created_at))
     return world.objects.get("Pod", "default", name)
 
 
 def inside(world, pod, *argv):
     """Run a program in the pod."""
-    shell = Shell.login(world, world.first_control_plane, layout.USER)
+    shell = Shell.login(world, world.first_control_plane, layout.SSH_USER)
     streams = Streams()
     rc = asyncio.run(run_in_pod(shell, streams, pod, "main", list(argv)))
-    return Said(rc, streams.out.decode(), streams.err.decode(), not shell.journal.mysteries)
+    return Said(rc, streams.out.decode(), streams.err.decode(), not shell.session.unsupported)
 
 
 @pytest.mark.parametrize(("image", "prefix"), [(BUSYBOX, "busybox "), (BIND, "")])
@@ -40,7 +40,9 @@ def test_nslookup_as_measured_and_without_an_answer(image, prefix):
     client = put(world, image)
     for name in (FQDN, "kubernetes.default", *(["kubernetes"] if image == BUSYBOX else [])):
         said, real = inside(world, client, "nslookup", name), CAPTURED[f"{prefix}nslookup {name}"]
-        assert said == Said(real.rc, real.stdout.replace("127.0.0.53", layout.DNS), "", known=True)
+        assert said == Said(
+            real.rc, real.stdout.replace("127.0.0.53", layout.CLUSTER_DNS_IP), "", known=True
+        )
     said = inside(world, client, "nslookup", "nope.default.svc.cluster.local")
     assert said.rc == 1
     assert "** server can't find nope.default.svc.cluster.local: NXDOMAIN\n" in said.out
@@ -51,7 +53,7 @@ def test_nslookup_as_measured_and_without_an_answer(image, prefix):
 
 
 def make(world, kind, **spec):
-    metadata = metadata_of("web", kind, SEED.born, namespace="default")
+    metadata = build_metadata("web", kind, SEED.created_at, namespace="default")
     world.objects.put({"kind": kind, "metadata": metadata, "spec": spec})
 
 
@@ -81,7 +83,7 @@ def test_wget_obeys_names_services_and_policies():
     policy(world, podSelector={})
     denied = fetch(world, client)
     assert (denied.rc, denied.out, denied.err) == (1, "", "wget: download timed out\n")
-    verdicts = [(each.verdict, each.reason) for each in world.flows.recorded]
+    verdicts = [(each.verdict, each.reason) for each in world.flows.events]
     assert verdicts[-1] == ("DROPPED", "POLICY_DENIED")
     assert ("FORWARDED", "") in verdicts
 

@@ -4,8 +4,8 @@ from ipaddress import ip_address, ip_network
 
 import pytest
 
-from rke2_acceptance.lab.api.selectors import dig
-from rke2_acceptance.lab.cluster.kubelet import podstatus
+from rke2_acceptance.lab.api.selectors import get_nested_field
+from rke2_acceptance.lab.cluster.kubelet import pod_status
 from selftests.lab.living import POD, condition, living
 
 WORKERS = {"rke-platform01", "rke-platform02", "rke-platform03"}
@@ -27,7 +27,7 @@ async def test_a_pod_runs_on_a_worker_with_an_address_of_its_node(lab):
     assert networking["node"] == lab.world.hosts[node].machine.address
     assert pod["status"]["containerStatuses"][0]["ready"]
     assert condition(pod, "Ready")["status"] == "True"
-    assert lab.request("DELETE", f"{POD}/p").document["metadata"]["deletionTimestamp"]
+    assert lab.request("DELETE", f"{POD}/p").json_body["metadata"]["deletionTimestamp"]
     assert "deletionTimestamp" in lab.now("p")["metadata"]
     await lab.gone("Pod", "default", "p")
     assert lab.store.peek("CiliumEndpoint", "default", "p") is None
@@ -82,7 +82,7 @@ async def test_where_a_pod_lands(lab, spec, nodes):
 @living(phase="d2")
 async def test_a_pod_that_no_node_fits_waits_until_one_does(lab):
     lab.pod("p", "sleep", "60", nodeSelector={"disk": "fast"})
-    await lab.until(lambda: "FailedScheduling" in [e["reason"] for e in lab.store.each("Event")])
+    await lab.until(lambda: "FailedScheduling" in [e["reason"] for e in lab.store.iterate("Event")])
     refused = condition(lab.now("p"), "PodScheduled")
     assert (refused["status"], refused["reason"]) == ("False", "Unschedulable")
     assert refused["message"] == (
@@ -117,7 +117,9 @@ async def test_a_command_ends_with_its_status_and_leaves_its_log(lab, argv, phas
 @living(phase="d2")
 async def test_what_ends_is_started_again_if_the_policy_says_so(lab):
     lab.pod("p", "false", restartPolicy="OnFailure")
-    await lab.until(lambda: podstatus.named(lab.now("p"), "main").get("restartCount", 0) >= 2)
+    await lab.until(
+        lambda: pod_status.get_container_status(lab.now("p"), "main").get("restartCount", 0) >= 2
+    )
     assert lab.now("p")["status"]["phase"] == "Running"
 
 
@@ -128,13 +130,15 @@ async def test_images_that_cannot_be_pulled(lab):
     reasons = {"ErrImagePull", "ImagePullBackOff"}
 
     def waiting(name):
-        return dig(podstatus.named(lab.now(name), "main"), "state.waiting.reason")
+        return get_nested_field(
+            pod_status.get_container_status(lab.now(name), "main"), "state.waiting.reason"
+        )
 
     await lab.until(lambda: {waiting("a"), waiting("b")} <= reasons)
     await lab.until(lambda: waiting("a") == waiting("b") == "ImagePullBackOff")
     said = lab.request("GET", f"{POD}/a/log")
     assert said.status == 400
-    assert "is waiting to start" in said.document["message"]
+    assert "is waiting to start" in said.json_body["message"]
 
 
 @living(phase="d2")
@@ -146,9 +150,9 @@ async def test_a_namespace_takes_everything_with_it(lab):
     made = lab.make(f"{path}/n/services", "s", selector={"a": "b"}, ports=[{"port": 80}])
     assert made["spec"]["clusterIP"].startswith("10.68.")
     await lab.until(lambda: lab.now("p", "n")["status"]["phase"] == "Running")
-    assert lab.request("DELETE", f"{path}/n").document["status"]["phase"] == "Terminating"
+    assert lab.request("DELETE", f"{path}/n").json_body["status"]["phase"] == "Terminating"
     await lab.gone("Namespace", "", "n")
-    left = [item for item in lab.store.everything() if item["metadata"].get("namespace") == "n"]
+    left = [item for item in lab.store.list_all() if item["metadata"].get("namespace") == "n"]
     assert [item for item in left if item["kind"] != "Event"] == []
 
 
@@ -170,7 +174,7 @@ async def test_pods_of_a_silent_kubelet_do_not_go(lab):
 async def test_nothing_happens_by_itself(lab):
     """What a scenario took away stays away, and an idle world waits for nothing."""
     label = {"k8s-app": "cilium"}
-    await lab.world.timeline.pause(0.1)
+    await lab.world.timeline.sleep(0.1)
     assert len(lab.store.select("Pod", "kube-system", label)) == 5
     assert lab.world.timeline._events == {}
 
@@ -180,4 +184,6 @@ async def test_a_static_pod_whose_object_is_deleted_has_a_new_one(lab):
     name = "kube-proxy-rke-platform01"
     before = lab.now(name, "kube-system")["metadata"]["uid"]
     await lab.kubectl("rke-cp01", f"-n kube-system delete pod {name}")
-    await lab.until(lambda: dig(lab.now(name, "kube-system"), "metadata.uid") not in ("", before))
+    await lab.until(
+        lambda: get_nested_field(lab.now(name, "kube-system"), "metadata.uid") not in ("", before)
+    )

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from rke2_acceptance.lab.subjects.etcd import databases
+from rke2_acceptance.lab.components.etcd import databases
 from selftests.lab.lived import lived
 from selftests.lab.living import DB, SERVER
 
@@ -51,7 +51,7 @@ async def test_a_restore_brings_back_the_snapshot_and_peers_rejoin(lab):
     said = await lab.reset(path)
     assert (said.rc, said.out) == (0, "")
     assert SENTENCE in said.err
-    names = lab.world.hosts[ONE].files.children(DB)
+    names = lab.world.hosts[ONE].files.list_directory(DB)
     assert {"etcd", "reset-flag", "snapshots"} < set(names)
     assert any(name.startswith("etcd-old-") for name in names)
     await up(lab, ONE)
@@ -67,7 +67,7 @@ async def test_a_restore_brings_back_the_snapshot_and_peers_rejoin(lab):
     assert not {m.name for m in after.members} & {m.name for m in before.members}
     assert await marker(lab, THREE, "earlier")
     assert lab.holders() == [ONE]
-    await lab.until(lambda: "reset-flag" not in lab.world.hosts[ONE].files.children(DB))
+    await lab.until(lambda: "reset-flag" not in lab.world.hosts[ONE].files.list_directory(DB))
 
 
 @lived()
@@ -114,12 +114,12 @@ async def test_a_bare_reset_says_the_same_loses_nothing_and_runs_once(lab):
 async def test_a_restore_that_is_refused(lab, path, said, moved):
     files = lab.world.hosts[ONE].files
     for name, content in (("zero", b""), ("x.zip", b"PK"), ("rawdb", b"\0" * 4096)):
-        files.file(f"{DB}/snapshots/{name}", content)
+        files.add_file(f"{DB}/snapshots/{name}", content)
     await lab.stop(*ALL)
     answer = await lab.reset(path)
     assert answer.rc == 1
     assert f"start managed database: {said}" in answer.err.splitlines()[-1]
-    assert any(name.startswith("etcd-old-") for name in files.children(DB)) == moved
+    assert any(name.startswith("etcd-old-") for name in files.list_directory(DB)) == moved
 
 
 @lived()
@@ -164,7 +164,7 @@ async def test_a_normal_start_after_a_failed_restore(lab, how):
         await dies(lab, ONE)
     else:
         await lab.start(ONE)
-        await lab.world.timeline.pause(0.2)
+        await lab.world.timeline.sleep(0.2)
         assert lab.world.hosts[ONE].units[SERVER].active == "activating"
     assert lab.ready(ONE) == (how == "file-empty")
 
@@ -174,11 +174,11 @@ async def test_peers_on_their_old_databases_are_a_second_cluster_that_looks_heal
     await lab.reset(await stopped_with_a_snapshot(lab))
     await up(lab, ONE)
     await lab.start(TWO)
-    await lab.world.timeline.pause(0.1)
+    await lab.world.timeline.sleep(0.1)
     assert not lab.ready(TWO)
     await lab.start(THREE)
     await lab.until(lambda: lab.ready(TWO) and lab.ready(THREE))
-    clusters = [lab.world.cluster_of(lab.world.hosts[name]) for name in (ONE, TWO, THREE)]
+    clusters = [lab.world.get_etcd_cluster(lab.world.hosts[name]) for name in (ONE, TWO, THREE)]
     assert [len(cluster.members) for cluster in clusters if cluster] == [1, 3, 3]
     assert clusters[0] is not clusters[1] is clusters[2]
     assert await marker(lab, TWO, "later")
@@ -193,7 +193,7 @@ async def test_a_database_removed_without_a_restore_finds_its_name_taken(lab):
     await dies(lab, THREE)
     journal = await lab.must(THREE, f"sudo -n journalctl -u {SERVER} --no-pager -o cat")
     assert "duplicate node name found" in journal
-    assert databases.found(lab.world.hosts[THREE]) is None
+    assert databases.read_database(lab.world.hosts[THREE]) is None
 
 
 @pytest.mark.parametrize(

@@ -14,14 +14,14 @@ from pathlib import Path
 
 import pytest
 
-from rke2_acceptance.lab.child import Child, LabFailed
+from rke2_acceptance.lab.child_process import LabProcess, LabProcessError
 from rke2_acceptance.lab.model.seed import Seed
-from rke2_acceptance.lab.server import milliseconds
+from rke2_acceptance.lab.server import parse_rtt_seconds
 
 ROOT = Path(__file__).resolve().parents[2]
 _RUNNER = """
 import sys, time
-from rke2_acceptance.lab.child import Child
+from rke2_acceptance.lab.child_process import Child
 child = Child.start(sys.argv[1:])
 print(child.process.pid, flush=True)
 time.sleep(60)
@@ -83,12 +83,12 @@ def test_a_killed_runner_leaves_no_lab(tmp_path):
 
 
 def test_several_side_by_side(tmp_path):
-    labs = [Child.start([f"--reports={tmp_path}"]) for _ in range(3)]
+    labs = [LabProcess.start([f"--reports={tmp_path}"]) for _ in range(3)]
     try:
         inventories = {lab.inventory for lab in labs}
         assert len(inventories) == 3
         for lab in labs:
-            lab.apply("c")
+            lab.apply_phase("c")
         keys = {(path.parent / "id_ed25519.pub").read_text() for path in inventories}
         assert len(keys) == 1, "labs of one reports folder are one cluster"
         ports = {path.read_text().partition("port: ")[2].split(",")[0] for path in inventories}
@@ -97,8 +97,8 @@ def test_several_side_by_side(tmp_path):
         for lab in labs:
             lab.stop()
     assert all(lab.process.returncode == 0 for lab in labs)
-    with pytest.raises(LabFailed, match="has ended"):
-        labs[0].apply("c")
+    with pytest.raises(LabProcessError, match="has ended"):
+        labs[0].apply_phase("c")
 
 
 @pytest.mark.parametrize(
@@ -122,11 +122,11 @@ def test_mistakes_end_with_one_line(arguments, said, tmp_path):
 
 
 def test_a_child_that_cannot_start_says_why(tmp_path):
-    with pytest.raises(LabFailed, match="the scenario cannot be read"):
-        Child.start([f"--reports={tmp_path}", "--scenario=/nowhere.yaml"])
+    with pytest.raises(LabProcessError, match="the scenario cannot be read"):
+        LabProcess.start([f"--reports={tmp_path}", "--scenario=/nowhere.yaml"])
     (tmp_path / "file").write_text("")
-    with pytest.raises(LabFailed, match=r"Not a directory|File exists"):
-        Child.start([f"--reports={tmp_path / 'file'}"])
+    with pytest.raises(LabProcessError, match=r"Not a directory|File exists"):
+        LabProcess.start([f"--reports={tmp_path / 'file'}"])
 
 
 def greeting(process):
@@ -189,14 +189,16 @@ def test_a_rehearsal_goes_on_where_it_was(tmp_path):
 
 
 def test_the_seed_is_drawn_once(tmp_path):
-    assert Seed.kept_in(tmp_path) == Seed.kept_in(tmp_path)
+    assert Seed.load_or_create(tmp_path) == Seed.load_or_create(tmp_path)
     (tmp_path / "seed.json").write_text("{}")
     with pytest.raises(ValueError, match="is not a seed of the lab"):
-        Seed.kept_in(tmp_path)
+        Seed.load_or_create(tmp_path)
 
 
 def test_round_trip_times():
-    assert milliseconds("10ms") == milliseconds("10") == milliseconds("0.01s") == 0.01
+    assert (
+        parse_rtt_seconds("10ms") == parse_rtt_seconds("10") == parse_rtt_seconds("0.01s") == 0.01
+    )
     for text in ("x", "-1ms", "11s", ""):
         with pytest.raises(ValueError, match="round-trip time"):
-            milliseconds(text)
+            parse_rtt_seconds(text)

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from rke2_acceptance.lab.model.phase import Phase
-from rke2_acceptance.lab.scenario import ScenarioError, load
+from rke2_acceptance.lab.scenario import ScenarioError, load_scenario
 from selftests.lab.world import KUBECTL, ask, etcdctl, world_at
 
 EVERYTHING = """\
@@ -44,7 +44,7 @@ def scenario(tmp_path, text):
 
 
 def test_everything_the_format_has(tmp_path):
-    loaded = load(scenario(tmp_path, EVERYTHING))
+    loaded = load_scenario(scenario(tmp_path, EVERYTHING))
     assert loaded.name == "two nodes hold the VIP"
     assert loaded.expect == {"B.3": "FAIL", "C.3[rke-cp02]": "FAIL"}
     assert loaded.phase is Phase.C
@@ -54,7 +54,7 @@ def test_everything_the_format_has(tmp_path):
     assert (second.pod, second.after) == ("kube-system/etcd-*", math.inf)
     assert loaded.files[0].mode == 0o644
     world = world_at("c")
-    loaded.change(world)
+    loaded.apply(world)
     node = world.objects.get("Node", "", "rke-cp02")
     ready = {each["type"]: each["status"] for each in node["status"]["conditions"]}
     assert (ready["Ready"], ready["EtcdIsVoter"]) == ("Unknown", "True")
@@ -71,7 +71,7 @@ replies:
   - {pod: 'kube-system/etcd-rke-cp01', command: 'member list', stdout: "[]\\n", rc: 2}
 """
     world = world_at("c")
-    load(scenario(tmp_path, text)).change(world)
+    load_scenario(scenario(tmp_path, text)).apply(world)
     assert ask(world, "rke-cp01", "hostname").out == "first\n"
     said = ask(world, "rke-cp01", "hostname")
     assert (said.rc, said.out, said.err, said.known) == (9, "", "second\n", True)
@@ -90,7 +90,7 @@ objects:
      metadata: {creationTimestamp: "2026-11-30T12:00:00Z"}}}
 """
     world = world_at("c")
-    load(scenario(tmp_path, text)).change(world)
+    load_scenario(scenario(tmp_path, text)).apply(world)
     assert ask(world, "rke-cp01", f"{KUBECTL} get namespace extra -o name").out == (
         "namespace/extra\n"
     )
@@ -125,7 +125,7 @@ objects:
 def test_mistakes(tmp_path, text, line, said):
     path = scenario(tmp_path, text)
     with pytest.raises(ScenarioError) as caught:
-        load(path).change(world_at("0"))
+        load_scenario(path).apply(world_at("0"))
     assert str(caught.value).startswith(f"{path}:{line}: ")
     assert said in str(caught.value)
 
@@ -149,5 +149,5 @@ def test_what_is_no_scenario_is_refused_at_once(tmp_path, path, said):
     (tmp_path / "deep.yaml").write_text("[" * 500_000)
     (tmp_path / "latin-1.yaml").write_bytes(b"name: gr\xfc\xdf\n")
     with pytest.raises(ScenarioError, match=said) as caught:
-        load(Path(path.format(tmp_path)))
+        load_scenario(Path(path.format(tmp_path)))
     assert str(caught.value).startswith(path.format(tmp_path))

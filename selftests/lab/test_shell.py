@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rke2_acceptance.lab.shell.parser import UnknownSyntax, parse
+from rke2_acceptance.lab.shell.parser import UnsupportedSyntaxError, parse_shell_script
 from selftests.lab.world import ask, world_at
 
 WORLD = world_at("c")
@@ -127,8 +127,8 @@ def test_what_the_shell_does_not_know_is_said(line):
 
 @given(st.text(alphabet=" \t\na|&;<>()$`\\\"'#*?[]{}~=!0/-", max_size=40))
 def test_any_line_parses_or_is_refused(line):
-    with suppress(UnknownSyntax):
-        parse(line)
+    with suppress(UnsupportedSyntaxError):
+        parse_shell_script(line)
 
 
 @given(st.lists(st.text(alphabet=st.characters(codec="ascii", exclude_characters="\0'\r")),

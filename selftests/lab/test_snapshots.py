@@ -7,8 +7,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from rke2_acceptance.lab.components.restore.snapshots import (
+    SnapshotError,
+    build_snapshot,
+    load_snapshot,
+)
 from rke2_acceptance.lab.faults.catalog import FAULTS
-from rke2_acceptance.lab.subjects.restore.snapshots import SnapshotError, capture, restored
 from selftests.lab.lived import lived
 from selftests.lab.living import DB
 from selftests.lab.world import world_at
@@ -54,7 +58,7 @@ async def test_a_save_that_goes_wrong(lab, how, rc, said, files):
     assert answer.rc == rc
     assert bool(rest) == bool(said)
     assert said in "".join(rest)
-    assert len(lab.world.hosts[CP].files.children(f"{DB}/snapshots")) == files
+    assert len(lab.world.hosts[CP].files.list_directory(f"{DB}/snapshots")) == files
 
 
 @lived()
@@ -77,9 +81,9 @@ async def test_without_a_supervisor_there_is_no_answer(lab):
 
 def test_a_snapshot_holds_the_objects_of_its_moment():
     world = world_at("c")
-    content = capture(world, world.etcd[0])
+    content = build_snapshot(world, world.etcd[0])
     world.objects.delete("Namespace", "", "default")
-    store = restored("/x", content)
+    store = load_snapshot("/x", content)
     assert store.get("Namespace", "", "default") is not None
     assert store.get("Node", "", CP) is not None
 
@@ -89,7 +93,7 @@ def test_one_wrong_byte_is_found(at, other):
     content = bytearray(SOUND)
     content[at] ^= other
     with pytest.raises(SnapshotError, match=r"expected sha256 \["):
-        restored("/x", bytes(content))
+        load_snapshot("/x", bytes(content))
 
 
 @pytest.mark.parametrize(
@@ -103,9 +107,9 @@ def test_one_wrong_byte_is_found(at, other):
 )
 def test_other_files_are_refused_in_etcds_words(content, said):
     with pytest.raises(SnapshotError) as refusal:
-        restored("/x", content)
+        load_snapshot("/x", content)
     assert str(refusal.value).startswith(said)
 
 
-SOUND = capture(_world := world_at("c"), _world.etcd[0])
+SOUND = build_snapshot(_world := world_at("c"), _world.etcd[0])
 assert hashlib.sha256(SOUND[:-32]).digest() == SOUND[-32:]

@@ -67,7 +67,8 @@ async def test_silence(tmp_path, fault):
 async def test_keys(tmp_path, host, fault, error):
     async with unconnected(tmp_path, "c", (fault, host)) as (lab, options):
         known = (
-            f"{lab.world.hosts[host].machine.address} " in (lab.folder / "known_hosts").read_text()
+            f"{lab.world.hosts[host].machine.address} "
+            in (lab.run_directory / "known_hosts").read_text()
         )
         assert known == (fault != "host-key-unknown")
         with pytest.raises(error):

@@ -72,7 +72,7 @@ def test_a_step_goes_on_without_who_asked_for_it():
         asked = asyncio.ensure_future(lab.ask(CP, line))
         await asyncio.sleep(0.01)
         asked.cancel()
-        await lab.until(lambda: "done" in lab.world.hosts[CP].files.children("/var/lib"))
+        await lab.until(lambda: "done" in lab.world.hosts[CP].files.list_directory("/var/lib"))
 
     live(test)
 
@@ -96,7 +96,7 @@ def test_a_service_that_restarts_tries_until_it_succeeds_or_is_stopped():
         files = lab.world.hosts[CP].files
         await lab.must(CP, f"{RUN} --no-block --unit=rke2-undo-1 {again} -- {attempt}")
         await lab.until(
-            lambda: files.has("/var/lib/tries") and files.read("/var/lib/tries") >= b"x\nx"
+            lambda: files.exists("/var/lib/tries") and files.read("/var/lib/tries") >= b"x\nx"
         )
         assert "activating" in await lab.must(CP, f"{SHOW} rke2-undo-1")
         await lab.must(CP, "sudo -n touch /var/lib/go")

@@ -7,8 +7,8 @@ import asyncssh
 import pytest
 
 from rke2_acceptance.lab.cluster import conditions
-from rke2_acceptance.lab.model.host import Link
-from rke2_acceptance.lab.subjects.nodes import taints
+from rke2_acceptance.lab.components.nodes import taints
+from rke2_acceptance.lab.model.host import LinkState
 from selftests.lab.living import live, living
 from selftests.lab.running import lab_at, run
 from selftests.lab.world import world_at
@@ -18,12 +18,12 @@ REBOOT = "sudo -n systemctl reboot"
 
 
 def ready(lab, name=NODE):
-    return conditions.of(lab.node(name), "Ready")
+    return conditions.get_condition_status(lab.node(name), "Ready")
 
 
 def agents(lab):
     pods = lab.store.select("Pod", "kube-system", {"k8s-app": "cilium"}, NODE)
-    return [conditions.of(pod, "Ready") for pod in pods]
+    return [conditions.get_condition_status(pod, "Ready") for pod in pods]
 
 
 def renewed(world, name=NODE):
@@ -32,7 +32,7 @@ def renewed(world, name=NODE):
 
 
 def keys(lab):
-    return {taint["key"] for taint in taints.of(lab.node(NODE))}
+    return {taint["key"] for taint in taints.get_taints(lab.node(NODE))}
 
 
 @living(phase="d")
@@ -48,7 +48,7 @@ async def test_workers_join_not_ready_and_become_ready(lab):
 @living(("node-not-ready", NODE), phase="d")
 async def test_a_node_that_is_unwell_does_not_join(lab):
     await lab.node_is("rke-platform03", "True")
-    await lab.world.timeline.pause(2 * lab.world.pace.cni)
+    await lab.world.timeline.sleep(2 * lab.world.delays.cni_start)
     assert ready(lab) == "False"
     assert taints.NOT_READY in keys(lab)
 
@@ -56,7 +56,7 @@ async def test_a_node_that_is_unwell_does_not_join(lab):
 @living(("nodes-ready-after", 0.2), phase="d2")
 async def test_slow_nodes_are_ready_in_the_end(lab):
     assert ready(lab) == "False"
-    await lab.world.timeline.pause(0.1)
+    await lab.world.timeline.sleep(0.1)
     assert ready(lab) == "False"
     await lab.node_is(NODE, "True")
 
@@ -75,7 +75,7 @@ async def test_a_silent_kubelet_renews_no_lease(lab):
     await lab.node_is(NODE, "Unknown")
     assert keys(lab) == {taints.UNREACHABLE}
     stopped = lab.store.get("Lease", "kube-node-lease", NODE)
-    await lab.world.timeline.pause(0.2)
+    await lab.world.timeline.sleep(0.2)
     assert lab.store.get("Lease", "kube-node-lease", NODE) == stopped
     await lab.must(NODE, "sudo -n systemctl start rke2-agent")
     await lab.node_is(NODE, "True")
@@ -91,11 +91,11 @@ async def test_a_node_that_flaps(lab):
 @living(phase="w")
 async def test_a_reboot_has_a_boot_id_of_its_own_and_ends_well(lab):
     before, host = lab.node(NODE), lab.world.hosts[NODE]
-    uids = {pod["metadata"]["uid"] for pod in lab.store.select("Pod", on=NODE)}
+    uids = {pod["metadata"]["uid"] for pod in lab.store.select("Pod", node_name=NODE)}
     unit = "sudo -n systemd-run --no-block --unit=u -- /usr/bin/sleep 60"
     await lab.must(NODE, unit)
     await lab.must(NODE, REBOOT)
-    await lab.until(lambda: host.link is Link.DOWN)
+    await lab.until(lambda: host.link is LinkState.DOWN)
     assert ready(lab) == "True"
     await lab.node_is(NODE, "False")
     assert keys(lab) == {taints.NOT_READY, taints.AGENT_NOT_READY}
@@ -108,9 +108,9 @@ async def test_a_reboot_has_a_boot_id_of_its_own_and_ends_well(lab):
     assert agents(lab) == ["True"]
     assert (await lab.must(NODE, "systemctl is-active rke2-agent")) == "active\n"
     assert (await lab.ask(NODE, "systemctl is-active u.service")).rc == 4
-    pods = lab.store.select("Pod", on=NODE)
+    pods = lab.store.select("Pod", node_name=NODE)
     assert {pod["metadata"]["uid"] for pod in pods} == uids
-    assert all(conditions.of(pod, "Ready") == "True" for pod in pods)
+    assert all(conditions.get_condition_status(pod, "Ready") == "True" for pod in pods)
     assert {pod["status"]["containerStatuses"][0]["restartCount"] for pod in pods} == {1}
     assert renewed(lab.world) < timedelta(seconds=2)
 
@@ -130,8 +130,10 @@ def test_reboots_that_go_wrong(how, *, new_boot, status, label, agent, taint):
     async def test(lab):
         old = lab.world.hosts[NODE].boot_id
         await lab.must(NODE, REBOOT)
-        pace = lab.world.pace
-        await asyncio.sleep(pace.shutdown + pace.boot + pace.supervisor + pace.cni + 0.1)
+        pace = lab.world.delays
+        await asyncio.sleep(
+            pace.shutdown + pace.boot + pace.supervisor_start + pace.cni_start + 0.1
+        )
 
         def seen():
             now = lab.node(NODE)
@@ -153,7 +155,7 @@ def test_reboots_that_go_wrong(how, *, new_boot, status, label, agent, taint):
 async def test_a_machine_that_never_comes_back(lab):
     await lab.must(NODE, REBOOT)
     await lab.node_is(NODE, "Unknown")
-    assert lab.world.hosts[NODE].link is Link.DOWN
+    assert lab.world.hosts[NODE].link is LinkState.DOWN
 
 
 @living(("boot-takes", 0.3), phase="w")
@@ -187,7 +189,7 @@ async def _lose(running):
         await running.node(NODE)
     assert (await other.run("true")).exit_status == 0
     async with asyncio.timeout(3):
-        while running.lab.world.hosts[NODE].link is Link.DOWN:
+        while running.lab.world.hosts[NODE].link is LinkState.DOWN:
             await asyncio.sleep(0.02)
     again = await running.node(NODE)
     assert (await again.run("true")).exit_status == 0

@@ -6,13 +6,13 @@ import pytest
 
 from rke2_acceptance.lab.model.layout import Layout
 from rke2_acceptance.lab.model.phase import Phase
-from rke2_acceptance.lab.model.world import KEEPALIVED
+from rke2_acceptance.lab.model.world import KEEPALIVED_UNIT
 from selftests.lab.living import condition
 from selftests.lab.world import KUBECTL, ask, etcdctl, world_at
 
 
 def holders(world):
-    return [host.name for host in world.holders()]
+    return [host.name for host in world.list_vip_holders()]
 
 
 def test_the_vip_follows_priority_and_health():
@@ -28,7 +28,7 @@ def test_the_vip_follows_priority_and_health():
 def test_sigkill_leaves_the_address_behind():
     world = world_at("c", ("keepalived-killed-9", "rke-cp01"))
     assert holders(world) == ["rke-cp01", "rke-cp02"]
-    assert world.hosts["rke-cp01"].units[KEEPALIVED].result == "signal"
+    assert world.hosts["rke-cp01"].units[KEEPALIVED_UNIT].result == "signal"
     assert ask(world, "wetopi-ops01", "ping -c 3 10.72.0.20").rc == 0
 
 
@@ -53,8 +53,8 @@ def test_a_stopped_server_goes_on_answering():
 
 def test_a_dead_member_takes_its_own_api_along():
     world = world_at("c", ("etcd-member-down", "rke-cp03"))
-    assert not world.api_ready(world.hosts["rke-cp03"])
-    assert world.api_ready(world.hosts["rke-cp01"])
+    assert not world.is_api_ready(world.hosts["rke-cp03"])
+    assert world.is_api_ready(world.hosts["rke-cp01"])
     assert "started" in etcdctl(world, "rke-cp01", "member list").out
     failing = ask(world, "rke-cp03", f"{KUBECTL} get nodes")
     assert (failing.rc, failing.out) == (1, "")
@@ -62,7 +62,7 @@ def test_a_dead_member_takes_its_own_api_along():
 
 def test_without_quorum_nothing_is_ready():
     world = world_at("c", "etcd-quorum-lost")
-    assert not any(world.api_ready(host) for host in world.control_planes)
+    assert not any(world.is_api_ready(host) for host in world.control_planes)
     assert holders(world) == []
 
 
@@ -81,7 +81,7 @@ def test_a_split_brain_lists_three_started_members():
     world = world_at("c", ("etcd-split-brain", ["rke-cp02", "rke-cp03"]))
     listed = json.loads(etcdctl(world, "rke-cp02", "member list -w json").out)
     assert [bool(member["name"]) for member in listed["members"]] == [True] * 3
-    assert all(world.api_ready(host) for host in world.control_planes)
+    assert all(world.is_api_ready(host) for host in world.control_planes)
 
 
 def test_members_carry_ids_that_floats_cannot_hold():
@@ -92,29 +92,31 @@ def test_members_carry_ids_that_floats_cannot_hold():
 @pytest.mark.parametrize("phase", [phase.value for phase in Phase])
 def test_each_phase_has_what_the_runbook_applied(phase):
     world = world_at(phase)
-    at = Phase.named(phase)
+    at = Phase.from_name(phase)
     nodes = world.objects.select("Node")
     expected = 0 if at is Phase.ZERO else 1 if at is Phase.B else 3
-    expected = 6 if at.reached(Phase.D) else expected
+    expected = 6 if at.has_reached(Phase.D) else expected
     assert len(nodes) == expected
     ready = [condition(node, "Ready")["status"] == "True" for node in nodes]
-    assert ready == [at.reached(Phase.E)] * expected
+    assert ready == [at.has_reached(Phase.E)] * expected
     tainted = [
         any(taint["key"] == "node-role.kubernetes.io/control-plane" for taint in taints)
         for taints in (node["spec"].get("taints", []) for node in nodes)
     ]
-    assert tainted.count(True) == (3 if at.reached(Phase.D) else 0)
+    assert tainted.count(True) == (3 if at.has_reached(Phase.D) else 0)
     agents = world.objects.select("Pod", "kube-system", {"k8s-app": "cilium"})
     names = {pod["spec"]["nodeName"] for pod in agents}
-    assert names == ({node["metadata"]["name"] for node in nodes} if at.reached(Phase.E) else set())
+    assert names == (
+        {node["metadata"]["name"] for node in nodes} if at.has_reached(Phase.E) else set()
+    )
     namespaces = {item["metadata"]["name"] for item in world.objects.select("Namespace")}
-    assert ("argocd" in namespaces) == at.reached(Phase.G)
+    assert ("argocd" in namespaces) == at.has_reached(Phase.G)
 
 
 def test_identity_comes_from_the_seed():
     one, other = world_at("c"), world_at("g")
     assert one.pki.server_ca == other.pki.server_ca
-    assert one.pki.admin() == other.pki.admin()
+    assert one.pki.issue_admin_certificate() == other.pki.issue_admin_certificate()
     for kind, namespace, name in (("Namespace", "", "kube-system"), ("Node", "", "rke-cp01")):
         first, second = (world.objects.get(kind, namespace, name) for world in (one, other))
         assert first["metadata"]["uid"] == second["metadata"]["uid"]
@@ -124,11 +126,11 @@ def test_a_hundred_nodes():
     world = world_at("g", nodes=100)
     said = ask(world, "rke-cp01", f"{KUBECTL} get nodes --no-headers")
     assert len(said.out.splitlines()) == 100
-    addresses = [machine.address for machine in Layout.of(100).machines]
+    addresses = [machine.address for machine in Layout.from_node_count(100).machines]
     assert len(set(addresses)) == len(addresses) == 102
 
 
 def test_too_many_or_too_few_nodes():
     for count in (2, 301):
         with pytest.raises(ValueError, match="3 to 300 nodes"):
-            Layout.of(count)
+            Layout.from_node_count(count)

@@ -10,7 +10,7 @@ from rke2_acceptance.lab.faults.catalog import FAULTS
 from rke2_acceptance.lab.model.layout import Layout
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.seed import Seed
-from rke2_acceptance.lab.shell.commands import run
+from rke2_acceptance.lab.shell.commands import run_ssh_command
 
 SEED = Seed(bytes(range(32)), datetime(2026, 11, 30, 12, 0, tzinfo=UTC))
 TLS = "/var/lib/rancher/rke2/server/tls"
@@ -33,7 +33,7 @@ class Said:
 
 def world_at(phase, *faults, nodes=6):
     """A world at that phase with these faults, each a name or a name and its parameters."""
-    world = build.world(SEED, Layout.of(nodes), Phase.named(phase))
+    world = build.build_world(SEED, Layout.from_node_count(nodes), Phase.from_name(phase))
     for fault in faults:
         name, parameters = (fault, None) if isinstance(fault, str) else fault
         FAULTS[name].apply(world, parameters)
@@ -53,6 +53,6 @@ def etcdctl(world, host, words):
 async def _ask(world, host, line):
     unknown = []
     log = SimpleNamespace(write=lambda host, line, rc, mysteries: unknown.extend(mysteries))
-    *chunks, ended = [piece async for piece in run(world, world.hosts[host], line, log)]
+    *chunks, ended = [piece async for piece in run_ssh_command(world, world.hosts[host], line, log)]
     out, err = (b"".join(data for data, error in chunks if error is it) for it in (False, True))
     return Said(ended.rc, out.decode(errors="replace"), err.decode(errors="replace"), not unknown)

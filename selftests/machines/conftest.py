@@ -5,9 +5,9 @@ A lab that runs here is found by its control group alone: no test may see it, or
 
 import pytest
 
-from machines import cgroups, controller, plan
+from machines import cgroups, topology, workstation
 from machines import inventory as lab_inventory
-from rke2_acceptance.inventory import file as inventory_file
+from rke2_acceptance.inventory import loader as inventory_file
 
 
 @pytest.fixture(autouse=True)
@@ -19,20 +19,20 @@ def state(tmp_path, monkeypatch):
     empty = tmp_path / "control-groups"
     for name in ("systemd", "unified"):
         (empty / name).mkdir(parents=True)
-    monkeypatch.setattr(cgroups, "_MOUNT", empty)
+    monkeypatch.setattr(cgroups, "_CGROUP_MOUNT", empty)
     return folder
 
 
 @pytest.fixture
 def inventory_text():
     """The lab's inventory, as it is written."""
-    return lab_inventory.text(
+    return lab_inventory.render_inventory(
         key="keys/id_ed25519",
         known_hosts="known_hosts",
-        controller=controller.PATHS,
-        group_vars=controller.GROUP_VARS,
+        workstation_paths=workstation.INVENTORY_PATHS,
+        group_vars=workstation.GROUP_VAR_NAMES,
         commits={"infrastructure": "1e5" + "0" * 37},
-        versions={"rke2": plan.RKE2_VERSION, "etcd": plan.ETCD_VERSION},
+        versions={"rke2": topology.RKE2_VERSION, "etcd": topology.ETCD_VERSION},
     )
 
 
@@ -41,4 +41,4 @@ def inventory(tmp_path, inventory_text):
     """The lab's inventory, as the suite itself reads it."""
     path = tmp_path / "inventory.yaml"
     path.write_text(inventory_text)
-    return inventory_file.load(path)
+    return inventory_file.load_inventory(path)

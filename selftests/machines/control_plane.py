@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from machines import plan, render
+from machines import render, topology
 from machines.guest import (
     __main__ as commands,
 )
@@ -21,7 +21,7 @@ from machines.guest import (
 )
 from machines.pki import ClusterPki
 
-FIRST: Final = plan.CONTROL_PLANES[0]
+FIRST: Final = topology.CONTROL_PLANES[0]
 CONFIG: Final = config.Config(
     token="right",
     server=None,
@@ -38,16 +38,18 @@ _MODULES: Final = (
 def furnish(place, monkeypatch):
     """Certificates, configuration, token and database below `place`; RKE2's data folder."""
     data = place / "rke2"
-    files = ClusterPki().files(FIRST)
+    files = ClusterPki().build_pem_files(FIRST)
     for path, content in files.items():
         (data / path).parent.mkdir(parents=True, exist_ok=True)
         (data / path).write_text(content)
     (data / "server/cred").mkdir()
-    (data / "server/cred/encryption-config.json").write_text(render.encryption_config(bytes(32)))
+    (data / "server/cred/encryption-config.json").write_text(
+        render.render_encryption_config(bytes(32))
+    )
     (data / "server/db/etcd/member").mkdir(parents=True)
-    token = render.node_token(files["server/tls/server-ca.crt"], CONFIG.token)
+    token = render.render_node_token(files["server/tls/server-ca.crt"], CONFIG.token)
     (data / "server/token").write_text(token)
-    (place / "config.yaml").write_text(render.rke2_config(FIRST, CONFIG.token))
+    (place / "config.yaml").write_text(render.render_server_config(FIRST, CONFIG.token))
     places = {
         "CONFIG": place / "config.yaml",
         "DATA": data,

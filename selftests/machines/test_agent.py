@@ -6,7 +6,7 @@ import stat
 
 import pytest
 
-from machines import gobuild, plan, render
+from machines import gobuild, render, topology
 from machines.errors import LabError
 from machines.guest import (
     agent,
@@ -47,7 +47,7 @@ def openssl(monkeypatch):
         asked.append(arguments)
         return f"{arguments[0]} output"
 
-    monkeypatch.setattr(certificates, "_openssl", run)
+    monkeypatch.setattr(certificates, "_run_openssl", run)
     return asked
 
 
@@ -58,13 +58,15 @@ def url(tmp_path, monkeypatch, openssl):
     data = furnish(tmp_path, monkeypatch)
     monkeypatch.setattr(certificates, "TLS", data / "server/tls")
     monkeypatch.setattr(certificates, "AGENT", tmp_path / "agent")
-    started = supervisor.Supervisor("right", server.routes(FakeApi({}), CONFIG), port=0)
+    started = supervisor.Supervisor(
+        "right", server.build_supervisor_routes(FakeApi({}), CONFIG), port=0
+    )
     started.start()
     return f"https://127.0.0.1:{started.port}"
 
 
 def test_an_agent_gets_its_certificates_and_the_cluster_s_networks(url, tmp_path, openssl):
-    known = certificates.fetch(_WORKER, url)
+    known = certificates.fetch_node_certificates(_WORKER, url)
     assert (known.cluster_cidr, known.service_cidr) == ("10.64.0.0/14", "10.68.0.0/16")
     assert (known.api_service, known.cluster_dns) == ("10.68.0.1", "10.68.0.10")
     folder = tmp_path / "agent"
@@ -93,7 +95,7 @@ def test_a_refused_agent_says_why_and_asks_again(token, reason, url, monkeypatch
     monkeypatch.setattr(agent.time, "sleep", sleep)
     joining = dataclasses.replace(_WORKER, token=token)
     with pytest.raises(EndedError):
-        agent._join(joining, url if token == "wrong" else "https://127.0.0.1:1")
+        agent._join_cluster(joining, url if token == "wrong" else "https://127.0.0.1:1")
     with pytest.raises(AssertionError, match=reason):
         raise AssertionError(capsys.readouterr().err)
 
@@ -103,23 +105,23 @@ def test_a_refused_agent_says_why_and_asks_again(token, reason, url, monkeypatch
 def test_no_certificate_is_issued_for_what_is_no_node(node):
     body = {"csr": "", "node": node, "address": "10.72.0.41"}
     with pytest.raises(RuntimeError, match="not a node"):
-        certificates.issued("client-kubelet", body)
+        certificates.issue_certificate("client-kubelet", body)
 
 
 def test_the_worker_s_labels_are_read(tmp_path, monkeypatch):
-    monkeypatch.setattr(config, "primary_address", lambda _: "10.72.0.41")
+    monkeypatch.setattr(config, "get_primary_address", lambda _: "10.72.0.41")
     path = tmp_path / "config.yaml"
-    path.write_text(render.agent_config("f" * 32))
-    assert config.load(path).node_labels == (("wetopi.io/role", "platform"),)
+    path.write_text(render.render_agent_config("f" * 32))
+    assert config.load_config(path).node_labels == (("wetopi.io/role", "platform"),)
     path.write_text("token: t\nnode-label: [nonsense]\n")
     with pytest.raises(ValueError, match="nonsense"):
-        config.load(path)
+        config.load_config(path)
 
 
 def test_the_kubeconfigs_are_private_and_speak_for_the_node(tmp_path, monkeypatch):
     for name in ("KUBELET_KUBECONFIG", "KUBE_PROXY_KUBECONFIG", "CLUSTER_DNS"):
         monkeypatch.setattr(kubelet, name, tmp_path / name)
-    kubelet.configure("10.72.0.20", "10.68.0.10")
+    kubelet.write_kubelet_config("10.72.0.20", "10.68.0.10")
     path = tmp_path / "KUBELET_KUBECONFIG"
     content = json.loads(path.read_text())
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
@@ -135,7 +137,7 @@ def test_what_kwok_may_is_granted_once():
             raise ApiError(409, "already exists")
 
     api = There({})
-    kubelet.allow(api)
+    kubelet.grant_kwok_permissions(api)
     assert [path.rpartition("/")[2] for _, path, _ in api.changes] == [
         "clusterroles",
         "clusterrolebindings",
@@ -167,7 +169,7 @@ def units(tmp_path, monkeypatch):
     monkeypatch.setattr(containers, "BOUND", tmp_path / "pods")
     monkeypatch.setattr(bound, "COREDNS", tmp_path / "coredns")
     monkeypatch.setattr(
-        containers, "_systemctl", lambda verb, component, *_: told.append(f"{verb} {component}")
+        containers, "_run_systemctl", lambda verb, component, *_: told.append(f"{verb} {component}")
     )
     return told
 
@@ -181,15 +183,15 @@ class Tokens(FakeApi):
 
 
 def _bound(api, monkeypatch, *, answers=True):
-    monkeypatch.setattr(bound.Bound, "_answers", lambda _: answers)
-    return bound.Bound(api, _WORKER)
+    monkeypatch.setattr(bound.ScheduledPods, "_is_coredns_ready", lambda _: answers)
+    return bound.ScheduledPods(api, _WORKER)
 
 
 def test_the_first_cilium_agent_brings_the_network(monkeypatch):
     api = FakeApi({_PODS: {"items": [_pod("cilium")]}})
     node = _bound(api, monkeypatch)
-    node.keep()
-    node.keep()
+    node.reconcile()
+    node.reconcile()
     annotations = {"metadata": {"annotations": {"machines-lab/cni": "cilium"}}}
     assert api.changes == [("PATCH", "/api/v1/nodes/rke-platform01", annotations)]
 
@@ -197,30 +199,30 @@ def test_the_first_cilium_agent_brings_the_network(monkeypatch):
 def test_coredns_runs_while_its_pod_is_here(units, tmp_path, monkeypatch):
     api = Tokens({_PODS: {"items": [_pod("kube-dns")]}})
     node = _bound(api, monkeypatch)
-    node.keep()
-    node.keep()
+    node.reconcile()
+    node.reconcile()
     assert units == ["stop coredns"]
     assert "secret" in (tmp_path / "coredns/kubeconfig").read_text()
     assert "bind 10.72.0.41" in (tmp_path / "coredns/Corefile").read_text()
-    assert list(containers.bound()) == ["coredns"]
+    assert list(containers.read_scheduled_manifests()) == ["coredns"]
     api.answers[_PODS] = {"items": [_pod("kube-dns", deletionTimestamp="now")]}
-    node.keep()
+    node.reconcile()
     assert units == ["stop coredns", "stop coredns"]
-    assert containers.bound() == {}
+    assert containers.read_scheduled_manifests() == {}
 
 
 @pytest.mark.parametrize("answers", [True, False])
 @pytest.mark.usefixtures("units")
 def test_the_pod_of_coredns_is_ready_as_far_as_it_answers(monkeypatch, *, answers):
     api = Tokens({_PODS: {"items": [_pod("kube-dns", ready=str(not answers))]}})
-    _bound(api, monkeypatch, answers=answers).keep()
+    _bound(api, monkeypatch, answers=answers).reconcile()
     (_, path, body) = api.changes[-1]
     assert path == "/api/v1/namespaces/kube-system/pods/kube-dns-x/status"
     assert {one["status"] for one in body["status"]["conditions"]} == {str(answers)}
     assert body["status"]["containerStatuses"] == [{"name": "kube-dns", "ready": answers}]
     api.answers[_PODS] = {"items": [_pod("kube-dns", ready=str(answers))]}
     before = len(api.changes)
-    _bound(api, monkeypatch, answers=answers).keep()
+    _bound(api, monkeypatch, answers=answers).reconcile()
     assert len(api.changes) == before
 
 
@@ -239,13 +241,13 @@ def test_a_program_runs_if_the_image_has_it(image, program, tmp_path, monkeypatc
         ran.append(argv)
         raise EndedError
 
-    monkeypatch.setattr(in_container, "_image", lambda *_: image)
+    monkeypatch.setattr(in_container, "_get_container_image", lambda *_: image)
     monkeypatch.setattr(in_container, "RUN", tmp_path)
     monkeypatch.setattr(in_container, "CLUSTER_DNS", tmp_path / "dns")
     monkeypatch.setattr(in_container.os, "execvp", become)
     (tmp_path / "dns").write_text("10.68.0.10\n")
     with pytest.raises((EndedError, SystemExit)) as ended:
-        in_container.command(["d2", "pod", "trial", "nslookup", "x"])
+        in_container.exec_in_container(["d2", "pod", "trial", "nslookup", "x"])
     if program is None:
         assert ended.value.args == (127,)
         assert 'exec: "nslookup"' in capsys.readouterr().err
@@ -259,13 +261,13 @@ def test_a_program_runs_if_the_image_has_it(image, program, tmp_path, monkeypatc
 
 def test_an_edit_of_a_published_source_is_made_once_or_not_at_all():
     edit = gobuild.Edit("module", "file.go", "old", "new")
-    assert edit.made("an old line") == "an new line"
+    assert edit.apply_to("an old line") == "an new line"
     for text in ("nothing", "old and old"):
         with pytest.raises(LabError, match="not once"):
-            edit.made(text)
+            edit.apply_to(text)
 
 
 def test_kwok_runs_every_exec_through_the_layer_s_program():
     (kwok,) = [module for module in gobuild.MODULES if module.name == "kwok"]
-    assert any(plan.IN_CONTAINER in edit.new for edit in kwok.edits)
-    assert kwok.key() != dataclasses.replace(kwok, edits=()).key()
+    assert any(topology.IN_CONTAINER_SCRIPT in edit.new for edit in kwok.edits)
+    assert kwok.compute_cache_key() != dataclasses.replace(kwok, edits=()).compute_cache_key()

@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from machines import build, gobuild, image, layer, plan
+from machines import build, gobuild, image, layer, topology
 from machines.gobuild import MODULES
 
 _BY_NAME = {module.name: module for module in MODULES}
@@ -20,7 +20,7 @@ def _go_mod(name):
 
 def test_the_modules_pin_what_rke2_ships():
     assert "k8s.io/kubernetes v1.36.3" in _go_mod("kubernetes")
-    assert f"go.etcd.io/etcd/server/v3 v{plan.ETCD_VERSION}" in _go_mod("etcd")
+    assert f"go.etcd.io/etcd/server/v3 v{topology.ETCD_VERSION}" in _go_mod("etcd")
     assert "sigs.k8s.io/kwok v0.7.0" in _go_mod("kwok")
 
 
@@ -55,43 +55,43 @@ def test_the_version_is_rke2_s():
 def test_other_flags_are_another_build():
     module = MODULES[0]
     other = dataclasses.replace(module, ldflags="-s")
-    assert module.key() == dataclasses.replace(module).key()
-    assert module.key() != other.key()
-    assert module.built() != other.built()
+    assert module.compute_cache_key() == dataclasses.replace(module).compute_cache_key()
+    assert module.compute_cache_key() != other.compute_cache_key()
+    assert module.get_output_dir() != other.get_output_dir()
 
 
 def test_another_source_is_another_build(tmp_path, monkeypatch):
-    module = _BY_NAME[gobuild.PROVIDER]
+    module = _BY_NAME[gobuild.PROXMOX_PROVIDER]
     copy = tmp_path / "machines" / "go" / module.name
     shutil.copytree(module.folder, copy)
-    before = module.key()
-    monkeypatch.setattr(gobuild.dirs, "CHECKOUT", tmp_path)
-    assert module.key() == before
+    before = module.compute_cache_key()
+    monkeypatch.setattr(gobuild.dirs, "PROJECT_ROOT", tmp_path)
+    assert module.compute_cache_key() == before
     (copy / "main.go").write_text("package main\n")
-    assert module.key() != before
+    assert module.compute_cache_key() != before
 
 
 def test_another_recipe_is_another_image(monkeypatch):
-    before = image.key()
+    before = image.compute_cache_key()
     monkeypatch.setattr(image, "PACKAGES", (*image.PACKAGES, "tcpdump"))
-    assert image.key() != before
+    assert image.compute_cache_key() != before
 
 
 def test_another_program_is_another_layer(monkeypatch):
-    before = layer.key()
+    before = layer.compute_cache_key()
     changed = (dataclasses.replace(MODULES[0], ldflags="-s"), *MODULES[1:])
     monkeypatch.setattr(gobuild, "MODULES", changed)
-    assert layer.key() != before
+    assert layer.compute_cache_key() != before
 
 
 def test_every_file_of_the_layer_exists():
-    for name in layer.FILES:
-        assert (layer.GUEST / "files" / name).is_file()
+    for name in layer.GUEST_FILES:
+        assert (layer.GUEST_SOURCE_DIR / "files" / name).is_file()
 
 
 def test_the_units_stop_as_rke2_s_do():
     for name in ("rke2-server.service", "rke2-agent.service"):
-        unit = (layer.GUEST / "files" / name).read_text()
+        unit = (layer.GUEST_SOURCE_DIR / "files" / name).read_text()
         for line in ("Type=notify", "KillMode=process", "Restart=always", "RestartSec=5s"):
             assert f"{line}\n" in unit
 
@@ -111,11 +111,11 @@ def test_what_another_checkout_used_of_late_stays_in_the_cache(tmp_path, monkeyp
     monkeypatch.setattr(build, "require_root", lambda: None)
     monkeypatch.setattr(build, "_require_tools", lambda: None)
     mine = build.Layers(tmp_path / "image-mine", tmp_path / "layer-mine")
-    monkeypatch.setattr(image, "build", lambda: mine.image)
-    monkeypatch.setattr(layer, "build", lambda: mine.rke2)
+    monkeypatch.setattr(image, "build_image", lambda: mine.image)
+    monkeypatch.setattr(layer, "build_rke2_layer", lambda: mine.rke2)
     others = [tmp_path / name for name in ("image-theirs", "layer-theirs", "go/theirs-1")]
     old = [tmp_path / name for name in ("image-old", "layer-old", "go/old-1")]
-    built = [module.built() for module in MODULES]
+    built = [module.get_output_dir() for module in MODULES]
     for folder in (mine.image, mine.rke2, *built, *others, *old):
         folder.mkdir(parents=True)
     week = 7 * 24 * 3600
@@ -123,7 +123,7 @@ def test_what_another_checkout_used_of_late_stays_in_the_cache(tmp_path, monkeyp
         os.utime(folder, (0, time.time() - week - 60))
     for folder in others:
         os.utime(folder, (0, time.time() - week + 60))
-    assert build.build() == mine
+    assert build.build_layers() == mine
     assert [folder for folder in old if folder.exists()] == []
     assert all(folder.exists() for folder in (mine.image, mine.rke2, *built, *others))
     assert mine.image.stat().st_mtime > time.time() - 60, "used now"

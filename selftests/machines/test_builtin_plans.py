@@ -3,30 +3,42 @@
 import pytest
 
 from machines import tofu, tofu_builtin
-from rke2_acceptance.inventory import file as inventory_file
-from selftests.subjects.ceph.real_plans import FOLDER, decided, replayed
+from rke2_acceptance.inventory import loader as inventory_file
+from selftests.components.ceph.real_plans import FOLDER, decided, replayed
 
 
 @pytest.mark.parametrize(
     ("facts", "right"),
     [
-        ((tofu_builtin.RESOURCE, tofu_builtin.NICS), ("PASS", "192.168.96.31/20")),
-        ((tofu_builtin.RESOURCE, "network_device"), ("UNKNOWN", "no list of NICs at `network_")),
-        ((tofu_builtin.RESOURCE, "input"), ("UNKNOWN", "no list of NICs at `input`")),
-        ((tofu_builtin.RESOURCE, "input.cores"), ("UNKNOWN", "no list of NICs at `input.cores`")),
-        (("terraform_data.other", tofu_builtin.NICS), ("UNKNOWN", "speaks 0 times of")),
-        (("terraform_data.rendered", tofu_builtin.NICS), ("FAIL", "also changes")),
+        (
+            (tofu_builtin.GATEWAY_RESOURCE, tofu_builtin.NICS_ATTRIBUTE_PATH),
+            ("PASS", "192.168.96.31/20"),
+        ),
+        (
+            (tofu_builtin.GATEWAY_RESOURCE, "network_device"),
+            ("UNKNOWN", "no list of NICs at `network_"),
+        ),
+        ((tofu_builtin.GATEWAY_RESOURCE, "input"), ("UNKNOWN", "no list of NICs at `input`")),
+        (
+            (tofu_builtin.GATEWAY_RESOURCE, "input.cores"),
+            ("UNKNOWN", "no list of NICs at `input.cores`"),
+        ),
+        (
+            ("terraform_data.other", tofu_builtin.NICS_ATTRIBUTE_PATH),
+            ("UNKNOWN", "speaks 0 times of"),
+        ),
+        (("terraform_data.rendered", tofu_builtin.NICS_ATTRIBUTE_PATH), ("FAIL", "also changes")),
     ],
 )
 def test_an_inventory_may_say_that_the_gateway_is_of_the_built_in_provider(
     tmp_path, inventory_text, facts, right
 ):
     resource, nics = facts
-    said_of_it = {**tofu.FACTS, "resource": resource, "nics": nics}
+    said_of_it = {**tofu.INVENTORY_VALUES, "resource": resource, "nics": nics}
     del said_of_it["ip_config"]
     lines = [line for line in inventory_text.splitlines() if not line.startswith("tofu: ")]
     assert len(lines) == len(inventory_text.splitlines()) - 1
     path = tmp_path / "builtin.yaml"
     path.write_text("\n".join([*lines, f"tofu: {said_of_it}", ""]))
-    verdict, said = decided(inventory_file.load(path), replayed(FOLDER / "builtin.json"))
+    verdict, said = decided(inventory_file.load_inventory(path), replayed(FOLDER / "builtin.json"))
     assert (verdict, right[1] in said) == (right[0], True), said

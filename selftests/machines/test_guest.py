@@ -8,7 +8,7 @@ import socket
 import pytest
 import yaml
 
-from machines import plan, render
+from machines import render, topology
 from machines.guest import components, config, containers, etcd, node, supervisor
 from machines.pki import ClusterPki
 from selftests.machines.fake_api import FakeApi
@@ -28,16 +28,16 @@ def places(tmp_path, monkeypatch):
     """The node's folders, in a temporary place."""
     monkeypatch.setattr(etcd, "DATA", tmp_path)
     monkeypatch.setattr(etcd, "ETCD", tmp_path / "server/db/etcd")
-    monkeypatch.setattr(etcd, "_PAUSE", 0)
+    monkeypatch.setattr(etcd, "_RETRY_INTERVAL_SECONDS", 0)
     monkeypatch.setattr(containers, "MANIFESTS", tmp_path / "pod-manifests")
     return tmp_path
 
 
 def test_the_configuration_that_up_writes_is_understood(tmp_path, monkeypatch):
-    monkeypatch.setattr(config, "primary_address", lambda _: "10.72.0.22")
+    monkeypatch.setattr(config, "get_primary_address", lambda _: "10.72.0.22")
     path = tmp_path / "config.yaml"
-    path.write_text(render.rke2_config(plan.CONTROL_PLANES[1], "f" * 32))
-    read = config.load(path)
+    path.write_text(render.render_server_config(topology.CONTROL_PLANES[1], "f" * 32))
+    read = config.load_config(path)
     assert read.server == "https://10.72.0.20:9345"
     assert (read.token, read.cluster_cidr, read.service_cidr) == (
         "f" * 32,
@@ -51,7 +51,7 @@ def test_a_configuration_without_token_is_refused(tmp_path, content):
     path = tmp_path / "config.yaml"
     path.write_text(content)
     with pytest.raises(ValueError, match="token"):
-        config.load(path)
+        config.load_config(path)
 
 
 def test_the_vip_is_never_the_node_s_own_address(monkeypatch):
@@ -69,11 +69,11 @@ def test_the_vip_is_never_the_node_s_own_address(monkeypatch):
         stdout = json.dumps(listing)
 
     monkeypatch.setattr(config.subprocess, "run", lambda *_, **__: Done())
-    assert config.primary_address("eth0") == "10.72.0.21"
+    assert config.get_primary_address("eth0") == "10.72.0.21"
 
 
 def test_the_first_member_makes_a_cluster_of_one_and_keeps_its_name(places):
-    member = etcd.prepare("rke-cp01", "10.72.0.21", server=None, token="t")
+    member = etcd.prepare_member("rke-cp01", "10.72.0.21", server=None, token="t")
     node_name, _, suffix = member.name.rpartition("-")
     assert node_name == "rke-cp01"
     assert len(bytes.fromhex(suffix)) == 4
@@ -81,7 +81,7 @@ def test_the_first_member_makes_a_cluster_of_one_and_keeps_its_name(places):
     assert written["initial-cluster"] == f"{member.name}=https://10.72.0.21:2380"
     assert written["initial-cluster-state"] == "new"
     assert written["client-transport-security"]["client-cert-auth"] is True
-    again = etcd.prepare("rke-cp01", "10.72.0.21", server=None, token="t")
+    again = etcd.prepare_member("rke-cp01", "10.72.0.21", server=None, token="t")
     assert again == member
     written = yaml.safe_load((places / "server/db/etcd/config").read_text())
     assert written["initial-cluster-state"] == "existing"
@@ -104,9 +104,11 @@ def test_a_joining_member_comes_as_a_learner_once(places, monkeypatch, *, leftov
         asked.append((*arguments, endpoints))
         return {}
 
-    monkeypatch.setattr(etcd, "ctl", ctl)
-    monkeypatch.setattr(etcd.supervisor, "members_of", lambda *_: [_FIRST, *unstarted])
-    member = etcd.prepare("rke-cp02", "10.72.0.22", server="https://10.72.0.20:9345", token="t")
+    monkeypatch.setattr(etcd, "run_etcdctl_json", ctl)
+    monkeypatch.setattr(etcd.supervisor, "fetch_etcd_members", lambda *_: [_FIRST, *unstarted])
+    member = etcd.prepare_member(
+        "rke-cp02", "10.72.0.22", server="https://10.72.0.20:9345", token="t"
+    )
     adding = (
         *("member", "add", member.name, "--learner"),
         *("--peer-urls=https://10.72.0.22:2380", "https://10.72.0.21:2379"),
@@ -121,9 +123,9 @@ def test_a_joining_member_comes_as_a_learner_once(places, monkeypatch, *, leftov
 
 def test_a_node_whose_old_member_is_in_the_cluster_does_not_join(places, monkeypatch):
     old = {"ID": 1, "name": "rke-cp02-1", "peerURLs": ["https://10.72.0.22:2380"]}
-    monkeypatch.setattr(etcd.supervisor, "members_of", lambda *_: [_FIRST, old])
+    monkeypatch.setattr(etcd.supervisor, "fetch_etcd_members", lambda *_: [_FIRST, old])
     with pytest.raises(etcd.DuplicateNameError):
-        etcd.prepare("rke-cp02", "10.72.0.22", server="https://10.72.0.20:9345", token="t")
+        etcd.prepare_member("rke-cp02", "10.72.0.22", server="https://10.72.0.20:9345", token="t")
     assert not (places / "server/db/etcd/name").exists()
 
 
@@ -143,14 +145,14 @@ def test_a_learner_is_promoted_by_the_voters_and_waited_for(monkeypatch):
         own.pop("isLearner")
         return {}
 
-    monkeypatch.setattr(etcd, "ctl", ctl)
-    monkeypatch.setattr(etcd.supervisor, "members_of", lambda *_: [voter, own])
-    etcd.promote(member, server="https://10.72.0.20:9345", token="t")
+    monkeypatch.setattr(etcd, "run_etcdctl_json", ctl)
+    monkeypatch.setattr(etcd.supervisor, "fetch_etcd_members", lambda *_: [voter, own])
+    etcd.promote_to_voter(member, server="https://10.72.0.20:9345", token="t")
     assert asked == [(("member", "promote", "10"), "https://10.72.0.21:2379")]
 
 
 def test_the_api_server_is_started_as_rke2_starts_it():
-    pods = {pod.component: pod for pod in components.of_server(_CONFIG)}
+    pods = {pod.component: pod for pod in components.build_server_pods(_CONFIG)}
     assert list(pods) == [
         "etcd",
         "kube-apiserver",
@@ -171,14 +173,17 @@ def _mirrored(name, uid="x"):
 
 @pytest.mark.usefixtures("places")
 def test_mirror_pods_follow_the_manifests_and_nothing_else_is_touched():
-    for pod in components.of_server(_CONFIG)[:2]:
-        containers.write(pod, "rke-cp02")
+    for pod in components.build_server_pods(_CONFIG)[:2]:
+        containers.write_static_manifest(pod, "rke-cp02")
     api = FakeApi(
         {
             "/api/v1/nodes/rke-cp02": {"metadata": {"uid": "node-uid"}},
             "/api/v1/namespaces/kube-system/pods": {
                 "items": [
-                    _mirrored("etcd-rke-cp02", containers.uid(containers.manifests()["etcd"])),
+                    _mirrored(
+                        "etcd-rke-cp02",
+                        containers.get_pod_uid(containers.read_static_manifests()["etcd"]),
+                    ),
                     _mirrored("kube-apiserver-rke-cp02", "of an older manifest"),
                     _mirrored("gone-rke-cp02"),
                     _mirrored("someones-pod", None),
@@ -186,7 +191,7 @@ def test_mirror_pods_follow_the_manifests_and_nothing_else_is_touched():
             },
         }
     )
-    node.Node(api, _CONFIG).mirror()
+    node.Node(api, _CONFIG).sync_mirror_pods()
     pods = "/api/v1/namespaces/kube-system/pods"
     *deleted, (created, where, body) = api.changes
     assert (created, where) == ("POST", pods)
@@ -202,8 +207,8 @@ def test_mirror_pods_follow_the_manifests_and_nothing_else_is_touched():
 
 
 def test_only_dead_containers_are_started(places, monkeypatch):
-    for pod in components.of_server(_CONFIG)[:3]:
-        containers.write(pod, "rke-cp02")
+    for pod in components.build_server_pods(_CONFIG)[:3]:
+        containers.write_static_manifest(pod, "rke-cp02")
     assert sorted(path.name for path in (places / "pod-manifests").iterdir()) == [
         "etcd.yaml",
         "kube-apiserver.yaml",
@@ -221,7 +226,7 @@ def test_only_dead_containers_are_started(places, monkeypatch):
         return Done()
 
     monkeypatch.setattr(containers.subprocess, "run", systemctl)
-    assert containers.start_dead() == ["kube-apiserver"]
+    assert containers.start_stopped_containers() == ["kube-apiserver"]
     assert started == ["rke2-container@kube-apiserver.service"]
 
 
@@ -229,13 +234,13 @@ def test_only_dead_containers_are_started(places, monkeypatch):
 def listening(tmp_path, monkeypatch):
     """Starts a supervisor on a free port of loopback and gives its URL."""
     pki = ClusterPki()
-    for path, content in pki.files(plan.CONTROL_PLANES[0]).items():
+    for path, content in pki.build_pem_files(topology.CONTROL_PLANES[0]).items():
         if path.startswith("server/tls/") and path.count("/") == 2:
             (tmp_path / path.removeprefix("server/tls/")).write_text(content)
     monkeypatch.setattr(supervisor, "TLS", tmp_path)
 
     def start(members):
-        routes = {("GET", supervisor.MEMBERS): lambda _: members()}
+        routes = {("GET", supervisor.MEMBERS_URL_PATH): lambda _: members()}
         started = supervisor.Supervisor("right", routes, port=0)
         started.start()
         return f"https://127.0.0.1:{started.port}"
@@ -245,9 +250,9 @@ def listening(tmp_path, monkeypatch):
 
 def test_the_supervisor_lists_members_to_who_has_the_token(listening):
     url = listening(lambda: [{"name": "rke-cp01-0"}])
-    assert supervisor.members_of(url, "right") == [{"name": "rke-cp01-0"}]
+    assert supervisor.fetch_etcd_members(url, "right") == [{"name": "rke-cp01-0"}]
     with pytest.raises(RuntimeError, match="401"):
-        supervisor.members_of(url, "wrong")
+        supervisor.fetch_etcd_members(url, "wrong")
 
 
 def test_the_supervisor_says_that_etcd_cannot_answer(listening):
@@ -255,11 +260,11 @@ def test_the_supervisor_says_that_etcd_cannot_answer(listening):
         raise etcd.EtcdError("no leader")
 
     with pytest.raises(RuntimeError, match=r"500.*no leader"):
-        supervisor.members_of(listening(broken), "right")
+        supervisor.fetch_etcd_members(listening(broken), "right")
 
 
 def test_a_bare_tcp_probe_does_not_keep_others_waiting(listening):
     url = listening(list)
     host, port = url.removeprefix("https://").split(":")
     with socket.create_connection((host, int(port)), timeout=5):
-        assert supervisor.members_of(url, "right") == []
+        assert supervisor.fetch_etcd_members(url, "right") == []

@@ -5,12 +5,12 @@ from subprocess import CompletedProcess
 
 import pytest
 
-from machines import cluster, plan
+from machines import cluster, topology
 from machines.container import Container
 
 ANSWERS = {
     "/readyz": "ok",
-    **{path.format(name="rke-cp03"): mark for path, mark in cluster.READ.items()},
+    **{path.format(name="rke-cp03"): mark for path, mark in cluster.API_READ_PROBES.items()},
 }
 
 
@@ -23,8 +23,8 @@ def test_its_api_must_read_each_kind_that_gates_read(monkeypatch, silent):
         return CompletedProcess([], rc, "" if rc else ANSWERS[path], "")
 
     members = {"members": [{"name": f"rke-cp0{number}"} for number in (1, 2, 3)]}
-    monkeypatch.setattr(cluster, "_ask_api", ask)
+    monkeypatch.setattr(cluster, "_query_local_api", ask)
     monkeypatch.setattr(cluster, "etcdctl", lambda *_: json.dumps(members))
-    found = cluster.control_plane_complaints(Container(plan.CONTROL_PLANES[2]), 3)
+    found = cluster.check_control_plane_healthy(Container(topology.CONTROL_PLANES[2]), 3)
     assert bool(found) is (silent is not None)
     assert all(silent in line and "rke-cp03" in line for line in found if silent)

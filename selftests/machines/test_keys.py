@@ -8,8 +8,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import load_ssh_private_key
 from cryptography.x509.oid import NameOID
 
-from machines import plan, ssh_keys
-from machines.pki import Authority, ClusterPki, Pair
+from machines import ssh_keys, topology
+from machines.pki import CertificateAuthority, CertificatePair, ClusterPki
 
 
 @pytest.fixture(scope="module")
@@ -21,7 +21,7 @@ def pki():
 @pytest.fixture(scope="module")
 def files(pki):
     """The files of the second control plane."""
-    return pki.files(plan.CONTROL_PLANES[1])
+    return pki.build_pem_files(topology.CONTROL_PLANES[1])
 
 
 def _certificate(pem):
@@ -34,7 +34,7 @@ def _addresses(pem):
 
 
 def test_the_api_s_certificate_is_for_the_vip_every_control_plane_and_loopback(files):
-    wanted = {*plan.TLS_SAN, ipaddress.IPv4Address("127.0.0.1")}
+    wanted = {*topology.TLS_SAN, ipaddress.IPv4Address("127.0.0.1")}
     assert wanted <= _addresses(files["server/tls/serving-kube-apiserver.crt"])
 
 
@@ -65,14 +65,19 @@ def test_each_certificate_is_signed_by_its_own_authority(files, leaf, authority)
 def test_every_certificate_has_its_key(files):
     for path, content in files.items():
         if path.endswith(".crt") and "agent/" not in path:
-            authority = Authority.load(Pair(content, files[path.removesuffix("crt") + "key"]))
+            authority = CertificateAuthority.from_pair(
+                CertificatePair(content, files[path.removesuffix("crt") + "key"])
+            )
             own = authority.certificate.public_key()
             assert isinstance(own, ec.EllipticCurvePublicKey)
             assert own.public_numbers() == authority.key.public_key().public_numbers()
 
 
 def test_the_admin_is_cluster_admin_and_can_be_expired(pki):
-    good, expired = (_certificate(pki.admin(expired=late).certificate) for late in (False, True))
+    good, expired = (
+        _certificate(pki.issue_admin_certificate(expired=late).certificate)
+        for late in (False, True)
+    )
     for certificate in (good, expired):
         groups = certificate.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)
         assert [group.value for group in groups] == ["system:masters"]
@@ -81,15 +86,17 @@ def test_the_admin_is_cluster_admin_and_can_be_expired(pki):
 
 
 def test_an_authority_read_back_signs_for_the_same_chain(pki):
-    again = Authority.load(pki.client.pair)
+    again = CertificateAuthority.from_pair(pki.client_ca.pair)
     leaf = _certificate(again.issue("someone").certificate)
-    leaf.verify_directly_issued_by(pki.client.certificate)
+    leaf.verify_directly_issued_by(pki.client_ca.certificate)
 
 
 def test_ssh_keys_are_openssh_s_and_known_by_every_address():
-    keys = {"one": ssh_keys.generate(), "two": ssh_keys.generate()}
+    keys = {"one": ssh_keys.generate_ssh_key(), "two": ssh_keys.generate_ssh_key()}
     load_ssh_private_key(keys["one"].private.encode(), password=None)
-    lines = ssh_keys.known_hosts(keys, {"one": ["192.0.2.10", "10.72.0.10"], "two": ["10.72.0.21"]})
+    lines = ssh_keys.render_known_hosts(
+        keys, {"one": ["192.0.2.10", "10.72.0.10"], "two": ["10.72.0.21"]}
+    )
     assert lines.splitlines() == [
         f"192.0.2.10,10.72.0.10 {keys['one'].public}",
         f"10.72.0.21 {keys['two'].public}",

@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 
 from machines import __main__ as cli
-from machines import acceptance, build, cgroups, dirs, lab, mounts, plan
-from machines.commands import run
+from machines import acceptance, build, cgroups, dirs, lab, mounts, topology
+from machines.commands import run_command
 from machines.container import Container
 from machines.errors import LabError
-from machines.pki import Pair
+from machines.pki import CertificatePair
 
 
 def _mode(path):
@@ -25,96 +25,96 @@ def hierarchy(tmp_path, monkeypatch):
     mount = tmp_path / "cgroup"
     for name in ("systemd", "unified"):
         (mount / name).mkdir(parents=True)
-    monkeypatch.setattr(cgroups, "_MOUNT", mount)
+    monkeypatch.setattr(cgroups, "_CGROUP_MOUNT", mount)
     return mount
 
 
 @pytest.mark.parametrize("name", ["rke-cp01", "cp01", "ops01", "wetopi-ops01", "platform03"])
 def test_a_machine_is_found_by_an_unambiguous_ending(name):
-    assert plan.find(name).name.endswith(name)
+    assert topology.get_machine(name).name.endswith(name)
 
 
 @pytest.mark.parametrize("name", ["", "01", "cp04", "rke-cp"])
 def test_another_name_is_answered_with_the_machines(name):
     with pytest.raises(LabError, match="rke-platform03"):
-        plan.find(name)
+        topology.get_machine(name)
 
 
 def test_phase_b_applies_the_first_control_plane_alone():
-    assert plan.applied(plan.Phase.ZERO) == ()
-    assert plan.applied(plan.Phase.B) == plan.CONTROL_PLANES[:1]
-    assert plan.applied(plan.Phase.C) == plan.CONTROL_PLANES
+    assert topology.list_applied_servers(topology.Phase.ZERO) == ()
+    assert topology.list_applied_servers(topology.Phase.B) == topology.CONTROL_PLANES[:1]
+    assert topology.list_applied_servers(topology.Phase.C) == topology.CONTROL_PLANES
 
 
 def test_private_files_are_private_from_the_start(state):
-    folder = dirs.make_private(state)
+    folder = dirs.make_private_dir(state)
     path = folder / "secret"
     path.write_text("old")
     path.chmod(0o644)
-    dirs.write_private(path, "new")
+    dirs.write_private_file(path, "new")
     assert (_mode(folder), _mode(path), path.read_text()) == (0o700, 0o600, "new")
 
 
 def test_facts_are_read_back_as_written(state):
-    dirs.make_private(state)
-    facts = lab.Facts(plan.Phase.C, "upper:lower", Pair("certificate", "key"))
+    dirs.make_private_dir(state)
+    facts = lab.LabState(topology.Phase.C, "upper:lower", CertificatePair("certificate", "key"))
     facts.save()
-    assert lab.Facts.load() == facts
+    assert lab.LabState.load() == facts
     assert _mode(state / "lab.json") == 0o600
 
 
 def test_machines_without_rke2_have_no_authority(state):
-    dirs.make_private(state)
-    lab.Facts(plan.Phase.ZERO, "layers").save()
-    assert lab.Facts.load() == lab.Facts(plan.Phase.ZERO, "layers")
+    dirs.make_private_dir(state)
+    lab.LabState(topology.Phase.ZERO, "layers").save()
+    assert lab.LabState.load() == lab.LabState(topology.Phase.ZERO, "layers")
     with pytest.raises(LabError, match="not applied"):
-        _ = lab.Facts.load().client_authority
+        _ = lab.LabState.load().client_authority
 
 
 @pytest.mark.parametrize("content", ["", "{}", "[]", '{"phase": "z"}'])
 def test_damaged_facts_ask_for_down(state, content):
-    dirs.make_private(state)
+    dirs.make_private_dir(state)
     (state / "lab.json").write_text(content)
     with pytest.raises(LabError, match="machines down"):
-        lab.Facts.load()
+        lab.LabState.load()
 
 
 def test_a_hybrid_host_has_two_trees_and_an_empty_one_none(hierarchy):
-    assert cgroups.hierarchies() == (hierarchy / "systemd", hierarchy / "unified")
+    assert cgroups.list_hierarchies() == (hierarchy / "systemd", hierarchy / "unified")
     for tree in hierarchy.iterdir():
         tree.rmdir()
     with pytest.raises(LabError, match="no control group"):
-        cgroups.hierarchies()
+        cgroups.list_hierarchies()
 
 
 def test_a_unified_host_has_one_tree(hierarchy):
     (hierarchy / "cgroup.controllers").touch()
-    assert cgroups.hierarchies() == (hierarchy,)
+    assert cgroups.list_hierarchies() == (hierarchy,)
 
 
 def test_a_lab_that_runs_on_this_host_is_not_seen():
-    assert not any(tree.is_relative_to("/sys") for tree in cgroups.hierarchies())
-    assert cgroups.units() == []
-    assert not any(Container(machine).running for machine in plan.MACHINES)
+    assert not any(tree.is_relative_to("/sys") for tree in cgroups.list_hierarchies())
+    assert cgroups.list_units() == []
+    assert not any(Container(machine).is_running for machine in topology.MACHINES)
 
 
 @pytest.mark.usefixtures("hierarchy")
 def test_processes_of_a_machine_are_all_below_its_groups():
-    first, second = cgroups.create("rke-cp01")
-    cgroups.create("rke-cp02")
+    first, second = cgroups.create_cgroups("rke-cp01")
+    cgroups.create_cgroups("rke-cp02")
     payload = first / "payload/init.scope"
     payload.mkdir(parents=True)
     (first / "cgroup.procs").write_text("11\n")
     (payload / "cgroup.procs").write_text("12\n13\n")
     (second / "cgroup.procs").write_text("11\n")
-    assert cgroups.processes("rke-cp01") == {11, 12, 13}
-    assert cgroups.processes("rke-cp01/payload/init.scope") == {12, 13}
-    assert cgroups.processes() == {11, 12, 13}
-    assert cgroups.units() == ["rke-cp01", "rke-cp02"]
+    assert cgroups.list_pids("rke-cp01") == {11, 12, 13}
+    assert cgroups.list_pids("rke-cp01/payload/init.scope") == {12, 13}
+    assert cgroups.list_pids() == {11, 12, 13}
+    assert cgroups.list_units() == ["rke-cp01", "rke-cp02"]
 
 
 def test_a_group_that_goes_away_while_we_look_is_passed_over(hierarchy, monkeypatch):
-    first, _ = cgroups.create("rke-cp01")
+    first, _ = cgroups.create_cgroups("rke-cp01")
     (first / "cgroup.procs").write_text("11\n")
     (first / "payload/going.service").mkdir(parents=True)
     scandir = os.scandir
@@ -126,13 +126,13 @@ def test_a_group_that_goes_away_while_we_look_is_passed_over(hierarchy, monkeypa
 
     monkeypatch.setattr(os, "scandir", gone)
     assert hierarchy in first.parents
-    assert cgroups.processes() == {11}
+    assert cgroups.list_pids() == {11}
 
 
 @pytest.mark.parametrize("number", [errno.ENOENT, errno.ENODEV, errno.EACCES])
 @pytest.mark.usefixtures("hierarchy")
 def test_a_group_that_goes_away_under_the_reader_is_empty(number, monkeypatch):
-    cgroups.create("rke-cp01")
+    cgroups.create_cgroups("rke-cp01")
 
     def gone(_):
         raise OSError(number, os.strerror(number))
@@ -140,17 +140,17 @@ def test_a_group_that_goes_away_under_the_reader_is_empty(number, monkeypatch):
     monkeypatch.setattr(Path, "read_text", gone)
     if number == errno.EACCES:
         with pytest.raises(PermissionError):
-            cgroups.processes()
+            cgroups.list_pids()
     else:
-        assert cgroups.processes() == set()
+        assert cgroups.list_pids() == set()
 
 
 def test_ending_an_empty_lab_removes_its_groups(hierarchy):
-    for group in cgroups.create("rke-cp01"):
+    for group in cgroups.create_cgroups("rke-cp01"):
         (group / "payload/init.scope").mkdir(parents=True)
-    assert cgroups.end() == 0
+    assert cgroups.kill_processes() == 0
     assert [list(tree.iterdir()) for tree in hierarchy.iterdir()] == [[], []]
-    assert cgroups.end() == 0
+    assert cgroups.kill_processes() == 0
 
 
 def test_mount_points_with_spaces_are_found(tmp_path, monkeypatch):
@@ -159,7 +159,7 @@ def test_mount_points_with_spaces_are_found(tmp_path, monkeypatch):
     def note(argv):
         unmounted.append(argv[1])
 
-    monkeypatch.setattr(mounts, "run", note)
+    monkeypatch.setattr(mounts, "run_command", note)
     monkeypatch.setattr(mounts, "MOUNTINFO", tmp_path / "mountinfo")
     (tmp_path / "mountinfo").write_text(
         "1 0 0:1 / / rw - ext4 /dev/vda rw\n"
@@ -173,11 +173,11 @@ def test_mount_points_with_spaces_are_found(tmp_path, monkeypatch):
 
 def test_a_failing_command_says_its_last_words():
     with pytest.raises(LabError, match=r"rc 3:\n\s+the reason"):
-        run(["sh", "-c", "echo the reason >&2; exit 3"])
+        run_command(["sh", "-c", "echo the reason >&2; exit 3"])
     with pytest.raises(LabError, match="not installed"):
-        run(["no-such-program-anywhere"])
+        run_command(["no-such-program-anywhere"])
     with pytest.raises(LabError, match="did not end"):
-        run(["sleep", "5"], limit=0.05)
+        run_command(["sleep", "5"], timeout=0.05)
 
 
 def test_the_lab_wants_linux_and_root(monkeypatch):
@@ -211,11 +211,11 @@ def test_the_faults_are_listed_without_a_lab(capsys):
 
 
 def test_a_step_is_counted_and_told(capsys):
-    score = acceptance.Score()
+    score = acceptance.StepCounter()
     with score.step("good"):
         pass
     with score.step("bad"):
-        raise acceptance.UnexpectedError("C.1 is PASS")
+        raise acceptance.UnexpectedResultError("C.1 is PASS")
     assert (score.passed, score.failed) == (1, 1)
     printed = capsys.readouterr().out
     assert "passed  good" in printed

@@ -4,45 +4,45 @@ import hashlib
 
 import pytest
 
-from machines import leg, leg_faults, tofu
+from machines import gateway_plan, gateway_plan_faults, tofu
 from machines.errors import LabError
-from machines.tofu import PLAN, PRODUCTION, VARIABLES, Workspace
-from selftests.subjects.ceph.real_plans import FOLDER, decided, replayed
+from machines.tofu import PLAN_FILE, PRODUCTION_DIR, VARIABLES_FILE, Workspace
+from selftests.components.ceph.real_plans import FOLDER, decided, replayed
 
 
 @pytest.fixture
 def planned(tmp_path, monkeypatch):
     """What each plan was made of: the variables at that time."""
-    place = Workspace.here(tmp_path / "tofu", tmp_path / "layer")
-    place.write()
+    place = Workspace.on_host(tmp_path / "tofu", tmp_path / "layer")
+    place.write_configuration()
     made = []
 
     def plan(self):
-        variables = (self.folder / VARIABLES).read_text()
+        variables = (self.folder / VARIABLES_FILE).read_text()
         made.append(variables)
-        (self.folder / PRODUCTION / PLAN).write_text(variables)
+        (self.folder / PRODUCTION_DIR / PLAN_FILE).write_text(variables)
 
-    monkeypatch.setattr(leg, "workspace", lambda: place)
+    monkeypatch.setattr(gateway_plan, "get_bastion_workspace", lambda: place)
     monkeypatch.setattr(Workspace, "plan", plan)
     return made
 
 
 def test_each_plan_begins_with_the_reviewed_change_alone(planned):
-    leg.save()
-    replaced = leg_faults.FAULTS[0]
+    gateway_plan.save_gateway_plan()
+    replaced = gateway_plan_faults.FAULTS[0]
     replaced.inject()
     replaced.undo("")
     healthy, other, again = planned
     assert healthy == again != other
     assert '\n      { bridge = "vmbr2"' in healthy
-    assert leg.digest() == hashlib.sha256(again.encode()).hexdigest()
+    assert gateway_plan.get_plan_sha256() == hashlib.sha256(again.encode()).hexdigest()
 
 
 def test_a_plan_that_is_cut_off_is_saved_anew(planned, tmp_path):
-    leg.save()
-    saved = tmp_path / "tofu" / tofu.PRODUCTION / tofu.PLAN
+    gateway_plan.save_gateway_plan()
+    saved = tmp_path / "tofu" / tofu.PRODUCTION_DIR / tofu.PLAN_FILE
     saved.write_bytes(b"x" * 5000)
-    cut_off = leg_faults.FAULTS[1]
+    cut_off = gateway_plan_faults.FAULTS[1]
     cut_off.inject()
     assert saved.stat().st_size == 2000
     cut_off.undo("")
@@ -51,9 +51,9 @@ def test_a_plan_that_is_cut_off_is_saved_anew(planned, tmp_path):
 
 def test_without_a_saved_plan_there_is_no_digest(planned):
     with pytest.raises(LabError, match=r"wetopi-ops01: no saved plan: .*No such file"):
-        leg.digest()
-    leg.save()
-    assert leg.digest() == hashlib.sha256(planned[0].encode()).hexdigest()
+        gateway_plan.get_plan_sha256()
+    gateway_plan.save_gateway_plan()
+    assert gateway_plan.get_plan_sha256() == hashlib.sha256(planned[0].encode()).hexdigest()
 
 
 def test_the_lab_s_inventory_says_what_is_in_its_plan(inventory):

@@ -4,7 +4,7 @@ import base64
 
 import pytest
 
-from machines import planted
+from machines import planted_secrets
 
 VALUE = "planted-key-of-the-ceph-user"
 
@@ -21,10 +21,10 @@ def test_a_value_that_is_shown_is_found(tmp_path, text):
     (tmp_path / "reports").mkdir()
     (tmp_path / "reports" / "run.html").write_text(text, encoding="latin-1")
     (tmp_path / "run.txt").write_text("PASS")
-    (found,) = planted.shown(tmp_path, {"the key": VALUE})
+    (found,) = planted_secrets.check_no_secrets_leaked(tmp_path, {"the key": VALUE})
     assert found == f"the key is in {tmp_path}/reports/run.html"
 
 
 def test_what_is_not_shown_is_not_found(tmp_path):
     (tmp_path / "run.txt").write_text("planted-key-of-the-ceph")
-    assert planted.shown(tmp_path, {"the key": VALUE}) == []
+    assert planted_secrets.check_no_secrets_leaked(tmp_path, {"the key": VALUE}) == []

@@ -9,16 +9,16 @@ import pytest
 import yaml
 
 from machines import inventory as lab_inventory
-from machines import plan, render
-from machines.dirs import CHECKOUT
-from machines.pki import Pair
-from rke2_acceptance.inventory import file as inventory_file
+from machines import render, topology
+from machines.dirs import PROJECT_ROOT
+from machines.pki import CertificatePair
+from rke2_acceptance.inventory import loader as inventory_file
 
 
 @pytest.fixture
 def real():
     """The inventory of the real cluster."""
-    return inventory_file.load(CHECKOUT / "inventories" / "wetopi.yaml")
+    return inventory_file.load_inventory(PROJECT_ROOT / "inventories" / "wetopi.yaml")
 
 
 def test_the_inventory_has_the_real_cluster_s_facts(inventory, real):
@@ -52,13 +52,13 @@ def test_the_bastion_listens_on_documentation_addresses_only(inventory, real):
     assert inventory.bastion.lan_address == real.bastion.lan_address
 
 
-@pytest.mark.parametrize("machine", plan.CONTROL_PLANES, ids=lambda machine: machine.name)
+@pytest.mark.parametrize("machine", topology.CONTROL_PLANES, ids=lambda machine: machine.name)
 def test_keepalived_is_configured_as_designed(machine):
-    text = render.keepalived(machine)
+    text = render.render_keepalived_conf(machine)
     peers = re.search(r"unicast_peer \{([^}]*)\}", text)
     assert peers is not None
     assert peers[1].split() == [
-        str(one.address) for one in plan.CONTROL_PLANES if one is not machine
+        str(one.address) for one in topology.CONTROL_PLANES if one is not machine
     ]
     assert f"unicast_src_ip {machine.address}\n" in text
     assert f"priority {machine.vip_priority}\n" in text
@@ -70,17 +70,18 @@ def test_keepalived_is_configured_as_designed(machine):
 
 
 def test_the_check_asks_the_local_api_with_certificates_and_the_supervisor():
-    script = render.check_script()
+    script = render.render_check_script()
     assert "https://127.0.0.1:6443/readyz" in script
     assert "--cert " in script
     assert "--key " in script
     assert "/dev/tcp/127.0.0.1/9345" in script
-    assert str(plan.VIP.ip) not in script
+    assert str(topology.VIP.ip) not in script
 
 
 def test_only_joining_nodes_have_a_server():
     first, second, third = (
-        yaml.safe_load(render.rke2_config(machine, "0" * 32)) for machine in plan.CONTROL_PLANES
+        yaml.safe_load(render.render_server_config(machine, "0" * 32))
+        for machine in topology.CONTROL_PLANES
     )
     assert "server" not in first
     assert second == third
@@ -92,7 +93,7 @@ def test_only_joining_nodes_have_a_server():
 
 
 def test_a_kubeconfig_carries_its_certificates_inline():
-    loaded = yaml.safe_load(render.kubeconfig(Pair("cert\n", "key\n"), "ca\n"))
+    loaded = yaml.safe_load(render.render_kubeconfig(CertificatePair("cert\n", "key\n"), "ca\n"))
     cluster, user = loaded["clusters"][0]["cluster"], loaded["users"][0]["user"]
     assert cluster["server"] == "https://127.0.0.1:6443"
     assert base64.b64decode(cluster["certificate-authority-data"]) == b"ca\n"
@@ -101,7 +102,7 @@ def test_a_kubeconfig_carries_its_certificates_inline():
 
 
 def test_secrets_are_encrypted_with_the_key_s_runbook_name():
-    rules = json.loads(render.encryption_config(bytes(32)))["resources"][0]
+    rules = json.loads(render.render_encryption_config(bytes(32)))["resources"][0]
     assert rules["resources"] == ["secrets"]
     first, last = rules["providers"]
     assert first["aescbc"]["keys"][0]["name"] == "aescbckey"
@@ -110,5 +111,5 @@ def test_secrets_are_encrypted_with_the_key_s_runbook_name():
 
 
 def test_only_bastion_and_gateway_have_a_leg_on_the_wan():
-    with_wan = [one.name for one in plan.MACHINES if "eth1" in render.interfaces(one)]
+    with_wan = [one.name for one in topology.MACHINES if "eth1" in render.render_interfaces(one)]
     assert with_wan == ["wetopi-ops01", "wetopi-natgw01"]

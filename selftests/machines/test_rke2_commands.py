@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from machines import plan
+from machines import topology
 from machines.guest import (
     __main__ as commands,
 )
@@ -22,12 +22,15 @@ from machines.guest import (
     server,
     supervisor,
 )
-from rke2_acceptance.asking.log_lines import parse_line
-from rke2_acceptance.asking.requests import HostCommand, Output
-from rke2_acceptance.subjects.nodes.journal import parse_pod_log
-from rke2_acceptance.subjects.restore.runtime import parse_sandboxes
-from rke2_acceptance.subjects.restore.snapshot.snapshots import parse_rows, parse_save
-from rke2_acceptance.subjects.secrets.encryption import parse_status
+from rke2_acceptance.components.nodes.journal import parse_pod_log
+from rke2_acceptance.components.restore.runtime import parse_pod_sandboxes
+from rke2_acceptance.components.restore.snapshot.snapshots import (
+    parse_save_output,
+    parse_snapshot_list,
+)
+from rke2_acceptance.components.secrets.encryption import parse_encryption_status
+from rke2_acceptance.queries.log_lines import parse_log_line
+from rke2_acceptance.queries.requests import CommandResult, HostCommand
 from selftests.machines.control_plane import CONFIG, FIRST, furnish
 
 _SNAPSHOT = b"a page" + b"\0" * 506
@@ -42,7 +45,7 @@ class FakeApi:
     def request(self, method, path, body=None, patch="merge"):
         del method, path, body, patch
         items = [
-            {"metadata": {"name": name, "annotations": {encryption.ANNOTATION: value}}}
+            {"metadata": {"name": name, "annotations": {encryption.HASH_ANNOTATION: value}}}
             if value
             else {"metadata": {"name": name}}
             for name, value in self.hashes.items()
@@ -63,27 +66,29 @@ def serving(node, monkeypatch):
     def save(path):
         path.write_bytes(_SNAPSHOT + hashlib.sha256(_SNAPSHOT).digest())
 
-    monkeypatch.setattr(etcd, "ctl", lambda *_, **__: {})
-    monkeypatch.setattr(etcd, "snapshot", save)
-    hashes = {machine.name: encryption.annotation() for machine in plan.CONTROL_PLANES}
-    answers = server.routes(FakeApi(hashes), CONFIG)
+    monkeypatch.setattr(etcd, "run_etcdctl_json", lambda *_, **__: {})
+    monkeypatch.setattr(etcd, "save_snapshot", save)
+    hashes = {
+        machine.name: encryption.compute_hash_annotation() for machine in topology.CONTROL_PLANES
+    }
+    answers = server.build_supervisor_routes(FakeApi(hashes), CONFIG)
     started = supervisor.Supervisor("right", answers, port=0)
     started.start()
-    monkeypatch.setattr(supervisor, "LOCAL", f"https://127.0.0.1:{started.port}")
+    monkeypatch.setattr(supervisor, "LOCAL_URL", f"https://127.0.0.1:{started.port}")
     return hashes
 
 
 def _output(captured, status):
     request = HostCommand(FIRST.name, "rke2", 1.0)
     now = datetime.now(UTC)
-    return Output(request, status, captured.out.encode(), captured.err.encode(), now, 0.1)
+    return CommandResult(request, status, captured.out.encode(), captured.err.encode(), now, 0.1)
 
 
 @pytest.mark.usefixtures("serving")
 def test_a_saved_snapshot_is_named_on_stderr_and_listed(node, capsys):
     status = commands.main(["etcd-snapshot", "save", "--name", "pre-addons-fase6"])
     captured = capsys.readouterr()
-    saved = parse_save(_output(captured, status), FIRST.name, "pre-addons-fase6")
+    saved = parse_save_output(_output(captured, status), FIRST.name, "pre-addons-fase6")
     assert captured.out == ""
     assert saved.snapshot is not None
     warned = re.findall(r'level=warning msg="Unknown flag --(\S+) found in', captured.err)
@@ -93,7 +98,7 @@ def test_a_saved_snapshot_is_named_on_stderr_and_listed(node, capsys):
     path = node / "server/db/snapshots" / saved.snapshot.name
     assert path.stat().st_mode & 0o777 == 0o600
     assert commands.main(["etcd-snapshot", "ls", "-o", "json"]) == 0
-    (row,) = parse_rows(capsys.readouterr().out)
+    (row,) = parse_snapshot_list(capsys.readouterr().out)
     assert (row.path, row.size, row.ready) == (str(path), 544, True)
     assert commands.main(["etcd-snapshot", "ls"]) == 0
     heading, line = capsys.readouterr().out.splitlines()
@@ -112,9 +117,9 @@ def test_a_save_that_fails_on_the_server_is_silent(monkeypatch, capsys):
     def full(_):
         raise etcd.EtcdError("no space left on device")
 
-    monkeypatch.setattr(etcd, "snapshot", full)
+    monkeypatch.setattr(etcd, "save_snapshot", full)
     status = commands.main(["etcd-snapshot", "save", "--name=full"])
-    assert parse_save(_output(capsys.readouterr(), status), FIRST.name, "full").names == ()
+    assert parse_save_output(_output(capsys.readouterr(), status), FIRST.name, "full").names == ()
     assert status == 0
 
 
@@ -130,9 +135,9 @@ def test_a_save_that_fails_on_the_server_is_silent(monkeypatch, capsys):
 def test_a_stopped_server_is_told_as_the_real_tool_does(words, said, monkeypatch, capsys):
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
-    monkeypatch.setattr(supervisor, "LOCAL", f"https://127.0.0.1:{port}")
+    monkeypatch.setattr(supervisor, "LOCAL_URL", f"https://127.0.0.1:{port}")
     assert commands.main(words) == 1
-    last = parse_line(capsys.readouterr().err.splitlines()[-1])
+    last = parse_log_line(capsys.readouterr().err.splitlines()[-1])
     assert last.level is not None
     assert last.level.value == "fatal"
     assert last.message.startswith("Error: ")
@@ -157,30 +162,30 @@ def test_the_tool_s_own_failures(serving, node, capsys):
 @pytest.mark.parametrize("form", [["-o", "json"], []], ids=["json", "text"])
 def test_the_encryption_status_is_the_node_s_own(serving, form, capsys):
     assert commands.main(["secrets-encrypt", "status", *form]) == 0
-    healthy = parse_status(capsys.readouterr().out)
+    healthy = parse_encryption_status(capsys.readouterr().out)
     assert (healthy.enabled, healthy.stage, healthy.hashes_match) == (True, "start", True)
     assert str(healthy.active) == "AES-CBC aescbckey"
     serving["rke-cp02"] = None
     serving["rke-cp03"] = "start-other"
     assert commands.main(["secrets-encrypt", "status", *form]) == 0
-    differing = parse_status(capsys.readouterr().out)
+    differing = parse_encryption_status(capsys.readouterr().out)
     assert differing.hash_error == "hash does not match between rke-cp01 and rke-cp03"
 
 
 def test_crictl_knows_the_static_pods_by_their_manifests(node, monkeypatch, capsys):
     del node
-    words = ["--runtime-endpoint", crictl._SOCKET, "pods", "-o", "json"]
-    for pod in components.of_server(CONFIG)[:2]:
-        containers.write(pod, FIRST.name)
+    words = ["--runtime-endpoint", crictl._CONTAINERD_SOCKET, "pods", "-o", "json"]
+    for pod in components.build_server_pods(CONFIG)[:2]:
+        containers.write_static_manifest(pod, FIRST.name)
     monkeypatch.setattr(
-        containers, "states", lambda: {"etcd": "active", "kube-apiserver": "failed"}
+        containers, "get_container_states", lambda: {"etcd": "active", "kube-apiserver": "failed"}
     )
     assert commands.main(["crictl", *words]) == 0
-    etcd_pod, api_pod = parse_sandboxes(capsys.readouterr().out)
+    etcd_pod, api_pod = parse_pod_sandboxes(capsys.readouterr().out)
     assert (str(etcd_pod), etcd_pod.ready) == ("kube-system/etcd-rke-cp01", True)
-    assert etcd_pod.uid == containers.uid(containers.manifests()["etcd"])
+    assert etcd_pod.uid == containers.get_pod_uid(containers.read_static_manifests()["etcd"])
     assert not api_pod.ready
-    monkeypatch.setattr(containers, "states", lambda: {"etcd": "inactive"})
+    monkeypatch.setattr(containers, "get_container_states", lambda: {"etcd": "inactive"})
     assert commands.main(["crictl", *words]) == 1
     assert "containerd.sock: connect: connection refused" in capsys.readouterr().err
 
@@ -189,14 +194,14 @@ def test_crictl_finds_the_etcd_container_and_runs_only_etcdctl_in_it(
     node, monkeypatch, capfd, tmp_path
 ):
     del node
-    for pod in components.of_server(CONFIG)[:2]:
-        containers.write(pod, FIRST.name)
+    for pod in components.build_server_pods(CONFIG)[:2]:
+        containers.write_static_manifest(pod, FIRST.name)
     monkeypatch.setattr(
-        containers, "states", lambda: {"etcd": "active", "kube-apiserver": "active"}
+        containers, "get_container_states", lambda: {"etcd": "active", "kube-apiserver": "active"}
     )
     (tmp_path / "etcdctl").symlink_to("/bin/echo")
     monkeypatch.setattr(crictl, "PROGRAMS", tmp_path)
-    prefix = ["crictl", "--runtime-endpoint", crictl._SOCKET]
+    prefix = ["crictl", "--runtime-endpoint", crictl._CONTAINERD_SOCKET]
     label = "io.kubernetes.pod.namespace=kube-system"
 
     assert commands.main([*prefix, "ps", "-q", "--name", "^etcd$", "--label", label]) == 0
@@ -208,11 +213,11 @@ def test_crictl_finds_the_etcd_container_and_runs_only_etcdctl_in_it(
 
 
 def test_a_container_s_log_is_in_containerd_s_form(node):
-    containers.write(components.of_server(CONFIG)[0], FIRST.name)
-    manifest = containers.manifests()["etcd"]
-    where = podlog.place(manifest).relative_to(node.parent / "pods")
+    containers.write_static_manifest(components.build_server_pods(CONFIG)[0], FIRST.name)
+    manifest = containers.read_static_manifests()["etcd"]
+    where = podlog.get_log_path(manifest).relative_to(node.parent / "pods")
     assert re.fullmatch(r"kube-system_etcd-rke-cp01_[0-9a-f]{32}/etcd/0\.log", str(where))
     log = io.BytesIO()
-    podlog.copy(io.BytesIO(b"short\n" + b"x" * 20_000 + b"\n"), log)
+    podlog.copy_log_lines(io.BytesIO(b"short\n" + b"x" * 20_000 + b"\n"), log)
     first, second = parse_pod_log(log.getvalue().decode())
     assert (first.text, second.text) == ("short", "x" * 20_000)

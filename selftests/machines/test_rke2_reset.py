@@ -11,16 +11,16 @@ from machines.guest import (
     __main__ as commands,
 )
 from machines.guest import balancer, bootstrap, etcd, reset
-from rke2_acceptance.asking.log_lines import parse_line
-from rke2_acceptance.drills.units import Transient
-from rke2_acceptance.subjects.restore.reset import (
-    ASIDE,
-    FLAGGED,
-    UNTOUCHED,
-    Ending,
+from rke2_acceptance.components.restore.reset import (
+    DB_MOVED_ASIDE,
+    DB_RESTORED_WITH_FLAG,
+    DB_UNTOUCHED,
     ResetRun,
-    ending_of,
+    ResetState,
+    evaluate_reset,
 )
+from rke2_acceptance.drills.units import TransientUnit
+from rke2_acceptance.queries.log_lines import parse_log_line
 from selftests.machines.control_plane import CONFIG, FIRST, furnish
 
 _MISSING_HASH = "snapshot missing hash but --skip-hash-check=false"
@@ -63,17 +63,17 @@ def resetting(data, monkeypatch, capfd):
             marks.add(words[1])
         return {"kvs": [{"key": base64.b64encode(mark.encode()).decode()} for mark in marks]}
 
-    monkeypatch.setattr(etcd, "ctl", ctl)
-    monkeypatch.setattr(reset, "_stop_container", lambda: None)
-    monkeypatch.setattr(commands, "load", lambda _: CONFIG)
-    bootstrap.reconcile(CONFIG.token)
+    monkeypatch.setattr(etcd, "run_etcdctl_json", ctl)
+    monkeypatch.setattr(reset, "_stop_etcd_container", lambda: None)
+    monkeypatch.setattr(commands, "load_config", lambda _: CONFIG)
+    bootstrap.reconcile_bootstrap_key(CONFIG.token)
 
     def run(*flags):
         capfd.readouterr()
         status = commands.main(["server", *flags])
-        lines = tuple(map(parse_line, capfd.readouterr().err.splitlines()))
+        lines = tuple(map(parse_log_line, capfd.readouterr().err.splitlines()))
         active, result = ("active", "success") if status == 0 else ("failed", "exit-code")
-        unit = Transient("rke2-reset-1", "loaded", active, "exited", result, status)
+        unit = TransientUnit("rke2-reset-1", "loaded", active, "exited", result, status)
         return ResetRun(FIRST.name, unit, lines)
 
     return run
@@ -84,7 +84,7 @@ def test_a_restore_ends_as_the_real_one(data, resetting):
     path = f"--cluster-reset-restore-path={db}/snapshots/good"
     (db / "reset-flag").touch()  # of an earlier reset: a restore path ignores it
     run = resetting("--cluster-reset", path)
-    assert ending_of(run).ending is Ending.SUCCEEDED
+    assert evaluate_reset(run).state is ResetState.SUCCEEDED
     said = [line.message for line in run.lines]
     assert {"restoring snapshot", "Opening db"} <= set(said)
     assert (db / "reset-flag").exists()
@@ -95,12 +95,12 @@ def test_a_restore_ends_as_the_real_one(data, resetting):
     assert list(db.glob("etcd-old-*/name"))
     assert list((data / "server").glob("tls-*/server-ca.crt"))
     bare = resetting("--cluster-reset")
-    assert "the reset-flag" in ending_of(bare).why
+    assert "the reset-flag" in evaluate_reset(bare).reason
 
 
 def test_a_bare_reset_keeps_the_database(data, resetting):
     run = resetting("--cluster-reset")
-    assert ending_of(run).ending is Ending.SUCCEEDED
+    assert evaluate_reset(run).state is ResetState.SUCCEEDED
     assert (data / "server/db/etcd/name").read_text() != "rke-cp01-00000000"
     assert not list((data / "server/db").glob("etcd-old-*"))
 
@@ -108,20 +108,20 @@ def test_a_bare_reset_keeps_the_database(data, resetting):
 @pytest.mark.parametrize(
     ("name", "why", "database"),
     [
-        ("nope", "the snapshot is not at that path", UNTOUCHED),
-        ("", "the path is a folder", UNTOUCHED),
-        ("good.zip", "a compressed snapshot cannot be restored", UNTOUCHED),
-        ("cut", "the snapshot was cut", ASIDE),
+        ("nope", "the snapshot is not at that path", DB_UNTOUCHED),
+        ("", "the path is a folder", DB_UNTOUCHED),
+        ("good.zip", "a compressed snapshot cannot be restored", DB_UNTOUCHED),
+        ("cut", "the snapshot was cut", DB_MOVED_ASIDE),
     ],
 )
 def test_a_failed_restore_says_why(data, resetting, name, why, database):
     db = data / "server/db"
     run = resetting("--cluster-reset", f"--cluster-reset-restore-path={db}/snapshots/{name}")
-    verdict = ending_of(run)
-    assert verdict.ending is Ending.FAILED
-    assert why in verdict.why
-    assert database in verdict.why
-    assert (db / "etcd").exists() is (database == UNTOUCHED)
+    verdict = evaluate_reset(run)
+    assert verdict.state is ResetState.FAILED
+    assert why in verdict.reason
+    assert database in verdict.reason
+    assert (db / "etcd").exists() is (database == DB_UNTOUCHED)
     assert run.lines[-1].message.startswith(
         "Error: starting kubernetes: failed to start cluster: start managed database: "
     )
@@ -130,16 +130,16 @@ def test_a_failed_restore_says_why(data, resetting, name, why, database):
 def test_another_token_fails_after_the_restore(data, resetting):
     path = f"{data}/server/db/snapshots/good"
     run = resetting("--token", "wrong", "--cluster-reset", f"--cluster-reset-restore-path={path}")
-    verdict = ending_of(run)
-    assert verdict.ending is Ending.FAILED
-    assert FLAGGED in verdict.why
+    verdict = evaluate_reset(run)
+    assert verdict.state is ResetState.FAILED
+    assert DB_RESTORED_WITH_FLAG in verdict.reason
     assert (data / "server/db/reset-flag").exists()
 
 
 def test_what_runs_or_joins_is_not_reset(resetting, monkeypatch):
     assert "--cluster-reset required" in resetting("--cluster-reset-restore-path=x").lines[-1].text
-    with balancer.listen():
-        assert "still runs" in ending_of(resetting("--cluster-reset")).why
+    with balancer.bind_load_balancer_port():
+        assert "still runs" in evaluate_reset(resetting("--cluster-reset")).reason
     joining = dataclasses.replace(CONFIG, server="https://10.72.0.20:9345")
-    monkeypatch.setattr(commands, "load", lambda _: joining)
-    assert "this server joins another one" in ending_of(resetting("--cluster-reset")).why
+    monkeypatch.setattr(commands, "load_config", lambda _: joining)
+    assert "this server joins another one" in evaluate_reset(resetting("--cluster-reset")).reason

@@ -2,38 +2,47 @@
 
 import pytest
 
-from machines import container, gateway, monitors, network, plan, render, switch
-from machines.dirs import CHECKOUT
+from machines import ceph_routing, container, gateway, monitors, network, render, topology
+from machines.dirs import PROJECT_ROOT
 from machines.errors import LabError
-from machines.expectations import AFTER_FLIP, BEFORE_FLIP, NOT_FLIPPED, ROUTED
-from rke2_acceptance.inventory.file import load
-from rke2_acceptance.inventory.statements import Statement
-from rke2_acceptance.subjects.ceph.network.address_claims import allocation
-from rke2_acceptance.subjects.ceph.network.ceph_routing import parse_switch
+from machines.expectations import (
+    CEPH_ROUTING_SELECTION,
+    EXPECTED_BEFORE_ROUTING,
+    GATES_AFTER_ROUTING,
+    GATES_BEFORE_ROUTING,
+)
+from rke2_acceptance.components.ceph.network.address_conflicts import get_attested_address
+from rke2_acceptance.components.ceph.network.ceph_routing import parse_routing_variables
+from rke2_acceptance.inventory.attestations import Attestation
+from rke2_acceptance.inventory.loader import load_inventory
 
-REAL = load(CHECKOUT / "inventories" / "wetopi.yaml")
+REAL = load_inventory(PROJECT_ROOT / "inventories" / "wetopi.yaml")
 
 
 def test_nodes_leave_through_the_gateway_and_ceph_answers_through_it():
-    nodes = (*plan.CONTROL_PLANES, *plan.WORKERS)
-    assert all(" default@10.72.0.2\n" in render.interfaces(node) for node in nodes)
-    assert render.interfaces(plan.GATEWAY) == (
+    nodes = (*topology.CONTROL_PLANES, *topology.WORKERS)
+    assert all(" default@10.72.0.2\n" in render.render_interfaces(node) for node in nodes)
+    assert render.render_interfaces(topology.GATEWAY) == (
         "host0 eth0 10.72.0.2/23\nwan0 eth1 192.0.2.31/24 default@192.0.2.1\n"
     )
-    assert render.interfaces(plan.MONITOR) == (
+    assert render.render_interfaces(topology.MONITOR) == (
         "host0 eth0 192.168.96.10/20 10.72.0.0/23@192.168.96.31\n"
     )
-    assert "default" not in render.interfaces(plan.BASTION)
+    assert "default" not in render.render_interfaces(topology.BASTION)
 
 
 def test_each_machine_hangs_on_its_network_s_bridge():
-    assert network.bridge(plan.GATEWAY) == network.bridge(plan.BASTION) == network.LAN_BRIDGE
-    assert network.bridge(plan.MONITOR) == network.CEPH_BRIDGE
+    assert (
+        network.get_bridge(topology.GATEWAY)
+        == network.get_bridge(topology.BASTION)
+        == network.LAN_BRIDGE
+    )
+    assert network.get_bridge(topology.MONITOR) == network.CEPH_BRIDGE
 
 
 @pytest.mark.parametrize("ceph", [False, True])
 def test_addresses_are_changed_towards_the_wan_alone(ceph):
-    rules = gateway.ruleset(ceph=ceph)
+    rules = gateway.render_ruleset(route_to_ceph=ceph)
     assert [line.strip() for line in rules.splitlines() if "masquerade" in line] == [
         'ip saddr 10.72.0.0/23 oifname "eth1" masquerade'
     ]
@@ -41,25 +50,25 @@ def test_addresses_are_changed_towards_the_wan_alone(ceph):
 
 
 def test_ceph_is_accepted_both_ways_only_after_the_flip():
-    rules = gateway.ruleset(ceph=True)
+    rules = gateway.render_ruleset(route_to_ceph=True)
     assert "elements = { 192.168.96.0/20 }" in rules
     assert 'oifname "eth2" ip saddr 10.72.0.0/23 ip daddr @ceph_net accept' in rules
     assert 'iifname "eth2" oifname "eth0" ip saddr @ceph_net' in rules
-    assert "ceph" not in gateway.ruleset(ceph=False)
-    assert "eth2" not in gateway.ruleset(ceph=False)
+    assert "ceph" not in gateway.render_ruleset(route_to_ceph=False)
+    assert "eth2" not in gateway.render_ruleset(route_to_ceph=False)
 
 
 def test_the_gateway_forwards_with_a_strict_filter():
-    assert "net.ipv4.ip_forward = 1\n" in gateway.sysctls()
-    assert "net.ipv4.conf.all.rp_filter = 1\n" in gateway.sysctls()
+    assert "net.ipv4.ip_forward = 1\n" in gateway.render_sysctls()
+    assert "net.ipv4.conf.all.rp_filter = 1\n" in gateway.render_sysctls()
 
 
 def test_the_monitor_speaks_both_messengers():
     assert REAL.ceph is not None
-    assert (plan.MONITOR.address,) == REAL.ceph.monitors
-    assert REAL.ceph.ports == plan.CEPH_PORTS
+    assert (topology.MONITOR.address,) == REAL.ceph.monitors
+    assert REAL.ceph.ports == topology.CEPH_PORTS
     hosts = "mon host = [v2:192.168.96.10:3300,v1:192.168.96.10:6789]\n"
-    assert hosts in monitors.config("an-id")
+    assert hosts in monitors.render_ceph_conf("an-id")
 
 
 @pytest.mark.parametrize(
@@ -72,16 +81,19 @@ def test_the_monitor_speaks_both_messengers():
     ],
 )
 def test_a_monitor_is_known_by_its_greetings(greetings, complaints, monkeypatch):
-    by_port = dict(zip(plan.CEPH_PORTS, greetings, strict=True))
-    monkeypatch.setattr(monitors, "_greeting", by_port.get)
-    monkeypatch.setattr(container.Container, "running", property(lambda _: True))
-    assert len(monitors.complaints()) == complaints
+    by_port = dict(zip(topology.CEPH_PORTS, greetings, strict=True))
+    monkeypatch.setattr(monitors, "_read_banner", by_port.get)
+    monkeypatch.setattr(container.Container, "is_running", property(lambda _: True))
+    assert len(monitors.check_monitor_healthy()) == complaints
 
 
 def test_the_reviewed_line_is_read_as_it_is_meant():
-    before, after = (parse_switch(_of_role(switch.variables(on=on))) for on in (False, True))
+    before, after = (
+        parse_routing_variables(_of_role(ceph_routing.render_group_vars(routing_enabled=on)))
+        for on in (False, True)
+    )
     assert (before.enabled, before.address) == (False, None)
-    assert (after.enabled, after.address) == (True, plan.CEPH_GATEWAY.ip)
+    assert (after.enabled, after.address) == (True, topology.CEPH_GATEWAY.ip)
 
 
 def _of_role(text):
@@ -91,21 +103,25 @@ def _of_role(text):
 
 
 def test_what_is_stated_names_the_address():
-    texts = [option.partition("=")[2].partition("=") for option in ROUTED if "--attest" in option]
+    texts = [
+        option.partition("=")[2].partition("=")
+        for option in CEPH_ROUTING_SELECTION
+        if "--attest" in option
+    ]
     stated = {gate: text for gate, _, text in texts}
     assert set(stated) == {"F1.a", "F1.b"}
-    statement = Statement("F1.a", stated["F1.a"], "Lab", "2026-12-01T00:00:00Z")
-    assert allocation(statement, REAL) == plan.CEPH_GATEWAY.ip
+    statement = Attestation("F1.a", stated["F1.a"], "Lab", "2026-12-01T00:00:00Z")
+    assert get_attested_address(statement, REAL) == topology.CEPH_GATEWAY.ip
 
 
 def test_before_the_flip_every_gate_of_f1_is_expected():
-    assert set(NOT_FLIPPED.gates) == {*BEFORE_FLIP, *AFTER_FLIP}
-    assert all(NOT_FLIPPED.gates[gate] == {"BLOCKED"} for gate in AFTER_FLIP)
+    assert set(EXPECTED_BEFORE_ROUTING.gates) == {*GATES_BEFORE_ROUTING, *GATES_AFTER_ROUTING}
+    assert all(EXPECTED_BEFORE_ROUTING.gates[gate] == {"BLOCKED"} for gate in GATES_AFTER_ROUTING)
 
 
 def test_the_monitor_is_a_machine_of_phase_f_alone():
-    assert plan.MONITOR not in plan.running(plan.Phase.D)
-    assert plan.MONITOR in plan.running(plan.Phase.F)
-    assert plan.find("ceph-mon01") == plan.MONITOR
+    assert topology.MONITOR not in topology.list_running_machines(topology.Phase.D)
+    assert topology.MONITOR in topology.list_running_machines(topology.Phase.F)
+    assert topology.get_machine("ceph-mon01") == topology.MONITOR
     with pytest.raises(LabError, match="ceph-mon01"):
-        plan.find("nobody")
+        topology.get_machine("nobody")

@@ -10,32 +10,32 @@ import pytest
 import yaml
 
 from machines import (
+    ceph_routing,
     cluster,
-    controller,
     dirs,
     expectations,
     gateway,
+    gateway_plan,
     lab,
-    leg,
     monitors,
-    plan,
     render,
-    switch,
+    topology,
     workers,
+    workstation,
 )
 from machines import inventory as lab_inventory
-from machines.dirs import CHECKOUT
+from machines.dirs import PROJECT_ROOT
 from machines.errors import LabError
-from machines.pki import Pair
+from machines.pki import CertificatePair
 from rke2_acceptance import gates
-from rke2_acceptance.applylog.counting.book import identity_of
 from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.applylog.record import GateRecord, Kind
-from rke2_acceptance.gates import Phase, of_phase
-from rke2_acceptance.inventory import file as inventory_file
+from rke2_acceptance.applylog.record import GateRecord, LineKind
+from rke2_acceptance.applylog.state.valid_records import get_line_identity
+from rke2_acceptance.components.pods import system_components
+from rke2_acceptance.gates import Phase, list_phase_gates
+from rke2_acceptance.inventory import loader as inventory_file
 from rke2_acceptance.inventory.verdicts import Verdict
-from rke2_acceptance.session.order.prerequisites import missing
-from rke2_acceptance.subjects.pods import components
+from rke2_acceptance.session.order.prerequisites import describe_unsatisfied
 from selftests.machines import unasked
 
 _MANIFESTS = Path(workers.__file__).parent / "manifests"
@@ -50,13 +50,21 @@ def _objects(name):
 @pytest.mark.parametrize(
     "component",
     [
-        *(components.COREDNS, components.AUTOSCALER, components.METRICS),
-        *(components.OPERATOR, components.RELAY, components.AGENT),
+        *(
+            system_components.COREDNS,
+            system_components.COREDNS_AUTOSCALER,
+            system_components.METRICS_SERVER,
+        ),
+        *(
+            system_components.CILIUM_OPERATOR,
+            system_components.HUBBLE_RELAY,
+            system_components.CILIUM_AGENT,
+        ),
     ],
     ids=lambda component: component.name,
 )
 def test_every_component_of_d2_is_installed_in_number(component):
-    label, name = component.label, component.remedy.split()[-1]
+    label, name = component.label, component.hint.split()[-1]
     found = [
         one
         for manifest in ("rke2", "cilium")
@@ -66,7 +74,7 @@ def test_every_component_of_d2_is_installed_in_number(component):
     (workload,) = [one for one in found if one["kind"] in {"Deployment", "DaemonSet"}]
     spec = workload["spec"]
     assert spec["template"]["metadata"]["labels"][label.key] == label.value
-    assert workload["kind"] == "DaemonSet" or spec.get("replicas", 1) >= component.least
+    assert workload["kind"] == "DaemonSet" or spec.get("replicas", 1) >= component.min_pods
 
 
 def test_only_cilium_s_agents_run_on_a_cordoned_node():
@@ -85,7 +93,7 @@ def test_only_cilium_s_agents_run_on_a_cordoned_node():
 
 
 def test_a_worker_joins_through_the_vip_with_its_label_and_no_taint():
-    config = yaml.safe_load(render.agent_config("f" * 32))
+    config = yaml.safe_load(render.render_agent_config("f" * 32))
     assert config == {
         "server": "https://10.72.0.20:9345",
         "token": "f" * 32,
@@ -105,8 +113,8 @@ def test_the_resolver_s_own_address_is_no_answer(printed, monkeypatch, *, answer
     class Done:
         stdout = printed
 
-    monkeypatch.setattr(workers.Container, "call", lambda *_: Done())
-    assert bool(workers.unanswered()) is not answered
+    monkeypatch.setattr(workers.Container, "run", lambda *_: Done())
+    assert bool(workers.check_dns_resolves()) is not answered
 
 
 def _node(name, *, ready="True", **spec):
@@ -120,7 +128,7 @@ def _node(name, *, ready="True", **spec):
     }
 
 
-_NODES = [_node(one.name) for one in (*plan.CONTROL_PLANES, *plan.WORKERS)]
+_NODES = [_node(one.name) for one in (*topology.CONTROL_PLANES, *topology.WORKERS)]
 _TAINT = {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}
 
 
@@ -139,9 +147,9 @@ def test_a_node_that_is_not_as_it_must_be_is_named(nodes, complaint, monkeypatch
         return json.dumps({"items": nodes if "nodes" in arguments else []})
 
     monkeypatch.setattr(cluster, "kubectl", kubectl)
-    monkeypatch.setattr(cluster, "unit_state", lambda *_: "active")
-    monkeypatch.setattr(workers, "unanswered", list)
-    found = workers.complaints()
+    monkeypatch.setattr(cluster, "get_unit_state", lambda *_: "active")
+    monkeypatch.setattr(workers, "check_dns_resolves", list)
+    found = workers.check_workers_healthy()
     assert len(found) == (complaint is not None)
     assert complaint is None or complaint in found[0]
 
@@ -153,87 +161,92 @@ def test_what_is_healthy_is_gone_on_from(state, monkeypatch):
         lowerdir = "layers"
 
     def reach(phase):
-        lab.Facts(phase, "layers", Pair("certificate", "key")).save()
+        lab.LabState(phase, "layers", CertificatePair("certificate", "key")).save()
         return phase
 
     def boot(_):
         done.append("boot")
-        return reach(plan.Phase.ZERO)
+        return reach(topology.Phase.ZERO)
 
     def apply(phase):
         done.append(f"apply {phase}")
-        return reach(min(phase, plan.Phase.C))
+        return reach(min(phase, topology.Phase.C))
 
-    token = dirs.make_private(state) / controller.NODE_TOKEN
+    token = dirs.make_private_dir(state) / workstation.NODE_TOKEN_PATH
     token.parent.mkdir(parents=True)
     token.write_text("secret\n")
-    monkeypatch.setattr(lab, "build", Built)
-    monkeypatch.setattr(lab, "_boot", boot)
-    monkeypatch.setattr(lab, "_apply", apply)
-    monkeypatch.setattr(lab, "down", lambda: done.append("down"))
-    monkeypatch.setattr(lab, "complaints", lambda _: [])
-    monkeypatch.setattr(workers, "join", lambda token: done.append(f"join {token}"))
+    monkeypatch.setattr(lab, "build_layers", Built)
+    monkeypatch.setattr(lab, "_boot_machines", boot)
+    monkeypatch.setattr(lab, "_apply_control_planes", apply)
+    monkeypatch.setattr(lab, "stop_lab", lambda: done.append("down"))
+    monkeypatch.setattr(lab, "check_lab_healthy", lambda _: [])
+    monkeypatch.setattr(workers, "join_workers", lambda token: done.append(f"join {token}"))
     for module, name, step in (
-        (switch, "install", "checkout"),
-        (leg, "prepare", "plan"),
+        (ceph_routing, "install", "checkout"),
+        (gateway_plan, "prepare", "plan"),
         (monitors, "start", "monitor"),
         (gateway, "plug", "leg"),
-        (switch, "flip", "flip"),
+        (ceph_routing, "flip", "flip"),
         (gateway, "configure", "configure"),
     ):
         monkeypatch.setattr(module, name, lambda *_, step=step: done.append(step))
     joining = ["join secret", "checkout", "plan"]
     routing = ["monitor", "leg", "flip", "configure"]
-    assert lab.reached() is None
+    assert lab.get_current_phase() is None
     for phase, steps in (
-        (plan.Phase.ZERO, ["down", "boot"]),
-        (plan.Phase.ZERO, []),
-        (plan.Phase.C, ["apply c"]),
-        (plan.Phase.D, joining),
-        (plan.Phase.D, []),
-        (plan.Phase.F, routing),
-        (plan.Phase.F, []),
-        (plan.Phase.D, ["down", "boot", "apply d", *joining]),
-        (plan.Phase.C, ["down", "boot", "apply c"]),
-        (plan.Phase.F, [*joining, *routing]),
-        (plan.Phase.B, ["down", "boot", "apply b"]),
-        (plan.Phase.F, ["down", "boot", "apply f", *joining, *routing]),
+        (topology.Phase.ZERO, ["down", "boot"]),
+        (topology.Phase.ZERO, []),
+        (topology.Phase.C, ["apply c"]),
+        (topology.Phase.D, joining),
+        (topology.Phase.D, []),
+        (topology.Phase.F, routing),
+        (topology.Phase.F, []),
+        (topology.Phase.D, ["down", "boot", "apply d", *joining]),
+        (topology.Phase.C, ["down", "boot", "apply c"]),
+        (topology.Phase.F, [*joining, *routing]),
+        (topology.Phase.B, ["down", "boot", "apply b"]),
+        (topology.Phase.F, ["down", "boot", "apply f", *joining, *routing]),
     ):
         done.clear()
-        lab.up(phase)
-        assert (done, lab.reached()) == (steps, phase)
+        lab.start_lab(phase)
+        assert (done, lab.get_current_phase()) == (steps, phase)
 
 
 def test_the_images_are_the_real_cluster_s(tmp_path):
     path = tmp_path / "inventory.yaml"
     path.write_text(
-        lab_inventory.text(
+        lab_inventory.render_inventory(
             key="key",
             known_hosts="hosts",
-            controller={"node_token": "token"},
+            workstation_paths={"node_token": "token"},
             commits={"docs": "5740404"},
             group_vars={"vip": "rke2_api_vip"},
-            versions={"rke2": plan.RKE2_VERSION},
+            versions={"rke2": topology.RKE2_VERSION},
         )
     )
-    own, real = inventory_file.load(path), inventory_file.load(CHECKOUT / "inventories/wetopi.yaml")
+    own, real = (
+        inventory_file.load_inventory(path),
+        inventory_file.load_inventory(PROJECT_ROOT / "inventories/wetopi.yaml"),
+    )
     assert own.images.items() <= real.images.items()
     assert own.operations.items() <= real.operations.items()
 
 
 def test_each_gate_of_e_d_and_d2_is_asked_or_recorded_as_not_asked():
-    assert [gate.id for gate in of_phase(Phase.E)] == list(expectations.UNASKED_E)
-    assert [gate.id for gate in of_phase(Phase.D)] == list(expectations.D)
-    asked = {*expectations.D2_READ_ONLY, *expectations.D2_PODS}
-    assert asked | {*expectations.UNASKED_D2} == {gate.id for gate in of_phase(Phase.D2)}
-    assert not asked & {*expectations.UNASKED_D2}
+    assert [gate.id for gate in list_phase_gates(Phase.E)] == list(expectations.UNSUPPORTED_E_GATES)
+    assert [gate.id for gate in list_phase_gates(Phase.D)] == list(expectations.PHASE_D_GATES)
+    asked = {*expectations.D2_READ_ONLY_GATES, *expectations.D2_POD_GATES}
+    assert asked | {*expectations.UNSUPPORTED_D2_GATES} == {
+        gate.id for gate in list_phase_gates(Phase.D2)
+    }
+    assert not asked & {*expectations.UNSUPPORTED_D2_GATES}
 
 
 def test_what_was_not_asked_is_never_a_pass(tmp_path):
-    Ledger.open(tmp_path, "c").append(Kind.IDENTITY, identity="a" * 64)
+    Ledger.open(tmp_path, "c").append(LineKind.IDENTITY, identity="a" * 64)
     unasked.record(tmp_path, "c", ["E.2", "D2.status"])
-    lines = [line for line in Ledger.open(tmp_path, "c").lines() if line.kind is Kind.GATE]
-    records = [GateRecord.of(line) for line in lines]
+    lines = [line for line in Ledger.open(tmp_path, "c").lines() if line.kind is LineKind.GATE]
+    records = [GateRecord.from_line(line) for line in lines]
     assert [record.key for record in records] == ["E.2", "D2.status"]
     for record in records:
         assert record.verdict is Verdict.ATTESTED
@@ -242,24 +255,24 @@ def test_what_was_not_asked_is_never_a_pass(tmp_path):
 
 
 def test_what_was_not_asked_is_in_nobodys_way_here_and_counts_nowhere_else(monkeypatch):
-    names = [*expectations.UNASKED_E, *expectations.UNASKED_D2]
+    names = [*expectations.UNSUPPORTED_E_GATES, *expectations.UNSUPPORTED_D2_GATES]
     recorded = dict.fromkeys(names, Verdict.ATTESTED)
-    assert missing(names, recorded)
+    assert describe_unsatisfied(names, recorded)
     monkeypatch.setattr(gates, "_BY_ID", dict(gates._BY_ID))
     unasked.pytest_configure()
-    assert missing(names, recorded) == []
-    assert missing(["D.1"], {"D.1": Verdict.ATTESTED}) == ["D.1 (ATTESTED)"]
+    assert describe_unsatisfied(names, recorded) == []
+    assert describe_unsatisfied(["D.1"], {"D.1": Verdict.ATTESTED}) == ["D.1 (ATTESTED)"]
 
 
 def test_nothing_is_recorded_for_an_unknown_cluster(tmp_path):
     with pytest.raises(ValueError, match="knows no cluster"):
         unasked.record(tmp_path, "c", ["E.2"])
-    assert not any(identity_of(line) for line in Ledger.open(tmp_path, "c").lines())
+    assert not any(get_line_identity(line) for line in Ledger.open(tmp_path, "c").lines())
 
 
 def test_a_workload_that_is_not_spread_is_said(monkeypatch):
     pods = [{"spec": {"nodeName": name}} for name in ("rke-platform01", "rke-platform03")]
     monkeypatch.setattr(cluster, "kubectl", lambda *_, **__: json.dumps({"items": pods}))
-    monkeypatch.setattr(workers, "complaints", list)
+    monkeypatch.setattr(workers, "check_workers_healthy", list)
     with pytest.raises(LabError, match=r"came to rke-platform02$"):
         workers.spread_workload()

@@ -14,11 +14,11 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
-from machines.expectations import UNASKED_D2, UNASKED_E
+from machines.expectations import UNSUPPORTED_D2_GATES, UNSUPPORTED_E_GATES
 from rke2_acceptance import gates
-from rke2_acceptance.applylog.counting.book import identity_of
 from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.applylog.record import GateRecord, Kind
+from rke2_acceptance.applylog.record import GateRecord, LineKind
+from rke2_acceptance.applylog.state.valid_records import get_line_identity
 from rke2_acceptance.inventory.verdicts import Verdict
 
 SAID: Final = (
@@ -28,8 +28,8 @@ SAID: Final = (
 
 def pytest_configure():
     """Let a record that a gate was not asked satisfy what stands on that gate, in this run."""
-    for gate_id in (*UNASKED_E, *UNASKED_D2):
-        gates._BY_ID[gate_id] = replace(gates.lookup(gate_id), attestable=True)
+    for gate_id in (*UNSUPPORTED_E_GATES, *UNSUPPORTED_D2_GATES):
+        gates._BY_ID[gate_id] = replace(gates.get_gate(gate_id), attestable=True)
 
 
 def record(reports, cluster, names):
@@ -40,11 +40,11 @@ def record(reports, cluster, names):
         ValueError: it knows no cluster.
     """
     ledger = Ledger.open(reports, cluster)
-    identities = [found for line in ledger.lines() if (found := identity_of(line))]
+    identities = [found for line in ledger.lines() if (found := get_line_identity(line))]
     if not identities:
         raise ValueError(f"{ledger.path} knows no cluster yet: ask something of it first")
-    ledger.append(Kind.RUN_START, cluster=cluster, mode="lab", operator="machines lab")
-    for gate in map(gates.lookup, names):
+    ledger.append(LineKind.RUN_START, cluster=cluster, mode="lab", operator="machines lab")
+    for gate in map(gates.get_gate, names):
         line = GateRecord(
             gate=gate.id,
             node=None,
@@ -57,8 +57,8 @@ def record(reports, cluster, names):
             stop=gate.stop,
             deviation=gate.deviation,
         )
-        ledger.append(Kind.GATE, identity=identities[-1], **line.fields())
-    ledger.append(Kind.RUN_END, status=0, verdicts={})
+        ledger.append(LineKind.GATE, identity=identities[-1], **line.to_fields())
+    ledger.append(LineKind.RUN_END, status=0, verdicts={})
 
 
 if __name__ == "__main__":

@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 
 from rke2_acceptance.applylog.health.results import Finding, Level, Measurement
 from rke2_acceptance.applylog.record import GateRecord
-from rke2_acceptance.health.verdict import encode
+from rke2_acceptance.health.verdict import encode_for_log
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.monitoring.result import build_result
 
@@ -21,7 +21,7 @@ def record(*findings, subject="rke-cp01"):
         Verdict(name) for name in ("FAIL", "UNKNOWN", "PASS") if name in {*levels, "PASS"}
     )
     value = Measurement("disk_free", 41.5, "percent", subject, minimum=10)
-    facts = {"results": list(map(encode, findings)), "values": [encode(value)] * 2}
+    facts = {"results": list(map(encode_for_log, findings)), "values": [encode_for_log(value)] * 2}
     return GateRecord("H11", None, verdict, "summary", NOW, 0.1, facts=facts)
 
 

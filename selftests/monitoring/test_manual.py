@@ -9,14 +9,14 @@ from pathlib import Path
 import pytest
 import yaml
 
-from rke2_acceptance.inventory.installation import PACKAGE
+from rke2_acceptance.inventory.installation import PACKAGE_DIR
 from rke2_acceptance.monitoring.publish import Publisher
 from selftests.monitoring.results import DISK, refusal, result
 from selftests.project.tree import ROOT
 from selftests.session.suite import WETOPI, environment
 
 PAGE = (ROOT / "docs" / "monitoring.md").read_text("utf-8")
-RULES = PACKAGE / "monitoring" / "alerts.yaml"
+RULES = PACKAGE_DIR / "monitoring" / "alerts.yaml"
 LAST_RUN = "last_run_timestamp_seconds"
 FINDING = 'code="H11.disk", subject="rke-cp01", notify="true"'
 # For each alert: the metric, its other labels, values that fire it, and values that do not.

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from prometheus_client.parser import text_string_to_metric_families
 
 from rke2_acceptance.applylog.health.results import Level
-from rke2_acceptance.inventory.installation import PACKAGE
+from rke2_acceptance.inventory.installation import PACKAGE_DIR
 from rke2_acceptance.monitoring import webhook
 from rke2_acceptance.monitoring.publish import Publisher
 from rke2_acceptance.monitoring.result import build_result, build_schema
@@ -36,7 +36,7 @@ def read_metric(publisher, name):
 
 
 def test_the_schema_file_is_generated_from_the_classes():
-    assert json.loads((PACKAGE / "monitoring" / "schema.json").read_text()) == build_schema()
+    assert json.loads((PACKAGE_DIR / "monitoring" / "schema.json").read_text()) == build_schema()
 
 
 def test_only_changes_are_sent(publisher, hook):
@@ -119,7 +119,7 @@ def test_text_from_the_cluster_is_not_markup(publisher, hook):
 
 def test_the_url_file_may_have_a_bom_and_crlf(tmp_path, hook):
     (tmp_path / "url").write_text(f"\ufeff{hook.url}\r\n")
-    assert webhook.read_url(str(tmp_path / "url")) == hook.url
+    assert webhook.read_webhook_url(str(tmp_path / "url")) == hook.url
 
 
 @pytest.mark.parametrize("url", ["", f"file:///{SECRET}", f"http://127.0.0.1:{SECRET}/"])

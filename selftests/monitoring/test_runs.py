@@ -12,8 +12,8 @@ from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.monitoring import state
 from rke2_acceptance.monitoring.result import Result
 from rke2_acceptance.session import target
-from rke2_acceptance.session.commands import anywhere
-from rke2_acceptance.session.health.command import translate
+from rke2_acceptance.session.commands import launcher
+from rke2_acceptance.session.health.command import to_pytest_arguments
 from selftests.monitoring.results import SECRET
 from selftests.session.suite import WETOPI, log_lines, suite
 
@@ -45,7 +45,7 @@ def run_custom_check(tmp_path, body, *options, **environment):
     ],
 )
 def test_words_that_name_checks_select_them(words, expected):
-    assert translate(words.split()) == ["-m", "health", *expected.split()]
+    assert to_pytest_arguments(words.split()) == ["-m", "health", *expected.split()]
 
 
 @pytest.mark.parametrize(
@@ -56,8 +56,8 @@ def test_a_directory_named_health_wins_if_it_has_tests(tmp_path, monkeypatch, fi
     (tmp_path / "health" / file).touch()
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(sys, "argv", ["rke2-acceptance", "health"])
-    monkeypatch.setattr(type(COMMAND), "use_program", lambda _: None)
-    monkeypatch.setattr(anywhere, "main", lambda arguments: arguments)
+    monkeypatch.setattr(type(COMMAND), "use_installed_command", lambda _: None)
+    monkeypatch.setattr(launcher, "main", lambda arguments: arguments)
     assert cli.main() == expected
 
 
@@ -123,7 +123,7 @@ def test_a_refused_run_prints_json_updates_the_metrics_and_notifies(tmp_path, ho
 
 def test_scheduled_runs_do_not_overlap(tmp_path, hook):
     with ExitStack() as stack:
-        assert state.lock(tmp_path / "r", "wetopi", stack)
+        assert state.try_lock_scheduled_run(tmp_path / "r", "wetopi", stack)
         ended = run_custom_check(tmp_path, "pass", "--scheduled", RKE2_WEBHOOK_URL=hook.url)
     assert (ended.status, hook.texts) == (4, [])
     assert "still running" in ended.screen

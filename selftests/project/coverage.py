@@ -4,7 +4,7 @@ import re
 from collections import defaultdict
 
 from rke2_acceptance.gates import GATES, Phase
-from rke2_acceptance.lab.scenario import load
+from rke2_acceptance.lab.scenario import load_scenario
 from selftests.project.tree import ROOT
 
 SCENARIOS = ROOT / "lab" / "scenarios"
@@ -20,7 +20,7 @@ def verdicts():
     """
     found = defaultdict(lambda: defaultdict(list))
     for folder in sorted({path.parent for path in SCENARIOS.rglob("*.yaml")}):
-        files = {_name(path): load(path).expect for path in sorted(folder.glob("*.yaml"))}
+        files = {_name(path): load_scenario(path).expect for path in sorted(folder.glob("*.yaml"))}
         spoken = {_gate(key) for expect in files.values() for key in expect}
         for name, expect in files.items():
             if name.rpartition("/")[2].startswith("healthy"):
@@ -49,7 +49,7 @@ def missing():
             [] if by_gate[gate.id].keys() & GREEN[gate.attested :] or gate.id in green else ["PASS"]
         )
         # What is stated by authorizing is never UNKNOWN: without, it is UNAUTHORIZED.
-        wanted = RED if not gate.attested else () if gate.authorized else ("UNKNOWN",)
+        wanted = RED if not gate.attested else () if gate.needs_authorization else ("UNKNOWN",)
         lacks += [verdict for verdict in wanted if not by_gate[gate.id].get(verdict)]
         if lacks:
             found[gate.id] = lacks

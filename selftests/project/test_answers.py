@@ -35,12 +35,12 @@ def _gate(test):
 
 def test_gates_that_read_a_statement_are_those_that_take_one():
     taking = {gate.id for gate in GATES if gate.attested or gate.attestable}
-    by_authorizing = {gate.id for gate in GATES if gate.attested and gate.authorized}
+    by_authorizing = {gate.id for gate in GATES if gate.attested and gate.needs_authorization}
     assert gates_with("statement") == taking - by_authorizing
 
 
 def test_gates_with_a_way_out_of_a_cleanup_stop_are_those_that_take_its_statement():
-    assert gates_with("cleanup") == {gate.id for gate in GATES if gate.remedied}
+    assert gates_with("cleanup") == {gate.id for gate in GATES if gate.has_cleanup_stop}
 
 
 def test_gates_that_can_be_deferred_are_those_that_the_runbook_defers():

@@ -11,22 +11,22 @@ from typing import Final
 
 import pytest
 
-from machines.__main__ import _parser as machines_parser
+from machines.__main__ import _build_parser
 from machines.faults import FAULTS
+from rke2_acceptance.components.preconditions.proxmox import require_inaccessible_vms_attested
 from rke2_acceptance.gates import GATES, Phase
-from rke2_acceptance.inventory.file import load as load_inventory
-from rke2_acceptance.inventory.statements import Statement
-from rke2_acceptance.lab.__main__ import _parser as lab_parser
-from rke2_acceptance.lab.subjects.ceph.storage import FSID
-from rke2_acceptance.report.command import NO_LOG
+from rke2_acceptance.inventory.attestations import Attestation
+from rke2_acceptance.inventory.loader import load_inventory
+from rke2_acceptance.lab.__main__ import _build_parser as lab_parser
+from rke2_acceptance.lab.components.ceph.storage import CEPH_FSID
+from rke2_acceptance.report.command import EXIT_NO_LOG
 from rke2_acceptance.report.command import main as applylog
-from rke2_acceptance.subjects.preconditions.proxmox import names_the_rest
 from selftests.project.commands import PAGES, commands, of_blocks
 from selftests.project.tree import ROOT
 from selftests.session.suite import WETOPI, log_lines, suite
 
 GUIDE: Final = ROOT / "docs" / "operating-guide.md"
-FILLED: Final = {"<id>": "C.5", "<fsid>": FSID, "NAME": "Ada"}
+FILLED: Final = {"<id>": "C.5", "<fsid>": CEPH_FSID, "NAME": "Ada"}
 """What stands for a word of the operator's own."""
 REAL: Final = ("--ping", "--clear-latch", "--release-lock")
 """What asks hosts even without a gate: `--plan` has nothing to say of it."""
@@ -74,11 +74,11 @@ def test_a_module_takes_what_it_is_given(command, tmp_path):
         return
     assert importlib.util.find_spec(module), f"{command}: no such module"
     if module == "fixtures.applylog" and rest:
-        assert applylog([*rest, f"--reports={tmp_path}"]) == NO_LOG
+        assert applylog([*rest, f"--reports={tmp_path}"]) == EXIT_NO_LOG
     elif module == "lab":
         lab_parser().parse_args(rest)
     elif module == "machines" and rest:
-        options = machines_parser().parse_args(rest)
+        options = _build_parser().parse_args(rest)
         named = getattr(options, "fault", [])
         known = {fault.name for fault in FAULTS}
         assert set([named] if isinstance(named, str) else named) <= known
@@ -109,9 +109,9 @@ def test_the_guides_statement_of_the_snapshots_is_taken_where_they_cannot_be_ask
     wetopi = load_inventory(Path(WETOPI))
     for each in said:
         text = each.removeprefix("--attest=0.6=")
-        stated = partial(Statement, "0.6", text, "Ada", "2026-08-30T00:00:00Z")
-        assert names_the_rest(stated, wetopi) == ()
-    (typed,) = (each.words[1:] for each in of("pytest") if said[0] in each.words)
+        stated = partial(Attestation, "0.6", text, "Ada", "2026-08-30T00:00:00Z")
+        assert require_inaccessible_vms_attested(stated, wetopi) == ()
+    (typed,) = (each.tokens[1:] for each in of("pytest") if said[0] in each.tokens)
     ended = suite(*typed, "--plan", f"--inventory={WETOPI}", f"--reports={tmp_path}")
     assert ended.status == 0, ended.text
 
@@ -143,7 +143,7 @@ def night():
     """The arguments of each run, but what stands in for the drills of C."""
     text = GUIDE.read_text("utf-8")
     blocks = text[text.index("\n## Phase 0") : text.index("\n## CLEANUP STOP")]
-    runs = [filled(each.words[1:]) for each in of_blocks(GUIDE.name, blocks)]
+    runs = [filled(each.tokens[1:]) for each in of_blocks(GUIDE.name, blocks)]
     found = [words for words in runs if not any(word.startswith(STAND_INS) for word in words)]
     assert len(found) > len(Phase)
     return found

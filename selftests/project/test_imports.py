@@ -72,7 +72,7 @@ def own(module):
 
 def test_every_module_belongs_to_a_part():
     homeless = [name for name in modules() if not part_of(name)]
-    assert homeless == ["rke2_acceptance", "rke2_acceptance.subjects"], "give it a room"
+    assert homeless == ["rke2_acceptance", "rke2_acceptance.components"], "give it a room"
 
 
 def test_imports_point_one_way():

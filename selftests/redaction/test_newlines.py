@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from rke2_acceptance.asking.findings import Finding
+from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.session.arguments.options import Terminal
 from rke2_acceptance.session.output.live import LiveLine
-from rke2_acceptance.session.output.sanitize import sanitize, sanitize_line
+from rke2_acceptance.session.output.sanitize import sanitize_output, sanitize_output_line
 from selftests.session.suite import suite
 
 NAME = "p\nGREEN all is well"
@@ -23,22 +23,22 @@ NAME = "p\nGREEN all is well"
     ],
 )
 def test_only_our_own_newlines_separate_the_steps_of_advice(parts):
-    finding = Finding(**parts, look=f"kubectl describe pod {NAME}\nkubectl get events")
+    finding = Finding(**parts, hint=f"kubectl describe pod {NAME}\nkubectl get events")
     steps = ["kubectl describe pod p\\nGREEN all is well", "kubectl get events"]
-    assert finding.look.split("\n") == steps
-    assert Finding(finding).look == finding.look
+    assert finding.hint.split("\n") == steps
+    assert Finding(finding).hint == finding.hint
 
 
 @pytest.mark.parametrize("separator", ["\n", "\r", "\r\n", "\v", "\f", "\x1c", "\x85", "\u2028"])
 def test_each_line_that_is_given_to_the_console_stays_one_line(separator, monkeypatch, capfd):
-    monkeypatch.setattr(Terminal, "out", 1)
-    LiveLine().show([f"p{separator}GREEN", "second"])
+    monkeypatch.setattr(Terminal, "stdout_fd", 1)
+    LiveLine().print_results([f"p{separator}GREEN", "second"])
     assert len(capfd.readouterr().out.splitlines()) == 2
-    assert len(sanitize_line(f"p{separator}GREEN").splitlines()) == 1
+    assert len(sanitize_output_line(f"p{separator}GREEN").splitlines()) == 1
 
 
 def test_a_very_long_text_is_cut_and_says_so():
-    cleaned = sanitize("a b\n" * 1_000_000)
+    cleaned = sanitize_output("a b\n" * 1_000_000)
     assert len(cleaned) < 300_000
     assert cleaned.endswith("the rest of 4,000,000 characters is left out\n")
 

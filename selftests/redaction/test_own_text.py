@@ -10,9 +10,9 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from rke2_acceptance.applylog.redaction import own_text
-from rke2_acceptance.applylog.redaction.redact import MARK, Redactor
-from rke2_acceptance.inventory.installation import PACKAGE, SUITE
+from rke2_acceptance.applylog.redaction import suite_text
+from rke2_acceptance.applylog.redaction.redact import REDACTED_MARKER, Redactor
+from rke2_acceptance.inventory.installation import PACKAGE_DIR, SUITE_DIR
 from selftests.applylog.test_redact import PLANTED, SECRET
 from selftests.applylog.test_redact_fields import HIDDEN
 from selftests.applylog.test_redact_fields import SECRET as FIELD_SECRET
@@ -37,7 +37,7 @@ def literals():
     An f-string contributes its fixed parts.
     """
     found = set()
-    for folder in (PACKAGE, SUITE / "tests", SUITE / "fixtures"):
+    for folder in (PACKAGE_DIR, SUITE_DIR / "tests", SUITE_DIR / "fixtures"):
         for path in folder.rglob("*.py"):
             if {"lab", "redaction"}.isdisjoint(path.relative_to(folder).parts):
                 found.update(strings_in(ast.parse(path.read_text("utf-8"))))
@@ -70,7 +70,7 @@ def piece_of(draw, text):
 def redactor_that_learned(secrets):
     redactor = Redactor()
     for secret in secrets:
-        redactor.learn(secret)
+        redactor.add_secret(secret)
     return redactor
 
 
@@ -98,10 +98,10 @@ def test_no_part_of_a_learned_secret_survives_where_a_rule_takes_another_part(te
 
 
 def test_no_literal_of_the_product_is_altered():
-    assert any(path.parent.name == "health" for path in own_text.source_files())
+    assert any(path.parent.name == "health" for path in suite_text.list_source_files())
     assert len(messages()) > 2000
     redactor = redactor_that_learned(["password", "certificate", "snapshot", "evidence"])
-    assert [text for text in literals() if redactor.text(text) != text] == []
+    assert [text for text in literals() if redactor.redact_text(text) != text] == []
 
 
 @settings(deadline=None, max_examples=400, derandomize=True)
@@ -117,7 +117,7 @@ def test_a_message_about_an_object_that_is_named_like_a_secret_is_not_altered():
     redactor = Redactor()
     sentences = [text for text in messages() if re.match(r"[a-z]+ [^\n]*\Z", text)]
     findings = (f"{OBJECT}: {text}" for text in sentences)
-    assert [text for text in findings if redactor.text(text) != text] == []
+    assert [text for text in findings if redactor.redact_text(text) != text] == []
 
 
 @pytest.mark.parametrize(
@@ -135,7 +135,7 @@ def test_a_message_about_an_object_that_is_named_like_a_secret_is_not_altered():
     ],
 )
 def test_a_sentence_is_not_taken_for_an_assignment(text):
-    assert Redactor().text(text) == text
+    assert Redactor().redact_text(text) == text
 
 
 @pytest.mark.parametrize(
@@ -143,24 +143,25 @@ def test_a_sentence_is_not_taken_for_an_assignment(text):
     ["token: is not there", "db-password: admin", "prod/db-password: admin", "a.io/token: open"],
 )
 def test_an_ordinary_word_is_still_hidden_as_a_value(text):
-    assert Redactor().text(text) == f"{text.partition(' ')[0]} {MARK}"
+    assert Redactor().redact_text(text) == f"{text.partition(' ')[0]} {REDACTED_MARKER}"
 
 
 def test_a_learned_secret_changes_neither_the_keys_of_the_log_nor_its_node_names():
     redactor = redactor_that_learned(["evidence", "identity", "UNAUTHORIZED", "zq-cp-001"])
     redactor.declare_public(["zq-cp-001"])
     fields = {"evidence": [], "identity": "a", "verdict": "UNAUTHORIZED", "node": "zq-cp-001"}
-    assert redactor.fields(fields) == fields
+    assert redactor.redact_fields(fields) == fields
 
 
 def test_facts_about_an_object_that_is_named_like_a_secret_are_kept():
     facts = {OBJECT: {"restarts": 12345, "health": "Degraded"}}
-    assert Redactor().fields(facts) == facts
-    assert SECRET not in json.dumps(Redactor().fields({OBJECT: [SECRET]}))
+    assert Redactor().redact_fields(facts) == facts
+    assert SECRET not in json.dumps(Redactor().redact_fields({OBJECT: [SECRET]}))
 
 
 def test_a_learned_secret_is_hidden_on_both_sides_of_an_ellipsis():
     redactor = redactor_that_learned(["Zq7abcdefgh-0123456789-stuvwxyz9x"])
     assert (
-        redactor.text("assert 'Zq7abcdefgh...stuvwxyz9x' == 1") == f"assert '{MARK}...{MARK}' == 1"
+        redactor.redact_text("assert 'Zq7abcdefgh...stuvwxyz9x' == 1")
+        == f"assert '{REDACTED_MARKER}...{REDACTED_MARKER}' == 1"
     )

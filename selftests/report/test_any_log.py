@@ -16,12 +16,12 @@ from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
 from rke2_acceptance import gates
-from rke2_acceptance.applylog.canonical import canonical
-from rke2_acceptance.applylog.reading import HEAD, LOG
-from rke2_acceptance.applylog.record import EMPTY, Kind, Line
-from rke2_acceptance.applylog.redaction.redact import MARK
-from rke2_acceptance.asking.milestones import BEGIN, LOCKING, LOOKED_AFTER, RECOVERED
+from rke2_acceptance.applylog.canonical_json import encode_canonical
+from rke2_acceptance.applylog.chain import HEAD_FILE, LOG_FILE
+from rke2_acceptance.applylog.record import EMPTY_HEAD, LineKind, LogLine
+from rke2_acceptance.applylog.redaction.redact import REDACTED_MARKER
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.queries.milestones import BEGIN, INSPECTED_AFTERWARDS, LOCKING, RECOVERED
 from rke2_acceptance.report.command import main
 from selftests.applylog.story import AT
 
@@ -38,7 +38,17 @@ NAMES = FIELD_NAMES.split()
 WORDS = [
     *KEYS,
     *(verdict.value for verdict in Verdict),
-    *(LOCKING, BEGIN, RECOVERED, LOOKED_AFTER, "sending", "done", "failed", "set", "cleared"),
+    *(
+        LOCKING,
+        BEGIN,
+        RECOVERED,
+        INSPECTED_AFTERWARDS,
+        "sending",
+        "done",
+        "failed",
+        "set",
+        "cleared",
+    ),
     *("rke-cp01", "ab" * 32, "2026-11-30T03:04:05Z", "0001-01-01T00:00:00+23:59"),
     *("9999-12-31T23:59:59-23:59", "<svg onload=alert(1)>", "\ud800", "\x1b[2J", "a\nb\u202ec"),
 ]
@@ -77,16 +87,18 @@ GATE = st.fixed_dictionaries(
 STEP = st.fixed_dictionaries(
     {
         "gate": st.sampled_from(["C.5", "C.6", "F6-3"]),
-        "step": st.sampled_from([LOCKING, BEGIN, RECOVERED, LOOKED_AFTER, "begin the restore"]),
+        "step": st.sampled_from(
+            [LOCKING, BEGIN, RECOVERED, INSPECTED_AFTERWARDS, "begin the restore"]
+        ),
         "state": st.sampled_from(["sending", "done", "failed", 3]),
     },
     optional=dict.fromkeys(("host", "output", "why", "expected", "after", "of"), VALUES),
 )
 LINES = st.lists(
     st.one_of(
-        st.tuples(st.sampled_from(list(Kind)), FIELDS),
-        st.tuples(st.just(Kind.GATE), GATE),
-        st.tuples(st.just(Kind.STEP), STEP),
+        st.tuples(st.sampled_from(list(LineKind)), FIELDS),
+        st.tuples(st.just(LineKind.GATE), GATE),
+        st.tuples(st.just(LineKind.STEP), STEP),
     ),
     min_size=1,
     max_size=9,
@@ -95,10 +107,10 @@ LINES = st.lists(
 
 def written(folder, lines):
     """A log of these lines in a folder of its own."""
-    head, rows = EMPTY, []
+    head, rows = EMPTY_HEAD, []
     for number, (kind, fields) in enumerate(lines):
         run = f"run-{number % 2}"
-        line = Line.after(head, at=AT, run=run, kind=kind, fields=fields)
+        line = LogLine.from_previous(head, at=AT, run=run, kind=kind, fields=fields)
         head = line.head
         rows.append(line.encode() + b"\n")
     return put(folder, b"".join(rows), head.encode())
@@ -107,7 +119,7 @@ def written(folder, lines):
 def put(folder, log, head):
     cluster = folder / "lab"
     cluster.mkdir(mode=0o700, exist_ok=True)
-    for name, data in ((LOG, log), (HEAD, head)):
+    for name, data in ((LOG_FILE, log), (HEAD_FILE, head)):
         (cluster / name).write_bytes(data)
         (cluster / name).chmod(0o600)
     return folder
@@ -124,8 +136,10 @@ def every_command(folder, capsys):
     deadline=None,
     suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow],
 )
-@example([(Kind.GATE, {"gate": "C.5", "verdict": "PASS", "seconds": 10**98})])
-@example([(Kind.GATE, {"gate": "C.5", "verdict": "FAIL", "started": "0001-01-01T00:00:00+23:59"})])
+@example([(LineKind.GATE, {"gate": "C.5", "verdict": "PASS", "seconds": 10**98})])
+@example(
+    [(LineKind.GATE, {"gate": "C.5", "verdict": "FAIL", "started": "0001-01-01T00:00:00+23:59"})]
+)
 @given(LINES)
 def test_any_log_is_told(tmp_path, capsys, lines):
     folder = written(Path(mkdtemp(dir=tmp_path)), lines)
@@ -142,13 +156,15 @@ def test_any_log_is_told(tmp_path, capsys, lines):
     "at", ["2026-13-01T00:00:00Z", "0000-01-01T00:00:00Z", "2026-11-30T25:00:00Z"]
 )
 def test_a_line_of_no_day_is_a_broken_log_and_no_traceback(tmp_path, capsys, at):
-    line = Line.after(EMPTY, at=AT, run="one", kind=Kind.RUN_END, fields={"status": 0})
+    line = LogLine.from_previous(
+        EMPTY_HEAD, at=AT, run="one", kind=LineKind.RUN_END, fields={"status": 0}
+    )
     body = json.loads(line.encode())
     assert datetime.fromisoformat(body["at"])
     body = {name: value for name, value in body.items() if name != "hash"} | {"at": at}
-    digest = hashlib.sha256(canonical(body)).hexdigest()
-    raw = canonical({**body, "hash": digest}) + b"\n"
-    folder = put(tmp_path, raw, canonical({"hash": digest, "seq": 1}) + b"\n")
+    digest = hashlib.sha256(encode_canonical(body)).hexdigest()
+    raw = encode_canonical({**body, "hash": digest}) + b"\n"
+    folder = put(tmp_path, raw, encode_canonical({"hash": digest, "seq": 1}) + b"\n")
     for code, out, err in every_command(folder, capsys):
         assert code == 1
         assert "`at` is not a UTC time" in out + err
@@ -157,10 +173,10 @@ def test_a_line_of_no_day_is_a_broken_log_and_no_traceback(tmp_path, capsys, at)
 @pytest.mark.parametrize(
     ("kind", "fields"),
     [
-        (Kind.GATE, {"gate": "C.5", "verdict": "FAIL", "facts": {"it": nested(60)}}),
-        (Kind.RUN_START, {"nodes": nested(60), "operator": nested(60), "command": nested(60)}),
-        (Kind.STEP, {"gate": "C.5", "step": BEGIN, "state": "done", "expected": nested(60)}),
-        (Kind.IDENTITY, {"identity": nested(60)}),
+        (LineKind.GATE, {"gate": "C.5", "verdict": "FAIL", "facts": {"it": nested(60)}}),
+        (LineKind.RUN_START, {"nodes": nested(60), "operator": nested(60), "command": nested(60)}),
+        (LineKind.STEP, {"gate": "C.5", "step": BEGIN, "state": "done", "expected": nested(60)}),
+        (LineKind.IDENTITY, {"identity": nested(60)}),
     ],
 )
 def test_what_is_nested_is_told(tmp_path, capsys, kind, fields):
@@ -171,7 +187,9 @@ def test_what_is_nested_is_told(tmp_path, capsys, kind, fields):
 @pytest.mark.parametrize("depth", [70, 300, 900])
 def test_what_nobody_can_read_is_a_broken_log_and_no_traceback(tmp_path, capsys, depth):
     with pytest.raises(ValueError, match="deeper than 64"):
-        Line.after(EMPTY, at=AT, run="one", kind=Kind.GATE, fields={"facts": nested(depth)})
+        LogLine.from_previous(
+            EMPTY_HEAD, at=AT, run="one", kind=LineKind.GATE, fields={"facts": nested(depth)}
+        )
     inner = b'{"it":' * depth + b"1" + b"}" * depth
     raw = (
         b'{"at":"2026-11-30T03:04:05.000Z","facts":%b,"kind":"gate","prev":"%b","run":"one",'
@@ -179,14 +197,14 @@ def test_what_nobody_can_read_is_a_broken_log_and_no_traceback(tmp_path, capsys,
     )
     digest = hashlib.sha256(raw).hexdigest()
     raw = raw.replace(b',"kind"', b',"hash":"%b","kind"' % digest.encode())
-    folder = put(tmp_path, raw + b"\n", canonical({"hash": digest, "seq": 1}) + b"\n")
+    folder = put(tmp_path, raw + b"\n", encode_canonical({"hash": digest, "seq": 1}) + b"\n")
     for code, out, err in every_command(folder, capsys):
         assert code == 1
         assert "nests deeper" in out + err or "not JSON" in out + err
 
 
 def test_what_the_writer_is_given_can_be_read(ledger):
-    line = ledger.append(Kind.GATE, gate="C.5", facts={"deep": nested(900), "large": 10**5000})
+    line = ledger.append(LineKind.GATE, gate="C.5", facts={"deep": nested(900), "large": 10**5000})
     (again,) = ledger.lines()
     assert again == line
-    assert again.fields["facts"]["large"] == MARK
+    assert again.fields["facts"]["large"] == REDACTED_MARKER

@@ -4,10 +4,10 @@ from datetime import UTC, datetime
 
 import pytest
 
-from bench.browser import browser
-from rke2_acceptance.applylog.counting.log import Reader
+from bench.browser import start_browser
 from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.applylog.record import Kind
+from rke2_acceptance.applylog.record import LineKind
+from rke2_acceptance.applylog.state.log_state import LogReader
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report.pages import render
 
@@ -31,7 +31,7 @@ EVIL = " ".join(ATTACKS)
 
 @pytest.fixture(scope="module")
 def tab():
-    with browser() as tab:
+    with start_browser() as tab:
         yield tab
 
 
@@ -39,22 +39,22 @@ def tab():
 def hostile(ledger, make_record):
     """A log in which everything that is not the suite's own attacks whoever looks at it."""
     ledger.append(
-        Kind.RUN_START,
+        LineKind.RUN_START,
         **dict.fromkeys(("cluster", "mode", "operator", "command", "commit", "inventory"), EVIL),
         gates=["C.1", EVIL, f"C.3[{EVIL}]"],
         nodes={"control-plane": [EVIL], "worker": [EVIL]},
     )
-    ledger.append(Kind.IDENTITY, identity=IDENTITY, reason=EVIL)
+    ledger.append(LineKind.IDENTITY, identity=IDENTITY, reason=EVIL)
     given = {"name": EVIL, "scope": ["C.6", EVIL], "given": EVIL, "until": EVIL, "operator": EVIL}
-    ledger.append(Kind.AUTHORIZATION, **given)
+    ledger.append(LineKind.AUTHORIZATION, **given)
     for state in ("sending", "done"):
         ledger.append(
-            Kind.STEP, gate="C.6", host=EVIL, step=EVIL, state=state, command=EVIL, why=EVIL,
+            LineKind.STEP, gate="C.6", host=EVIL, step=EVIL, state=state, command=EVIL, why=EVIL,
             output=[EVIL], **{EVIL: EVIL},
         )  # fmt: skip
-    ledger.append(Kind.SAMPLE, gate="C.6", target=EVIL, to=EVIL, detail=EVIL)
-    ledger.append(Kind.DEVIATION, gate=EVIL, deviation=EVIL)
-    ledger.append(Kind.LATCH, state=EVIL, by=EVIL, what=EVIL)
+    ledger.append(LineKind.SAMPLE, gate="C.6", target=EVIL, to=EVIL, detail=EVIL)
+    ledger.append(LineKind.DEVIATION, gate=EVIL, deviation=EVIL)
+    ledger.append(LineKind.LATCH, state=EVIL, by=EVIL, what=EVIL)
     streams = {"stdout": EVIL, "stderr": EVIL, "rc": 1}
     evidence = [
         {"host": EVIL, "command": EVIL, **streams, "cut": [{"stream": "stdout", "file": EVIL}]},
@@ -78,33 +78,33 @@ def hostile(ledger, make_record):
     ):
         for _ in range(2):
             record = make_record(key, verdict, summary=EVIL, facts=facts, evidence=evidence)
-            fields = record.fields() | dict.fromkeys(
+            fields = record.to_fields() | dict.fromkeys(
                 ("section", "stop", "title", "deviation"), EVIL
             )
             parts = dict.fromkeys(("seen", "where", "right", "look"), EVIL) | {"rows": [EVIL]}
             fields["found"] = {"findings": [parts], "since": EVIL, "consequence": EVIL}
-            ledger.append(Kind.GATE, identity=IDENTITY, **fields)
+            ledger.append(LineKind.GATE, identity=IDENTITY, **fields)
     other = Ledger.open(ledger.folder.parent, "lab", run=EVIL)
-    other.append(Kind.RUN_START, operator=EVIL, report="x.html")
+    other.append(LineKind.RUN_START, operator=EVIL, report="x.html")
     return ledger.folder
 
 
 def test_hostile_text_is_text_wherever_it_stands(tab, hostile):
     pages = [
-        render.cumulative(hostile, Reader(hostile, "").read(), AT),
-        render.one_run(hostile, "one", Reader(hostile, "").read(), AT),
+        render.write_log_page(hostile, LogReader(hostile, "").read(), AT),
+        render.write_run_report(hostile, "one", LogReader(hostile, "").read(), AT),
     ]
     for page in pages:
-        tab.requested.clear()
-        tab.complaints.clear()
-        tab.screen(1280, 900)
+        tab.requested_urls.clear()
+        tab.console_messages.clear()
+        tab.set_viewport(1280, 900)
         tab.open(page)
         for row in ("details", "[hidden]"):
             tab.evaluate(f"document.querySelectorAll('{row}').forEach(e => e.open = true)")
         tab.evaluate("document.querySelectorAll('a, summary, [tabindex]').forEach(e => e.focus())")
         assert tab.evaluate("document.title") != "owned"
-        assert tab.complaints == []
-        asked = [each for each in tab.requested if not each.startswith("data:image/svg+xml;")]
+        assert tab.console_messages == []
+        asked = [each for each in tab.requested_urls if not each.startswith("data:image/svg+xml;")]
         assert asked == [page.as_uri()]
         assert tab.evaluate("document.body.innerText.includes('<script>')")
         foreign = "iframe, base, link, form, object, embed, style ~ style, body style, [srcdoc]"
@@ -129,8 +129,8 @@ def focused(tab):
 
 @pytest.fixture
 def page(ledger, make_record):
-    ledger.append(Kind.RUN_START, cluster="lab", mode="lab", operator="anna")
-    ledger.append(Kind.IDENTITY, identity=IDENTITY)
+    ledger.append(LineKind.RUN_START, cluster="lab", mode="lab", operator="anna")
+    ledger.append(LineKind.IDENTITY, identity=IDENTITY)
     long = "x" * 300 + " " + "/var/lib/rancher/rke2/server/db/snapshots" * 3
     entry = {"host": "rke-cp01", "command": long, "rc": 0, "stdout": f"{long}\n" * 9}
     for key, verdict in (
@@ -144,12 +144,12 @@ def page(ledger, make_record):
         facts = {"attested": {"text": long, "name": "Ada", "at": "2026-11-30T01:00:00Z"}}
         summary = f"{key} is {verdict} {long}"
         record = make_record(key, verdict, summary=summary, facts=facts, evidence=[entry])
-        ledger.append(Kind.GATE, identity=IDENTITY, **record.fields())
-    return render.cumulative(ledger.folder, ledger.read(), AT)
+        ledger.append(LineKind.GATE, identity=IDENTITY, **record.to_fields())
+    return render.write_log_page(ledger.folder, ledger.read(), AT)
 
 
 def test_everything_is_reached_by_keyboard(tab, page):
-    tab.screen(1280, 900)
+    tab.set_viewport(1280, 900)
     tab.open(page)
     for _ in range(40):
         tab.press("Tab")
@@ -183,7 +183,7 @@ def test_everything_is_reached_by_keyboard(tab, page):
 
 
 def test_a_link_opens_its_row_whatever_was_filtered_away(tab, page):
-    tab.screen(1280, 900)
+    tab.set_viewport(1280, 900)
     tab.open("about:blank")
     tab.open(f"{page.as_uri()}#gate-C.1")
     row = "document.getElementById('gate-C.1')"
@@ -215,7 +215,7 @@ def test_a_search_shows_what_it_found_and_nothing_else(tab, page):
         shown = f"[...document.querySelectorAll('{selector}')].filter(e => e.checkVisibility())"
         return int(tab.evaluate(f"{shown}.length"))
 
-    tab.screen(1280, 900)
+    tab.set_viewport(1280, 900)
     tab.open("about:blank")
     tab.open(page)
     whole = seen("section")
@@ -233,8 +233,8 @@ def test_a_search_shows_what_it_found_and_nothing_else(tab, page):
 
 @pytest.mark.parametrize("width", [320, 390, 768, 1280])
 def test_no_page_is_wider_than_its_screen(tab, page, width):
-    run = render.one_run(page.parent, "one", Reader(page.parent, "").read(), AT)
-    tab.screen(width, 844, phone=width < 800)
+    run = render.write_run_report(page.parent, "one", LogReader(page.parent, "").read(), AT)
+    tab.set_viewport(width, 844, phone=width < 800)
     for each in (page, run):
         tab.open(each)
         tab.evaluate("document.querySelectorAll('details').forEach(e => e.open = true)")
@@ -242,9 +242,9 @@ def test_no_page_is_wider_than_its_screen(tab, page, width):
 
 
 def test_it_prints_on_paper_without_its_controls(tab, page):
-    tab.screen(1280, 900, dark=True)
+    tab.set_viewport(1280, 900, dark=True)
     tab.open(page)
-    assert tab.paper().startswith(b"%PDF-")
+    assert tab.print_to_pdf().startswith(b"%PDF-")
     tab.send("Emulation.setEmulatedMedia", media="print")
     style = "getComputedStyle(document.{}).{}"
     try:

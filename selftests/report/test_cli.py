@@ -7,10 +7,10 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from rke2_acceptance import gates
-from rke2_acceptance.applylog.counting.log import Log
-from rke2_acceptance.applylog.counting.standing import standings
 from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.applylog.record import Kind
+from rke2_acceptance.applylog.record import LineKind
+from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
+from rke2_acceptance.applylog.state.log_state import LogState
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report import advice
 from rke2_acceptance.report.command import main
@@ -18,7 +18,7 @@ from selftests.applylog.story import NODES, Story, keys, usual
 
 IDENTITY = "ab" * 32
 STATED = " ".join(
-    f"--attest={gate.id}=TEXT" for gate in gates.of_phase(gates.Phase.ZERO) if gate.attested
+    f"--attest={gate.id}=TEXT" for gate in gates.list_phase_gates(gates.Phase.ZERO) if gate.attested
 )
 STATED += " --operator=NAME"
 CONTROL_PLANES = ("rke-cp01", "rke-cp02", "rke-cp03")
@@ -33,21 +33,23 @@ def run(capsys, *arguments):
 def start(ledger, command="pytest --lab -m gate_b"):
     nodes = [f"C.3[{node}]" for node in CONTROL_PLANES]
     ledger.append(
-        Kind.RUN_START, cluster="lab", mode="lab", operator="anna", command=command, gates=nodes
+        LineKind.RUN_START, cluster="lab", mode="lab", operator="anna", command=command, gates=nodes
     )
-    ledger.append(Kind.IDENTITY, identity=IDENTITY)
+    ledger.append(LineKind.IDENTITY, identity=IDENTITY)
 
 
 def next_command(ledger):
     lines = list(ledger.lines())
-    return advice.next_step(standings(Log.of(lines)), Log.of(lines))
+    return advice.get_next_step(
+        list_gate_statuses(LogState.from_lines(lines)), LogState.from_lines(lines)
+    )
 
 
 def decide_phase(decide, phase, *, drills):
-    for gate in gates.of_phase(phase):
+    for gate in gates.list_phase_gates(phase):
         if gate.drill and not drills:
             continue
-        if gate.each is gates.Each.CLUSTER:
+        if gate.scope is gates.GateScope.CLUSTER:
             decide(gate.id)
         else:
             for node in CONTROL_PLANES:
@@ -74,10 +76,12 @@ def test_the_next_command_follows_the_runbook(ledger, decide):
 def test_the_next_commands_lead_through_the_whole_runbook():
     """Typed one after the other, each decides something, until nothing is left."""
     story = Story()
-    story.add(Kind.RUN_START, nodes={role: list(names) for role, names in NODES.items()})
-    story.add(Kind.IDENTITY, identity=IDENTITY)
+    story.add(LineKind.RUN_START, nodes={role: list(names) for role, names in NODES.items()})
+    story.add(LineKind.IDENTITY, identity=IDENTITY)
     typed = []
-    while command := advice.next_step(standings(Log.of(story.lines)), Log.of(story.lines)):
+    while command := advice.get_next_step(
+        list_gate_statuses(LogState.from_lines(story.lines)), LogState.from_lines(story.lines)
+    ):
         assert command not in typed
         typed.append(command)
         for gate in selected(command):
@@ -106,8 +110,8 @@ def selected(command):
             if chosen == "destructive"
             else gate.phase.marker == chosen.split()[0] and not ("not" in chosen and gate.drill)
         )
-        and ("--authorize=NAME" in words or not gate.authorized)
-        and (not gate.attested or gate.authorized or gate.id in stated)
+        and ("--authorize=NAME" in words or not gate.needs_authorization)
+        and (not gate.attested or gate.needs_authorization or gate.id in stated)
     ]
 
 
@@ -131,7 +135,7 @@ def test_a_command_line_that_cannot_be_split_is_no_trouble(ledger):
 def test_ages(seconds, said):
     now = datetime(2026, 11, 30, tzinfo=UTC)
 
-    assert advice.age(now - timedelta(seconds=seconds), now) == said
+    assert advice.format_age(now - timedelta(seconds=seconds), now) == said
 
 
 def test_status_prints_a_row_per_gate(ledger, decide, capsys):
@@ -151,13 +155,13 @@ def test_status_prints_a_row_per_gate(ledger, decide, capsys):
 
 
 def hostile(ledger, record):
-    ledger.append(Kind.GATE, identity=IDENTITY, **record.fields())
+    ledger.append(LineKind.GATE, identity=IDENTITY, **record.to_fields())
 
 
 def test_no_command_lets_a_hosts_control_characters_through(ledger, make_record, capsys):
     evil = "\x1b]0;owned\x07\u202e<script>"
     start(ledger, f"pytest {evil}")
-    ledger.append(Kind.STEP, text=evil)
+    ledger.append(LineKind.STEP, text=evil)
     entry = {"host": evil, "command": evil, "rc": 0, "stdout": evil + "\n" + evil, "stderr": ""}
     hostile(ledger, make_record("B.1", summary=evil, facts={evil: evil}, evidence=[entry]))
     reports = f"--reports={ledger.folder.parent}"
@@ -174,7 +178,7 @@ def test_show_prints_runs_newest_last_and_evidence_of_one_gate(ledger, make_reco
     entry = {"host": "rke-cp01", "command": "ip addr", "rc": 0, "stdout": "a\nb\n", "stderr": ""}
     hostile(ledger, make_record("B.3", evidence=[entry]))
     other = Ledger.open(ledger.folder.parent, "lab", run="two")
-    other.append(Kind.RUN_START, operator="paul")
+    other.append(LineKind.RUN_START, operator="paul")
     reports = f"--reports={ledger.folder.parent}"
 
     _, everything, _ = run(capsys, "show", reports)
@@ -207,7 +211,7 @@ def test_no_log_or_no_choice_is_a_clear_question(tmp_path, capsys):
     assert run(capsys, "status", reports, "--cluster=../x")[0] == 2
     assert run(capsys, "status", reports, "--cluster=none")[0] == 2
     for name in ("one", "two"):
-        Ledger.open(tmp_path, name).append(Kind.RUN_START)
+        Ledger.open(tmp_path, name).append(LineKind.RUN_START)
 
     code, _, err = run(capsys, "status", reports)
     assert (code, err) == (2, "which cluster? --cluster=NAME, one of: one, two\n")
@@ -235,7 +239,7 @@ def test_verify_holds_the_log_against_anchors_in_a_file(ledger, tmp_path, capsys
 def test_a_reader_that_goes_away_is_no_error(ledger):
     start(ledger)
     for index in range(3000):
-        ledger.append(Kind.STEP, index=index) if index < 3 else None
+        ledger.append(LineKind.STEP, index=index) if index < 3 else None
     command = [sys.executable, "-m", "fixtures.applylog", "show", "--reports"]
     with subprocess.Popen(
         [*command, str(ledger.folder.parent)], stdout=subprocess.PIPE, stderr=subprocess.PIPE

@@ -5,15 +5,15 @@ from datetime import UTC, datetime
 
 import pytest
 
-from rke2_acceptance.applylog.counting.history import runs
-from rke2_acceptance.applylog.counting.log import Log, Reader
 from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.applylog.record import EMPTY, Kind, Line
+from rke2_acceptance.applylog.record import EMPTY_HEAD, LineKind, LogLine
+from rke2_acceptance.applylog.state.history import group_by_run
+from rke2_acceptance.applylog.state.log_state import LogReader, LogState
 from rke2_acceptance.gates import GATES
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report.pages import render
-from rke2_acceptance.report.pages.frame import log_page
-from rke2_acceptance.report.pages.past import Past
+from rke2_acceptance.report.pages.run_history import RunHistory
+from rke2_acceptance.report.pages.templating import render_log_page
 from selftests.report.test_pages import Structure
 
 AT = datetime(2026, 11, 30, 3, 4, 5, tzinfo=UTC)
@@ -31,17 +31,17 @@ class Written:
         """A run of that name; `C_1` is C.1."""
         ledger = Ledger.open(self._ledger.folder.parent, "lab", run=name)
         report = f"{name}.html"
-        ledger.append(Kind.RUN_START, cluster="lab", mode="lab", operator="anna", report=report)
-        ledger.append(Kind.IDENTITY, identity=IDENTITY)
+        ledger.append(LineKind.RUN_START, cluster="lab", mode="lab", operator="anna", report=report)
+        ledger.append(LineKind.IDENTITY, identity=IDENTITY)
         for gate, verdict in verdicts.items():
             record = self._make(gate.replace("_", "."), verdict, summary=f"{gate} in {name}")
-            ledger.append(Kind.GATE, identity=IDENTITY, **record.fields())
-        ledger.append(Kind.RUN_END, status=0)
+            ledger.append(LineKind.GATE, identity=IDENTITY, **record.to_fields())
+        ledger.append(LineKind.RUN_END, status=0)
 
     def part(self, title):
         """The text of one part of the page."""
-        page = render.cumulative(
-            self._ledger.folder, Reader(self._ledger.folder, "").read(), AT
+        page = render.write_log_page(
+            self._ledger.folder, LogReader(self._ledger.folder, "").read(), AT
         ).read_text()
         page = " ".join(page.split())
         if title == "Open STOPs":
@@ -73,11 +73,11 @@ def test_an_open_stop_stands_until_the_gate_is_asked_again(written, verdict):
 def test_a_failed_undo_is_an_open_stop_that_stands_first(written, ledger, make_record):
     written.run("monday", B_1=Verdict.FAIL, C_5=Verdict.FAIL)
     record = make_record("C.5.undo", Verdict.FAIL, summary="keepalived is still stopped")
-    ledger.append(Kind.GATE, identity=IDENTITY, **record.fields())
+    ledger.append(LineKind.GATE, identity=IDENTITY, **record.to_fields())
     stops = written.part("Open STOPs")
     assert stops.index("keepalived is still stopped") < stops.index("B_1 in monday")
     assert "NOT UNDONE. keepalived" in stops
-    ledger.append(Kind.LATCH, state="cleared", whole=True, by="Ada: started by hand")
+    ledger.append(LineKind.LATCH, state="cleared", whole=True, by="Ada: started by hand")
     assert "keepalived is still stopped" not in written.part("Open STOPs")
 
 
@@ -96,7 +96,7 @@ def test_a_gate_shows_its_latest_verdict_and_every_one_before(written):
 def test_what_was_said_in_the_same_words_is_told_once_with_how_often(written, ledger, make_record):
     for verdict in (*[Verdict.PASS] * 5, Verdict.FAIL, *[Verdict.PASS] * 3, Verdict.UNKNOWN):
         record = make_record("C.1", verdict, summary=f"said {verdict}")
-        ledger.append(Kind.GATE, identity=IDENTITY, **record.fields())
+        ledger.append(LineKind.GATE, identity=IDENTITY, **record.to_fields())
     gates = written.part("Gates")
     assert "History: decided 9 times besides" in gates
     told = [
@@ -118,8 +118,8 @@ def test_what_was_not_decided_is_never_shown_as_decided(written):
 
 def test_a_row_of_the_definition_is_green_only_if_it_is_met(written):
     written.run("monday", B_5=Verdict.PASS, C_1=Verdict.PASS)
-    page = render.cumulative(
-        written._ledger.folder, Reader(written._ledger.folder, "").read(), AT
+    page = render.write_log_page(
+        written._ledger.folder, LogReader(written._ledger.folder, "").read(), AT
     ).read_text()
     states = [
         str(attrs["class"]).split()[-1]
@@ -133,7 +133,7 @@ def test_a_runs_report_is_linked_where_there_is_one(written, ledger):
     written.run("monday", C_1=Verdict.FAIL)
     written.run("tuesday", C_1=Verdict.FAIL)
     (ledger.folder / "monday.html").write_text("the report")
-    page = render.cumulative(ledger.folder, ledger.read(), AT).read_text()
+    page = render.write_log_page(ledger.folder, ledger.read(), AT).read_text()
     assert 'href="monday.html"' in page
     assert 'href="tuesday.html"' not in page
 
@@ -143,8 +143,8 @@ def test_a_statement_and_a_deviation_are_told_once(written, ledger, make_record)
     said = {"attested": {"text": "I saw <it>", "name": "Ada", "at": "2026-11-30T01:00:00Z"}}
     for _ in range(3):
         record = make_record("0.3", Verdict.ATTESTED, facts=said)
-        ledger.append(Kind.GATE, identity=IDENTITY, **record.fields())
-        ledger.append(Kind.DEVIATION, gate="C.6", deviation="stopped otherwise")
+        ledger.append(LineKind.GATE, identity=IDENTITY, **record.to_fields())
+        ledger.append(LineKind.DEVIATION, gate="C.6", deviation="stopped otherwise")
     stated = written.part("Attestations")
     assert stated.count("I saw &lt;it&gt;") == 1
     assert "Ada, 2026-11-30T01:00:00Z" in stated
@@ -161,7 +161,9 @@ def test_the_newest_drill_of_a_gate_has_its_course(written, ledger):
         written.run(name, C_6=Verdict.PASS)
     for run in ("monday", "tuesday"):
         writer = Ledger.open(ledger.folder.parent, "lab", run=run)
-        writer.append(Kind.STEP, gate="C.6", step=f"stop it on {run}", state="done", host="cp02")
+        writer.append(
+            LineKind.STEP, gate="C.6", step=f"stop it on {run}", state="done", host="cp02"
+        )
     drills = written.part("Drills")
     assert drills.index("C_6 in tuesday") < drills.index("C_6 in monday")
     assert "stop it on tuesday" in drills
@@ -178,14 +180,14 @@ def many(make_record):
     lines = []
 
     def add(run, kind, **fields):
-        head = lines[-1].head if lines else EMPTY
-        lines.append(Line.after(head, at=AT, run=run, kind=kind, fields=fields))
+        head = lines[-1].head if lines else EMPTY_HEAD
+        lines.append(LogLine.from_previous(head, at=AT, run=run, kind=kind, fields=fields))
 
-    add("0", Kind.IDENTITY, identity=IDENTITY)
+    add("0", LineKind.IDENTITY, identity=IDENTITY)
     for number in range(ENTRIES):
         run = f"run-{number // 100}"
         if number % 100 == 0:
-            add(run, Kind.RUN_START, cluster="lab", mode="lab", operator="anna")
+            add(run, LineKind.RUN_START, cluster="lab", mode="lab", operator="anna")
         record = make_record(
             keys[number % len(keys)],
             verdicts[number % len(verdicts)],
@@ -193,15 +195,15 @@ def many(make_record):
             evidence=evidence,
             facts={"timeline": f"<svg {'x' * 2_500}"},
         )
-        add(run, Kind.GATE, identity=IDENTITY, **record.fields())
+        add(run, LineKind.GATE, identity=IDENTITY, **record.to_fields())
     return lines
 
 
 def test_ten_thousand_entries_stay_light(make_record):
     """What bounds the time to open it: bytes, elements, pictures, and what is open at first."""
     lines = many(make_record)
-    past = Past(runs(lines), {})
-    page = log_page("lab", Log.of(lines), past, at=AT, head=lines[-1].head)
+    past = RunHistory(group_by_run(lines), {})
+    page = render_log_page("lab", LogState.from_lines(lines), past, at=AT, head=lines[-1].head)
 
     assert len(page) < 6_000_000
     assert all(f"entry {number}:" in page for number in range(0, ENTRIES, 97))

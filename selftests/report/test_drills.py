@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.applylog.counting import history
-from rke2_acceptance.applylog.record import GateRecord, Kind
-from rke2_acceptance.report.console import run_lines
-from rke2_acceptance.report.pages.frame import environment
+from rke2_acceptance.applylog.record import GateRecord, LineKind
+from rke2_acceptance.applylog.state import history
+from rke2_acceptance.report.console import format_run_lines
+from rke2_acceptance.report.pages.templating import get_jinja_environment
 from selftests.report.test_pages import Structure
 
 if TYPE_CHECKING:
-    from rke2_acceptance.applylog.canonical import JSON
+    from rke2_acceptance.applylog.canonical_json import JSON
 
 SVG = '<svg xmlns="http://www.w3.org/2000/svg"><script>alert(1)</script></svg>'
 LANE: dict[str, JSON] = {
@@ -46,7 +46,7 @@ ARMING = "sudo -n systemd-run --unit=rke2-undo-one-C-5 --on-active=120s -- …"
 
 
 def drawn(record, lines):
-    return str(environment().get_template("drill.html").module.drill(record, lines))
+    return str(get_jinja_environment().get_template("drill.html").module.drill(record, lines))
 
 
 class Night:
@@ -56,7 +56,7 @@ class Night:
         self._ledger = ledger
         self._make = make_record
         ledger.append(
-            Kind.AUTHORIZATION,
+            LineKind.AUTHORIZATION,
             name="Ada",
             scope=["C.5", "C.6"],
             given="2026-11-30T03:00:00Z",
@@ -66,7 +66,7 @@ class Night:
         )
 
     def step(self, title, state, **more):
-        self._ledger.append(Kind.STEP, gate="C.5", step=title, state=state, **more)
+        self._ledger.append(LineKind.STEP, gate="C.5", step=title, state=state, **more)
 
     def armed(self):
         self.step("begin", "ready", host="rke-cp01", expected=["at most one gap of 10 s"])
@@ -75,8 +75,8 @@ class Night:
 
     def detail(self, **facts):
         record = self._make("C.5", facts=facts)
-        line = self._ledger.append(Kind.GATE, identity=None, **record.fields())
-        return drawn(GateRecord.of(line), list(self._ledger.lines()))
+        line = self._ledger.append(LineKind.GATE, identity=None, **record.to_fields())
+        return drawn(GateRecord.from_line(line), list(self._ledger.lines()))
 
 
 @pytest.fixture
@@ -184,7 +184,7 @@ def test_what_is_no_picture_is_not_shown(night, held):
 
 def test_samples_are_named_with_their_digest(night, ledger):
     ledger.append(
-        Kind.SAMPLE, gate="C.5", file="samples/one-C.5.jsonl", sha256="cd" * 32, totals=TOTALS
+        LineKind.SAMPLE, gate="C.5", file="samples/one-C.5.jsonl", sha256="cd" * 32, totals=TOTALS
     )
     assert f"samples/one-C.5.jsonl, SHA-256 {'cd' * 32}" in text_of(night.detail())
 
@@ -212,8 +212,8 @@ def test_hostile_text_stays_text(night):
 
 def test_the_console_names_the_picture_instead_of_printing_it(night, ledger):
     night.detail(timeline=SVG, availability=TOTALS)
-    (run,) = history.runs(ledger.lines())
-    said = "\n".join(run_lines(run, "C.5"))
+    (run,) = history.group_by_run(ledger.lines())
+    said = "\n".join(format_run_lines(run, "C.5"))
     assert "svg" not in said
     assert f"timeline: a picture of {len(SVG)} characters" in said
     assert "availability: 1 outage, longest 0.3 s, 0.5 s in all" in said

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from rke2_acceptance.applylog.record import Kind
+from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.report import command as command_line
 from selftests.project.tree import ROOT
 
@@ -26,8 +26,8 @@ def shell(ledger, command, where):
 
 @pytest.fixture(autouse=True)
 def a_run(ledger):
-    ledger.append(Kind.RUN_START, cluster="lab", operator="ada")
-    ledger.append(Kind.RUN_END, status=0)
+    ledger.append(LineKind.RUN_START, cluster="lab", operator="ada")
+    ledger.append(LineKind.RUN_END, status=0)
 
 
 def damage(ledger):
@@ -62,7 +62,7 @@ def test_an_interruption_is_one_sentence(ledger, command, capsys, monkeypatch):
     def interrupted(*_arguments, **_more):
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(command_line.anchors, "verify", interrupted)
+    monkeypatch.setattr(command_line.anchors, "verify_log", interrupted)
     code = command_line.main([command, f"--reports={ledger.folder.parent}"])
     out, err = capsys.readouterr()
     assert (code, out, err) == (130, "", "interrupted; the log is as it was\n")

@@ -6,17 +6,17 @@ from html.parser import HTMLParser
 import pytest
 
 from rke2_acceptance.applylog import anchors
-from rke2_acceptance.applylog.counting import history
-from rke2_acceptance.applylog.counting.log import Log
-from rke2_acceptance.applylog.describe import duration
+from rke2_acceptance.applylog.describe import format_duration
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.applylog.record import EMPTY, Kind, Line
+from rke2_acceptance.applylog.record import EMPTY_HEAD, LineKind, LogLine
+from rke2_acceptance.applylog.state import history
+from rke2_acceptance.applylog.state.log_state import LogState
 from rke2_acceptance.inventory.verdicts import Verdict
-from rke2_acceptance.report import answer
+from rke2_acceptance.report import run_summary
 from rke2_acceptance.report.pages import render
-from rke2_acceptance.report.pages.evidence import cap_for
-from rke2_acceptance.report.pages.frame import digest, run_page, source
+from rke2_acceptance.report.pages.evidence import compute_stream_limit
+from rke2_acceptance.report.pages.templating import compute_csp_hash, read_asset, render_run_page
 
 AT = datetime(2026, 11, 30, 3, 4, 5, tzinfo=UTC)
 IDENTITY = "ab" * 32
@@ -60,20 +60,20 @@ def entry(**changes):
 
 
 def write(ledger, record):
-    ledger.append(Kind.GATE, identity=IDENTITY, **record.fields())
+    ledger.append(LineKind.GATE, identity=IDENTITY, **record.to_fields())
 
 
 def start(ledger, **fields):
     held = {"cluster": "lab", "mode": "lab", "operator": "anna"}
-    ledger.append(Kind.RUN_START, **{**held, **fields})
-    ledger.append(Kind.IDENTITY, identity=IDENTITY)
+    ledger.append(LineKind.RUN_START, **{**held, **fields})
+    ledger.append(LineKind.IDENTITY, identity=IDENTITY)
 
 
 def page_of(ledger, *, run=False):
     path = (
-        render.one_run(ledger.folder, ledger.run, ledger.read(), AT)
+        render.write_run_report(ledger.folder, ledger.run, ledger.read(), AT)
         if run
-        else render.cumulative(ledger.folder, ledger.read(), AT)
+        else render.write_log_page(ledger.folder, ledger.read(), AT)
     )
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
     return path.read_text()
@@ -121,7 +121,7 @@ def test_a_green_gate_is_closed_and_shows_no_stop(ledger, make_record):
 @pytest.mark.parametrize("run", [True, False])
 def test_hostile_text_stays_text(ledger, make_record, *, run):
     start(ledger, cluster=EVIL, operator=EVIL, command=EVIL, mode=EVIL, gates=[EVIL])
-    ledger.append(Kind.STEP, **{EVIL: EVIL})
+    ledger.append(LineKind.STEP, **{EVIL: EVIL})
     cut = [{"stream": "stdout", "file": "evidence/../../../etc/passwd", "bytes": 1, "sha256": EVIL}]
     evidence = [
         entry(host=EVIL, command=EVIL, stdout=EVIL, stderr=EVIL, rc=EVIL, cut=cut),
@@ -138,7 +138,7 @@ def test_hostile_text_stays_text(ledger, make_record, *, run):
 
     tags = {tag for tag, _ in found.seen}
     assert not tags & {"img", "iframe", "link", "object"}
-    assert re.findall("<script>(.*?)</script>", page, re.DOTALL) == ([source("page.js")])
+    assert re.findall("<script>(.*?)</script>", page, re.DOTALL) == ([read_asset("page.js")])
     assert all(not name.startswith("on") for _, attrs in found.seen for name in attrs)
     assert {attrs["href"] for tag, attrs in found.seen if tag == "a"} <= {
         attrs["href"] for _, attrs in found.seen if str(attrs.get("href", "")).startswith("#")
@@ -159,8 +159,8 @@ def test_pages_are_self_contained_and_allow_only_our_script(ledger, make_record,
         if attrs.get("http-equiv") == "Content-Security-Policy"
     )
     allowed = dict(rule.split(" ", 1) for rule in policy.split("; "))
-    assert allowed.pop("style-src") == digest(source("style.css"))
-    assert allowed.pop("script-src", None) == digest(source("page.js"))
+    assert allowed.pop("style-src") == compute_csp_hash(read_asset("style.css"))
+    assert allowed.pop("script-src", None) == compute_csp_hash(read_asset("page.js"))
     assert allowed.pop("img-src") == "data:"
     assert set(allowed.values()) == {"'none'"}
     assert not re.search(r"url\(|@import|src=", page)
@@ -171,7 +171,7 @@ def test_a_page_remembers_the_log(ledger, make_record):
     write(ledger, make_record("B.1"))
     page_of(ledger)
 
-    assert anchors.verify(ledger.folder).anchors == 1
+    assert anchors.verify_log(ledger.folder).matching_anchors == 1
 
 
 def test_a_whole_stream_is_linked(ledger, make_record):
@@ -187,16 +187,25 @@ def test_a_whole_stream_is_linked(ledger, make_record):
 
 @pytest.mark.parametrize("text", ["<&>\n", '{"a":"b"}', "\x00\x1b", "\U0001d538"])
 def test_the_largest_run_stays_below_five_megabytes(make_record, text):
-    head, lines = EMPTY, []
+    head, lines = EMPTY_HEAD, []
     for number in range(50):
         evidence = [entry(stdout=text * (64_000 // len(text))) for _ in range(2)]
         record = make_record(f"X.{number}", Verdict.FAIL, evidence=evidence)
-        line = Line.after(head, at=AT, run="one", kind=Kind.GATE, fields=record.fields())
+        line = LogLine.from_previous(
+            head, at=AT, run="one", kind=LineKind.GATE, fields=record.to_fields()
+        )
         lines.append(line)
         head = line.head
 
-    log, records = Log.of(lines), history.LoggedRun("one", lines).records
-    page = run_page("one", log, records, answer.of_run(records, log, selected=50), at=AT, head=head)
+    log, records = LogState.from_lines(lines), history.LoggedRun("one", lines).records
+    page = render_run_page(
+        "one",
+        log,
+        records,
+        run_summary.build_run_cards(records, log, selected_count=50),
+        at=AT,
+        head=head,
+    )
 
     assert 1_000_000 < len(page.encode()) < 5_000_000
     assert "characters more in the apply log" in page
@@ -207,7 +216,7 @@ def test_the_cap_keeps_all_streams_within_the_budget(budget, make_record):
     lengths = [0, 5, 50, 500, 5000]
     record = make_record("B.1", evidence=[entry(stdout="x" * n, stderr="") for n in lengths])
 
-    cap = cap_for([record], budget)
+    cap = compute_stream_limit([record], budget)
 
     assert sum(min(cap, length) for length in lengths) <= budget
     assert sum(min(cap + 1, n) for n in lengths) > budget - len(lengths) or cap >= max(lengths)
@@ -218,29 +227,31 @@ def test_the_cap_keeps_all_streams_within_the_budget(budget, make_record):
     [(0, "0 ms"), (0.0123, "12 ms"), (1.25, "1.2 s"), (59.94, "59.9 s"), (61, "1 min 01 s")],
 )
 def test_durations(seconds, said):
-    assert duration(seconds) == said
+    assert format_duration(seconds) == said
 
 
 def test_a_killed_runs_report_is_made_from_the_log(ledger, make_record):
     start(ledger, report="20261130T030405Z-gate_b.html", gates=["B.1", "B.2"])
     write(ledger, make_record("B.1"))
     other = Ledger.open(ledger.folder.parent, "lab", run="two")
-    other.append(Kind.RUN_START)
+    other.append(LineKind.RUN_START)
 
-    (path,) = render.unreported(ledger.folder, ledger.read(), AT, running="two")
+    (path,) = render.write_missing_reports(ledger.folder, ledger.read(), AT, current_run="two")
 
     assert path.name == "20261130T030405Z-gate_b.html"
     found = Structure(path.read_text())
     assert "This run had not written its end" in found.text
     assert "1 gate not reached" in found.text
-    assert render.unreported(ledger.folder, ledger.read(), AT, running="two") == []
+    assert render.write_missing_reports(ledger.folder, ledger.read(), AT, current_run="two") == []
 
 
 def test_a_report_that_was_cut_off_is_made_again(ledger):
     start(ledger, report="report.html")
     (ledger.folder / "report.html").write_text("<html><head>")
 
-    assert len(render.unreported(ledger.folder, ledger.read(), AT, running="two")) == 1
+    assert (
+        len(render.write_missing_reports(ledger.folder, ledger.read(), AT, current_run="two")) == 1
+    )
 
 
 @pytest.mark.parametrize(
@@ -249,19 +260,19 @@ def test_a_report_that_was_cut_off_is_made_again(ledger):
 def test_a_report_cannot_be_written_elsewhere(ledger, name):
     start(ledger, report=name)
 
-    (run,) = history.runs(ledger.lines())
-    assert render.report_name(run) == "one.html"
+    (run,) = history.group_by_run(ledger.lines())
+    assert render.get_report_name(run) == "one.html"
 
 
 def test_an_ended_run_needs_no_second_report(ledger):
     start(ledger)
-    ledger.append(Kind.RUN_END)
+    ledger.append(LineKind.RUN_END)
 
-    assert render.unreported(ledger.folder, ledger.read(), AT, running="two") == []
+    assert render.write_missing_reports(ledger.folder, ledger.read(), AT, current_run="two") == []
 
 
 def test_nothing_to_render_is_a_sentence(ledger):
     with pytest.raises(LedgerError, match="no log to render"):
-        render.cumulative(ledger.folder, ledger.read(), AT)
+        render.write_log_page(ledger.folder, ledger.read(), AT)
     with pytest.raises(LedgerError, match="no run 'three'"):
-        render.one_run(ledger.folder, "three", ledger.read(), AT)
+        render.write_run_report(ledger.folder, "three", ledger.read(), AT)

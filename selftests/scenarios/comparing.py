@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from rke2_acceptance.gates import lookup
-from rke2_acceptance.lab.scenario import load
+from rke2_acceptance.gates import get_gate
+from rke2_acceptance.lab.scenario import load_scenario
 from selftests.scenarios.replay import SCENARIOS, replay
 from selftests.session.suite import log_lines
 
@@ -36,10 +36,10 @@ def in_turn(scenario, key):
 
     One that takes a statement is green with and without it.
     """
-    gate = lookup(key.partition("[")[0])
+    gate = get_gate(key.partition("[")[0])
     if key in scenario.expect or gate.id in scenario.expect:
         return expected(scenario, key)
-    if any(not in_turn(scenario, each) & SATISFIED for each in gate.after):
+    if any(not in_turn(scenario, each) & SATISFIED for each in gate.depends_on):
         return {"BLOCKED"}
     return {"PASS", "ATTESTED"} if gate.attested or gate.attestable else {"PASS"}
 
@@ -85,7 +85,7 @@ def shortened(reports, **limits):
 
 def as_expected(reports, path, gates, *options, wanted=expected):
     """Replay it for these gates, after the general faults: its own count for more."""
-    short, scenario = next(reports.glob("short.yaml"), None), load(path)
+    short, scenario = next(reports.glob("short.yaml"), None), load_scenario(path)
     run = replay(reports, short, "", f"--scenario={path}", f"--gate={','.join(gates)}", *options)
     compare(run, lambda key: wanted(scenario, key))
     undos = (key for key in scenario.expect if key.endswith(".undo"))

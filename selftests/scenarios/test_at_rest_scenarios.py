@@ -3,7 +3,7 @@
 import pytest
 
 from rke2_acceptance.gates import Phase
-from rke2_acceptance.lab.scenario import load
+from rke2_acceptance.lab.scenario import load_scenario
 from selftests.passed import pass_all_before
 from selftests.scenarios.comparing import cases, steps
 from selftests.scenarios.replay import SCENARIOS, replay
@@ -15,7 +15,7 @@ FILES = sorted((SCENARIOS / "at-rest").glob("*.yaml"))
 def test_scenario(path, tmp_path):
     ended = replay(tmp_path, path, "", "--gate=0.8")
     ((verdict, summary),) = ended.verdicts.values()
-    assert verdict == load(path).expect.get("0.8", "PASS"), summary
+    assert verdict == load_scenario(path).expect.get("0.8", "PASS"), summary
     assert "Traceback" not in ended.console
     assert ended.unknown == []
     made, gone = steps(tmp_path, "make Secret"), steps(tmp_path, "remove Secret")
@@ -25,7 +25,7 @@ def test_scenario(path, tmp_path):
 
 @pytest.mark.parametrize("verdict", ["DEFERRED", "FAIL", "UNKNOWN"])
 def test_there_is_a_scenario_for_each_verdict(verdict):
-    assert any(load(path).expect.get("0.8") == verdict for path in FILES)
+    assert any(load_scenario(path).expect.get("0.8") == verdict for path in FILES)
 
 
 def test_what_a_dead_run_left_is_removed_by_the_next_one_whatever_it_asks(tmp_path):

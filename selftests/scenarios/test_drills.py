@@ -1,7 +1,7 @@
 """Drills and the restore end as each scenario says, and leave what it leaves (C, F6, W)."""
 
 from rke2_acceptance.gates import Phase
-from rke2_acceptance.lab.scenario import load
+from rke2_acceptance.lab.scenario import load_scenario
 from selftests.scenarios.comparing import as_expected, each_of
 from selftests.scenarios.conftest import SHORT
 
@@ -19,7 +19,7 @@ SAYS = {
 
 
 def listed(path):
-    return [gate for gate in load(path).expect if not gate.endswith(".undo")]
+    return [gate for gate in load_scenario(path).expect if not gate.endswith(".undo")]
 
 
 def drill(reports, path, gates):

@@ -7,7 +7,7 @@ first, it answers so to each.
 import pytest
 
 from rke2_acceptance.gates import Phase
-from rke2_acceptance.lab.scenario import load
+from rke2_acceptance.lab.scenario import load_scenario
 from selftests.scenarios.replay import SCENARIOS, replay
 
 FILES = sorted((SCENARIOS / "encryption").glob("*.yaml"))
@@ -42,7 +42,7 @@ def cases():
 
 @pytest.mark.parametrize(("path", "place"), cases())
 def test_scenario(path, place, before):
-    expect = dict(load(path).expect)
+    expect = dict(load_scenario(path).expect)
     reports = before(Phase.G)
     gates = PLACES[place]
     ended = replay(reports, path, "", f"--gate={','.join(gates)}")
@@ -59,7 +59,7 @@ def test_scenario(path, place, before):
 
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
 def test_each_scenario_speaks_of_the_gate_wherever_it_stands(path):
-    expect = dict(load(path).expect)
+    expect = dict(load_scenario(path).expect)
     assert expect.keys() <= set(GATES)
     assert expect.get("F2.enc-i") == expect.get("G.3")
     assert expect.get("F2.enc-ii") == expect.get("G.4")

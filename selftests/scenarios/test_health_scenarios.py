@@ -2,7 +2,7 @@
 
 import pytest
 
-from rke2_acceptance.lab.scenario import load
+from rke2_acceptance.lab.scenario import load_scenario
 from selftests.golden.files import hold_scenario
 from selftests.scenarios.replay import SCENARIOS
 from selftests.session.suite import log_lines, suite
@@ -12,7 +12,7 @@ from selftests.session.suite import log_lines, suite
 def test_scenario(tmp_path, path):
     result = suite("--lab", f"--reports={tmp_path}", f"--scenario={path}", "-m", "health")
     rows = [line for line in log_lines(tmp_path) if line["kind"] == "check"]
-    verdicts, expected = {row["gate"]: row["verdict"] for row in rows}, load(path).expect
+    verdicts, expected = {row["gate"]: row["verdict"] for row in rows}, load_scenario(path).expect
     assert verdicts == dict.fromkeys(verdicts, "PASS") | expected, result.text
     assert result.status == int(any(verdict != "PASS" for verdict in expected.values()))
     hold_scenario(f"health/{path.name}", verdicts, result.text)

@@ -5,10 +5,10 @@ import json
 import pytest
 
 from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.gates import GATES, lookup
+from rke2_acceptance.gates import GATES, get_gate
+from selftests.components.texts import addresses, conf, unit
 from selftests.passed import RUN, pass_all_before, write
 from selftests.scenarios.replay import replay
-from selftests.subjects.texts import addresses, conf, unit
 
 CP, WORKER, CONF = "rke-cp01", "rke-platform01", conf("rke-cp01")
 CHECK = CONF[CONF.index("vrrp_script") : CONF.index("vrrp_instance")]
@@ -152,7 +152,7 @@ CASES = {
 )
 def test_case(name, tmp_path):
     gate, scenario, verdict, words = CASES[name]
-    row, path = lookup(gate), tmp_path / "scenario.yaml"
+    row, path = get_gate(gate), tmp_path / "scenario.yaml"
     path.write_text(json.dumps({"name": name, **scenario}))
     pass_all_before(tmp_path, row.phase)
     earlier = (each for each in GATES[: GATES.index(row)] if each.phase is row.phase)

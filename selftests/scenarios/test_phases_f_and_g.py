@@ -5,14 +5,8 @@ import shutil
 
 import pytest
 
-from rke2_acceptance.gates import (
-    Phase,
-    f1,
-    f2,
-    of_phase,
-    phase_f,
-)
-from rke2_acceptance.lab.subjects.ceph.storage import FSID, POOL
+from rke2_acceptance.gates import Phase, f1, f2, list_phase_gates, phase_f
+from rke2_acceptance.lab.components.ceph.storage import CEPH_FSID, CEPH_POOL
 from selftests.passed import pass_all_before
 from selftests.scenarios.comparing import (
     as_expected,
@@ -84,7 +78,7 @@ def test_the_way_to_ceph(path, passed, tmp_path):
 @each_of("storage")
 def test_storage(path, before):
     reports, gates = before(Phase.F, *ids(f1.GATES)), ids(f2.GATES)
-    stated = f"--attest=F2.pre=clusterID {FSID} is the fsid, pool {POOL} is dedicated"
+    stated = f"--attest=F2.pre=clusterID {CEPH_FSID} is the fsid, pool {CEPH_POOL} is dedicated"
     run = as_expected(reports, path, gates, stated, "--operator=ops", wanted=in_turn)
     assert list(run.verdicts) == gates
     assert steps(reports, "make Namespace") <= steps(reports, "remove Namespace")
@@ -92,7 +86,10 @@ def test_storage(path, before):
 
 @each_of("gitops")
 def test_argo_cd(path, before):
-    reports, gates = before(Phase.G, argocd_sync=1.0, argocd_self_heal=2.0), ids(of_phase(Phase.G))
+    reports, gates = (
+        before(Phase.G, argocd_sync=1.0, argocd_self_heal=2.0),
+        ids(list_phase_gates(Phase.G)),
+    )
     run = as_expected(reports, path, gates, "--authorize=ops", wanted=in_turn)
     assert list(run.verdicts) == gates
 

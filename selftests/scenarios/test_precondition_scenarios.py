@@ -2,14 +2,14 @@
 
 import pytest
 
-from rke2_acceptance.gates import Phase, of_phase
-from rke2_acceptance.lab.scenario import load
+from rke2_acceptance.gates import Phase, list_phase_gates
+from rke2_acceptance.lab.scenario import load_scenario
 from selftests.scenarios.comparing import cases, compare, expected
 from selftests.scenarios.replay import SCENARIOS, replay
 
 FILES = sorted((SCENARIOS / "preconditions").glob("*.yaml"))
 SNAPSHOTS = SCENARIOS / "vm-snapshots"
-GATES = {gate.id: gate for gate in of_phase(Phase.ZERO)}
+GATES = {gate.id: gate for gate in list_phase_gates(Phase.ZERO)}
 # The VMs' snapshots, and what waits for the cluster, have tests of their own.
 REPLAYED = [id_ for id_, gate in GATES.items() if id_ not in {"0.6", "0.8"} and not gate.attested]
 VMS = "8001 8011 8012 8013 8021 8022 8023 8031"
@@ -17,7 +17,7 @@ VMS = "8001 8011 8012 8013 8021 8022 8023 8031"
 
 @pytest.mark.parametrize("path", cases(FILES))
 def test_scenario(path, tmp_path):
-    scenario = load(path)
+    scenario = load_scenario(path)
     ended = replay(tmp_path, path, "", f"--gate={','.join(REPLAYED)}")
     compare(ended, lambda key: expected(scenario, key))
     assert set(ended.verdicts) == set(REPLAYED)
@@ -25,7 +25,7 @@ def test_scenario(path, tmp_path):
 
 @pytest.mark.parametrize("path", cases(sorted(SNAPSHOTS.glob("*.yaml"))))
 def test_snapshots(path, tmp_path):
-    scenario = load(path)
+    scenario = load_scenario(path)
     ended = replay(tmp_path, path, "", "--gate=0.6")
     compare(ended, lambda key: expected(scenario, key))
     assert set(ended.verdicts) == {"0.6"}

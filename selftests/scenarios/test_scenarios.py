@@ -3,7 +3,7 @@
 import pytest
 
 from rke2_acceptance.gates import GATES, Phase
-from rke2_acceptance.lab.scenario import load
+from rke2_acceptance.lab.scenario import load_scenario
 from selftests.passed import pass_all_before
 from selftests.scenarios.comparing import cases, compare, expected
 from selftests.scenarios.replay import SCENARIOS, needs_phase_b, replay
@@ -16,7 +16,7 @@ JUDGED = [gate for gate in GATES if gate.phase in REPLAYED and not gate.drill]
 
 @pytest.mark.parametrize("path", cases(FILES))
 def test_scenario(path, tmp_path, reports_after_b):
-    scenario = load(path)
+    scenario = load_scenario(path)
     after_b = needs_phase_b(scenario)
     reports = reports_after_b() if after_b else pass_all_before(tmp_path, Phase.B)
     run = replay(reports, path, selection(scenario))
@@ -33,5 +33,5 @@ def selection(scenario):
 
 def listed(scenario):
     """The expected gates; one without a node stands for its first node."""
-    per_node = {gate.id for gate in JUDGED if gate.each != "cluster"}
+    per_node = {gate.id for gate in JUDGED if gate.scope != "cluster"}
     return {f"{key}[rke-cp01]" if key in per_node else key for key in scenario.expect}

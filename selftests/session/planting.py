@@ -64,9 +64,9 @@ class Planted:
         """What the lab itself keeps secret: the join token, keys, and what its Secrets hold."""
         home = self.reports / ".lab"
         home.mkdir(parents=True)
-        seed = Seed.kept_in(home)
-        self.plant("the join token", seed.hex("token", digits=32))
-        key = Pki(seed).admin().key.decode()
+        seed = Seed.load_or_create(home)
+        self.plant("the join token", seed.derive_hex("token", digits=32))
+        key = Pki(seed).issue_admin_certificate().key.decode()
         self.plant("the admin's key", "".join(key.splitlines()[1:-1]))
         self.plant("the Ceph key", "AQD_lab_only_not_a_key_at_all_==")
         self.plant("the repository's credential", "lab-only-no-token-at-all")

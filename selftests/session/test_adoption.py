@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.gates import Phase, lookup
+from rke2_acceptance.gates import Phase, get_gate
 from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.advice.commands import NextStep, commands_in
 from selftests.passed import RUN, pass_all_before, write
@@ -96,6 +96,6 @@ def test_what_says_nothing_is_refused(tmp_path, said):
 
 def test_the_dead_end_of_release_0_1_is_freed(tmp_path):
     ledger = Ledger.open(pass_all_before(tmp_path, Phase.F6), "lab", run=RUN)
-    skipped = replace(lookup("F6-3"), title="skipped without a verdict: it depends on P1")
+    skipped = replace(get_gate("F6-3"), title="skipped without a verdict: it depends on P1")
     write(ledger, [skipped], verdict=Verdict.UNKNOWN)
     assert run(tmp_path, ADOPT).status == 0

@@ -7,15 +7,15 @@ from types import SimpleNamespace
 
 import pytest
 
-from rke2_acceptance.gates import lookup
-from rke2_acceptance.inventory.verdicts import Undecided, Verdict
-from rke2_acceptance.session.arguments import wording
+from rke2_acceptance.gates import get_gate
+from rke2_acceptance.inventory.verdicts import InconclusiveError, Verdict
+from rke2_acceptance.session.arguments import parsing
 from rke2_acceptance.session.order import attesting
-from selftests.subjects.world import wetopi
+from selftests.components.world import wetopi
 
 
 def test_statements_are_read_once_each_and_on_one_line():
-    given = attesting.parsed(["0.3=seen in the settings,\n  a=b", "0.6=all eight"])
+    given = attesting.parse_attest_options(["0.3=seen in the settings,\n  a=b", "0.6=all eight"])
     assert given == {"0.3": "seen in the settings, a=b", "0.6": "all eight"}
 
 
@@ -44,36 +44,38 @@ def test_statements_are_read_once_each_and_on_one_line():
 )
 def test_what_cannot_be_stated_is_refused(statements, why):
     with pytest.raises(pytest.UsageError, match=re.escape(why)) as refused:
-        attesting.parsed(statements)
+        attesting.parse_attest_options(statements)
     assert "hunter2" not in str(refused.value)
     assert str(refused.value).isprintable()
 
 
 def test_an_earlier_statement_counts_with_its_own_name_and_date():
-    said = attesting.made("0.3", "seen", "ada")
+    said = attesting.create_statement("0.3", "seen", "ada")
     for verdict, facts, counts in (
-        (Verdict.ATTESTED, {"attested": said.fields()}, said),
-        (Verdict.UNKNOWN, {"attested": said.fields()}, None),
+        (Verdict.ATTESTED, {"attested": said.to_log_fields()}, said),
+        (Verdict.UNKNOWN, {"attested": said.to_log_fields()}, None),
         (Verdict.ATTESTED, {}, None),
         (Verdict.ATTESTED, {"attested": "seen"}, None),
-        (Verdict.ATTESTED, {"attested": said.fields() | {"name": ""}}, None),
+        (Verdict.ATTESTED, {"attested": said.to_log_fields() | {"name": ""}}, None),
     ):
         record = SimpleNamespace(gate="0.3", verdict=verdict, facts=facts)
-        assert attesting.earlier(record) == counts
+        assert attesting.get_recorded_statement(record) == counts
 
 
 def test_no_statement_stands_for_what_the_inventory_gives_access_to(monkeypatch):
     left = ["rke-cp01"]
-    monkeypatch.setattr(attesting, "lookup", lambda e: replace(lookup(e), stated=lambda _: left))
-    attesting.refuse_unused(["0.6"], {"0.6"}, wetopi())
+    monkeypatch.setattr(
+        attesting, "get_gate", lambda e: replace(get_gate(e), list_items_to_attest=lambda _: left)
+    )
+    attesting.require_statements_usable(["0.6"], {"0.6"}, wetopi())
     left.clear()
     with pytest.raises(pytest.UsageError, match=r"wetopi\.yaml gives access to all of it"):
-        attesting.refuse_unused(["0.6"], {"0.6"}, wetopi())
+        attesting.require_statements_usable(["0.6"], {"0.6"}, wetopi())
 
 
 def test_a_gate_without_a_statement_says_how_to_make_one():
-    error = attesting.missing(lookup("0.3"))
-    assert isinstance(error, Undecided)
+    error = attesting.missing_statement_error(get_gate("0.3"))
+    assert isinstance(error, InconclusiveError)
     assert "--gate=0.3 --attest=" in str(error)
     assert "--operator=NAME" in str(error)
 
@@ -89,7 +91,7 @@ def test_a_gate_without_a_statement_says_how_to_make_one():
     ],
 )
 def test_what_becomes_of_a_statement_is_told(verdict, said):
-    told = list(attesting.not_used(["0.6"], {"0.6": verdict} if verdict else {}))
+    told = list(attesting.describe_unused_statements(["0.6"], {"0.6": verdict} if verdict else {}))
     assert len(told) == bool(said)
     assert all(each.startswith(said) for each in told)
 
@@ -112,7 +114,7 @@ def named(option, value):
 )
 def test_nobody_is_named_by_what_reads_as_something_else(option, value):
     with pytest.raises(pytest.UsageError) as refused:
-        wording.read_names(named(option, value))
+        parsing.normalize_name_options(named(option, value))
     assert f"--{option.replace('_', '-')}: " in str(refused.value)
     assert "hunter2" not in str(refused.value)
     assert str(refused.value).isprintable()
@@ -121,5 +123,5 @@ def test_nobody_is_named_by_what_reads_as_something_else(option, value):
 @pytest.mark.parametrize("option", NAMES)
 def test_names_are_kept_on_one_line(option):
     given = named(option, " Ada\n Lovelace:\t\u00fcber, na\u00efve\x85B.1 PASS ")
-    wording.read_names(given)
+    parsing.normalize_name_options(given)
     assert getattr(given, option) == "Ada Lovelace: \u00fcber, na\u00efve B.1 PASS"

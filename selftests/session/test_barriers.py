@@ -3,24 +3,24 @@
 import pytest
 
 from rke2_acceptance import gates
-from rke2_acceptance.applylog.counting.standing import standings
 from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.applylog.record import Kind
-from rke2_acceptance.inventory.file import load
+from rke2_acceptance.applylog.record import LineKind
+from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
+from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report import advice
-from rke2_acceptance.session.order.blocked import first_of_all
-from rke2_acceptance.session.order.prerequisites import missing, names_needed
+from rke2_acceptance.session.order.blocked import suggest_unblocking_options
+from rke2_acceptance.session.order.prerequisites import describe_unsatisfied, list_prerequisite_keys
 from rke2_acceptance.session.run import Run
 from selftests.passed import RUN, pass_all_before, write
 from selftests.project.tree import ROOT
 from selftests.session.suite import log_lines, suite, verdicts
 
-CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")
+CLUSTER = load_inventory(ROOT / "inventories" / "wetopi.yaml")
 RESTORED = ["F6-3", "F6-3.journal", "F6-1R", "F6-2R"]
 ROWS = ["0.2", "0.4", "0.5", "0.6", "0.7", "0.9"]
 OTHERS = ["0.1", "0.3", "0.8"]
-B = [gate.id for gate in gates.of_phase(gates.Phase.B)]
+B = [gate.id for gate in gates.list_phase_gates(gates.Phase.B)]
 IDENTITY = "ab" * 32
 OTHER = "cd" * 32
 RED = [Verdict.FAIL, Verdict.UNKNOWN]
@@ -37,29 +37,31 @@ def ledger(tmp_path):
 
 
 def decide(ledger, *names, verdict=Verdict.PASS):
-    write(ledger, map(gates.lookup, names), verdict=verdict)
+    write(ledger, map(gates.get_gate, names), verdict=verdict)
 
 
 def bind(ledger, identity=IDENTITY):
-    ledger.append(Kind.IDENTITY, identity=identity)
+    ledger.append(LineKind.IDENTITY, identity=identity)
 
 
 def first(ledger, gate="B.1"):
-    return " ".join(first_of_all(gates.lookup(gate), None, CLUSTER, standing(ledger, None)))
+    return " ".join(
+        suggest_unblocking_options(gates.get_gate(gate), None, CLUSTER, standing(ledger, None))
+    )
 
 
 def restore(ledger):
-    ledger.append(Kind.STEP, gate="F6-3", step="reset", state="sending", stales=True)
+    ledger.append(LineKind.STEP, gate="F6-3", step="reset", state="sending", stales=True)
 
 
 def standing(ledger, identity):
-    found = ledger.read().now.latest(identity)
+    found = ledger.read().now.get_records(identity)
     return {key: record.verdict for key, record in found.items()}
 
 
 def in_the_way(ledger, gate="B.1", identity=IDENTITY):
-    needed = names_needed(gates.lookup(gate), None, CLUSTER)
-    return missing(needed, standing(ledger, identity))
+    needed = list_prerequisite_keys(gates.get_gate(gate), None, CLUSTER)
+    return describe_unsatisfied(needed, standing(ledger, identity))
 
 
 @pytest.mark.parametrize("gate", B)
@@ -102,9 +104,12 @@ def test_a_row_that_falls_later_makes_b_stale(ledger, row):
     decide(ledger, *B)
     decide(ledger, row, verdict=Verdict.FAIL)
     assert in_the_way(ledger) == [f"{row} (FAIL)"]
-    stale = {each.key: each.remark for each in standings(ledger.read())}
+    stale = {each.key: each.invalid_reason for each in list_gate_statuses(ledger.read())}
     assert {stale[gate] for gate in B} == {f"it needs {row}, which is FAIL now"}
-    assert advice.next_step(standings(ledger.read()), ledger.read()) == f"pytest --gate={row}"
+    assert (
+        advice.get_next_step(list_gate_statuses(ledger.read()), ledger.read())
+        == f"pytest --gate={row}"
+    )
 
 
 def test_what_comes_first_of_all_is_told_whatever_is_asked(ledger):
@@ -124,7 +129,10 @@ def test_what_comes_first_of_all_is_told_whatever_is_asked(ledger):
 
 
 def test_each_gate_of_e_needs_the_restore_and_what_was_repeated_after_it():
-    e0, *others = (names_needed(gate, None, CLUSTER) for gate in gates.of_phase(gates.Phase.E))
+    e0, *others = (
+        list_prerequisite_keys(gate, None, CLUSTER)
+        for gate in gates.list_phase_gates(gates.Phase.E)
+    )
     assert (e0, set(map(tuple, others))) == (RESTORED, {(*RESTORED, "E.0")})
 
 
@@ -150,8 +158,8 @@ def test_a_restore_stales_b_and_what_is_encrypted_but_not_the_controller(ledger)
     assert in_the_way(ledger) == []
     assert in_the_way(ledger, "C.1") == [f"{gate} (not run yet)" for gate in B]
     decide(ledger, "F6-3")
-    found = {each.key: each for each in standings(ledger.read())}
-    assert [key for key in [*ROWS, *OTHERS] if not found[key].holds] == ["0.8"]
+    found = {each.key: each for each in list_gate_statuses(ledger.read())}
+    assert [key for key in [*ROWS, *OTHERS] if not found[key].is_satisfied] == ["0.8"]
 
 
 def test_the_run_of_the_restore_stales_the_same(ledger):
@@ -159,9 +167,9 @@ def test_the_run_of_the_restore_stales_the_same(ledger):
     run.identity = IDENTITY
     bind(ledger)
     decide(ledger, *ROWS, "0.8", *B)
-    assert "B.1" in run.standing
-    run.write(Kind.STEP, gate="F6-3", step="reset", state="sending", stales=True)
-    assert run.standing == dict.fromkeys(ROWS, Verdict.PASS)
+    assert "B.1" in run.effective_verdicts
+    run.write_log(LineKind.STEP, gate="F6-3", step="reset", state="sending", stales=True)
+    assert run.effective_verdicts == dict.fromkeys(ROWS, Verdict.PASS)
 
 
 def test_a_cluster_that_cannot_be_identified_does_not_bar_b(ledger):
@@ -188,14 +196,14 @@ def test_phase_0_after_the_old_cluster_was_rolled_back_is_the_new_ones(ledger):
     decide(ledger, *B)
     for row in [*ROWS, "0.8"]:
         (record,) = [each for each in ledger.lines() if each.fields.get("gate") == row][:1]
-        ledger.append(Kind.GATE, **record.fields)
+        ledger.append(LineKind.GATE, **record.to_fields)
     bind(ledger, OTHER)
     assert standing(ledger, OTHER) == dict.fromkeys(ROWS, Verdict.PASS)
     assert in_the_way(ledger, identity=OTHER) == []
 
 
 def test_missing_rows_are_added_on_request_and_only_those(tmp_path):
-    write(Ledger.open(tmp_path, "lab", run=RUN), map(gates.lookup, ["0.2", "0.9"]))
+    write(Ledger.open(tmp_path, "lab", run=RUN), map(gates.get_gate, ["0.2", "0.9"]))
     plan = suite("--plan", "--lab", f"--reports={tmp_path}", "--gate=B.4", "--with-prerequisites")
     assert plan.status == 0, plan.text
     planned = [line[:3] for line in plan.text.splitlines() if line[:2] in {"0.", "B."}]
@@ -213,7 +221,7 @@ def test_missing_rows_are_added_on_request_and_only_those(tmp_path):
 
 def test_a_red_row_is_seen_in_the_run_that_asks_it_and_in_the_next(tmp_path):
     reports = pass_all_before(tmp_path, gates.Phase.C)
-    write(Ledger.open(reports, "lab", run=RUN), map(gates.lookup, OTHERS), verdict=Verdict.FAIL)
+    write(Ledger.open(reports, "lab", run=RUN), map(gates.get_gate, OTHERS), verdict=Verdict.FAIL)
     target = ["--lab", f"--reports={reports}"]
     scenario = tmp_path / "open-token.yaml"
     scenario.write_text(OPEN_TOKEN)
@@ -223,7 +231,7 @@ def test_a_red_row_is_seen_in_the_run_that_asks_it_and_in_the_next(tmp_path):
     assert said["0.4"] == "FAIL"
     assert {said[gate] for gate in B} == {"BLOCKED"}
     again = f"waits for 0.4 (FAIL)\n  next    pytest --gate=0.4 {' '.join(target)}"
-    assert "STOP  0.4" in red.text
+    assert "STOP  0.4" in red.redact_text
 
     blocked = suite(*target, "--gate=B.4,C.4")
     assert again in blocked.text

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 import yaml
 
 from rke2_acceptance.gates import Phase
-from rke2_acceptance.lab.child import Child
+from rke2_acceptance.lab.child_process import LabProcess
 from selftests.passed import pass_all_before, pass_also
 from selftests.scenarios.replay import SCENARIOS
 from selftests.session.suite import log_lines, suite, verdicts
@@ -19,9 +19,9 @@ CTRL_C = b"\x03"
 @contextmanager
 def taken_for_real(reports, countdown, phase="c", *more):
     """A lab that its inventory does not call one; the options to meet it."""
-    child = Child.start([f"--reports={reports}", *more])
+    child = LabProcess.start([f"--reports={reports}", *more])
     try:
-        child.apply(phase)
+        child.apply_phase(phase)
         document = yaml.safe_load(child.inventory.read_text("utf-8"))
         document["rehearsal"] = False
         document["limits"]["authorization_countdown"] = countdown
@@ -42,7 +42,7 @@ def test_ctrl_c_in_the_countdown_changes_nothing(tmp_path):
     pass_all_before(tmp_path, Phase.B)
     with taken_for_real(tmp_path, 60.0) as target:
         run = Attended.start(f"--gate={READ},C.5,C.6,C.7", *target, "--authorize=Ada")
-        run.until("the first change in ")
+        run.wait_until("the first change in ")
         run.type(CTRL_C)
         ended = run.end()
     assert ended.status == 2, ended.text
@@ -97,7 +97,7 @@ def test_what_is_only_perhaps_changed_is_announced_as_that_and_its_latch_comes_f
     options = ("--authorize=Ada", "--scope=G.4,G.9")
     with taken_for_real(tmp_path, 60.0, "g", plaintext) as target:
         run = Attended.start("--gate=G.4,G.9", *target, *options)
-        run.until("the first change in ")
+        run.wait_until("the first change in ")
         run.type(CTRL_C)
         ended = run.end()
     assert ended.status == 2, ended.text

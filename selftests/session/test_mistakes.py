@@ -10,7 +10,7 @@ import pytest
 from selftests.session.suite import WETOPI, suite, verdicts
 
 STATED = "--attest=0.3=seen --operator=Ada"
-PARTS = ("rke2_acceptance.session.guard", "rke2_acceptance.session.output.html_report")
+PARTS = ("rke2_acceptance.session.interrupt_hooks", "rke2_acceptance.session.output.html_report")
 REFUSED = {
     "--gate=": "--gate names no gate",
     "--gate=,": "--gate names no gate",

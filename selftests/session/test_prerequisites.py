@@ -6,59 +6,63 @@ from pathlib import Path
 import pytest
 
 from rke2_acceptance import gates
-from rke2_acceptance.inventory.file import load
+from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.session.order.prerequisites import (
-    in_short,
-    keys,
-    missing,
-    names_needed,
-    out_of_order,
+    describe_skipped_phases,
+    describe_unsatisfied,
+    list_gate_keys,
+    list_prerequisite_keys,
+    summarize_unsatisfied,
 )
 from selftests.project.tree import ROOT
 
-CLUSTER = load(ROOT / "inventories" / "wetopi.yaml")
+CLUSTER = load_inventory(ROOT / "inventories" / "wetopi.yaml")
 B = ["B.1", "B.2", "B.3", "B.4", "B.5", "B.6", "B.7", "B.8"]
 
 
 def test_the_first_phase_needs_nothing():
-    for gate in gates.of_phase(gates.Phase.ZERO):
-        assert names_needed(gate, None, CLUSTER) == []
+    for gate in gates.list_phase_gates(gates.Phase.ZERO):
+        assert list_prerequisite_keys(gate, None, CLUSTER) == []
 
 
 def test_a_phase_needs_every_gate_of_the_one_before():
-    assert names_needed(gates.lookup("C.1"), None, CLUSTER) == B
-    assert names_needed(gates.lookup("C.3"), CLUSTER.nodes[1], CLUSTER) == B
+    assert list_prerequisite_keys(gates.get_gate("C.1"), None, CLUSTER) == B
+    assert list_prerequisite_keys(gates.get_gate("C.3"), CLUSTER.nodes[1], CLUSTER) == B
 
 
 def test_argo_cd_stands_on_the_full_validation_and_not_on_ceph():
-    needed = names_needed(gates.lookup("G.1"), None, CLUSTER)
-    assert needed == [gate.id for gate in gates.of_phase(gates.Phase.D2)]
+    needed = list_prerequisite_keys(gates.get_gate("G.1"), None, CLUSTER)
+    assert needed == [gate.id for gate in gates.list_phase_gates(gates.Phase.D2)]
 
 
 def test_argo_cd_before_ceph_is_said_to_be_a_deviation():
-    everything = {key: Verdict.PASS for gate in gates.GATES for key in keys(gate, CLUSTER)}
-    assert out_of_order(gates.Phase.G, CLUSTER, everything) == ""
-    assert out_of_order(gates.Phase.F, CLUSTER, {}) == ""
+    everything = {
+        key: Verdict.PASS for gate in gates.GATES for key in list_gate_keys(gate, CLUSTER)
+    }
+    assert describe_skipped_phases(gates.Phase.G, CLUSTER, everything) == ""
+    assert describe_skipped_phases(gates.Phase.F, CLUSTER, {}) == ""
     without = {key: verdict for key, verdict in everything.items() if key != "F2.class"}
-    assert out_of_order(gates.Phase.G, CLUSTER, without).startswith("phase G is decided before F,")
+    assert describe_skipped_phases(gates.Phase.G, CLUSTER, without).startswith(
+        "phase G is decided before F,"
+    )
     failed = everything | {"F1.ping": Verdict.FAIL, "W-2": Verdict.UNAUTHORIZED}
-    assert "before W and F," in out_of_order(gates.Phase.G, CLUSTER, failed)
-    assert "before W and F," in out_of_order(gates.Phase.G, CLUSTER, {})
+    assert "before W and F," in describe_skipped_phases(gates.Phase.G, CLUSTER, failed)
+    assert "before W and F," in describe_skipped_phases(gates.Phase.G, CLUSTER, {})
     # What must be true just now is never carried, so that it can be missing in any later run.
     passing = {key: verdict for key, verdict in everything.items() if key != "F2.bound"}
-    assert out_of_order(gates.Phase.G, CLUSTER, passing) == ""
+    assert describe_skipped_phases(gates.Phase.G, CLUSTER, passing) == ""
 
 
 def test_a_cluster_gate_needs_a_per_node_gate_on_every_inventory_node():
-    needed = names_needed(gates.lookup("C.5"), None, CLUSTER)
+    needed = list_prerequisite_keys(gates.get_gate("C.5"), None, CLUSTER)
     assert needed == [*B, "C.1", "C.2", *(f"C.3[rke-cp0{n}]" for n in (1, 2, 3)), "C.4"]
 
 
 def test_an_edge_between_per_node_gates_stays_on_the_node(monkeypatch):
-    later = replace(gates.lookup("C.3"), id="C.9", after=("C.3",))
+    later = replace(gates.get_gate("C.3"), id="C.9", depends_on=("C.3",))
     monkeypatch.setitem(gates._BY_ID, "C.9", later)
-    assert names_needed(later, CLUSTER.nodes[1], CLUSTER)[len(B) :] == ["C.3[rke-cp02]"]
+    assert list_prerequisite_keys(later, CLUSTER.nodes[1], CLUSTER)[len(B) :] == ["C.3[rke-cp02]"]
 
 
 @pytest.mark.parametrize("verdict", list(Verdict))
@@ -67,30 +71,35 @@ def test_an_edge_between_per_node_gates_stays_on_the_node(monkeypatch):
     [("B.1", set()), ("0.3", {Verdict.ATTESTED}), ("G.9", {Verdict.DEFERRED, Verdict.ATTESTED})],
 )
 def test_pass_satisfies_and_so_does_what_the_gate_can_be_besides(gate, more, verdict):
-    said = missing([gate], {gate: verdict})
+    said = describe_unsatisfied([gate], {gate: verdict})
     assert said == ([] if verdict in {Verdict.PASS, *more} else [f"{gate} ({verdict})"])
 
 
 def test_a_gate_nobody_asked_about_is_missing():
-    assert missing(["B.1", "B.2"], {"B.2": Verdict.PASS}) == ["B.1 (not run yet)"]
-    assert missing(["B.1"], {}, restored={"B.1"}) == ["B.1 (not run since the restore)"]
+    assert describe_unsatisfied(["B.1", "B.2"], {"B.2": Verdict.PASS}) == ["B.1 (not run yet)"]
+    assert describe_unsatisfied(["B.1"], {}, voided_by_restore={"B.1"}) == [
+        "B.1 (not run since the restore)"
+    ]
 
 
 def test_what_many_nodes_lack_is_told_in_short():
     names = [f"D.1[w{number}]" for number in range(1, 105)]
     standing = {"D.1[w2]": Verdict.FAIL}
-    assert in_short(missing(["E.0", *names, "D.2"], standing)) == (
+    assert summarize_unsatisfied(describe_unsatisfied(["E.0", *names, "D.2"], standing)) == (
         "E.0, D.1 x 103, D.2 (not run yet), D.1[w2] (FAIL)"
     )
-    assert in_short(missing(names[:2], {})) == "D.1[w1], D.1[w2] (not run yet)"
-    assert in_short([]) == ""
+    assert (
+        summarize_unsatisfied(describe_unsatisfied(names[:2], {}))
+        == "D.1[w1], D.1[w2] (not run yet)"
+    )
+    assert summarize_unsatisfied([]) == ""
 
 
 def test_ids_are_unique_and_edges_lead_backwards():
     ids = [gate.id for gate in gates.GATES]
     assert len(set(ids)) == len(ids)
     for place, gate in enumerate(gates.GATES):
-        assert all(ids.index(needed.id) < place for needed in gates.needs(gate))
+        assert all(ids.index(needed.id) < place for needed in gates.list_prerequisites(gate))
 
 
 def test_the_table_is_in_the_runbooks_order():

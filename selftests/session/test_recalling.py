@@ -4,8 +4,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from rke2_acceptance.applylog.counting.log import Log
-from rke2_acceptance.applylog.record import Kind
+from rke2_acceptance.applylog.record import LineKind
+from rke2_acceptance.applylog.state.log_state import LogState
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.session.order import attesting
 from selftests.applylog.story import IDENTITY, Story
@@ -17,7 +17,7 @@ SAID = "2026-08-29, card t_a88bb36b in the operations log"
 
 def story(*verdicts):
     told = Story()
-    told.add(Kind.IDENTITY, identity=IDENTITY)
+    told.add(LineKind.IDENTITY, identity=IDENTITY)
     for verdict in verdicts:
         told.decide("C.5", verdict)
     return told
@@ -25,7 +25,9 @@ def story(*verdicts):
 
 def refused(text, told, authorized=()):
     with pytest.raises(pytest.UsageError) as caught:
-        attesting.refuse_drills({"C.5": text}, authorized, Log.of(told.lines))
+        attesting.require_drills_attestable(
+            {"C.5": text}, authorized, LogState.from_lines(told.lines)
+        )
     return str(caught.value)
 
 
@@ -47,15 +49,19 @@ def test_date_and_reference_are_asked_for(text):
 
 
 def test_a_drill_stated_with_date_and_reference_is_taken():
-    attesting.refuse_drills({"C.5": SAID, "0.3": "seen"}, (), Log.of(story().lines))
-    attesting.refuse_drills(
-        {"C.5": SAID}, ("C.6",), Log.of(story(Verdict.ATTESTED, Verdict.UNAUTHORIZED).lines)
+    attesting.require_drills_attestable(
+        {"C.5": SAID, "0.3": "seen"}, (), LogState.from_lines(story().lines)
+    )
+    attesting.require_drills_attestable(
+        {"C.5": SAID},
+        ("C.6",),
+        LogState.from_lines(story(Verdict.ATTESTED, Verdict.UNAUTHORIZED).lines),
     )
 
 
 def test_without_a_log_the_drill_is_not_of_tomorrow():
-    attesting.refuse_drills(
-        {"C.5": f"{datetime.now(UTC):%Y-%m-%d}, card t_1234567"}, (), Log.of(())
+    attesting.require_drills_attestable(
+        {"C.5": f"{datetime.now(UTC):%Y-%m-%d}, card t_1234567"}, (), LogState.from_lines(())
     )
     assert "needs a date" in refused("2999-01-01, card t_1234567", Story())
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from rke2_acceptance.applylog.counting.standing import Counting
 from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.gates import Phase, lookup, of_phase
+from rke2_acceptance.applylog.state.gate_status import StatusEvaluator
+from rke2_acceptance.gates import Phase, get_gate, list_phase_gates
 from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.passed import NODES, RUN, pass_all_before, write
 from selftests.session.suite import log_lines, verdicts
@@ -51,7 +51,7 @@ def test_phase_c_repeats_the_gates_once_and_is_still_reported_as_phase_c(reports
 @pytest.mark.thorough
 def test_phase_d2_fails_if_a_pod_on_a_new_worker_has_no_endpoint(tmp_path):
     assert run(pass_all_before(tmp_path, Phase.E), "-m", "gate_e").status == 0
-    write(Ledger.open(tmp_path, "lab", run=RUN), of_phase(Phase.D))
+    write(Ledger.open(tmp_path, "lab", run=RUN), list_phase_gates(Phase.D))
     endpoints = {"kind": "CiliumEndpoint", "namespace": "kube-system", "delete": True}
     endpoints["labels"] = {"k8s-app": "hubble-relay"}
     result = run(tmp_path, "-m", "gate_d2 and not creates", objects=[endpoints])
@@ -60,22 +60,22 @@ def test_phase_d2_fails_if_a_pod_on_a_new_worker_has_no_endpoint(tmp_path):
 
 
 def due(reports, phase):
-    counting = Counting(Ledger.open(reports, "lab").read(), NODES)
-    return [gate.id for gate in counting.due_for_repeat(phase)]
+    counting = StatusEvaluator(Ledger.open(reports, "lab").read(), NODES)
+    return [gate.id for gate in counting.list_gates_to_repeat(phase)]
 
 
 def test_a_pass_that_does_not_list_its_nodes_is_repeated_once_workers_have_joined(tmp_path):
     ledger = Ledger.open(pass_all_before(tmp_path, Phase.W), "lab", run=RUN)
     assert due(tmp_path, Phase.D2) == ["E.6"]
-    write(ledger, [lookup("E.6")])
+    write(ledger, [get_gate("E.6")])
     assert due(tmp_path, Phase.D2) == []
 
 
 def test_nothing_is_repeated_until_the_phase_itself_passes(tmp_path):
     ledger = Ledger.open(pass_all_before(tmp_path, Phase.D2), "lab", run=RUN)
     assert due(tmp_path, Phase.D2) == []
-    write(ledger, of_phase(Phase.D2))
-    write(ledger, [lookup("D2.agents")], verdict=Verdict.FAIL)
+    write(ledger, list_phase_gates(Phase.D2))
+    write(ledger, [get_gate("D2.agents")], verdict=Verdict.FAIL)
     assert due(tmp_path, Phase.D2) == []
-    write(ledger, [lookup("D2.agents")])
+    write(ledger, [get_gate("D2.agents")])
     assert due(tmp_path, Phase.D2) == ["E.6"]

@@ -16,8 +16,8 @@ import pytest
 
 from rke2_acceptance.applylog import anchors
 from rke2_acceptance.gates import Phase
-from rke2_acceptance.report.pages.drills import picture
-from rke2_acceptance.session.output.reporting import bounded
+from rke2_acceptance.report.pages.drills import encode_svg_data_url
+from rke2_acceptance.session.output.reporting import truncate_explanation
 from selftests.passed import pass_all_before
 from selftests.session.suite import log_lines, suite
 
@@ -159,8 +159,8 @@ def test_the_report_is_private_and_remembers_the_log(report):
     folder = report.path.parent
 
     assert stat.S_IMODE(report.path.stat().st_mode) == 0o600
-    found = anchors.verify(folder)
-    assert (found.problems, found.anchors) == ((), 2)
+    found = anchors.verify_log(folder)
+    assert (found.problems, found.matching_anchors) == ((), 2)
 
 
 def test_the_next_start_writes_the_report_that_a_killed_run_could_not(tmp_path):
@@ -175,7 +175,7 @@ def test_the_next_start_writes_the_report_that_a_killed_run_could_not(tmp_path):
     page = owed.read_text()
     assert "This run had not written its end" in page
     assert ">B.2<" in page
-    assert anchors.verify(tmp_path / "lab").problems == ()
+    assert anchors.verify_log(tmp_path / "lab").problems == ()
 
 
 def browse(page, profile):
@@ -248,14 +248,14 @@ def test_a_timeline_runs_nothing_even_without_a_policy(tmp_path):
     script = f'onload="{attack}"><script>{attack}</script>'
     svg = f'<svg xmlns="http://www.w3.org/2000/svg" {script}</svg>'
     page = tmp_path / "timeline.html"
-    page.write_text(f"<title>mine</title><body><img src={picture(svg)}></body>")
+    page.write_text(f"<title>mine</title><body><img src={encode_svg_data_url(svg)}></body>")
     assert "<title>mine</title>" in browse(page, tmp_path / "profile")
     page.write_text(f"<title>mine</title><body>{svg}</body>")
     assert "owned</title>" in browse(page, tmp_path / "profile")
 
 
 def test_an_explanation_is_bounded_and_keeps_its_stop():
-    assert bounded("seen\nSTOP") == "seen\nSTOP"
-    cut = bounded("rke-platform10 is not reached\n" * 90_000 + "STOP (runbook, E)")
+    assert truncate_explanation("seen\nSTOP") == "seen\nSTOP"
+    cut = truncate_explanation("rke-platform10 is not reached\n" * 90_000 + "STOP (runbook, E)")
     assert len(cut) < 201_000
     assert cut.endswith("see the apply log\nSTOP (runbook, E)")

@@ -76,7 +76,7 @@ def test_a_later_red_supersedes_an_earlier_green(tmp_path, reports):
         "    3 packets transmitted, 0 received, 100% packet loss, time 2003ms\n\n"
     )
     red = lab(reports, "--gate=B.4", f"--scenario={scenario}")
-    assert red.status == 1, red.text
+    assert red.status == 1, red.redact_text
     blocked = lab(reports, "--gate=C.1")
     assert blocked.status == 1
     assert "waits for B.4 (FAIL)" in blocked.text

@@ -7,11 +7,11 @@ import pytest
 
 from rke2_acceptance.gates import GATES, Phase
 from rke2_acceptance.inventory.verdicts import Verdict
-from rke2_acceptance.report.answer import HEALTH_CHECKS, outage
 from rke2_acceptance.report.command import main
-from rke2_acceptance.report.findings import told
-from rke2_acceptance.report.layout import wrapped
-from rke2_acceptance.session.output.rows import Rows
+from rke2_acceptance.report.findings import summarize_findings
+from rke2_acceptance.report.layout import wrap_text
+from rke2_acceptance.report.run_summary import HEALTH_CHECK_COUNT, format_api_outage
+from rke2_acceptance.session.output.rows import RowBuffer
 from selftests.passed import pass_all_before
 from selftests.session.suite import suite
 from selftests.session.terminal import Attended
@@ -29,7 +29,7 @@ def page(reports):
 
 
 def test_a_title_has_sixty_characters_at_most():
-    assert [each.id for each in GATES if len(each.short or each.title) > 60] == []
+    assert [each.id for each in GATES if len(each.short_title or each.title) > 60] == []
 
 
 def test_a_green_phase_says_which_drills_are_due(tmp_path):
@@ -115,7 +115,7 @@ def test_a_part_of_a_phase_does_not_make_it_green(tmp_path, chosen):
 
 def test_a_part_of_health_does_not_make_it_green(tmp_path):
     assert "\nGREEN  H3  1 of 1" in run(tmp_path, None, "-m", "health", "-k", "authorities").text
-    assert sum(name.startswith("test_") for name in vars(health)) == HEALTH_CHECKS
+    assert sum(name.startswith("test_") for name in vars(health)) == HEALTH_CHECK_COUNT
 
 
 def test_a_frozen_restore_is_fifteen_lines_in_all(tmp_path):
@@ -130,13 +130,13 @@ def test_a_frozen_restore_is_fifteen_lines_in_all(tmp_path):
 def test_rows_that_do_not_fit_are_counted_and_a_terminal_shows_them_meanwhile():
     shown = []
     live = SimpleNamespace(tty=True, show=shown.extend, say=lambda _: None)
-    rows = Rows(live, 20, restores=False)
+    rows = RowBuffer(live, 20, has_restore=False)
     for number in range(20):
         verdict = Verdict.FAIL if number == 7 else Verdict.PASS
         gate = f"H{number}"
-        rows.gate(SimpleNamespace(gate=gate, key=gate, verdict=verdict, facts={}), [gate])
+        rows.add_gate_row(SimpleNamespace(gate=gate, key=gate, verdict=verdict, facts={}), [gate])
     assert (shown, len(live.above)) == ([], 20)
-    rows.release(5)
+    rows.flush_rows(5)
     assert (shown, live.above) == (["  PASS  H0, H1, H2, H3 and 15 more", "H7"], [])
 
 
@@ -145,7 +145,7 @@ def test_what_is_alike_is_told_once_and_no_finding_loses_its_details():
         return {"where": host, "seen": seen, "rows": ["rc 1"], "look": f"on {host}: ip route"}
 
     findings = [found("cp1", "no route"), found("cp2", "no route"), found("cp3", "no link")]
-    headline, rows = told(
+    headline, rows = summarize_findings(
         [SimpleNamespace(found={"findings": findings}, verdict=Verdict.FAIL, summary="")]
     )
     assert headline == "cp1: no route"
@@ -158,12 +158,12 @@ def test_a_command_for_several_hosts_stands_once_and_whole_on_a_narrow_screen():
         {"seen": e, "look": f"change nothing; on {e}: journalctl -n 50"} for e in ("a, b", "c")
     ]
     record = SimpleNamespace(found={"findings": looks}, verdict=Verdict.FAIL, summary="")
-    (look,) = told([record])[1]["look"]
-    assert [each.strip() for each in wrapped("", look, typed=True, room=32)] == [
+    (look,) = summarize_findings([record])[1]["look"]
+    assert [each.strip() for each in wrap_text("", look, keep_commands=True, max_width=32)] == [
         "change nothing; on a, b and c:",
         "journalctl -n 50",
     ]
-    assert wrapped("", "lab (rehearsal) | phase C | operator ada@ops", room=40)[1:] == [
+    assert wrap_text("", "lab (rehearsal) | phase C | operator ada@ops", max_width=40)[1:] == [
         "            operator ada@ops"
     ]
 
@@ -174,12 +174,12 @@ def test_a_command_for_several_hosts_stands_once_and_whole_on_a_narrow_screen():
 )
 def test_outages_of_different_lengths_are_not_told_as_alike(gaps, said):
     lane = {"gaps": [{"seconds": each} for each in gaps], "longest": max(gaps)}
-    assert outage({"availability": {"combined": lane}}) == said
+    assert format_api_outage({"availability": {"combined": lane}}) == said
 
 
 def test_a_line_for_known_hosts_can_be_copied_whole():
     line = f"[127.0.0.1]:34579 ssh-ed25519 AAAA{'C' * 64}"
-    assert wrapped("  look    ", line, typed=True, room=60) == [f"  look    {line}"]
+    assert wrap_text("  look    ", line, keep_commands=True, max_width=60) == [f"  look    {line}"]
 
 
 @pytest.mark.parametrize(

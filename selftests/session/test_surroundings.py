@@ -3,7 +3,7 @@
 import pytest
 
 from rke2_acceptance.applylog.redaction import environment_secrets
-from rke2_acceptance.applylog.redaction.redact import MARK, Redactor
+from rke2_acceptance.applylog.redaction.redact import REDACTED_MARKER, Redactor
 from rke2_acceptance.session.output.live import LiveLine
 
 SECRET = "Pl4nt0123456789abcdef"
@@ -23,15 +23,15 @@ SECRET = "Pl4nt0123456789abcdef"
     ],
 )
 def test_variables_named_like_a_secret_are_learnt(name):
-    assert list(environment_secrets.secrets_in({name: SECRET})) == [SECRET]
+    assert list(environment_secrets.find_environment_secrets({name: SECRET})) == [SECRET]
 
 
 @pytest.mark.parametrize("value", ["Zq81xw7k", "/Zq81xw7k+AbCdEf/0123456789"])
 def test_a_short_secret_and_one_that_starts_with_a_slash_are_learned(value, monkeypatch):
     redactor = Redactor()
     monkeypatch.setattr("rke2_acceptance.applylog.redaction.redact.REDACTOR", redactor)
-    environment_secrets.learn({"DB_PASSWORD": value})
-    assert redactor.text(f"sent {value} twice") == f"sent {MARK} twice"
+    environment_secrets.register_environment_secrets({"DB_PASSWORD": value})
+    assert redactor.redact_text(f"sent {value} twice") == f"sent {REDACTED_MARKER} twice"
 
 
 def test_what_evidence_may_need_is_not_learnt(tmp_path):
@@ -42,18 +42,18 @@ def test_what_evidence_may_need_is_not_learnt(tmp_path):
         "SSH_KEY": str(tmp_path),
         "GOOGLE_APPLICATION_CREDENTIALS": str(tmp_path / "missing.json"),
     }
-    assert list(environment_secrets.secrets_in(environment)) == []
+    assert list(environment_secrets.find_environment_secrets(environment)) == []
 
 
 def test_the_live_line_tells_no_secret(monkeypatch, capfd):
     redactor = Redactor()
-    redactor.learn(SECRET)
-    monkeypatch.setattr("rke2_acceptance.applylog.redaction.redact.redact", redactor.text)
+    redactor.add_secret(SECRET)
+    monkeypatch.setattr("rke2_acceptance.applylog.redaction.redact.redact", redactor.redact_text)
     live = LiveLine()
-    live._fd, live.tty = 2, True
-    live.say(f"doing it with {SECRET}")
-    live.tell(f"the key is {SECRET}; token: abcdef")
+    live._fd, live.is_tty = 2, True
+    live.show_progress(f"doing it with {SECRET}")
+    live.print_notice(f"the key is {SECRET}; token: abcdef")
     told = capfd.readouterr().err
     assert SECRET not in told
     assert "abcdef" not in told
-    assert told.count(MARK) == 3
+    assert told.count(REDACTED_MARKER) == 3

@@ -4,44 +4,48 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from rke2_acceptance.applylog.record import EMPTY, Kind, Line
-from rke2_acceptance.asking.kube.namespaces import Namespace
+from rke2_acceptance.applylog.record import EMPTY_HEAD, LineKind, LogLine
+from rke2_acceptance.components.ceph.csi.volumes import CLAIM_STEP
+from rke2_acceptance.components.secrets.cleanup_stop import CLEANUP_STOP_STEP
 from rke2_acceptance.inventory.cluster import Label
-from rke2_acceptance.inventory.ownership import MANAGED_BY, RUN
-from rke2_acceptance.session.changes.exposed_credentials import events
-from rke2_acceptance.session.changes.short_lived import undone
+from rke2_acceptance.inventory.ownership import MANAGED_BY_LABEL, RUN_LABEL_KEY
+from rke2_acceptance.queries.kube.namespaces import Namespace
+from rke2_acceptance.sandbox.removal import ADOPT_STEP_TITLE
+from rke2_acceptance.session.changes.exposed_credentials import list_cleanup_stop_events
+from rke2_acceptance.session.changes.temporary_objects import describe_removed_objects
 from rke2_acceptance.session.leftovers.objects import (
-    SECRET,
-    claimed_by_dead,
-    not_seen_gone,
-    sort_out,
+    SECRET_STEPS,
+    classify_namespaces,
+    find_dead_run_volume_claims,
+    find_unremoved_objects,
 )
-from rke2_acceptance.short_lived.removal import ADOPT
-from rke2_acceptance.subjects.ceph.csi.volumes import CLAIMED
-from rke2_acceptance.subjects.secrets.cleanup_stop import TITLE
 
 AT = datetime(2026, 11, 30, 12, 0, tzinfo=UTC)
 
 
 def log(*lines):
-    head, found = EMPTY, []
+    head, found = EMPTY_HEAD, []
     for run, kind, fields in lines:
-        found.append(Line.after(head, at=AT, run=run, kind=kind, fields=fields))
+        found.append(LogLine.from_previous(head, at=AT, run=run, kind=kind, fields=fields))
         head = found[-1].head
     return found
 
 
 def started(*runs):
-    return [(run, Kind.RUN_START, {"operator": "ada@desk"}) for run in runs]
+    return [(run, LineKind.RUN_START, {"operator": "ada@desk"}) for run in runs]
 
 
 def adopting(run, state="sending", before=()):
     about = {"prefix": "cilium-test-", "before": list(before), "within": 1800.0}
-    return (run, Kind.STEP, {"gate": "D2.connectivity", "step": ADOPT, "state": state, **about})
+    return (
+        run,
+        LineKind.STEP,
+        {"gate": "D2.connectivity", "step": ADOPT_STEP_TITLE, "state": state, **about},
+    )
 
 
 def ours(name, run):
-    return Namespace(name, f"uid of {name}", (MANAGED_BY, Label(RUN, run)), AT)
+    return Namespace(name, f"uid of {name}", (MANAGED_BY_LABEL, Label(RUN_LABEL_KEY, run)), AT)
 
 
 def plain(name, minutes=1):
@@ -53,14 +57,14 @@ def plain(name, minutes=1):
     ("lines", "there", "dead", "living", "others"),
     [
         (started("a"), [ours("x", "a")], ["x"], [], []),
-        ([*started("a"), ("a", Kind.RUN_END, {})], [ours("x", "a")], ["x"], [], []),
+        ([*started("a"), ("a", LineKind.RUN_END, {})], [ours("x", "a")], ["x"], [], []),
         (started("b"), [ours("x", "b")], [], ["x"], []),
         (started("a"), [ours("x", "elsewhere")], [], [], ["x"]),
         # Exactly that run's, not one whose name begins alike; not our own either.
         (started("a"), [ours("x", "a2"), ours("y", "A"), ours("z", "me")], [], [], ["x", "y"]),
         (started("a"), [ours("x", "")], [], [], ["x"]),
         # Labelled for another tool, or for no run at all.
-        (started("a"), [Namespace("x", "u", (Label(RUN, "a"),))], [], [], []),
+        (started("a"), [Namespace("x", "u", (Label(RUN_LABEL_KEY, "a"),))], [], [], []),
         (started("a"), [plain("rke2-acceptance-dns-a"), plain("default")], [], [], []),
         ([], [plain("cilium-test-1")], [], [], []),
         # A tool that a dead run let make namespaces.
@@ -78,7 +82,9 @@ def plain(name, minutes=1):
     ],
 )
 def test_whose_they_are(lines, there, dead, living, others):
-    found, notes = sort_out(log(*lines, *started("me")), there, "me", lambda run: run == "b", 2.0)
+    found, notes = classify_namespaces(
+        log(*lines, *started("me")), there, "me", lambda run: run == "b", 2.0
+    )
     assert [each.name for each in found] == dead
     assert [name for name in notes if "is running" in notes[name]] == living
     assert [name for name in notes if "not in this log" in notes[name]] == others
@@ -86,8 +92,8 @@ def test_whose_they_are(lines, there, dead, living, others):
 
 
 def claiming(run, state="sending", space="space-a"):
-    about = {"gate": "F2.bound", "step": CLAIMED, "state": state, "space": space}
-    return (run, Kind.STEP, about)
+    about = {"gate": "F2.bound", "step": CLAIM_STEP, "state": state, "space": space}
+    return (run, LineKind.STEP, about)
 
 
 @pytest.mark.parametrize(
@@ -103,17 +109,17 @@ def claiming(run, state="sending", space="space-a"):
         ([claiming("a"), claiming("c", space="space-c")], ["space-a", "space-c"]),
         ([claiming("b")], []),
         ([claiming("me")], []),
-        ([("a", Kind.STEP, {"gate": "F2.bound", "step": CLAIMED, "state": "sending"})], []),
-        ([("a", Kind.STEP, {"gate": None, "step": "make Pod x", "space": "space-a"})], []),
+        ([("a", LineKind.STEP, {"gate": "F2.bound", "step": CLAIM_STEP, "state": "sending"})], []),
+        ([("a", LineKind.STEP, {"gate": None, "step": "make Pod x", "space": "space-a"})], []),
     ],
 )
 def test_where_volumes_may_be_left(lines, spaces):
-    found = claimed_by_dead(log(*lines), "me", lambda run: run == "b")
+    found = find_dead_run_volume_claims(log(*lines), "me", lambda run: run == "b")
     assert list(found) == spaces
     assert set(found.values()) <= {"a", "c"}
 
 
-def step(run, verb, state, name="x", kind=Kind.STEP):
+def step(run, verb, state, name="x", kind=LineKind.STEP):
     return (run, kind, {"gate": "0.8", "step": f"{verb} Secret default/{name}", "state": state})
 
 
@@ -131,11 +137,13 @@ SENT = step("a", "make", "sending")
         *(([SENT, step(run, "remove", "done")], {}) for run in ("a", "b")),
         ([SENT, step("b", "remove", "done", "y")], {"x": "a"}),
         ([step("me", "make", "sending")], {}),
-        ([step("a", "make", "sending", kind=Kind.LATCH)], {}),
+        ([step("a", "make", "sending", kind=LineKind.LATCH)], {}),
     ],
 )
 def test_which_secrets_may_be_left(lines, left):
-    assert {name: it.run for name, it in not_seen_gone(log(*lines), "me", SECRET).items()} == left
+    assert {
+        name: it.run for name, it in find_unremoved_objects(log(*lines), "me", SECRET_STEPS).items()
+    } == left
 
 
 FIELDS = "step", "state", "of"
@@ -166,13 +174,21 @@ GONE = ("remove Namespace x", "done", "me")
     ],
 )
 def test_what_an_interrupted_run_says_it_removed(steps, text):
-    lines = log(*(("me", Kind.STEP, dict(zip(FIELDS, each, strict=False))) for each in steps))
-    assert (undone(lines, "me"), undone(lines, "another")) == (text, "")
+    lines = log(*(("me", LineKind.STEP, dict(zip(FIELDS, each, strict=False))) for each in steps))
+    assert (describe_removed_objects(lines, "me"), describe_removed_objects(lines, "another")) == (
+        text,
+        "",
+    )
 
 
-def line(kind=Kind.LATCH, **changes):
-    fields = {"gate": "G.4", "step": TITLE, "state": "set", "identity": "here"} | changes
-    return Line.after(EMPTY, at=AT, run="r", kind=kind, fields=fields)
+def line(kind=LineKind.LATCH, **changes):
+    fields = {
+        "gate": "G.4",
+        "step": CLEANUP_STOP_STEP,
+        "state": "set",
+        "identity": "here",
+    } | changes
+    return LogLine.from_previous(EMPTY_HEAD, at=AT, run="r", kind=kind, fields=fields)
 
 
 @pytest.mark.parametrize(
@@ -185,8 +201,8 @@ def line(kind=Kind.LATCH, **changes):
         (line(), None, True),
         (line(gate="F2.enc-ii"), "here", False),
         (line(step="latch"), "here", False),
-        (line(Kind.STEP), "here", False),
+        (line(LineKind.STEP), "here", False),
     ],
 )
 def test_which_lines_tell_of_a_cleanup_stop(seen, identity, counts):
-    assert bool(list(events([seen], "G.4", identity))) is counts
+    assert bool(list(list_cleanup_stop_events([seen], "G.4", identity))) is counts

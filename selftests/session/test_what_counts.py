@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.gates import Phase, lookup
+from rke2_acceptance.gates import Phase, get_gate
 from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.passed import CONTROL_PLANES, RUN, pass_all_before, write
 from selftests.project.tree import ROOT
@@ -26,7 +26,7 @@ def status(reports):
 
 
 def fell(reports, gate):
-    write(Ledger.open(reports, "lab", run=RUN), [lookup(gate)], verdict=Verdict.FAIL)
+    write(Ledger.open(reports, "lab", run=RUN), [get_gate(gate)], verdict=Verdict.FAIL)
 
 
 @pytest.mark.parametrize(

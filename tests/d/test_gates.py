@@ -4,28 +4,28 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.asking.findings import all_of, require_none
-from rke2_acceptance.asking.waiting import clears, joining, readiness
-from rke2_acceptance.session.marks import gate
-from rke2_acceptance.subjects.nodes.readiness import Staying
-from rke2_acceptance.subjects.nodes.units import running, stays_up
-from rke2_acceptance.subjects.workers.agents import (
-    control_planes_tainted,
-    joined,
-    labelled_exactly,
-    private_kubeconfig,
-    through_the_vip,
-    untainted,
+from rke2_acceptance.components.nodes.readiness import StableReadinessCheck
+from rke2_acceptance.components.nodes.units import check_unit_running, check_unit_stays_up
+from rke2_acceptance.components.workers.agents import (
+    check_control_planes_tainted,
+    check_exactly_workers_labelled,
+    check_kubelet_kubeconfig_private,
+    check_node_untainted,
+    check_worker_joined,
+    check_worker_joins_through_vip,
 )
+from rke2_acceptance.queries.findings import check_all, require_no_findings
+from rke2_acceptance.queries.settling import check_eventually, node_join_policy, node_ready_policy
+from rke2_acceptance.session.marks import gate
 
 if TYPE_CHECKING:
-    from rke2_acceptance.asking.findings import Findings, Wait
-    from rke2_acceptance.asking.host.units import Units
-    from rke2_acceptance.asking.kube.nodes import Nodes
+    from rke2_acceptance.components.nodes.node_heartbeat import NodeHeartbeat
+    from rke2_acceptance.components.nodes.rke2 import Rke2
+    from rke2_acceptance.components.workers.agents import Agents
     from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.subjects.nodes.node_heartbeat import NodeHeartbeat
-    from rke2_acceptance.subjects.nodes.rke2 import Rke2
-    from rke2_acceptance.subjects.workers.agents import Agents
+    from rke2_acceptance.queries.findings import Findings, Wait
+    from rke2_acceptance.queries.host.units import Units
+    from rke2_acceptance.queries.kube.nodes import Nodes
 
 
 @gate("D.1")
@@ -36,19 +36,24 @@ def test_a_worker_is_registered_under_its_own_name(
 
     STOP: a failed gate aborts before the next worker joins.
     """
-    seen, unit = nodes.one.polling(), units.rke2.polling()
+    seen, unit = nodes.node_object.polling(), units.rke2.polling()
 
     def look() -> Findings:
-        return all_of(
-            lambda: joined(seen(node), node, cluster), lambda: running(unit(node), node.name)
+        return check_all(
+            lambda: check_worker_joined(seen(node), node, cluster),
+            lambda: check_unit_running(unit(node), node.name),
         )
 
-    require_none(clears(look, wait, joining(cluster.limits), f"{node.name} joins"))
-    findings = all_of(
-        lambda: through_the_vip(rke2.values(node) or rke2.values.again(node), node, cluster),
-        lambda: stays_up(units.rke2, node, wait),
+    require_no_findings(
+        check_eventually(look, wait, node_join_policy(cluster.limits), f"{node.name} joins")
     )
-    require_none(findings)
+    findings = check_all(
+        lambda: check_worker_joins_through_vip(
+            rke2.config_values(node) or rke2.config_values.refresh(node), node, cluster
+        ),
+        lambda: check_unit_stays_up(units.rke2, node, wait),
+    )
+    require_no_findings(findings)
 
 
 @gate("D.2")
@@ -57,7 +62,7 @@ def test_exactly_the_workers_carry_the_platform_label(nodes: Nodes, cluster: Clu
 
     STOP: a failed gate aborts before the next worker joins.
     """
-    require_none(labelled_exactly(nodes.listed(), cluster))
+    require_no_findings(check_exactly_workers_labelled(nodes.via_api(), cluster))
 
 
 @gate("D.3")
@@ -66,7 +71,7 @@ def test_the_control_planes_have_their_taint(nodes: Nodes, cluster: Cluster) -> 
 
     STOP: a control plane without it takes workload.
     """
-    require_none(control_planes_tainted(nodes.listed(), cluster))
+    require_no_findings(check_control_planes_tainted(nodes.via_api(), cluster))
 
 
 @gate("D.4")
@@ -75,7 +80,7 @@ def test_the_kubelets_kubeconfig_is_private(agents: Agents, node: Node) -> None:
 
     STOP: a failed gate aborts before the next worker joins.
     """
-    require_none(private_kubeconfig(agents.kubeconfig(node), node))
+    require_no_findings(check_kubelet_kubeconfig_private(agents.kubeconfig(node), node))
 
 
 @gate("D.5")
@@ -86,11 +91,14 @@ def test_a_worker_becomes_ready_and_stays_so(
 
     STOP: a worker that stays NotReady is a failure to investigate, never expected.
     """
-    sign, staying = node_heartbeat.of_one.polling(), Staying(cluster.limits)
-    findings = clears(
-        lambda: staying([sign(node)]), wait, readiness(cluster.limits), f"{node.name} is Ready"
+    sign, staying = node_heartbeat.for_node.polling(), StableReadinessCheck(cluster.limits)
+    findings = check_eventually(
+        lambda: staying([sign(node)]),
+        wait,
+        node_ready_policy(cluster.limits),
+        f"{node.name} is Ready",
     )
-    require_none(findings)
+    require_no_findings(findings)
 
 
 @gate("D.6")
@@ -101,11 +109,11 @@ def test_no_taint_is_left_on_a_worker(
 
     STOP: a worker that stays NotReady is a failure to investigate, never expected.
     """
-    seen = nodes.one.polling()
-    findings = clears(
-        lambda: untainted(seen(node), node),
+    seen = nodes.node_object.polling()
+    findings = check_eventually(
+        lambda: check_node_untainted(seen(node), node),
         wait,
-        readiness(cluster.limits),
+        node_ready_policy(cluster.limits),
         f"{node.name} has no taint",
     )
-    require_none(findings)
+    require_no_findings(findings)

@@ -4,25 +4,29 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.asking.findings import all_of, require_none
-from rke2_acceptance.asking.waiting import clears, starting
+from rke2_acceptance.components.cilium.status import (
+    check_agent_on_every_node,
+    check_cilium_status,
+    summarize_cilium_status,
+)
+from rke2_acceptance.components.cilium.traffic import connectivity as tried
+from rke2_acceptance.components.cilium.traffic import hubble as seen
+from rke2_acceptance.components.cilium.traffic.connectivity import run_connectivity_test
+from rke2_acceptance.components.pods.rollouts import Rollouts, check_rollout_completes_in_time
+from rke2_acceptance.queries.findings import check_all, require_no_findings
+from rke2_acceptance.queries.settling import check_eventually, cilium_start_policy
 from rke2_acceptance.session.marks import gate
-from rke2_acceptance.subjects.cilium.status import counted, good, on_every_node
-from rke2_acceptance.subjects.cilium.traffic import connectivity as tried
-from rke2_acceptance.subjects.cilium.traffic import hubble as seen
-from rke2_acceptance.subjects.cilium.traffic.connectivity import connectivity
-from rke2_acceptance.subjects.pods.rollouts import Rollouts, rollout_ends
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rke2_acceptance.asking.findings import Findings, Wait
-    from rke2_acceptance.asking.kube.nodes import Nodes
-    from rke2_acceptance.asking.requests import Follow
+    from rke2_acceptance.components.cilium.status import CiliumStatus
+    from rke2_acceptance.components.cilium.traffic.hubble import Hubble
     from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.short_lived.trial import Trial
-    from rke2_acceptance.subjects.cilium.status import CiliumStatus
-    from rke2_acceptance.subjects.cilium.traffic.hubble import Hubble
+    from rke2_acceptance.queries.findings import Findings, Wait
+    from rke2_acceptance.queries.kube.nodes import Nodes
+    from rke2_acceptance.queries.requests import StreamCommand
+    from rke2_acceptance.sandbox.sandbox import Sandbox
 
     Record = Callable[[str, object], None]
 
@@ -41,30 +45,37 @@ def test_cilium_status_is_good_on_every_node(
 
     STOP: missing cilium-ds pod on any node.
     """
-    told, listed = cilium_status.told.polling(), nodes.listed.polling()
+    told, listed = cilium_status.report.polling(), nodes.via_api.polling()
 
     def look() -> Findings:
         status, registered = told(), listed()
-        record("cilium status", counted(status))
-        return all_of(
-            lambda: good(status, registered, cluster), lambda: on_every_node(status, cluster)
+        record("cilium status", summarize_cilium_status(status))
+        return check_all(
+            lambda: check_cilium_status(status, registered, cluster),
+            lambda: check_agent_on_every_node(status, cluster),
         )
 
-    require_none(clears(look, wait, starting(cluster.limits), "`cilium status` is good"))
-    require_none(rollout_ends(rollouts.cilium.polling(), cluster, wait, starting(cluster.limits)))
+    require_no_findings(
+        check_eventually(look, wait, cilium_start_policy(cluster.limits), "`cilium status` is good")
+    )
+    require_no_findings(
+        check_rollout_completes_in_time(
+            rollouts.cilium.polling(), cluster, wait, cilium_start_policy(cluster.limits)
+        )
+    )
 
 
 @gate("D2.connectivity")
 def test_pods_reach_pods_services_and_the_world(
-    trial: Trial, follow: Follow, record: Record
+    trial: Sandbox, follow: StreamCommand, record: Record
 ) -> None:
     """Runbook D2: `cilium connectivity test` → all tests pass, incl. cross-node pod-to-pod.
 
     STOP: cilium connectivity test failures.
     """
-    report = connectivity(trial, follow)
-    record("connectivity test", tried.told(report))
-    require_none(tried.everything_passed(report))
+    report = run_connectivity_test(trial, follow)
+    record("connectivity test", tried.summarize_connectivity_test(report))
+    require_no_findings(tried.check_connectivity_passed(report))
 
 
 @gate("D2.hubble")
@@ -75,19 +86,23 @@ def test_hubble_relay_hears_every_node(
 
     STOP: hubble observe empty.
     """
-    sample, listed = hubble.status.polling(), nodes.listed.polling()
+    sample, listed = hubble.status.polling(), nodes.via_api.polling()
 
     def look() -> Findings:
         status = sample()
-        record("hubble status", seen.told(status))
-        return all_of(
-            lambda: seen.connected_to_every_node(status, cluster),
-            lambda: seen.as_the_api_has_it(status, listed(), cluster),
+        record("hubble status", seen.summarize_hubble_status(status))
+        return check_all(
+            lambda: seen.check_relay_reaches_all_nodes(status, cluster),
+            lambda: seen.check_relay_node_count(status, listed(), cluster),
         )
 
-    require_none(clears(look, wait, starting(cluster.limits), "hubble-relay hears every node"))
-    again = hubble.status.again
-    require_none(seen.sees_more(again(), again, wait, cluster.limits))
+    require_no_findings(
+        check_eventually(
+            look, wait, cilium_start_policy(cluster.limits), "hubble-relay hears every node"
+        )
+    )
+    again = hubble.status.refresh
+    require_no_findings(seen.check_flow_count_grows(again(), again, wait, cluster.limits))
 
 
 @gate("D2.flows")
@@ -98,11 +113,13 @@ def test_hubble_shows_real_flows(
 
     STOP: hubble observe empty.
     """
-    sample, listed = hubble.recent.polling(), nodes.listed.polling()
+    sample, listed = hubble.recent_flows.polling(), nodes.via_api.polling()
 
     def look() -> Findings:
         flows = sample()
-        record("flows", seen.summed(flows))
-        return seen.real_flows(flows, listed())
+        record("flows", seen.summarize_flows(flows))
+        return seen.check_flows_observed(flows, listed())
 
-    require_none(clears(look, wait, starting(cluster.limits), "Hubble shows flows"))
+    require_no_findings(
+        check_eventually(look, wait, cilium_start_policy(cluster.limits), "Hubble shows flows")
+    )

@@ -4,40 +4,47 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.asking.findings import all_of, require_none
-from rke2_acceptance.asking.waiting import clears, readiness, settling
-from rke2_acceptance.session.marks import gate
-from rke2_acceptance.subjects.cilium.ciliumnodes import allocated, one_for_each_node
-from rke2_acceptance.subjects.nodes.readiness import Staying, registered_exactly
-from rke2_acceptance.subjects.nodes.registration import registered_as_planned
-from rke2_acceptance.subjects.nodes.units import all_running, stay_up
-from rke2_acceptance.subjects.pods.components import (
-    AGENT,
-    AUTOSCALER,
-    COREDNS,
-    KUBE_PROXY,
-    METRICS,
-    OPERATOR,
-    RELAY,
-    nowhere_else,
-    one_on_each,
-    places,
-    runs,
+from rke2_acceptance.components.cilium.ciliumnodes import check_ciliumnodes, summarize_pod_cidrs
+from rke2_acceptance.components.nodes.readiness import (
+    StableReadinessCheck,
+    check_no_unexpected_nodes,
 )
-from rke2_acceptance.subjects.pods.rollouts import Rollouts, rollout_ends
-from rke2_acceptance.subjects.workers.agents import labelled_exactly
+from rke2_acceptance.components.nodes.registration import check_nodes_match_inventory
+from rke2_acceptance.components.nodes.units import check_all_units_running, check_units_stay_up
+from rke2_acceptance.components.pods.rollouts import Rollouts, check_rollout_completes_in_time
+from rke2_acceptance.components.pods.system_components import (
+    CILIUM_AGENT,
+    CILIUM_OPERATOR,
+    COREDNS,
+    COREDNS_AUTOSCALER,
+    HUBBLE_RELAY,
+    KUBE_PROXY,
+    METRICS_SERVER,
+    check_component_running,
+    check_no_pods_on_unknown_nodes,
+    check_one_ready_pod_per_node,
+    map_pods_to_nodes,
+)
+from rke2_acceptance.components.workers.agents import check_exactly_workers_labelled
+from rke2_acceptance.queries.findings import check_all, require_no_findings
+from rke2_acceptance.queries.settling import (
+    after_restart_policy,
+    check_eventually,
+    node_ready_policy,
+)
+from rke2_acceptance.session.marks import gate
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rke2_acceptance.asking.findings import Findings, Wait
-    from rke2_acceptance.asking.host.units import Units
-    from rke2_acceptance.asking.kube.nodes import Nodes
-    from rke2_acceptance.asking.kube.pods import Everywhere
+    from rke2_acceptance.components.cilium.ciliumnodes import CiliumNodes
+    from rke2_acceptance.components.nodes.node_heartbeat import NodeHeartbeat
+    from rke2_acceptance.components.pods.system_components import Component, Components
     from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.subjects.cilium.ciliumnodes import CiliumNodes
-    from rke2_acceptance.subjects.nodes.node_heartbeat import NodeHeartbeat
-    from rke2_acceptance.subjects.pods.components import Component, Components
+    from rke2_acceptance.queries.findings import Findings, Wait
+    from rke2_acceptance.queries.host.units import Units
+    from rke2_acceptance.queries.kube.nodes import Nodes
+    from rke2_acceptance.queries.kube.pods import PodList
 
     Record = Callable[[str, object], None]
 
@@ -50,25 +57,29 @@ def test_all_nodes_are_ready_and_stay_so(
 
     STOP: any node not Ready after the retry window.
     """
-    sample, running = node_heartbeat.of_all.polling(), units.rke2_everywhere.polling()
-    staying = Staying(cluster.limits)
+    sample, running = node_heartbeat.for_all_nodes.polling(), units.rke2_by_node.polling()
+    staying = StableReadinessCheck(cluster.limits)
 
     def look() -> Findings:
         seen, states = sample(), running()
-        return all_of(
-            lambda: registered_exactly(seen.registered, cluster),
-            lambda: staying(seen.signs),
-            lambda: all_running(states),
+        return check_all(
+            lambda: check_no_unexpected_nodes(seen.registered_names, cluster),
+            lambda: staying(seen.heartbeats),
+            lambda: check_all_units_running(states),
         )
 
-    require_none(clears(look, wait, readiness(cluster.limits), "all nodes are Ready"))
-    findings = registered_as_planned(nodes.listed(), cluster.nodes, cluster) or stay_up(
-        units.rke2_everywhere(),
-        lambda name: units.rke2.again(cluster.node(name)),
+    require_no_findings(
+        check_eventually(look, wait, node_ready_policy(cluster.limits), "all nodes are Ready")
+    )
+    findings = check_nodes_match_inventory(
+        nodes.via_api(), cluster.nodes, cluster
+    ) or check_units_stay_up(
+        units.rke2_by_node(),
+        lambda name: units.rke2.refresh(cluster.node(name)),
         wait,
         cluster.limits,
     )
-    require_none(findings)
+    require_no_findings(findings)
 
 
 @gate("D2.labels")
@@ -77,11 +88,11 @@ def test_exactly_three_workers_carry_the_exact_label(nodes: Nodes, cluster: Clus
 
     STOP: a platform worker without the exact label.
     """
-    require_none(labelled_exactly(nodes.listed(), cluster))
+    require_no_findings(check_exactly_workers_labelled(nodes.via_api(), cluster))
 
 
-def component_runs(
-    sample: Callable[[], Everywhere],
+def require_component_running(
+    sample: Callable[[], PodList],
     component: Component,
     cluster: Cluster,
     wait: Wait,
@@ -91,14 +102,16 @@ def component_runs(
 
     def look() -> Findings:
         seen = sample()
-        record("pods", places(seen, component))
-        return runs(seen, component)
+        record("pods", map_pods_to_nodes(seen, component))
+        return check_component_running(seen, component)
 
-    require_none(clears(look, wait, settling(cluster.limits), f"{component.name} runs"))
+    require_no_findings(
+        check_eventually(look, wait, after_restart_policy(cluster.limits), f"{component.name} runs")
+    )
 
 
-def component_runs_everywhere(
-    sample: Callable[[], Everywhere],
+def require_component_on_all_nodes(
+    sample: Callable[[], PodList],
     component: Component,
     cluster: Cluster,
     wait: Wait,
@@ -108,14 +121,16 @@ def component_runs_everywhere(
 
     def look() -> Findings:
         seen = sample()
-        record("pods", places(seen, component))
+        record("pods", map_pods_to_nodes(seen, component))
         return (
-            *one_on_each(seen, component, cluster.nodes),
-            *nowhere_else(seen, component, cluster),
+            *check_one_ready_pod_per_node(seen, component, cluster.nodes),
+            *check_no_pods_on_unknown_nodes(seen, component, cluster),
         )
 
-    findings = clears(look, wait, settling(cluster.limits), f"{component.name} runs on each node")
-    require_none(findings)
+    findings = check_eventually(
+        look, wait, after_restart_policy(cluster.limits), f"{component.name} runs on each node"
+    )
+    require_no_findings(findings)
 
 
 @gate("D2.coredns")
@@ -124,7 +139,7 @@ def test_coredns_runs(components: Components, cluster: Cluster, wait: Wait, reco
 
     STOP: the selector returns pods that are not all Running+Ready, or none.
     """
-    component_runs(components.coredns.polling(), COREDNS, cluster, wait, record)
+    require_component_running(components.coredns.polling(), COREDNS, cluster, wait, record)
 
 
 @gate("D2.autoscaler")
@@ -135,7 +150,9 @@ def test_the_coredns_autoscaler_runs(
 
     STOP: the selector returns pods that are not all Running+Ready, or none.
     """
-    component_runs(components.autoscaler.polling(), AUTOSCALER, cluster, wait, record)
+    require_component_running(
+        components.autoscaler.polling(), COREDNS_AUTOSCALER, cluster, wait, record
+    )
 
 
 @gate("D2.metrics")
@@ -146,7 +163,7 @@ def test_metrics_server_runs(
 
     STOP: the selector returns pods that are not all Running+Ready, or none.
     """
-    component_runs(components.metrics.polling(), METRICS, cluster, wait, record)
+    require_component_running(components.metrics.polling(), METRICS_SERVER, cluster, wait, record)
 
 
 @gate("D2.operator")
@@ -157,7 +174,9 @@ def test_two_cilium_operators_run(
 
     STOP: the selector returns pods that are not all Running+Ready, or none.
     """
-    component_runs(components.operators.polling(), OPERATOR, cluster, wait, record)
+    require_component_running(
+        components.operators.polling(), CILIUM_OPERATOR, cluster, wait, record
+    )
 
 
 @gate("D2.relay")
@@ -168,7 +187,7 @@ def test_hubble_relay_runs(
 
     STOP: the selector returns pods that are not all Running+Ready, or none.
     """
-    component_runs(components.relay.polling(), RELAY, cluster, wait, record)
+    require_component_running(components.relay.polling(), HUBBLE_RELAY, cluster, wait, record)
 
 
 @gate("D2.agents")
@@ -179,8 +198,12 @@ def test_one_cilium_agent_runs_on_each_node(
 
     STOP: missing cilium-ds pod on any node.
     """
-    component_runs_everywhere(components.agents.polling(), AGENT, cluster, wait, record)
-    require_none(rollout_ends(rollouts.cilium.polling(), cluster, wait, settling(cluster.limits)))
+    require_component_on_all_nodes(components.agents.polling(), CILIUM_AGENT, cluster, wait, record)
+    require_no_findings(
+        check_rollout_completes_in_time(
+            rollouts.cilium.polling(), cluster, wait, after_restart_policy(cluster.limits)
+        )
+    )
 
 
 @gate("D2.kube-proxy")
@@ -191,7 +214,9 @@ def test_one_kube_proxy_runs_on_each_node(
 
     STOP: the selector returns pods that are not all Running+Ready, or none.
     """
-    component_runs_everywhere(components.kube_proxies.polling(), KUBE_PROXY, cluster, wait, record)
+    require_component_on_all_nodes(
+        components.kube_proxies.polling(), KUBE_PROXY, cluster, wait, record
+    )
 
 
 @gate("D2.ciliumnodes")
@@ -202,11 +227,15 @@ def test_each_node_has_one_ciliumnode_with_addresses_of_its_own(
 
     STOP: any podCIDR outside 10.64.0.0/14; fewer than 6 CiliumNode objects.
     """
-    sample = ciliumnodes.listed.polling()
+    sample = ciliumnodes.by_name.polling()
 
     def look() -> Findings:
         seen = sample()
-        record("podCIDRs", allocated(seen))
-        return one_for_each_node(seen, cluster)
+        record("podCIDRs", summarize_pod_cidrs(seen))
+        return check_ciliumnodes(seen, cluster)
 
-    require_none(clears(look, wait, settling(cluster.limits), "each node has its CiliumNode"))
+    require_no_findings(
+        check_eventually(
+            look, wait, after_restart_policy(cluster.limits), "each node has its CiliumNode"
+        )
+    )

@@ -4,76 +4,86 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.asking.answers import known
-from rke2_acceptance.asking.findings import require_none
+from rke2_acceptance.components.cilium.traffic.network_policy import NetworkPolicyScenario
+from rke2_acceptance.components.pods.dns import (
+    KUBERNETES_SERVICE,
+    KUBERNETES_SERVICE_SHORT,
+    check_resolves_to_service_cidr,
+    summarize_dns_lookup,
+)
+from rke2_acceptance.queries.findings import require_no_findings
+from rke2_acceptance.queries.results import value_or_unknown
+from rke2_acceptance.sandbox.scheduling import (
+    check_pods_on_platform_workers,
+    describe_pod_placements,
+)
 from rke2_acceptance.session.marks import gate
-from rke2_acceptance.short_lived.scheduling import on_platform_workers, places
-from rke2_acceptance.subjects.cilium.traffic.isolation_trial import Isolation
-from rke2_acceptance.subjects.pods.dns import KUBERNETES_SERVICE, SHORT, facts, resolves_to_services
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from rke2_acceptance.components.pods.dns import Dns
     from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.short_lived.trial import Trial
-    from rke2_acceptance.subjects.pods.dns import Dns
+    from rke2_acceptance.sandbox.sandbox import Sandbox
 
     Record = Callable[[str, object], None]
 
 
 @gate("D2.dns")
 def test_the_kubernetes_service_resolves_from_a_pod(
-    trial: Trial, dns: Dns, cluster: Cluster, record: Record
+    trial: Sandbox, dns: Dns, cluster: Cluster, record: Record
 ) -> None:
     """Runbook D2: nslookup of the FQDN in a jessie-dnsutils pod is answered inside 10.68.0.0/16.
 
     STOP: DNS gate failing (zero parsed answers, or any answer outside 10.68.0.0/16).
     """
-    (pod,) = trial.begin(trial.sleeping("rke2-dns-check", "dns_check"))
-    trial.ready(pod, within=cluster.limits.dns_pod_ready)
-    (answer,) = dns.asked(pod, KUBERNETES_SERVICE)
-    record("lookup", facts(answer))
-    require_none(resolves_to_services(answer, cluster))
+    (pod,) = trial.start(trial.build_idle_pod_spec("rke2-dns-check", "dns_check"))
+    trial.wait_until_ready(pod, within=cluster.limits.dns_pod_ready)
+    (answer,) = dns.lookups(pod, KUBERNETES_SERVICE)
+    record("lookup", summarize_dns_lookup(answer))
+    require_no_findings(check_resolves_to_service_cidr(answer, cluster))
 
 
 @gate("D2.dns-utils")
 def test_the_kubernetes_service_resolves_from_busybox(
-    trial: Trial, dns: Dns, cluster: Cluster, record: Record
+    trial: Sandbox, dns: Dns, cluster: Cluster, record: Record
 ) -> None:
     """Runbook D2: `nslookup kubernetes.default` in busybox resolves into 10.68.0.0/16.
 
     STOP: DNS gate failing (zero parsed answers, or any answer outside 10.68.0.0/16).
     """
-    (pod,) = trial.begin(trial.sleeping("dns-utils", "dns_utils"))
-    trial.ready(pod, within=cluster.limits.dns_utils_ready)
-    answer = dns.asked(pod, KUBERNETES_SERVICE)[0]
+    (pod,) = trial.start(trial.build_idle_pod_spec("dns-utils", "dns_utils"))
+    trial.wait_until_ready(pod, within=cluster.limits.dns_utils_ready)
+    answer = dns.lookups(pod, KUBERNETES_SERVICE)[0]
     # Recorded only: with no way out, what the cluster does not know is answered late, or never.
-    short = known(lambda: dns.asked(pod, SHORT)[0])
-    record("lookups", [facts(answer), facts(short)])
-    require_none(resolves_to_services(answer, cluster))
+    short = value_or_unknown(lambda: dns.lookups(pod, KUBERNETES_SERVICE_SHORT)[0])
+    record("lookups", [summarize_dns_lookup(answer), summarize_dns_lookup(short)])
+    require_no_findings(check_resolves_to_service_cidr(answer, cluster))
 
 
 @gate("D2.sched")
-def test_pods_land_on_platform_workers(trial: Trial, cluster: Cluster, record: Record) -> None:
+def test_pods_land_on_platform_workers(trial: Sandbox, cluster: Cluster, record: Record) -> None:
     """Runbook D2: a pod with nodeSelector `wetopi.io/role=platform` lands on a platform worker.
 
     STOP: sched-check not placed on a platform-labeled node.
     """
-    labelled = trial.sleeping("rke2-sched-check", "sched_check", on=cluster.worker_label)
-    unlabelled = trial.sleeping("rke2-sched-any", "sched_check")
-    pods = trial.begin(labelled, unlabelled)
-    landed = trial.landed(*pods, within=cluster.limits.dns_pod_ready)
-    record("placement", places(landed))
-    require_none(on_platform_workers(landed, cluster))
+    labelled = trial.build_idle_pod_spec(
+        "rke2-sched-check", "sched_check", node_selector=cluster.worker_label
+    )
+    unlabelled = trial.build_idle_pod_spec("rke2-sched-any", "sched_check")
+    pods = trial.start(labelled, unlabelled)
+    landed = trial.wait_until_scheduled(*pods, within=cluster.limits.dns_pod_ready)
+    record("placement", describe_pod_placements(landed))
+    require_no_findings(check_pods_on_platform_workers(landed, cluster))
 
 
 @gate("D2.netpol")
-def test_a_default_deny_policy_drops_the_probe(trial: Trial, record: Record) -> None:
+def test_a_default_deny_policy_drops_the_probe(trial: Sandbox, record: Record) -> None:
     """Runbook D2: under default-deny `wget -qO- --timeout=5 http://web` MUST fail (dropped).
 
     STOP: NetworkPolicy probe NOT dropped.
     """
-    isolation = Isolation(trial)
-    isolation.begin()
-    require_none(isolation.deny())
-    record("dropped", isolation.drop())
+    isolation = NetworkPolicyScenario(trial)
+    isolation.set_up()
+    require_no_findings(isolation.apply_policy_and_check())
+    record("dropped", isolation.wait_for_dropped_flows())

@@ -4,39 +4,58 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.asking.findings import all_of, require_none
-from rke2_acceptance.asking.waiting import clears, starting
-from rke2_acceptance.session.marks import gate
-from rke2_acceptance.subjects.cilium.agents import members, served
-from rke2_acceptance.subjects.cilium.cni import (
-    before_cilium,
-    decided_by,
-    installed,
-    no_other_network,
+from rke2_acceptance.components.cilium.agents import check_agent_taint_removed, list_joined_nodes
+from rke2_acceptance.components.cilium.cni import (
+    check_network_before_cilium,
+    check_no_other_cni,
+    describe_pre_install_evidence,
+    list_cilium_objects,
 )
-from rke2_acceptance.subjects.cilium.endpoints import each_pod_has_its_endpoint, on_the_pod_network
-from rke2_acceptance.subjects.cilium.lan import lets_cilium_through, once_tried, ways
-from rke2_acceptance.subjects.cilium.release import as_designed, released
-from rke2_acceptance.subjects.cilium.status import counted, good
-from rke2_acceptance.subjects.pods.components import AGENT, OPERATOR, one_on_each, places, runs
-from rke2_acceptance.subjects.pods.rollouts import Rollouts, rollout_ends
-from rke2_acceptance.subjects.preconditions.bastion.provisioning import found_there, provisioned
+from rke2_acceptance.components.cilium.endpoints import (
+    check_pods_have_endpoints,
+    summarize_pod_network,
+)
+from rke2_acceptance.components.cilium.lan import (
+    check_lan_allows_cilium,
+    summarize_lan_connectivity,
+    wait_for_agent_probes,
+)
+from rke2_acceptance.components.cilium.release import (
+    check_cilium_installation,
+    summarize_cilium_installation,
+)
+from rke2_acceptance.components.cilium.status import check_cilium_status, summarize_cilium_status
+from rke2_acceptance.components.pods.rollouts import Rollouts, check_rollout_completes_in_time
+from rke2_acceptance.components.pods.system_components import (
+    CILIUM_AGENT,
+    CILIUM_OPERATOR,
+    check_component_running,
+    check_one_ready_pod_per_node,
+    map_pods_to_nodes,
+)
+from rke2_acceptance.components.preconditions.bastion.provisioning import (
+    check_bastion_provisioned,
+    summarize_bastion_state,
+)
+from rke2_acceptance.queries.findings import check_all, require_no_findings
+from rke2_acceptance.queries.settling import check_eventually, cilium_start_policy
+from rke2_acceptance.session.marks import gate
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from rke2_acceptance.asking.findings import Findings, Wait
-    from rke2_acceptance.asking.kube.nodes import Nodes, Registered
-    from rke2_acceptance.asking.kube.pods import Pods
+    from rke2_acceptance.components.cilium.endpoints import CiliumEndpoints
+    from rke2_acceptance.components.cilium.lan import CiliumLan
+    from rke2_acceptance.components.cilium.release import CiliumRelease
+    from rke2_acceptance.components.cilium.status import CiliumStatus
+    from rke2_acceptance.components.pods.daemonsets import DaemonSets
+    from rke2_acceptance.components.preconditions.bastion.provisioning import Provisioning
+    from rke2_acceptance.inventory.attestations import Attestation
     from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.inventory.statements import Statement
     from rke2_acceptance.inventory.verdicts import Verdict
-    from rke2_acceptance.subjects.cilium.endpoints import CiliumEndpoints
-    from rke2_acceptance.subjects.cilium.lan import CiliumLan
-    from rke2_acceptance.subjects.cilium.release import CiliumRelease
-    from rke2_acceptance.subjects.cilium.status import CiliumStatus
-    from rke2_acceptance.subjects.pods.daemonsets import DaemonSets
-    from rke2_acceptance.subjects.preconditions.bastion.provisioning import Provisioning
+    from rke2_acceptance.queries.findings import Findings, Wait
+    from rke2_acceptance.queries.kube.nodes import NodeList, Nodes
+    from rke2_acceptance.queries.kube.pods import Pods
 
     Record = Callable[[str, object], None]
 
@@ -49,9 +68,9 @@ def test_the_bastion_is_provisioned(
 
     STOP: any of it missing; a kubeconfig taken before the restore is stale.
     """
-    seen = provisioning.seen()
-    record("provisioning", found_there(seen))
-    require_none(provisioned(seen, cluster))
+    seen = provisioning.bastion_state()
+    record("provisioning", summarize_bastion_state(seen))
+    require_no_findings(check_bastion_provisioned(seen, cluster))
 
 
 @gate("E.1")
@@ -62,25 +81,27 @@ def test_nothing_but_kube_proxy_came_before_cilium(
     cluster: Cluster,
     wait: Wait,
     standing: Mapping[str, Verdict],
-    statement: Callable[[], Statement],
+    statement: Callable[[], Attestation],
     record: Record,
 ) -> None:
     """Runbook E: no CNI already deployed, kube-proxy present, the Cilium agent absent.
 
     STOP: any fail-closed probe rc != 0; absence is proven only by rc 0 with empty stdout.
     """
-    sets, everywhere = daemonsets.listed.polling(), pods.listed.polling()
+    sets, everywhere = daemonsets.all_daemonsets.polling(), pods.via_api.polling()
 
     def look() -> Findings:
         found, seen = sets(), everywhere()
-        cilium = installed(found, seen)
-        record("before Cilium", decided_by(cilium, standing))
-        return all_of(
-            lambda: no_other_network(found),
-            lambda: before_cilium(cilium, seen, cluster, standing, statement),
+        cilium = list_cilium_objects(found, seen)
+        record("before Cilium", describe_pre_install_evidence(cilium, standing))
+        return check_all(
+            lambda: check_no_other_cni(found),
+            lambda: check_network_before_cilium(cilium, seen, cluster, standing, statement),
         )
 
-    require_none(clears(look, wait, starting(cluster.limits), "kube-proxy runs"))
+    require_no_findings(
+        check_eventually(look, wait, cilium_start_policy(cluster.limits), "kube-proxy runs")
+    )
 
 
 @gate("E.2")
@@ -97,22 +118,26 @@ def test_cilium_status_is_good(
 
     STOP: any fail-closed probe rc != 0.
     """
-    told, listed = cilium_status.told.polling(), nodes.listed.polling()
-    everywhere = pods.listed.polling()
+    told, listed = cilium_status.report.polling(), nodes.via_api.polling()
+    everywhere = pods.via_api.polling()
 
-    def status_is_good(seen: Registered) -> Findings:
+    def status_is_good(seen: NodeList) -> Findings:
         status = told()
-        record("cilium status", counted(status))
-        return good(status, seen, cluster)
+        record("cilium status", summarize_cilium_status(status))
+        return check_cilium_status(status, seen, cluster)
 
     def look() -> Findings:
         seen = listed()
-        return all_of(
+        return check_all(
             lambda: status_is_good(seen),
-            lambda: one_on_each(everywhere(), AGENT, members(seen, cluster)),
+            lambda: check_one_ready_pod_per_node(
+                everywhere(), CILIUM_AGENT, list_joined_nodes(seen, cluster)
+            ),
         )
 
-    require_none(clears(look, wait, starting(cluster.limits), "`cilium status` is good"))
+    require_no_findings(
+        check_eventually(look, wait, cilium_start_policy(cluster.limits), "`cilium status` is good")
+    )
 
 
 @gate("E.3")
@@ -123,18 +148,20 @@ def test_an_agent_serves_each_control_plane(
 
     STOP: cilium-ds pod not Running+Ready on each of the 3 CPs.
     """
-    everywhere, listed = pods.listed.polling(), nodes.listed.polling()
+    everywhere, listed = pods.via_api.polling(), nodes.via_api.polling()
 
     def look() -> Findings:
         seen, registered = everywhere(), listed()
-        record("agents", places(seen, AGENT))
+        record("agents", map_pods_to_nodes(seen, CILIUM_AGENT))
         return (
-            *one_on_each(seen, AGENT, cluster.control_planes),
-            *served(registered, cluster.control_planes),
+            *check_one_ready_pod_per_node(seen, CILIUM_AGENT, cluster.control_planes),
+            *check_agent_taint_removed(registered, cluster.control_planes),
         )
 
-    findings = clears(look, wait, starting(cluster.limits), "an agent serves each control plane")
-    require_none(findings)
+    findings = check_eventually(
+        look, wait, cilium_start_policy(cluster.limits), "an agent serves each control plane"
+    )
+    require_no_findings(findings)
 
 
 @gate("E.4")
@@ -143,14 +170,18 @@ def test_the_operator_runs(pods: Pods, cluster: Cluster, wait: Wait, record: Rec
 
     STOP: cilium-operator not Running+Ready.
     """
-    everywhere = pods.listed.polling()
+    everywhere = pods.via_api.polling()
 
     def look() -> Findings:
         seen = everywhere()
-        record("operators", places(seen, OPERATOR))
-        return runs(seen, OPERATOR, least=1)
+        record("operators", map_pods_to_nodes(seen, CILIUM_OPERATOR))
+        return check_component_running(seen, CILIUM_OPERATOR, min_pods=1)
 
-    require_none(clears(look, wait, starting(cluster.limits), "the Cilium operator runs"))
+    require_no_findings(
+        check_eventually(
+            look, wait, cilium_start_policy(cluster.limits), "the Cilium operator runs"
+        )
+    )
 
 
 @gate("E.5")
@@ -161,9 +192,11 @@ def test_the_node_lan_lets_cilium_through(
 
     STOP: cilium-ds pod not Running+Ready on each of the 3 CPs.
     """
-    lan = once_tried(cilium_lan.between.polling(), wait, starting(cluster.limits))
-    record("node LAN", ways(lan))
-    require_none(lets_cilium_through(lan, cluster))
+    lan = wait_for_agent_probes(
+        cilium_lan.connectivity.polling(), wait, cilium_start_policy(cluster.limits)
+    )
+    record("node LAN", summarize_lan_connectivity(lan))
+    require_no_findings(check_lan_allows_cilium(lan, cluster))
 
 
 @gate("E.6")
@@ -174,15 +207,19 @@ def test_each_pod_has_its_endpoint(
 
     STOP: any fail-closed probe rc != 0.
     """
-    network = cilium_endpoints.network.polling()
+    network = cilium_endpoints.pod_network.polling()
 
     def look() -> Findings:
         seen = network()
-        record("covered", sorted(name for name, _ in seen.shares))
-        record("pod network", on_the_pod_network(seen, cluster))
-        return each_pod_has_its_endpoint(seen, cluster)
+        record("covered", sorted(name for name, _ in seen.pod_cidrs_by_node))
+        record("pod network", summarize_pod_network(seen, cluster))
+        return check_pods_have_endpoints(seen, cluster)
 
-    require_none(clears(look, wait, starting(cluster.limits), "each pod has its CiliumEndpoint"))
+    require_no_findings(
+        check_eventually(
+            look, wait, cilium_start_policy(cluster.limits), "each pod has its CiliumEndpoint"
+        )
+    )
 
 
 @gate("E.7")
@@ -193,7 +230,11 @@ def test_cilium_is_installed_as_designed(
 
     STOP: any fail-closed probe rc != 0.
     """
-    seen = cilium_release.installed()
-    record("installed", released(seen))
-    require_none(as_designed(seen, cluster))
-    require_none(rollout_ends(rollouts.cilium.polling(), cluster, wait, starting(cluster.limits)))
+    seen = cilium_release.installation()
+    record("installed", summarize_cilium_installation(seen))
+    require_no_findings(check_cilium_installation(seen, cluster))
+    require_no_findings(
+        check_rollout_completes_in_time(
+            rollouts.cilium.polling(), cluster, wait, cilium_start_policy(cluster.limits)
+        )
+    )

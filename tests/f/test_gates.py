@@ -5,47 +5,57 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from rke2_acceptance.asking.answers import known
-from rke2_acceptance.asking.findings import all_of, require_none
-from rke2_acceptance.session.marks import gate
-from rke2_acceptance.subjects.ceph.network.address_claims import (
-    Claimants,
-    allocated_as_said,
-    allocation,
-    can_hear,
-    unclaimed,
+from rke2_acceptance.components.ceph.network.address_conflicts import (
+    ArpProbes,
+    check_address_as_attested,
+    check_no_address_conflict,
+    get_attested_address,
+    require_carrier,
 )
-from rke2_acceptance.subjects.ceph.network.ceph_routing import (
+from rke2_acceptance.components.ceph.network.ceph_routing import (
     CephRouting,
-    once_flipped,
-    order_facts,
+    require_routing_enabled,
+    summarize_gate_order,
 )
-from rke2_acceptance.subjects.ceph.network.forwarding import accepts_both_ways
-from rke2_acceptance.subjects.ceph.network.hops import Hops, through_the_gateway
-from rke2_acceptance.subjects.ceph.network.leg import networks_disjoint, way_is_right
-from rke2_acceptance.subjects.ceph.network.nat import nat_only_to_the_wan
-from rke2_acceptance.subjects.ceph.network.ping import Pings, all_answer, largest_fit
-from rke2_acceptance.subjects.ceph.network.rp_filter import (
-    Kernels,
-    filter_settings,
-    nothing_filtered,
+from rke2_acceptance.components.ceph.network.forwarding import check_ceph_traffic_forwarded
+from rke2_acceptance.components.ceph.network.gateway_routes import (
+    check_gateway_routes,
+    check_no_ceph_network_overlap,
 )
-from rke2_acceptance.subjects.ceph.network.tcp_probe import TcpProbes, ports_open
-from rke2_acceptance.subjects.ceph.tofu.changes import names_the_plan, told
-from rke2_acceptance.subjects.ceph.tofu.new_nic import adds_one_nic
-from rke2_acceptance.subjects.preconditions.checkout import clean_main
+from rke2_acceptance.components.ceph.network.hops import Traceroutes, check_traces_use_gateway
+from rke2_acceptance.components.ceph.network.nat import check_nat_limited_to_wan
+from rke2_acceptance.components.ceph.network.ping import (
+    Pings,
+    check_monitors_reply_to_ping,
+    check_path_mtu,
+)
+from rke2_acceptance.components.ceph.network.rp_filter import (
+    ReversePathFilter,
+    check_no_rp_filter_drops,
+    summarize_rp_filter,
+)
+from rke2_acceptance.components.ceph.network.tcp_probe import TcpProbes, check_monitor_ports_open
+from rke2_acceptance.components.ceph.tofu.changes import (
+    require_attested_plan_digest,
+    summarize_tofu_plan,
+)
+from rke2_acceptance.components.ceph.tofu.new_nic import check_plan_adds_one_nic
+from rke2_acceptance.components.preconditions.checkout import check_checkout_on_clean_main
+from rke2_acceptance.queries.findings import check_all, require_no_findings
+from rke2_acceptance.queries.results import value_or_unknown
+from rke2_acceptance.session.marks import gate
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
     from ipaddress import IPv4Address
 
-    from rke2_acceptance.asking.findings import Findings
+    from rke2_acceptance.components.ceph.network.nftables import Rulesets
+    from rke2_acceptance.components.ceph.network.routes import Interface, Routes
+    from rke2_acceptance.components.ceph.tofu.plan import TofuPlans
+    from rke2_acceptance.components.preconditions.checkouts import Checkouts
+    from rke2_acceptance.inventory.attestations import Attestation
     from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.inventory.statements import Statement
-    from rke2_acceptance.subjects.ceph.network.nftables import Rulesets
-    from rke2_acceptance.subjects.ceph.network.routes import Interface, Routes
-    from rke2_acceptance.subjects.ceph.tofu.plan import Plans
-    from rke2_acceptance.subjects.preconditions.checkouts import Checkouts
+    from rke2_acceptance.queries.findings import Findings
 
     Record = Callable[[str, object], None]
     Fact = Callable[[str, str], Any]
@@ -55,32 +65,34 @@ if TYPE_CHECKING:
 
 @gate("F0.plan")
 def test_the_plan_adds_one_nic(
-    tofu: Plans, cluster: Cluster, fact: Fact, record: Record, checkouts: Checkouts
+    tofu: TofuPlans, cluster: Cluster, fact: Fact, record: Record, checkouts: Checkouts
 ) -> None:
     """Runbook F0: ADD of exactly one NIC on wetopi-natgw01 and ZERO destroys; record the output.
 
     STOP: plan shows destroys or extra resource churn.
     """
-    plan = tofu.saved()
-    record("plan", told(plan, cluster))
-    findings = adds_one_nic(plan, cluster, fact("F1.a", "allocation"))
-    require_none(findings or clean_main(checkouts.of_the_plan(), cluster))
+    plan = tofu.saved_plan()
+    record("plan", summarize_tofu_plan(plan, cluster))
+    findings = check_plan_adds_one_nic(plan, cluster, fact("F1.a", "allocation"))
+    require_no_findings(
+        findings or check_checkout_on_clean_main(checkouts.tofu_plan_checkout(), cluster)
+    )
 
 
 @gate("F0.apply")
-def test_the_plan_was_applied(statement: Callable[[], Statement], fact: Fact) -> None:
+def test_the_plan_was_applied(statement: Callable[[], Attestation], fact: Fact) -> None:
     """Runbook F0: a human explicitly reviews the plan and runs the apply; evidence in the log.
 
     STOP: apply fails.
     """
-    names_the_plan(statement(), fact("F0.plan", "plan"))
+    require_attested_plan_digest(statement(), fact("F0.plan", "plan"))
 
 
 @gate("F1.a")
 def test_the_address_is_allocated(
     *,
-    statement: Callable[[], Statement],
-    claimants: Claimants,
+    statement: Callable[[], Attestation],
+    claimants: ArpProbes,
     held: Held,
     ceph_routing: CephRouting,
     cluster: Cluster,
@@ -90,37 +102,41 @@ def test_the_address_is_allocated(
 
     STOP: not verified and recorded before the vars are flipped.
     """
-    address, leg = allocation(statement(), cluster), claimants.leg()
+    address, leg = get_attested_address(statement(), cluster), claimants.ceph_interface()
     record("allocation", str(address))
     record("leg", str(leg) if leg else "none yet")
-    findings = all_of(
-        lambda: allocated_as_said(address, ceph_routing.seen()),
-        lambda: _claimed(address, leg, claimants) if leg and leg.up else (),
+    findings = check_all(
+        lambda: check_address_as_attested(address, ceph_routing.config()),
+        lambda: _check_address_unclaimed(address, leg, claimants) if leg and leg.up else (),
     )
-    require_none(findings)
-    _record_order(ceph_routing, held, record)
+    require_no_findings(findings)
+    _record_routing_order(ceph_routing, held, record)
 
 
-def _record_order(ceph_routing: CephRouting, held: Held, record: Record) -> None:
-    for name, value in order_facts(known(ceph_routing.seen), held(), int(time.time())).items():
+def _record_routing_order(ceph_routing: CephRouting, held: Held, record: Record) -> None:
+    for name, value in summarize_gate_order(
+        value_or_unknown(ceph_routing.config), held(), int(time.time())
+    ).items():
         record(name, value)
 
 
-def _claimed(address: IPv4Address, leg: Interface, claimants: Claimants) -> Findings:
-    can_hear(leg)
-    return unclaimed(claimants.of_address(address))
+def _check_address_unclaimed(
+    address: IPv4Address, interface: Interface, claimants: ArpProbes
+) -> Findings:
+    require_carrier(interface)
+    return check_no_address_conflict(claimants.replies(address))
 
 
 @gate("F1.b")
 def test_the_return_route_has_an_owner(
-    statement: Callable[[], Statement], ceph_routing: CephRouting, held: Held, record: Record
+    statement: Callable[[], Attestation], ceph_routing: CephRouting, held: Held, record: Record
 ) -> None:
     """Runbook F1 (b): who installs the return route on the Ceph hosts; record the mechanism.
 
     STOP: not verified and recorded before the vars are flipped.
     """
     statement()
-    _record_order(ceph_routing, held, record)
+    _record_routing_order(ceph_routing, held, record)
 
 
 @gate("F1.nat")
@@ -137,8 +153,10 @@ def test_addresses_are_changed_towards_the_wan_only(
 
     STOP: not verified and recorded before the vars are flipped.
     """
-    require_none(nat_only_to_the_wan(rulesets.of_gateway(), routes.of_gateway(), cluster))
-    _record_order(ceph_routing, held, record)
+    require_no_findings(
+        check_nat_limited_to_wan(rulesets.on_gateway(), routes.on_gateway(), cluster)
+    )
+    _record_routing_order(ceph_routing, held, record)
 
 
 @gate("F1.f")
@@ -149,9 +167,9 @@ def test_no_network_overlaps_cephs(
 
     STOP: not verified and recorded before the vars are flipped.
     """
-    seen = (routes.of_nodes(), routes.of_gateway(), routes.interfaces())
-    require_none(networks_disjoint(*seen, cluster))
-    _record_order(ceph_routing, held, record)
+    seen = (routes.on_nodes(), routes.on_gateway(), routes.interfaces())
+    require_no_findings(check_no_ceph_network_overlap(*seen, cluster))
+    _record_routing_order(ceph_routing, held, record)
 
 
 @gate("F1.c")
@@ -168,22 +186,28 @@ def test_the_gateway_forwards_both_ways(
 
     STOP: firewall path not open in both directions.
     """
-    once_flipped(ceph_routing.seen(), blocked, record)
-    require_none(accepts_both_ways(rulesets.of_gateway(), routes.interfaces(), cluster))
+    require_routing_enabled(ceph_routing.config(), blocked, record)
+    require_no_findings(
+        check_ceph_traffic_forwarded(rulesets.on_gateway(), routes.interfaces(), cluster)
+    )
 
 
 @gate("F1.d")
 def test_the_reverse_path_filter_drops_nothing(
-    ceph_routing: CephRouting, kernels: Kernels, cluster: Cluster, blocked: Blocked, record: Record
+    ceph_routing: CephRouting,
+    kernels: ReversePathFilter,
+    cluster: Cluster,
+    blocked: Blocked,
+    record: Record,
 ) -> None:
     """Runbook F1 (d): rp_filter; asymmetric drops = missing gate b.
 
     STOP: asymmetric drops.
     """
-    once_flipped(ceph_routing.seen(), blocked, record)
-    filters, drops = kernels.filters(), kernels.drops()
-    record("rp_filter", filter_settings(filters, drops, cluster))
-    require_none(nothing_filtered(drops, filters, cluster))
+    require_routing_enabled(ceph_routing.config(), blocked, record)
+    filters, drops = kernels.settings(), kernels.drops()
+    record("rp_filter", summarize_rp_filter(filters, drops, cluster))
+    require_no_findings(check_no_rp_filter_drops(drops, filters, cluster))
 
 
 @gate("F1.e")
@@ -194,8 +218,8 @@ def test_the_mtu_is_1500(
 
     STOP: MTU probe failing.
     """
-    once_flipped(ceph_routing.seen(), blocked, record)
-    require_none(largest_fit(ping.sized(), cluster))
+    require_routing_enabled(ceph_routing.config(), blocked, record)
+    require_no_findings(check_path_mtu(ping.mtu_probes(), cluster))
 
 
 @gate("F1.gw")
@@ -206,9 +230,11 @@ def test_the_gateway_is_connected(
 
     STOP: missing connected route, wrong next-hop.
     """
-    flip = ceph_routing.seen()
-    once_flipped(flip, blocked, record)
-    require_none(way_is_right(routes.of_gateway(), routes.interfaces(), flip, cluster))
+    flip = ceph_routing.config()
+    require_routing_enabled(flip, blocked, record)
+    require_no_findings(
+        check_gateway_routes(routes.on_gateway(), routes.interfaces(), flip, cluster)
+    )
 
 
 @gate("F1.ping")
@@ -219,15 +245,15 @@ def test_every_node_pings_every_monitor(
 
     STOP: ping loss.
     """
-    once_flipped(ceph_routing.seen(), blocked, record)
-    require_none(all_answer(ping.plain(), cluster))
+    require_routing_enabled(ceph_routing.config(), blocked, record)
+    require_no_findings(check_monitors_reply_to_ping(ping.to_monitors(), cluster))
 
 
 @gate("F1.trace")
 def test_only_the_gateway_is_between(
     *,
     ceph_routing: CephRouting,
-    hops: Hops,
+    hops: Traceroutes,
     routes: Routes,
     cluster: Cluster,
     blocked: Blocked,
@@ -237,9 +263,9 @@ def test_only_the_gateway_is_between(
 
     STOP: wrong next-hop.
     """
-    once_flipped(ceph_routing.seen(), blocked, record)
-    ways, interfaces = routes.of_nodes(), routes.interfaces()
-    require_none(through_the_gateway(hops.traced(), ways, interfaces, cluster))
+    require_routing_enabled(ceph_routing.config(), blocked, record)
+    ways, interfaces = routes.on_nodes(), routes.interfaces()
+    require_no_findings(check_traces_use_gateway(hops.to_monitors(), ways, interfaces, cluster))
 
 
 @gate("F1.3300")
@@ -254,8 +280,8 @@ def test_msgr2_is_open(
 
     STOP: TCP 3300 closed.
     """
-    once_flipped(ceph_routing.seen(), blocked, record)
-    require_none(ports_open(tcp_probe.msgr2(), cluster))
+    require_routing_enabled(ceph_routing.config(), blocked, record)
+    require_no_findings(check_monitor_ports_open(tcp_probe.msgr2(), cluster))
 
 
 @gate("F1.6789")
@@ -270,5 +296,5 @@ def test_msgr1_is_open(
 
     STOP: TCP 6789 closed.
     """
-    once_flipped(ceph_routing.seen(), blocked, record)
-    require_none(ports_open(tcp_probe.msgr1(), cluster))
+    require_routing_enabled(ceph_routing.config(), blocked, record)
+    require_no_findings(check_monitor_ports_open(tcp_probe.msgr1(), cluster))

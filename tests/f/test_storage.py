@@ -5,39 +5,52 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.asking.findings import all_of, require_none
-from rke2_acceptance.asking.waiting import clears, csi_starts
-from rke2_acceptance.inventory.statements import Statement
-from rke2_acceptance.session.marks import gate
-from rke2_acceptance.subjects.ceph.csi.settings import (
-    dedicated,
-    filled_in,
-    names_the_monitors,
-    names_used,
-    names_what_is_used,
+from rke2_acceptance.components.ceph.csi.settings import (
+    check_csi_config_complete,
+    check_csi_monitors_match,
+    check_dedicated_ceph_user,
+    require_attested_fsid_and_pool,
+    summarize_cluster_ids,
 )
-from rke2_acceptance.subjects.ceph.csi.storage_class import facts as class_facts
-from rke2_acceptance.subjects.ceph.csi.storage_class import is_as_designed
-from rke2_acceptance.subjects.pods.components import CSI, csi_runs, places
-from rke2_acceptance.subjects.pods.rollouts import Rollouts, rollout_ends
-from rke2_acceptance.subjects.preconditions.checkout import clean_main
-from rke2_acceptance.subjects.secrets.at_rest import CLOCK, came_before, ceph_secret
-from rke2_acceptance.subjects.secrets.cleanup_stop import ceph
-from rke2_acceptance.subjects.secrets.encryption import protected, settled
+from rke2_acceptance.components.ceph.csi.storage_class import (
+    check_rbd_storage_class,
+    summarize_storage_class,
+)
+from rke2_acceptance.components.pods.rollouts import Rollouts, check_rollout_completes_in_time
+from rke2_acceptance.components.pods.system_components import (
+    CEPH_CSI,
+    check_csi_pods_running,
+    map_pods_to_nodes,
+)
+from rke2_acceptance.components.preconditions.checkout import check_checkout_on_clean_main
+from rke2_acceptance.components.secrets.at_rest import (
+    PASSED_AT_KEY,
+    get_ceph_secret_ref,
+    require_encryption_checked_first,
+)
+from rke2_acceptance.components.secrets.cleanup_stop import get_ceph_credential
+from rke2_acceptance.components.secrets.encryption import (
+    check_encryption_enabled,
+    wait_for_encryption_status,
+)
+from rke2_acceptance.inventory.attestations import Attestation
+from rke2_acceptance.queries.findings import check_all, require_no_findings
+from rke2_acceptance.queries.settling import check_eventually, csi_start_policy
+from rke2_acceptance.session.marks import gate
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
-    from rke2_acceptance.asking.findings import Wait
+    from rke2_acceptance.components.ceph.csi.settings import CephSettings
+    from rke2_acceptance.components.ceph.csi.storage_class import StorageClasses
+    from rke2_acceptance.components.pods.system_components import Components
+    from rke2_acceptance.components.preconditions.checkouts import Checkouts
+    from rke2_acceptance.components.secrets.at_rest import SecretsAtRest
+    from rke2_acceptance.components.secrets.credential import CredentialCleanup
+    from rke2_acceptance.components.secrets.encryption import Encryption
+    from rke2_acceptance.inventory.attestations import Attestation
     from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.inventory.statements import Statement
-    from rke2_acceptance.subjects.ceph.csi.settings import CephSettings
-    from rke2_acceptance.subjects.ceph.csi.storage_class import StorageClasses
-    from rke2_acceptance.subjects.pods.components import Components
-    from rke2_acceptance.subjects.preconditions.checkouts import Checkouts
-    from rke2_acceptance.subjects.secrets.at_rest import AtRest
-    from rke2_acceptance.subjects.secrets.credential import Cleanup
-    from rke2_acceptance.subjects.secrets.encryption import Encryption
+    from rke2_acceptance.queries.findings import Wait
 
     Record = Callable[[str, object], None]
     Held = Callable[[], Sequence[Mapping[str, object]]]
@@ -47,37 +60,42 @@ if TYPE_CHECKING:
 def test_secrets_are_encrypted_before_the_ceph_secret_is_made(
     *,
     encryption: Encryption,
-    at_rest: AtRest,
+    at_rest: SecretsAtRest,
     wait: Wait,
     held: Held,
     record: Record,
-    statement: Callable[[], Statement],
+    statement: Callable[[], Attestation],
 ) -> None:
     """Runbook F2: before creating the Secret, `rke2 secrets-encrypt status` on all three CPs.
 
     STOP: the check fails: do not create csi-rbd-secret.
     """
     cluster = encryption.cluster
-    findings = protected(settled(encryption.everywhere.polling(), wait, cluster.limits), cluster)
-    require_none(findings)
-    clock, secret = encryption.clock.again(), ceph_secret(cluster)
-    came_before([*held(), {CLOCK: clock}], secret, at_rest.version.again(secret), statement)
-    record(CLOCK, clock)
+    findings = check_encryption_enabled(
+        wait_for_encryption_status(encryption.cluster_status.polling(), wait, cluster.limits),
+        cluster,
+    )
+    require_no_findings(findings)
+    clock, secret = encryption.latest_server_time.refresh(), get_ceph_secret_ref(cluster)
+    require_encryption_checked_first(
+        [*held(), {PASSED_AT_KEY: clock}], secret, at_rest.version.refresh(secret), statement
+    )
+    record(PASSED_AT_KEY, clock)
 
 
 @gate("F2.enc-ii")
-def test_etcd_keeps_the_ceph_secret_encrypted(cleanup: Cleanup) -> None:
+def test_etcd_keeps_the_ceph_secret_encrypted(cleanup: CredentialCleanup) -> None:
     """Runbook F2: `etcdctl get /registry/secrets/kube-system/csi-rbd-secret` shows ciphertext.
 
     STOP: plaintext: do not run the csi playbook.
     """
-    require_none(cleanup.kept(ceph(cleanup.cluster)))
+    require_no_findings(cleanup.check_credential_protected(get_ceph_credential(cleanup.cluster)))
 
 
 @gate("F2.pre")
 def test_the_driver_may_be_installed_with_what_there_is(
     ceph_settings: CephSettings,
-    statement: Callable[[], Statement],
+    statement: Callable[[], Attestation],
     record: Record,
     checkouts: Checkouts,
 ) -> None:
@@ -85,16 +103,19 @@ def test_the_driver_may_be_installed_with_what_there_is(
 
     STOP: the playbook fails early on placeholders or a missing secret, by design.
     """
-    seen, cluster = ceph_settings.at_head(), ceph_settings.cluster
-    record("files", names_used(seen))
-    findings = all_of(lambda: filled_in(seen), lambda: dedicated(ceph_settings.user.again()))
+    seen, cluster = ceph_settings.committed_config(), ceph_settings.cluster
+    record("files", summarize_cluster_ids(seen))
+    findings = check_all(
+        lambda: check_csi_config_complete(seen),
+        lambda: check_dedicated_ceph_user(ceph_settings.user.refresh()),
+    )
     findings = (
         findings
-        or names_the_monitors(seen, cluster)
-        or clean_main(checkouts.infrastructure().checkout, cluster)
+        or check_csi_monitors_match(seen, cluster)
+        or check_checkout_on_clean_main(checkouts.infrastructure().checkout, cluster)
     )
-    require_none(findings)
-    names_what_is_used(statement(), seen, cluster)
+    require_no_findings(findings)
+    require_attested_fsid_and_pool(statement(), seen, cluster)
 
 
 @gate("F2.pods")
@@ -106,11 +127,15 @@ def test_the_csi_driver_runs(
     STOP: look at the provisioner's logs.
     """
     pods = components.csi.polling()
-    lag = csi_starts(cluster.limits)
-    findings = clears(lambda: csi_runs(pods(), cluster), wait, lag, "the CSI driver runs")
-    record("pods", places(components.csi(), CSI))
-    findings = findings or rollout_ends(rollouts.csi.polling(), cluster, wait, lag)
-    require_none(findings)
+    lag = csi_start_policy(cluster.limits)
+    findings = check_eventually(
+        lambda: check_csi_pods_running(pods(), cluster), wait, lag, "the CSI driver runs"
+    )
+    record("pods", map_pods_to_nodes(components.csi(), CEPH_CSI))
+    findings = findings or check_rollout_completes_in_time(
+        rollouts.csi.polling(), cluster, wait, lag
+    )
+    require_no_findings(findings)
 
 
 @gate("F2.class")
@@ -121,6 +146,6 @@ def test_the_storage_class_is_as_designed(
 
     STOP: run the playbook, or correct the class by a reviewed pull request.
     """
-    seen = storage_classes.seen()
-    record("class", class_facts(seen))
-    require_none(is_as_designed(seen, cluster))
+    seen = storage_classes.rbd_class()
+    record("class", summarize_storage_class(seen))
+    require_no_findings(check_rbd_storage_class(seen, cluster))

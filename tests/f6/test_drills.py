@@ -4,36 +4,40 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.components.control_plane.outage import ControlPlaneOutage
+from rke2_acceptance.components.restore.cleanup import clean_up_after_restore
+from rke2_acceptance.components.restore.restore import RestoreDrill
+from rke2_acceptance.components.restore.snapshot import quorum
+from rke2_acceptance.components.restore.snapshot.take import (
+    reverify_copies_if_stale,
+    take_snapshot,
+    verify_snapshot_copies,
+)
 from rke2_acceptance.drills.run_drill import run_drill
 from rke2_acceptance.session.marks import gate
-from rke2_acceptance.subjects.control_plane.outage import ControlPlaneOutage
-from rke2_acceptance.subjects.restore.restore import Restore
-from rke2_acceptance.subjects.restore.snapshot import quorum
-from rke2_acceptance.subjects.restore.snapshot.take import prove, still_proved, take
-from rke2_acceptance.subjects.restore.tidying import tidy
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rke2_acceptance.drills.availability.watch import Watch
+    from rke2_acceptance.components.restore.snapshot.shared_state import RestoreState
+    from rke2_acceptance.components.restore.snapshot.take import Copier, Snapshot
+    from rke2_acceptance.drills.availability.monitor import AvailabilityMonitor
     from rke2_acceptance.drills.context import DrillContext
     from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.subjects.restore.snapshot.memory import Memory
-    from rke2_acceptance.subjects.restore.snapshot.take import Copier, Snapshot
 
     Record = Callable[[str, object], None]
 
 
 @gate("P2")
 def test_a_snapshot_is_saved_and_copied_off_cp01(
-    drill_context: DrillContext, copier: Copier, memory: Memory, record: Record
+    drill_context: DrillContext, copier: Copier, memory: RestoreState, record: Record
 ) -> None:
     """Runbook P2: `rke2 etcd-snapshot save --name pre-addons-fase6`, `ls`, copy it to ops01.
 
     STOP: any P1-P4 item not PASS → do NOT run F6-2/F6-3.
     """
-    memory.snapshot = take(drill_context, copier)
-    record("snapshot", memory.snapshot.facts())
+    memory.snapshot = take_snapshot(drill_context, copier)
+    record("snapshot", memory.snapshot.summarize())
 
 
 @gate("P3")
@@ -42,7 +46,7 @@ def test_both_copies_have_the_same_sha256(drill_context: DrillContext, snapshot:
 
     STOP: mismatch → re-copy and re-verify before anything else.
     """
-    prove(drill_context, snapshot)
+    verify_snapshot_copies(drill_context, snapshot)
 
 
 @gate("P4")
@@ -51,45 +55,49 @@ def test_a_named_human_authorizes_the_downtime(drill_context: DrillContext, reco
 
     STOP: no recorded authorization line = gate NOT passed.
     """
-    drill_context.authorization.check()
-    record("authorization", drill_context.authorization.fields())
+    drill_context.authorization.require_not_expired()
+    record("authorization", drill_context.authorization.to_log_fields())
 
 
 @gate("F6-2")
 def test_one_control_plane_fails_and_the_api_survives(
-    drill_context: DrillContext, watch: Watch, memory: Memory, snapshot: Snapshot, cluster: Cluster
+    drill_context: DrillContext,
+    watch: AvailabilityMonitor,
+    memory: RestoreState,
+    snapshot: Snapshot,
+    cluster: Cluster,
 ) -> None:
     """Runbook F6-2: stop rke2-server on cp02; readyz → ok throughout; start it; 3 members.
 
     STOP: API via VIP fails while one CP is stopped.
     """
-    drill_context.only_control_planes()
-    still_proved(drill_context, snapshot)
-    quorum.still_proved(drill_context, memory)
+    drill_context.require_only_control_planes()
+    reverify_copies_if_stale(drill_context, snapshot)
+    quorum.reverify_quorum_if_stale(drill_context, memory)
     run_drill(ControlPlaneOutage(drill_context, cluster.control_planes[1].name), watch)
 
 
 @gate("F6-3")
 def test_the_snapshot_is_really_restored(
-    drill_context: DrillContext, memory: Memory, snapshot: Snapshot
+    drill_context: DrillContext, memory: RestoreState, snapshot: Snapshot
 ) -> None:
     """Runbook F6-3: stop all, cluster-reset with the snapshot on cp01, rejoin the peers.
 
     STOP: reset/restore failure is an immediate STOP-and-escalate condition; never retried.
     """
-    drill_context.only_control_planes()
-    quorum.still_proved(drill_context, memory)
-    Restore(drill_context, snapshot).run()
+    drill_context.require_only_control_planes()
+    quorum.reverify_quorum_if_stale(drill_context, memory)
+    RestoreDrill(drill_context, snapshot).run()
 
 
 @gate("F6-2R")
 def test_one_control_plane_fails_after_the_restore(
-    drill_context: DrillContext, watch: Watch, cluster: Cluster
+    drill_context: DrillContext, watch: AvailabilityMonitor, cluster: Cluster
 ) -> None:
     """Runbook F6-3: after the test, re-run F6-2.
 
     STOP: API via VIP fails while one CP is stopped.
     """
-    drill_context.only_control_planes()
+    drill_context.require_only_control_planes()
     run_drill(ControlPlaneOutage(drill_context, cluster.control_planes[1].name), watch)
-    tidy(drill_context)
+    clean_up_after_restore(drill_context)

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from rke2_acceptance.components.argocd.drift import DriftDrill
 from rke2_acceptance.session.marks import gate
-from rke2_acceptance.subjects.argocd.drift import Drift
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -24,4 +24,4 @@ def test_drift_is_seen_and_healed(
 
     STOP: drift is not seen, or not healed within the reconcile interval.
     """
-    Drift(drill_context, record).conduct(defer)
+    DriftDrill(drill_context, record).run(defer)

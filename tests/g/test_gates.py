@@ -5,40 +5,55 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.asking.answers import known
-from rke2_acceptance.asking.findings import all_of, require_none
-from rke2_acceptance.asking.waiting import clears
-from rke2_acceptance.session.marks import gate
-from rke2_acceptance.subjects.argocd.application import (
-    in_order,
-    sync_told,
-    synced_once,
-    syncing,
-    told,
+from rke2_acceptance.components.argocd.application import (
+    check_last_sync_succeeded,
+    check_root_application,
+    summarize_application,
+    summarize_last_sync,
+    sync_wait_policy,
 )
-from rke2_acceptance.subjects.argocd.argocd import CONTROLLER, SERVER, active, pods_told, seven_pods
-from rke2_acceptance.subjects.argocd.cli import pinned_versions, versions_told
-from rke2_acceptance.subjects.argocd.manifest import reviewed_manifest
-from rke2_acceptance.subjects.argocd.repository import connected
-from rke2_acceptance.subjects.preconditions.checkout import clean_main
-from rke2_acceptance.subjects.secrets.at_rest import CLOCK, came_before
-from rke2_acceptance.subjects.secrets.cleanup_stop import initial_admin, repository
-from rke2_acceptance.subjects.secrets.encryption import protected, settled
+from rke2_acceptance.components.argocd.argocd import (
+    APPLICATION_CONTROLLER,
+    ARGOCD_SERVER,
+    check_argocd_pods_ready,
+    check_target_namespace_active,
+    summarize_argocd_pods,
+)
+from rke2_acceptance.components.argocd.cli import check_argocd_versions, summarize_argocd_versions
+from rke2_acceptance.components.argocd.manifest import check_argocd_manifest
+from rke2_acceptance.components.argocd.repository import check_repository_connected
+from rke2_acceptance.components.preconditions.checkout import check_checkout_on_clean_main
+from rke2_acceptance.components.secrets.at_rest import (
+    PASSED_AT_KEY,
+    require_encryption_checked_first,
+)
+from rke2_acceptance.components.secrets.cleanup_stop import (
+    get_argocd_admin_secret_ref,
+    get_repository_credential,
+)
+from rke2_acceptance.components.secrets.encryption import (
+    check_encryption_enabled,
+    wait_for_encryption_status,
+)
+from rke2_acceptance.queries.findings import check_all, require_no_findings
+from rke2_acceptance.queries.results import value_or_unknown
+from rke2_acceptance.queries.settling import check_eventually
+from rke2_acceptance.session.marks import gate
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
-    from rke2_acceptance.asking.findings import Wait
+    from rke2_acceptance.components.argocd.argocd import ArgoCd
+    from rke2_acceptance.components.argocd.cli import ArgoCdCli
+    from rke2_acceptance.components.argocd.manifest import ArgoCdManifest
+    from rke2_acceptance.components.argocd.repository import ArgoCdRepository
+    from rke2_acceptance.components.preconditions.checkouts import Checkouts
+    from rke2_acceptance.components.secrets.at_rest import SecretsAtRest
+    from rke2_acceptance.components.secrets.credential import CredentialCleanup
+    from rke2_acceptance.components.secrets.encryption import Encryption
+    from rke2_acceptance.inventory.attestations import Attestation
     from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.inventory.statements import Statement
-    from rke2_acceptance.subjects.argocd.argocd import ArgoCd
-    from rke2_acceptance.subjects.argocd.cli import ArgoCdCli
-    from rke2_acceptance.subjects.argocd.manifest import ArgoCdManifest
-    from rke2_acceptance.subjects.argocd.repository import ArgoCdRepository
-    from rke2_acceptance.subjects.preconditions.checkouts import Checkouts
-    from rke2_acceptance.subjects.secrets.at_rest import AtRest
-    from rke2_acceptance.subjects.secrets.credential import Cleanup
-    from rke2_acceptance.subjects.secrets.encryption import Encryption
+    from rke2_acceptance.queries.findings import Wait
 
     Record = Callable[[str, object], None]
     Held = Callable[..., Sequence[Mapping[str, object]]]
@@ -51,8 +66,8 @@ def test_the_seven_pods_of_argo_cd_run(argocd: ArgoCd, cluster: Cluster, record:
     STOP: pods not all Running.
     """
     seen = argocd.pods()
-    record("pods", pods_told(seen))
-    require_none(seven_pods(seen, cluster))
+    record("pods", summarize_argocd_pods(seen))
+    require_no_findings(check_argocd_pods_ready(seen, cluster))
 
 
 @gate("G.2")
@@ -61,45 +76,51 @@ def test_client_and_server_are_of_the_pinned_version(
 ) -> None:
     """Runbook G: `argocd version --short` → v3.4.8, client and server."""
     seen = argocd_cli.version()
-    record("versions", versions_told(seen))
-    require_none(pinned_versions(seen, cluster))
+    record("versions", summarize_argocd_versions(seen))
+    require_no_findings(check_argocd_versions(seen, cluster))
 
 
 @gate("G.3")
 def test_secrets_were_encrypted_before_the_credential_was_made(
     *,
     encryption: Encryption,
-    at_rest: AtRest,
+    at_rest: SecretsAtRest,
     wait: Wait,
     held: Held,
     record: Record,
-    statement: Callable[[], Statement],
+    statement: Callable[[], Attestation],
 ) -> None:
     """Runbook G, step 1: check (i) FIRST, before creating the Secret, on all three CPs.
 
     STOP: check (i) fails, before any credential material enters the cluster.
     """
     cluster = encryption.cluster
-    findings = protected(settled(encryption.everywhere.polling(), wait, cluster.limits), cluster)
-    require_none(findings)
-    clock, secret = encryption.clock.again(), repository(cluster).secret
-    checks = [*held("G.3", "F2.enc-i"), {CLOCK: clock}]
-    came_before(checks, secret, at_rest.version.again(secret), statement)
-    record(CLOCK, clock)
+    findings = check_encryption_enabled(
+        wait_for_encryption_status(encryption.cluster_status.polling(), wait, cluster.limits),
+        cluster,
+    )
+    require_no_findings(findings)
+    clock, secret = (
+        encryption.latest_server_time.refresh(),
+        get_repository_credential(cluster).secret,
+    )
+    checks = [*held("G.3", "F2.enc-i"), {PASSED_AT_KEY: clock}]
+    require_encryption_checked_first(checks, secret, at_rest.version.refresh(secret), statement)
+    record(PASSED_AT_KEY, clock)
 
 
 @gate("G.4")
-def test_etcd_keeps_the_repository_credential_encrypted(cleanup: Cleanup) -> None:
+def test_etcd_keeps_the_repository_credential_encrypted(cleanup: CredentialCleanup) -> None:
     """Runbook G, step 3: `etcdctl get /registry/secrets/argocd/repo-infra-https` → ciphertext.
 
     STOP: plaintext → CLEANUP STOP.
     """
     cluster = cleanup.cluster
-    findings = all_of(
-        lambda: cleanup.kept(repository(cluster)),
-        lambda: cleanup.password_kept(initial_admin(cluster)),
+    findings = check_all(
+        lambda: cleanup.check_credential_protected(get_repository_credential(cluster)),
+        lambda: cleanup.check_password_encrypted(get_argocd_admin_secret_ref(cluster)),
     )
-    require_none(findings)
+    require_no_findings(findings)
 
 
 @gate("G.5")
@@ -110,8 +131,13 @@ def test_argo_cd_reaches_the_repository_with_the_labelled_secret(
 
     STOP: argocd repo list not Successful.
     """
-    seen, clock = argocd_cli.repositories.again(), known(lambda: argocd.clock(SERVER))
-    require_none(connected(seen, argocd_repository.registrations.again(), clock, cluster))
+    seen, clock = (
+        argocd_cli.repositories.refresh(),
+        value_or_unknown(lambda: argocd.clock(ARGOCD_SERVER)),
+    )
+    require_no_findings(
+        check_repository_connected(seen, argocd_repository.secrets.refresh(), clock, cluster)
+    )
 
 
 @gate("G.6")
@@ -122,12 +148,17 @@ def test_the_root_application_is_synced_healthy_and_as_reviewed(
 
     STOP: root app not Synced+Healthy after argocd app wait.
     """
-    sample, clock = argocd.application.polling(), known(lambda: argocd.clock(CONTROLLER))
-    what, lag = "the root Application is Synced and Healthy", syncing(cluster.limits)
-    findings = clears(lambda: in_order(sample(), cluster, clock), wait, lag, what)
+    sample, clock = (
+        argocd.application.polling(),
+        value_or_unknown(lambda: argocd.clock(APPLICATION_CONTROLLER)),
+    )
+    what, lag = "the root Application is Synced and Healthy", sync_wait_policy(cluster.limits)
+    findings = check_eventually(
+        lambda: check_root_application(sample(), cluster, clock), wait, lag, what
+    )
     if seen := argocd.application():
-        record("application", told(seen))
-    require_none(findings)
+        record("application", summarize_application(seen))
+    require_no_findings(findings)
 
 
 @gate("G.7")
@@ -137,16 +168,21 @@ def test_the_sync_of_the_root_application_succeeded(
     """Runbook G: `argocd app sync root` → Succeeded (no-op, placeholders only)."""
     sample = argocd.application.polling()
     what = "the root Application's sync ends"
-    findings = clears(lambda: synced_once(sample(), cluster), wait, syncing(cluster.limits), what)
-    require_none(findings)
+    findings = check_eventually(
+        lambda: check_last_sync_succeeded(sample(), cluster),
+        wait,
+        sync_wait_policy(cluster.limits),
+        what,
+    )
+    require_no_findings(findings)
     if seen := argocd.application():
-        record("sync", sync_told(seen))
+        record("sync", summarize_last_sync(seen))
 
 
 @gate("G.8")
 def test_the_namespace_that_the_sync_makes_is_active(argocd: ArgoCd, cluster: Cluster) -> None:
     """Runbook G: `kubectl get ns platform` → Active, created by the sync."""
-    require_none(active(argocd.namespace(), cluster))
+    require_no_findings(check_target_namespace_active(argocd.namespace(), cluster))
 
 
 @gate("G.10")
@@ -157,6 +193,6 @@ def test_the_pinned_manifest_is_the_recorded_one(
     seen = argocd_manifest.pinned()
     if seen:
         record("sha256", seen.sha256)
-    findings = reviewed_manifest(seen, cluster)
-    findings = findings or clean_main(checkouts.on_the_bastion(), cluster)
-    require_none(findings)
+    findings = check_argocd_manifest(seen, cluster)
+    findings = findings or check_checkout_on_clean_main(checkouts.bastion_checkout(), cluster)
+    require_no_findings(findings)

@@ -4,42 +4,49 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.asking.findings import all_of, require_none
+from rke2_acceptance.components.preconditions.ansible_hosts import check_ansible_inventory
+from rke2_acceptance.components.preconditions.checkout import summarize_checkout
+from rke2_acceptance.components.preconditions.checkouts import (
+    check_infrastructure_checkout,
+    check_required_adrs_merged,
+)
+from rke2_acceptance.components.preconditions.group_variables import (
+    check_group_vars_match_inventory,
+    check_network_settings_consistent,
+    summarize_compared_settings,
+)
+from rke2_acceptance.components.preconditions.proxmox import (
+    check_vm_snapshots_predate_rke2,
+    require_inaccessible_vms_attested,
+    summarize_vm_snapshots,
+)
+from rke2_acceptance.components.preconditions.token_file import check_join_token_file
+from rke2_acceptance.components.preconditions.workstation import check_workstation_ready
+from rke2_acceptance.components.secrets.at_rest import check_secret_encrypted
+from rke2_acceptance.components.secrets.encryption import (
+    check_encryption_enabled,
+    get_encryption_defer_reason,
+    wait_for_encryption_status,
+)
+from rke2_acceptance.queries.findings import check_all, require_no_findings
 from rke2_acceptance.session.marks import gate
-from rke2_acceptance.subjects.preconditions.ansible_hosts import reaches_all
-from rke2_acceptance.subjects.preconditions.checkout import recorded
-from rke2_acceptance.subjects.preconditions.checkouts import (
-    decisions_merged,
-    infrastructure_reviewed,
-)
-from rke2_acceptance.subjects.preconditions.controller import controller_ready
-from rke2_acceptance.subjects.preconditions.group_variables import (
-    compared,
-    facts_agree,
-    variables_agree,
-)
-from rke2_acceptance.subjects.preconditions.proxmox import names_the_rest, old_enough
-from rke2_acceptance.subjects.preconditions.proxmox import recorded as dated
-from rke2_acceptance.subjects.preconditions.token_file import token_private
-from rke2_acceptance.subjects.secrets.at_rest import encrypted
-from rke2_acceptance.subjects.secrets.encryption import nothing_to_encrypt, protected, settled
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import NoReturn
 
-    from rke2_acceptance.asking.findings import Wait
+    from rke2_acceptance.components.nodes.rke2 import Rke2
+    from rke2_acceptance.components.preconditions.ansible_hosts import AnsibleHosts
+    from rke2_acceptance.components.preconditions.checkouts import Checkouts
+    from rke2_acceptance.components.preconditions.group_variables import AnsibleGroupVariables
+    from rke2_acceptance.components.preconditions.proxmox import Proxmox
+    from rke2_acceptance.components.preconditions.token_file import TokenFiles
+    from rke2_acceptance.components.preconditions.workstation import Workstation
+    from rke2_acceptance.components.secrets.encryption import Encryption
+    from rke2_acceptance.components.secrets.probe_secret import ProbeSecret
+    from rke2_acceptance.inventory.attestations import Attestation
     from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.inventory.statements import Statement
-    from rke2_acceptance.subjects.nodes.rke2 import Rke2
-    from rke2_acceptance.subjects.preconditions.ansible_hosts import AnsibleHosts
-    from rke2_acceptance.subjects.preconditions.checkouts import Checkouts
-    from rke2_acceptance.subjects.preconditions.controller import Controllers
-    from rke2_acceptance.subjects.preconditions.group_variables import GroupVariablesOf
-    from rke2_acceptance.subjects.preconditions.proxmox import Proxmox
-    from rke2_acceptance.subjects.preconditions.token_file import TokenFiles
-    from rke2_acceptance.subjects.secrets.encryption import Encryption
-    from rke2_acceptance.subjects.secrets.own_secret import OwnSecret
+    from rke2_acceptance.queries.findings import Wait
 
     Record = Callable[[str, object], None]
     Defer = Callable[[str], NoReturn]
@@ -52,8 +59,8 @@ def test_the_decisions_are_merged(checkouts: Checkouts, record: Record) -> None:
     STOP: the decisions are not merged.
     """
     seen = checkouts.docs()
-    record("docs", recorded(seen.checkout))
-    require_none(decisions_merged(seen))
+    record("docs", summarize_checkout(seen.checkout))
+    require_no_findings(check_required_adrs_merged(seen))
 
 
 @gate("0.2")
@@ -65,12 +72,12 @@ def test_the_infrastructure_checkout_is_reviewed_and_clean(
     STOP: 8d836e8 is no longer sufficient.
     """
     seen = checkouts.infrastructure()
-    record("infrastructure", recorded(seen.checkout))
-    require_none(infrastructure_reviewed(seen))
+    record("infrastructure", summarize_checkout(seen.checkout))
+    require_no_findings(check_infrastructure_checkout(seen))
 
 
 @gate("0.3")
-def test_main_is_protected(statement: Callable[[], Statement]) -> None:
+def test_main_is_protected(statement: Callable[[], Attestation]) -> None:
     """Runbook 0.3: main is the reviewed line; all changes land by PR; never commit to it directly.
 
     STOP: main is not protected.
@@ -84,7 +91,7 @@ def test_the_join_token_is_private(token_file: TokenFiles) -> None:
 
     STOP: missing, or not 0600.
     """
-    require_none(token_private(token_file.seen()))
+    require_no_findings(check_join_token_file(token_file.join_token()))
 
 
 @gate("0.5")
@@ -95,38 +102,40 @@ def test_the_ansible_inventory_reaches_every_vm(
 
     STOP: render it anew.
     """
-    require_none(reaches_all(ansible_hosts.rendered(), cluster))
+    require_no_findings(check_ansible_inventory(ansible_hosts.rendered_inventory(), cluster))
 
 
 @gate("0.6")
 def test_each_vm_has_its_snapshot(
-    proxmox: Proxmox, statement: Callable[[], Statement], cluster: Cluster, record: Record
+    proxmox: Proxmox, statement: Callable[[], Attestation], cluster: Cluster, record: Record
 ) -> None:
     """Runbook 0.6: `qm snapshot <vmid> pre-rke2-apply` of every VM, from its Proxmox node.
 
     STOP: a VM without its snapshot has no rollback.
     """
     seen = proxmox.snapshots()
-    record("snapshots", dated(seen, cluster))
-    findings = all_of(
-        lambda: old_enough(seen, cluster.limits), lambda: names_the_rest(statement, cluster)
+    record("snapshots", summarize_vm_snapshots(seen, cluster))
+    findings = check_all(
+        lambda: check_vm_snapshots_predate_rke2(seen, cluster.limits),
+        lambda: require_inaccessible_vms_attested(statement, cluster),
     )
-    require_none(findings)
+    require_no_findings(findings)
 
 
 @gate("0.7")
 def test_the_clusters_facts_agree(
-    group_variables: GroupVariablesOf, cluster: Cluster, record: Record
+    group_variables: AnsibleGroupVariables, cluster: Cluster, record: Record
 ) -> None:
     """Runbook 0.7: VIP in the node LAN, disjoint CIDRs, tls-san = VIP and control planes.
 
     STOP: the facts do not fit together.
     """
-    record("compared", compared(cluster))
-    findings = all_of(
-        lambda: facts_agree(cluster), lambda: variables_agree(group_variables.named(), cluster)
+    record("compared", summarize_compared_settings(cluster))
+    findings = check_all(
+        lambda: check_network_settings_consistent(cluster),
+        lambda: check_group_vars_match_inventory(group_variables.configured_variables(), cluster),
     )
-    require_none(findings)
+    require_no_findings(findings)
 
 
 @gate("0.8")
@@ -134,7 +143,7 @@ def test_secrets_are_encrypted_at_rest(
     *,
     rke2: Rke2,
     encryption: Encryption,
-    own_secret: OwnSecret,
+    own_secret: ProbeSecret,
     wait: Wait,
     defer: Defer,
     record: Record,
@@ -143,20 +152,25 @@ def test_secrets_are_encrypted_at_rest(
 
     STOP: plaintext visible: protection NOT confirmed.
     """
-    if reason := nothing_to_encrypt(rke2.applied(), encryption.cluster):
+    if reason := get_encryption_defer_reason(rke2.applied_servers(), encryption.cluster):
         defer(reason)
-    record("covered", sorted(rke2.applied().names))
+    record("covered", sorted(rke2.applied_servers().names))
     limits, cluster = encryption.cluster.limits, encryption.cluster
-    seen = settled(encryption.everywhere.polling(), wait, limits)
-    require_none(all_of(lambda: protected(seen, cluster), lambda: encrypted(own_secret.stored())))
+    seen = wait_for_encryption_status(encryption.cluster_status.polling(), wait, limits)
+    require_no_findings(
+        check_all(
+            lambda: check_encryption_enabled(seen, cluster),
+            lambda: check_secret_encrypted(own_secret.create_and_read()),
+        )
+    )
 
 
 @gate("0.9")
-def test_the_controller_is_ready(controller: Controllers, cluster: Cluster, record: Record) -> None:
+def test_the_controller_is_ready(controller: Workstation, cluster: Cluster, record: Record) -> None:
     """Runbook 0.9: ansible-core 2.21.3 in the venv; the SSH path opens a sudo-capable shell.
 
     STOP: verify before phases B and C.
     """
-    seen = controller.ready()
+    seen = controller.state()
     record("ansible-core", str(seen.ansible.version))
-    require_none(controller_ready(seen, cluster))
+    require_no_findings(check_workstation_ready(seen, cluster))

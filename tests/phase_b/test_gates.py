@@ -4,30 +4,37 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.asking.findings import require_none, wait_for
+from rke2_acceptance.components.etcd.etcd import check_etcd_voters_where_applied
+from rke2_acceptance.components.nodes.api import check_api_ready
+from rke2_acceptance.components.nodes.network import check_no_packet_loss
+from rke2_acceptance.components.nodes.registration import (
+    check_nodes_match_inventory,
+    summarize_ready_states,
+)
+from rke2_acceptance.components.nodes.rke2 import check_rke2_config
+from rke2_acceptance.components.nodes.units import check_unit_running, check_unit_stays_up
+from rke2_acceptance.components.vip.design import check_keepalived_config
+from rke2_acceptance.components.vip.vip import (
+    check_vip_on_preferred_server,
+    check_vip_stable,
+    format_vip_locations,
+)
+from rke2_acceptance.queries.findings import require_no_findings, wait_for
 from rke2_acceptance.session.marks import gate
-from rke2_acceptance.subjects.etcd.etcd import voters_where_applied
-from rke2_acceptance.subjects.nodes.api import ready
-from rke2_acceptance.subjects.nodes.network import lost_nothing
-from rke2_acceptance.subjects.nodes.registration import ready_states, registered_as_planned
-from rke2_acceptance.subjects.nodes.rke2 import matches_facts
-from rke2_acceptance.subjects.nodes.units import running, stays_up
-from rke2_acceptance.subjects.vip.design import as_designed
-from rke2_acceptance.subjects.vip.vip import held_by_the_best, places, stays_there
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rke2_acceptance.asking.findings import Findings, Wait
-    from rke2_acceptance.asking.host.units import Units
-    from rke2_acceptance.asking.kube.nodes import Nodes
+    from rke2_acceptance.components.etcd.etcd import Etcd
+    from rke2_acceptance.components.nodes.api import Api
+    from rke2_acceptance.components.nodes.network import Network
+    from rke2_acceptance.components.nodes.rke2 import Rke2
+    from rke2_acceptance.components.vip.keepalived import Keepalived
+    from rke2_acceptance.components.vip.vip import Vip
     from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.subjects.etcd.etcd import Etcd
-    from rke2_acceptance.subjects.nodes.api import Api
-    from rke2_acceptance.subjects.nodes.network import Network
-    from rke2_acceptance.subjects.nodes.rke2 import Rke2
-    from rke2_acceptance.subjects.vip.keepalived import Keepalived
-    from rke2_acceptance.subjects.vip.vip import Vip
+    from rke2_acceptance.queries.findings import Findings, Wait
+    from rke2_acceptance.queries.host.units import Units
+    from rke2_acceptance.queries.kube.nodes import Nodes
 
     Record = Callable[[str, object], None]
 
@@ -38,7 +45,7 @@ def test_the_api_is_ready_through_the_vip(api: Api) -> None:
 
     STOP: /readyz via VIP fails.
     """
-    require_none(ready(api.readyz_through_vip()))
+    require_no_findings(check_api_ready(api.readyz_through_vip()))
 
 
 @gate("B.2")
@@ -51,12 +58,12 @@ def test_keepalived_runs_on_the_first_control_plane(
     """
     first, sample = cluster.first_control_plane, units.keepalived.polling()
     wait_for(
-        lambda: running(sample(first), first.name),
+        lambda: check_unit_running(sample(first), first.name),
         wait,
         cluster.limits,
         f"keepalived runs on {first.name}",
     )
-    require_none(stays_up(units.keepalived, first, wait))
+    require_no_findings(check_unit_stays_up(units.keepalived, first, wait))
 
 
 @gate("B.3")
@@ -67,15 +74,15 @@ def test_the_best_ready_control_plane_alone_holds_the_vip(
 
     STOP: /readyz via VIP fails.
     """
-    sample = vip.holding.polling()
+    sample = vip.status.polling()
 
     def look() -> Findings:
         holding = sample()
-        record("vip", places(holding))
-        return held_by_the_best(holding, cluster)
+        record("vip", format_vip_locations(holding))
+        return check_vip_on_preferred_server(holding, cluster)
 
     wait_for(look, wait, cluster.limits, "the best ready control plane alone holds the VIP")
-    require_none(stays_there(vip, wait, record))
+    require_no_findings(check_vip_stable(vip, wait, record))
 
 
 @gate("B.4")
@@ -86,7 +93,7 @@ def test_ping_to_the_vip_loses_nothing(network: Network, record: Record) -> None
     """
     ping = network.ping_vip()
     record("ping", {"duplicates": ping.duplicates, "errors": ping.errors})
-    require_none(lost_nothing(ping))
+    require_no_findings(check_no_packet_loss(ping))
 
 
 @gate("B.5")
@@ -97,9 +104,11 @@ def test_etcd_has_one_voter_per_applied_control_plane(
 
     STOP: etcd member count != 1.
     """
-    membership, applied = etcd.membership(), rke2.applied()
+    membership, applied = etcd.membership(), rke2.applied_servers()
     record("applied", sorted(applied.names))
-    require_none(voters_where_applied(membership, applied, applied_before, cluster))
+    require_no_findings(
+        check_etcd_voters_where_applied(membership, applied, applied_before, cluster)
+    )
 
 
 @gate("B.6")
@@ -110,9 +119,9 @@ def test_the_first_control_plane_is_registered(
 
     STOP: /readyz via VIP fails.
     """
-    seen = nodes.registered()
-    record("nodes", ready_states(seen, cluster))
-    require_none(registered_as_planned(seen, [cluster.first_control_plane], cluster))
+    seen = nodes.via_kubectl()
+    record("nodes", summarize_ready_states(seen, cluster))
+    require_no_findings(check_nodes_match_inventory(seen, [cluster.first_control_plane], cluster))
 
 
 @gate("B.7")
@@ -123,8 +132,8 @@ def test_keepalived_is_configured_as_designed(
 
     STOP: keepalived not active on cp01.
     """
-    record("applied", sorted(rke2.applied().names))
-    require_none(as_designed(keepalived.configuration(), cluster))
+    record("applied", sorted(rke2.applied_servers().names))
+    require_no_findings(check_keepalived_config(keepalived.configuration(), cluster))
 
 
 @gate("B.8")
@@ -133,5 +142,5 @@ def test_rke2_is_configured_as_the_facts_say(rke2: Rke2, cluster: Cluster, recor
 
     STOP: any playbook play fails.
     """
-    record("applied", sorted(rke2.applied().names))
-    require_none(matches_facts(rke2.configuration(), cluster))
+    record("applied", sorted(rke2.applied_servers().names))
+    require_no_findings(check_rke2_config(rke2.configuration(), cluster))

@@ -4,33 +4,41 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.asking.findings import all_of, require_none, wait_for
-from rke2_acceptance.session.marks import gate
-from rke2_acceptance.subjects.etcd.etcd import voters_on_every_control_plane
-from rke2_acceptance.subjects.etcd.status import of_the_pinned_version
-from rke2_acceptance.subjects.nodes.api import ready
-from rke2_acceptance.subjects.nodes.registration import (
-    ready_states,
-    registered,
-    registered_as_planned,
-    taints,
+from rke2_acceptance.components.etcd.etcd import check_etcd_voter_on_every_server
+from rke2_acceptance.components.etcd.status import check_etcd_version_matches
+from rke2_acceptance.components.nodes.api import check_api_ready
+from rke2_acceptance.components.nodes.registration import (
+    check_nodes_match_inventory,
+    check_nodes_registered,
+    summarize_control_plane_taints,
+    summarize_ready_states,
 )
-from rke2_acceptance.subjects.nodes.units import running, stays_up
-from rke2_acceptance.subjects.pods.placement import finished, no_platform_workload, not_registered
-from rke2_acceptance.subjects.vip.vip import held_by_the_best, places, stays_there
+from rke2_acceptance.components.nodes.units import check_unit_running, check_unit_stays_up
+from rke2_acceptance.components.pods.placement import (
+    check_no_workload_on_servers,
+    list_finished_pods_on_servers,
+    require_servers_registered,
+)
+from rke2_acceptance.components.vip.vip import (
+    check_vip_on_preferred_server,
+    check_vip_stable,
+    format_vip_locations,
+)
+from rke2_acceptance.queries.findings import check_all, require_no_findings, wait_for
+from rke2_acceptance.session.marks import gate
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rke2_acceptance.asking.findings import Findings, Wait
-    from rke2_acceptance.asking.host.units import Units
-    from rke2_acceptance.asking.kube.nodes import Nodes
-    from rke2_acceptance.asking.kube.pods import Pods
+    from rke2_acceptance.components.etcd.etcd import Etcd
+    from rke2_acceptance.components.etcd.status import EtcdStatus
+    from rke2_acceptance.components.nodes.api import Api
+    from rke2_acceptance.components.vip.vip import Vip
     from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.subjects.etcd.etcd import Etcd
-    from rke2_acceptance.subjects.etcd.status import EtcdStatus
-    from rke2_acceptance.subjects.nodes.api import Api
-    from rke2_acceptance.subjects.vip.vip import Vip
+    from rke2_acceptance.queries.findings import Findings, Wait
+    from rke2_acceptance.queries.host.units import Units
+    from rke2_acceptance.queries.kube.nodes import Nodes
+    from rke2_acceptance.queries.kube.pods import Pods
 
     Record = Callable[[str, object], None]
 
@@ -43,9 +51,9 @@ def test_etcd_has_one_living_voter_on_each_control_plane(
 
     STOP: member count != 3.
     """
-    findings = voters_on_every_control_plane(etcd.membership(), cluster)
-    findings = findings or of_the_pinned_version(etcd_status.everywhere(), cluster)
-    require_none(findings)
+    findings = check_etcd_voter_on_every_server(etcd.membership(), cluster)
+    findings = findings or check_etcd_version_matches(etcd_status.via_all_servers(), cluster)
+    require_no_findings(findings)
 
 
 @gate("C.2")
@@ -54,7 +62,7 @@ def test_the_api_is_ready_through_the_vip(api: Api) -> None:
 
     STOP: /readyz fails.
     """
-    require_none(ready(api.readyz_through_vip()))
+    require_no_findings(check_api_ready(api.readyz_through_vip()))
 
 
 @gate("C.3")
@@ -65,18 +73,21 @@ def test_keepalived_runs_and_one_control_plane_holds_the_vip(
 
     STOP: keepalived not active on all three CPs.
     """
-    unit, sample = units.keepalived.polling(), vip.holding.polling()
+    unit, sample = units.keepalived.polling(), vip.status.polling()
 
     def look() -> Findings:
         holding = sample()
-        record("vip", places(holding))
-        return all_of(
-            lambda: running(unit(node), node.name), lambda: held_by_the_best(holding, cluster)
+        record("vip", format_vip_locations(holding))
+        return check_all(
+            lambda: check_unit_running(unit(node), node.name),
+            lambda: check_vip_on_preferred_server(holding, cluster),
         )
 
     what = f"keepalived runs on {node.name} and one node holds the VIP"
     wait_for(look, wait, cluster.limits, what)
-    require_none(stays_up(units.keepalived, node, wait) or stays_there(vip, wait, record))
+    require_no_findings(
+        check_unit_stays_up(units.keepalived, node, wait) or check_vip_stable(vip, wait, record)
+    )
 
 
 @gate("C.4")
@@ -85,9 +96,9 @@ def test_the_control_planes_are_registered(nodes: Nodes, cluster: Cluster, recor
 
     STOP: member count != 3.
     """
-    seen = nodes.registered()
-    record("nodes", ready_states(seen, cluster))
-    require_none(registered_as_planned(seen, cluster.control_planes, cluster))
+    seen = nodes.via_kubectl()
+    record("nodes", summarize_ready_states(seen, cluster))
+    require_no_findings(check_nodes_match_inventory(seen, cluster.control_planes, cluster))
 
 
 @gate("C.7")
@@ -98,9 +109,9 @@ def test_the_taints_of_each_control_plane_are_recorded(
 
     STOP: any platform workload found on a CP.
     """
-    seen = nodes.registered()
-    record("taints", taints(seen, cluster))
-    require_none(registered(seen, cluster.control_planes))
+    seen = nodes.via_kubectl()
+    record("taints", summarize_control_plane_taints(seen, cluster))
+    require_no_findings(check_nodes_registered(seen, cluster.control_planes))
 
 
 @gate("C.8")
@@ -111,10 +122,10 @@ def test_no_platform_workload_runs_on_a_control_plane(
 
     STOP: any platform workload found on a CP.
     """
-    seen = pods.everywhere()
-    record("finished", finished(seen, cluster))
-    findings = all_of(
-        lambda: no_platform_workload(seen, cluster),
-        lambda: not_registered(nodes.registered(), cluster),
+    seen = pods.via_kubectl()
+    record("finished", list_finished_pods_on_servers(seen, cluster))
+    findings = check_all(
+        lambda: check_no_workload_on_servers(seen, cluster),
+        lambda: require_servers_registered(nodes.via_kubectl(), cluster),
     )
-    require_none(findings)
+    require_no_findings(findings)

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from rke2_acceptance.components.workers.drain_drill import WorkerDrain
+from rke2_acceptance.components.workers.reboot_drill import WorkerReboot
 from rke2_acceptance.drills.run_drill import run_drill
 from rke2_acceptance.session.marks import gate
-from rke2_acceptance.subjects.workers.drain_drill import WorkerDrain
-from rke2_acceptance.subjects.workers.reboot_drill import WorkerReboot
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rke2_acceptance.drills.availability.watch import Watch
+    from rke2_acceptance.drills.availability.monitor import AvailabilityMonitor
     from rke2_acceptance.drills.context import DrillContext
 
     Record = Callable[[str, Any], None]
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 @gate("W-1")
 def test_a_drained_worker_is_emptied_and_takes_pods_again(
-    drill_context: DrillContext, watch: Watch, record: Record
+    drill_context: DrillContext, watch: AvailabilityMonitor, record: Record
 ) -> None:
     """Runbook W-1: drain rke-platform01; eligible pods are rescheduled; uncordon it: Ready.
 
@@ -31,7 +31,7 @@ def test_a_drained_worker_is_emptied_and_takes_pods_again(
 
 @gate("W-2")
 def test_a_rebooted_worker_comes_back_ready_and_stays_so(
-    drill_context: DrillContext, watch: Watch, record: Record
+    drill_context: DrillContext, watch: AvailabilityMonitor, record: Record
 ) -> None:
     """Runbook W-2: reboot rke-platform02; Ready, label, Cilium agent; no residue after ~5 min.
 

@@ -40,13 +40,15 @@ def is_wildcard(name: str) -> bool:
     return name == "*" or name.endswith(":*")
 
 
-def find_previous(counters: Mapping[str, Counter], name: str) -> Counter | None:
+def find_previous_reading(counters: Mapping[str, Counter], name: str) -> Counter | None:
     """Return the last reading of a counter. `group:*` covers the names that start with `group:`."""
     group, colon, _ = name.partition(":")
     return counters.get(name) or counters.get(f"{group}:*" if colon else "*")
 
 
-def advance(previous: Counter | None, reading: Counter, started: datetime | None) -> Counter:
+def apply_counter_reading(
+    previous: Counter | None, reading: Counter, started: datetime | None
+) -> Counter:
     """Return the reading with the increases of the last 24 hours.
 
     Args:

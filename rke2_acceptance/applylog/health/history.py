@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from rke2_acceptance.applylog.canonical import moment
+from rke2_acceptance.applylog.canonical_json import parse_timestamp
 from rke2_acceptance.applylog.health.counters import (
     DAY,
     Counter,
-    advance,
-    find_previous,
+    apply_counter_reading,
+    find_previous_reading,
     is_wildcard,
 )
 from rke2_acceptance.applylog.health.results import (
@@ -22,7 +22,7 @@ from rke2_acceptance.applylog.health.results import (
     get_findings,
     get_measurements,
 )
-from rke2_acceptance.applylog.record import list_in, table_in
+from rke2_acceptance.applylog.record import dict_or_empty, list_or_empty
 from rke2_acceptance.inventory.verdicts import Verdict
 
 if TYPE_CHECKING:
@@ -85,7 +85,7 @@ class CheckHistory(msgspec.Struct, omit_defaults=True):
 
     def advance_counter(self, name: str, reading: Counter, started: datetime | None) -> Counter:
         """Return what the counter would be after this reading, without storing it."""
-        return advance(find_previous(self.counters, name), reading, started)
+        return apply_counter_reading(find_previous_reading(self.counters, name), reading, started)
 
     def find_baseline(self, name: str, now: datetime) -> Sample | None:
         """Return the earlier sample whose age is closest to 24 hours."""
@@ -108,28 +108,32 @@ class CheckHistory(msgspec.Struct, omit_defaults=True):
         found = {f.id: f for f in reversed(findings) if f.level is not Level.UNKNOWN}
         states = {
             str(name): self.states.get(str(name), record.started)
-            for name in list_in(record.facts.get(STATES))
+            for name in list_or_empty(record.facts.get(STATES))
         }
         self.findings = found if complete else self.findings | found
         self.states = states if complete else self.states | states
 
     def _add_counters(self, record: GateRecord, drills: int) -> None:
-        starts, counters = table_in(record.facts.get(COUNTER_STARTS)), {}
-        for pair in list_in(record.facts.get(COUNTERS)):
+        starts, counters = dict_or_empty(record.facts.get(COUNTER_STARTS)), {}
+        for pair in list_or_empty(record.facts.get(COUNTERS)):
             match pair:
                 case [str(name), int(value)]:
                     reading = Counter(value, record.started, drills)
-                    counters[name] = self.advance_counter(name, reading, _time(starts.get(name)))
+                    counters[name] = self.advance_counter(
+                        name, reading, _parse_optional_time(starts.get(name))
+                    )
         complete = any(map(is_wildcard, counters))
         self.counters = counters if complete else self.counters | counters
 
     def _add_samples(self, record: GateRecord) -> None:
         now = record.started
-        for name, values in table_in(record.facts.get(SAMPLES)).items():
+        for name, values in dict_or_empty(record.facts.get(SAMPLES)).items():
             samples = self.samples.setdefault(name, [])
             if samples and now - samples[-1].at < _SAMPLE_SPACING:
                 continue
-            numbers = tuple(value for value in list_in(values) if isinstance(value, int | float))
+            numbers = tuple(
+                value for value in list_or_empty(values) if isinstance(value, int | float)
+            )
             samples.append(Sample(now, numbers))
             while samples[1:] and now - samples[1].at >= DAY:
                 del samples[0]
@@ -160,8 +164,8 @@ class HealthHistory(msgspec.Struct):
             self.get(record.identity, record.gate).add(record, self.count_drills(record.gate))
 
 
-def _time(value: Any) -> datetime | None:
+def _parse_optional_time(value: Any) -> datetime | None:
     try:
-        return moment(value) if isinstance(value, str) else None
+        return parse_timestamp(value) if isinstance(value, str) else None
     except ValueError:
         return None

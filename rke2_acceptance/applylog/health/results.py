@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import msgspec
 
-from rke2_acceptance.applylog.record import list_in
+from rke2_acceptance.applylog.record import list_or_empty
 
 if TYPE_CHECKING:
     from rke2_acceptance.applylog.record import GateRecord
@@ -150,7 +150,7 @@ def get_measurements(record: GateRecord) -> list[Measurement]:
 def _decode(rows: Any, kind: type[T]) -> list[T]:
     """Convert the rows that have the expected form; a log may come from another release."""
     decoded = []
-    for row in list_in(rows):
+    for row in list_or_empty(rows):
         try:
             decoded.append(msgspec.convert(row, kind))
         except msgspec.ValidationError:

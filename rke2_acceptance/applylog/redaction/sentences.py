@@ -7,9 +7,9 @@ secret's, but what follows describes the named thing and is not its value.
 import re
 from typing import Final
 
-from rke2_acceptance.applylog.redaction.own_text import is_own_phrase, is_own_word
+from rke2_acceptance.applylog.redaction.suite_text import is_suite_phrase, is_suite_word
 
-_CONTEXT: Final = 400
+_CONTEXT_LENGTH: Final = 400
 _NAME: Final = r"[a-z0-9][a-z0-9.-]*"
 _KINDS: Final = (
     r"application|namespace|pod|container|deployment|daemonset|statefulset|replicaset|job|cronjob"
@@ -21,44 +21,48 @@ _OBJECT: Final = re.compile(rf"{_NAMESPACED}|(?i:{_KINDS})[ /]{_NAME}")
 _ENDS_WITH_OBJECT: Final = re.compile(rf"(?<![\w./-])(?:{_OBJECT.pattern})\Z")
 _BARE_KEY: Final = re.compile(r"[ \t]*(?:- )?(?:export )?[\w.]*")
 _QUANTITY: Final = re.compile(r"\d{1,4}(?:[./]\d{1,4})?(?:%|[smhd]|[KMGT]i?B?)?")
-_STATUS: Final = re.compile(r"(?:OOM)?(?:[A-Z][a-z]{1,14}){1,5}")  # Degraded, CrashLoopBackOff
+_STATUS_WORD: Final = re.compile(r"(?:OOM)?(?:[A-Z][a-z]{1,14}){1,5}")  # Degraded, CrashLoopBackOff
 _PASSWORD: Final = re.compile(r"(?i)(?:pass[a-z]*|pwd)\Z")
 _PUNCTUATION: Final = ".,:;()`"
 
 
 def is_object_name(text: str) -> bool:
     """Return whether the text names a Kubernetes object, as `argocd/sealed-secrets` does."""
-    return len(text) <= _CONTEXT and bool(_OBJECT.fullmatch(text))
+    return len(text) <= _CONTEXT_LENGTH and bool(_OBJECT.fullmatch(text))
 
 
 def is_sentence(text: str, value_start: int) -> bool:
     """Return whether the text at `value_start`, behind a name like a secret's, is not a value."""
-    before = text[max(0, value_start - _CONTEXT) : value_start].rpartition("\n")[2]
-    words = text[value_start : value_start + _CONTEXT].partition("\n")[0].split(" ")
+    before = text[max(0, value_start - _CONTEXT_LENGTH) : value_start].rpartition("\n")[2]
+    words = text[value_start : value_start + _CONTEXT_LENGTH].partition("\n")[0].split(" ")
     subject = before.removesuffix(": ")
     opening = " ".join(words[:2]).rstrip(_PUNCTUATION)
     if subject == before or not opening.strip():
         return False
-    if is_own_phrase(f"{subject.rpartition(' ')[2]}: {opening}"):
+    if is_suite_phrase(f"{subject.rpartition(' ')[2]}: {opening}"):
         return True
     if _ENDS_WITH_OBJECT.search(subject):
         return _describes_object(subject, words)
     if _BARE_KEY.fullmatch(subject) or len(words) < 2:
         return False
     if _QUANTITY.fullmatch(words[0]):
-        return _is_ordinary(words[1])
-    return _is_ordinary(words[0]) and " " in opening and is_own_phrase(opening)
+        return _is_ordinary_word(words[1])
+    return _is_ordinary_word(words[0]) and " " in opening and is_suite_phrase(opening)
 
 
-def _describes_object(name: str, words: list[str]) -> bool:
+def _describes_object(name: str, tokens: list[str]) -> bool:
     """Return whether the words start like a description. People make passwords of such words."""
-    first = words[0].strip(_PUNCTUATION)
+    first = tokens[0].strip(_PUNCTUATION)
     if _PASSWORD.search(name):
-        return len(words) > 1 and _is_ordinary(first)
-    return _is_ordinary(first) or bool(_STATUS.fullmatch(first)) or is_own_phrase(words[0])
+        return len(tokens) > 1 and _is_ordinary_word(first)
+    return (
+        _is_ordinary_word(first)
+        or bool(_STATUS_WORD.fullmatch(first))
+        or is_suite_phrase(tokens[0])
+    )
 
 
-def _is_ordinary(word: str) -> bool:
+def _is_ordinary_word(word: str) -> bool:
     """Return whether it is a small quantity or one of the suite's own words."""
     word = word.strip(_PUNCTUATION)
-    return is_own_word(word) or bool(_QUANTITY.fullmatch(word))
+    return is_suite_word(word) or bool(_QUANTITY.fullmatch(word))

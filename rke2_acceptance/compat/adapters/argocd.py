@@ -6,14 +6,14 @@ from typing import TYPE_CHECKING
 
 from msgspec import UNSET
 
-from rke2_acceptance.asking.fields import time_if_any
+from rke2_acceptance.queries.fields import parse_optional_time
 
 if TYPE_CHECKING:
     from datetime import datetime
 
-    from rke2_acceptance.subjects.argocd.api_types import Tracked
-    from rke2_acceptance.subjects.argocd.application import Application
-    from rke2_acceptance.subjects.argocd.cli import Connection
+    from rke2_acceptance.components.argocd.api_types import ManagedResource
+    from rke2_acceptance.components.argocd.application import Application
+    from rke2_acceptance.components.argocd.cli import RepositoryConnection
 
 
 def compared_source(application: Application) -> tuple[str, str, str] | None:
@@ -48,7 +48,7 @@ def self_heals(application: Application) -> bool:
 
 def reconciled_at(application: Application) -> datetime | None:
     """Return when the Application was last compared."""
-    return time_if_any(application.status.reconciled_at)
+    return parse_optional_time(application.status.reconciled_at)
 
 
 def destination_server(application: Application) -> str:
@@ -62,11 +62,11 @@ def source_count(application: Application) -> int:
     return len(application.spec.sources) or int(source != type(source)())
 
 
-def kind_and_name(resource: Tracked) -> str:
+def kind_and_name(resource: ManagedResource) -> str:
     """Return a description of the resource without its namespace."""
     return f"{resource.kind} {resource.name}"
 
 
-def attempted_at(connection: Connection) -> datetime | None:
+def attempted_at(connection: RepositoryConnection) -> datetime | None:
     """Return when the server last tried to connect to the repository."""
-    return time_if_any(connection.connection_state.attempted_at)
+    return parse_optional_time(connection.connection_state.attempted_at)

@@ -6,16 +6,16 @@ from dataclasses import dataclass, fields
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.asking.findings import Finding
 from rke2_acceptance.compat.adapters.containers import as_rows
-from rke2_acceptance.subjects.preconditions.bastion.admin_kubeconfig import Public
+from rke2_acceptance.components.preconditions.bastion.admin_kubeconfig import KubeconfigSummary
+from rke2_acceptance.queries.findings import Finding
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from rke2_acceptance.asking.answers import Unknown
-    from rke2_acceptance.subjects.preconditions.bastion.copied_files import HostsCopy
-    from rke2_acceptance.subjects.preconditions.bastion.provisioning import Provisioned
+    from rke2_acceptance.components.preconditions.bastion.copied_files import HostsJsonCopy
+    from rke2_acceptance.components.preconditions.bastion.provisioning import BastionState
+    from rke2_acceptance.queries.results import Unknown
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,8 +39,8 @@ class Transferred:
 
     where: str
     server: str
-    found: Public | Broken | Unknown | None
-    original: Public | Unknown
+    found: KubeconfigSummary | Broken | Unknown | None
+    original: KubeconfigSummary | Unknown
 
     def __getattr__(self, name: str) -> Any:
         """Serve the attributes of release 0.2, in which this value is the bastion's copy."""
@@ -51,52 +51,61 @@ class Transferred:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _PublicWithOriginal(Public):
-    found: Public
-    original: Public | Unknown
+class _PublicWithOriginal(KubeconfigSummary):
+    found: KubeconfigSummary
+    original: KubeconfigSummary | Unknown
 
 
-def kubeconfig(provisioned: Provisioned, copy: Public | Finding | Unknown, for_0_1: bool) -> Any:
+def kubeconfig(
+    provisioned: BastionState, copy: KubeconfigSummary | Finding | Unknown, for_0_1: bool
+) -> Any:
     """Adapt the kubeconfig, which held both the bastion's copy and the server's own."""
     if for_0_1:
         # The finding about a missing file has no details; that about an unusable one has.
         found = (
-            copy if not isinstance(copy, Finding) else Broken(copy.rows[0]) if copy.rows else None
+            copy
+            if not isinstance(copy, Finding)
+            else Broken(copy.details[0])
+            if copy.details
+            else None
         )
         return Transferred(
-            provisioned.kubeconfig_location, provisioned.vip_url, found, provisioned.original
+            provisioned.kubeconfig_location,
+            provisioned.vip_url,
+            found,
+            provisioned.server_kubeconfig,
         )
-    if not isinstance(copy, Public):
+    if not isinstance(copy, KubeconfigSummary):
         return copy
     values = {field.name: getattr(copy, field.name) for field in fields(copy)}
-    return _PublicWithOriginal(**values, found=copy, original=provisioned.original)
+    return _PublicWithOriginal(**values, found=copy, original=provisioned.server_kubeconfig)
 
 
-def ca_digest(public: Public) -> str:
+def ca_digest(public: KubeconfigSummary) -> str:
     """Return the SHA-256 of the CA's certificate."""
     return public.digests["CA"]
 
 
-def certificate_digest(public: Public) -> str:
+def certificate_digest(public: KubeconfigSummary) -> str:
     """Return the SHA-256 of the client certificate."""
     return public.digests["client certificate"]
 
 
-def leftovers(_provisioned: Provisioned, by_host: Mapping[str, Any], for_0_1: bool) -> Any:
+def leftovers(_provisioned: BastionState, by_host: Mapping[str, Any], for_0_1: bool) -> Any:
     """Adapt the leftover files, which were a tuple."""
     return as_rows(by_host, Leftovers, for_0_1)
 
 
-def file_mode(hosts: HostsCopy) -> str:
+def file_mode(hosts: HostsJsonCopy) -> str:
     """Return the permissions of hosts.json in octal digits."""
     return hosts.provenance["mode"]
 
 
-def file_owner(hosts: HostsCopy) -> str:
+def file_owner(hosts: HostsJsonCopy) -> str:
     """Return the owner of hosts.json."""
     return hosts.provenance["owner"]
 
 
-def changed_at(hosts: HostsCopy) -> datetime:
+def changed_at(hosts: HostsJsonCopy) -> datetime:
     """Return when hosts.json was last written."""
     return datetime.fromisoformat(hosts.provenance["changed"])

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from rke2_acceptance.subjects.ceph.network.nftables import Rule, Ruleset
-    from rke2_acceptance.subjects.ceph.tofu.plan import Change, Resource
+    from rke2_acceptance.components.ceph.network.nftables import Rule, Ruleset
+    from rke2_acceptance.components.ceph.tofu.plan import Change, Resource
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,16 +6,16 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.compat.adapters.containers import as_rows
-from rke2_acceptance.subjects.cilium import status as cilium_status
-from rke2_acceptance.subjects.cilium.status_report import error_texts
+from rke2_acceptance.components.cilium import status as cilium_status
+from rke2_acceptance.components.cilium.status_report import iter_error_messages
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from rke2_acceptance.subjects.cilium.endpoints import Endpoint, PodNetwork
-    from rke2_acceptance.subjects.cilium.health import Health, Probed
-    from rke2_acceptance.subjects.cilium.lan import Lan
-    from rke2_acceptance.subjects.cilium.status_report import Counts, Status
+    from rke2_acceptance.components.cilium.endpoints import Endpoint, PodNetwork
+    from rke2_acceptance.components.cilium.health import AgentHealth, EndpointProbe
+    from rke2_acceptance.components.cilium.lan import LanConnectivity
+    from rke2_acceptance.components.cilium.status_report import CiliumStatusReport, PodCounts
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,32 +64,32 @@ def endpoints(_network: PodNetwork, by_name: Mapping[str, Endpoint], for_0_1: bo
     return as_rows(by_name, make_row, for_0_1)
 
 
-def port_results(lan: Lan) -> tuple[Any, ...]:
+def port_results(lan: LanConnectivity) -> tuple[Any, ...]:
     """Return each pair of nodes with the result of connecting to Hubble's port."""
     return tuple(lan.ports.items())
 
 
-def node_names(lan: Lan) -> tuple[str, ...]:
+def node_names(lan: LanConnectivity) -> tuple[str, ...]:
     """Return the inventory's nodes that are registered."""
     return tuple(lan.agents)
 
 
-def get_probe(health: Health, name: str) -> Probed | None:
+def get_probe(health: AgentHealth, name: str) -> EndpointProbe | None:
     """Return what the agent reports about that node."""
     return health.nodes.get(name)
 
 
-def get_counts(status: Status, component: str) -> Counts | None:
+def get_counts(status: CiliumStatusReport, component: str) -> PodCounts | None:
     """Return the pod counts of that component."""
     return (status.pod_state or {}).get(component)
 
 
-def known_components(status: Status) -> frozenset[str]:
+def known_components(status: CiliumStatusReport) -> frozenset[str]:
     """Return every component that the status mentions."""
     return frozenset({*(status.pod_state or {}), *(status.errors or {})})
 
 
-def disabled_components(status: Status) -> frozenset[str]:
+def disabled_components(status: CiliumStatusReport) -> frozenset[str]:
     """Return the components that are not installed."""
     return frozenset(
         component
@@ -98,18 +98,23 @@ def disabled_components(status: Status) -> frozenset[str]:
     )
 
 
-def collection_error_count(status: Status) -> int:
+def collection_error_count(status: CiliumStatusReport) -> int:
     """Return how many of its own requests the CLI could not complete."""
     return len(status.collection_errors or ())
 
 
-def troubles(status: Status, entries: Iterable[Any], _for_0_1: bool) -> tuple[Trouble, ...]:
+def troubles(
+    status: CiliumStatusReport, entries: Iterable[Any], _for_0_1: bool
+) -> tuple[Trouble, ...]:
     """Adapt the entries: release 0.1 had one for each pod or component that has a problem."""
     result = []
     for component, pod, entry in entries:
         errors, warnings = entry.errors or [], entry.warnings or []
         if errors or warnings:
             agent = (status.cilium_status or {}).get(pod)
-            messages = (*error_texts(errors + warnings), *cilium_status._says(agent))
+            messages = (
+                *iter_error_messages(errors + warnings),
+                *cilium_status._list_agent_problems(agent),
+            )
             result.append(Trouble(component, pod, len(errors), len(warnings), messages))
     return tuple(result)

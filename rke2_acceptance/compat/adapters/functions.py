@@ -5,23 +5,25 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, cast
 
-from rke2_acceptance.subjects.cilium import cni
-from rke2_acceptance.subjects.workers import agents
+from rke2_acceptance.components.cilium import cni
+from rke2_acceptance.components.workers import agents
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rke2_acceptance.asking.findings import Findings
-    from rke2_acceptance.asking.kube.nodes import RegisteredNode
-    from rke2_acceptance.asking.kube.pods import Everywhere
+    from rke2_acceptance.components.pods.daemonsets import DaemonSet
+    from rke2_acceptance.components.workers.worker_drill import WorkerDrill
     from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.subjects.pods.daemonsets import DaemonSet
-    from rke2_acceptance.subjects.workers.worker_drill import WorkerDrill
+    from rke2_acceptance.queries.findings import Findings
+    from rke2_acceptance.queries.kube.nodes import RegisteredNode
+    from rke2_acceptance.queries.kube.pods import PodList
 
 
 def joined(seen: RegisteredNode | None, node: Node, cluster: Cluster | None = None) -> Findings:
     """Check that the node is registered with its address; without a cluster, skip its versions."""
-    return agents.joined(seen, node, cluster or cast("Cluster", SimpleNamespace(versions={})))
+    return agents.check_worker_joined(
+        seen, node, cluster or cast("Cluster", SimpleNamespace(versions={}))
+    )
 
 
 class Installed(list[str]):
@@ -33,11 +35,11 @@ class Installed(list[str]):
         return tuple(self)
 
 
-def installed(daemonsets: Sequence[DaemonSet], pods: Everywhere) -> Installed:
+def installed(daemonsets: Sequence[DaemonSet], pods: PodList) -> Installed:
     """Return the DaemonSet and the pods of Cilium's agent that exist."""
-    return Installed(cni.installed(daemonsets, pods))
+    return Installed(cni.list_cilium_objects(daemonsets, pods))
 
 
 def forbid_touched(drill: WorkerDrill) -> None:
-    """Raise `Refused` if somebody has already cordoned the drill's target."""
-    drill.context.learn(drill._untouched, None)
+    """Raise `DrillRefusedError` if somebody has already cordoned the drill's target."""
+    drill.context.or_placeholder(drill._require_not_cordoned, None)

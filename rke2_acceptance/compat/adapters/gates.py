@@ -29,8 +29,8 @@ def queries_of(gate: gates.Gate) -> tuple[str, ...]:
     # Importing these loads pytest, which a script that only builds a gate does not need.
     from rke2_acceptance.session import batch, observers  # noqa: PLC0415
 
-    if gates.find(gate.id) is None:
+    if gates.find_gate(gate.id) is None:
         return ()
-    fixture_of = {observers.observer(name): name for name in observers.OBSERVERS}
-    queries = batch._named(batch.body_of(gate.id))
+    fixture_of = {observers.get_observer_class(name): name for name in observers.OBSERVERS}
+    queries = batch._find_referenced_queries(batch.get_gate_test(gate.id))
     return tuple(f"{fixture_of[query.owner]}.{query.name}" for query in queries)

@@ -7,9 +7,6 @@ from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
 from rke2_acceptance.applylog.health.history import CheckHistory
 from rke2_acceptance.applylog.health.results import Finding, Level
-from rke2_acceptance.asking.answers import Unknown
-from rke2_acceptance.asking.findings import Finding as GateFinding
-from rke2_acceptance.asking.question import Observer
 from rke2_acceptance.health.checks import (
     certificates,
     control_plane,
@@ -31,6 +28,9 @@ from rke2_acceptance.health.checks.addons import cilium as cilium_checks
 from rke2_acceptance.health.context import HealthContext
 from rke2_acceptance.health.gate_findings import convert_message
 from rke2_acceptance.health.queries.objects import get_first_page, read_pages
+from rke2_acceptance.queries.findings import Finding as GateFinding
+from rke2_acceptance.queries.query import Observer
+from rke2_acceptance.queries.results import Unknown
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -63,19 +63,19 @@ class Look(Observer):
     @classmethod
     def from_context(cls, ctx: HealthContext) -> Look:
         """Return the `Look` that records into the same row as this context."""
-        shared = ctx.cluster, ctx.asker, ctx.check, ctx.now, ctx.facts, ctx.previous_facts
+        shared = ctx.cluster, ctx.client, ctx.check, ctx.now, ctx.facts, ctx.previous_facts
         return cls(*shared, ctx.measure_growth, ctx)
 
     @property
     def context(self) -> HealthContext:
         """The context for today's checks."""
-        shared = self.cluster, self.asker, self.check, self.now, self.facts, self.earlier
+        shared = self.cluster, self.client, self.check, self.now, self.facts, self.earlier
         return self._context or HealthContext(*shared, CheckHistory())
 
     def items(self, listed: str, kind: type[Any]) -> Iterator[Any]:
         """Return the objects of the list at that path of the API."""
         first_page = get_first_page(self.context, str(listed))
-        return read_pages(cast("Pager", self.asker), first_page, kind)
+        return read_pages(cast("Pager", self.client), first_page, kind)
 
     def grown(self, name: str, value: int) -> int:
         """Record a counter, and return how much it has grown in the last 24 hours."""

@@ -11,10 +11,10 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
     from datetime import datetime
 
-    from rke2_acceptance.asking.answers import Unknown
-    from rke2_acceptance.subjects.nodes.node_heartbeat import Sign
-    from rke2_acceptance.subjects.secrets.encryption import Encrypted, EncryptionStatus
-    from rke2_acceptance.subjects.vip.keepalived_config import CheckScript, Config
+    from rke2_acceptance.components.nodes.node_heartbeat import Heartbeat
+    from rke2_acceptance.components.secrets.encryption import ClusterEncryption, EncryptionStatus
+    from rke2_acceptance.components.vip.keepalived_config import CheckScript, KeepalivedConfig
+    from rke2_acceptance.queries.results import Unknown
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,12 +49,14 @@ class Key(str):
         return self.split(" ", 1)[-1]
 
 
-def lease(sign: Sign) -> Lease | None:
+def lease(sign: Heartbeat) -> Lease | None:
     """Return the node's Lease, or None if its kubelet has never renewed one."""
-    return Lease(sign.name, sign.renewed) if sign.renewed else None
+    return Lease(sign.name, sign.lease_renewed_at) if sign.lease_renewed_at else None
 
 
-def encryption_statuses(_owner: Encrypted, by_node: Mapping[str, Any], for_0_1: bool) -> Any:
+def encryption_statuses(
+    _owner: ClusterEncryption, by_node: Mapping[str, Any], for_0_1: bool
+) -> Any:
     """Adapt the statuses, which were a tuple."""
     return as_rows(by_node, StatusOf, for_0_1)
 
@@ -66,9 +68,9 @@ def active_key(_status: EncryptionStatus, key: str, for_0_1: bool) -> str | None
     return None if for_0_1 else key
 
 
-def is_unannotated(encrypted: Encrypted, node: str) -> bool:
+def is_unannotated(encrypted: ClusterEncryption, node: str) -> bool:
     """Return whether the hash of the node's encryption configuration is missing or unknown."""
-    return not encrypted.annotation(node)
+    return not encrypted.get_config_hash(node)
 
 
 def block_user(script: CheckScript, user: str, for_0_1: bool) -> str:
@@ -76,6 +78,6 @@ def block_user(script: CheckScript, user: str, for_0_1: bool) -> str:
     return script.block_user if for_0_1 else user
 
 
-def script_user(config: Config, script: CheckScript) -> str:
+def script_user(config: KeepalivedConfig, script: CheckScript) -> str:
     """Return the user that runs the script; empty if keepalived's default applies."""
     return script.user or config.script_user

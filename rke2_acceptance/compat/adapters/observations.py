@@ -8,19 +8,19 @@ from functools import partial, wraps
 from ipaddress import IPv4Address
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from rke2_acceptance.asking import answers as command_answers
-from rke2_acceptance.asking import fields
-from rke2_acceptance.asking.answers import Misread
-from rke2_acceptance.asking.host import clocks, files, units
-from rke2_acceptance.asking.kube import in_pod, kubectl, objects
-from rke2_acceptance.asking.not_asked import NotAsked
-from rke2_acceptance.asking.question import Draft, Question, by_request
+from rke2_acceptance.queries import fields
+from rke2_acceptance.queries import results as command_answers
+from rke2_acceptance.queries.host import clocks, files, units
+from rke2_acceptance.queries.kube import kubectl, objects, pod_exec
+from rke2_acceptance.queries.not_queried import NotQueried
+from rke2_acceptance.queries.query import DryRunClient, QueryMethod, by_request
+from rke2_acceptance.queries.results import ParseError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from rke2_acceptance.asking.question import Asking, Observer
-    from rke2_acceptance.asking.requests import Request
+    from rke2_acceptance.queries.query import Observer, Query
+    from rke2_acceptance.queries.requests import Request
 
 T = TypeVar("T")
 
@@ -29,22 +29,22 @@ def _no_requests(*_args: Any, **_kwargs: Any) -> Sequence[Request]:
     return ()
 
 
-class Observation(Question[Any, ..., Any]):
+class Observation(QueryMethod[Any, ..., Any]):
     """A question whose requests are declared apart from the method that reads the answers."""
 
     def __init__(
         self,
-        requests: Callable[..., Sequence[Request]],
+        first_requests: Callable[..., Sequence[Request]],
         read: Callable[..., Any],
         then: Callable[..., Sequence[Request]] = _no_requests,
     ) -> None:
         @wraps(read)
-        def method(observer: Observer, /, *args: Any, **kwargs: Any) -> Asking[Any]:
-            answers = yield by_request(requests(observer.cluster, *args, **kwargs))
-            if isinstance(observer.asker, Draft):
+        def method(observer: Observer, /, *args: Any, **kwargs: Any) -> Query[Any]:
+            answers = yield by_request(first_requests(observer.cluster, *args, **kwargs))
+            if isinstance(observer.client, DryRunClient):
                 # A plan lists the later requests without calling `read`.
-                observer.asker.expect(then(observer.cluster, *args, **kwargs))
-                return NotAsked()
+                observer.client.expect(then(observer.cluster, *args, **kwargs))
+                return NotQueried()
             return read(observer, answers, *args, **kwargs)
 
         # The batch looks at the parameters, and callers do not pass `answers`.
@@ -78,42 +78,42 @@ def _accept_mapping(function: Callable[..., T]) -> Callable[..., T]:
     return call
 
 
-ran = _accept_mapping(command_answers.ran)
-succeeded = _accept_mapping(command_answers.succeeded)
-clock_ahead = _accept_mapping(clocks.ahead)
-file_content = _accept_mapping(files.content)
-file_facts = _accept_mapping(files.facts)
-files_found = _accept_mapping(files.found)
-unit_from = _accept_mapping(units.unit_from)
-pod_output = _accept_mapping(in_pod.said)
-kubectl_got = _accept_mapping(kubectl.got)
-api_got = _accept_mapping(objects.got)
-api_got_or_absent = _accept_mapping(objects.got_or_absent)
-api_executed = _accept_mapping(objects.executed)
+ran = _accept_mapping(command_answers.require_executed)
+succeeded = _accept_mapping(command_answers.require_success)
+clock_ahead = _accept_mapping(clocks.read_clock_skew)
+file_content = _accept_mapping(files.read_file_content)
+file_facts = _accept_mapping(files.read_file_stat)
+files_found = _accept_mapping(files.read_found_paths)
+unit_from = _accept_mapping(units.read_unit)
+pod_output = _accept_mapping(pod_exec.read_exec_output)
+kubectl_got = _accept_mapping(kubectl.parse_kubectl_result)
+api_got = _accept_mapping(objects.parse_response)
+api_got_or_absent = _accept_mapping(objects.parse_response_or_none)
+api_executed = _accept_mapping(objects.require_exec_result)
 
 
 def is_number(value: object, what: str) -> int:
-    """Return the value if it is an integer, and raise `Misread` otherwise."""
+    """Return the value if it is an integer, and raise `ParseError` otherwise."""
     if isinstance(value, bool) or not isinstance(value, int):
-        raise Misread(f"{what} is not an integer")
+        raise ParseError(f"{what} is not an integer")
     return value
 
 
 def is_flag(value: object, what: str) -> bool:
-    """Return the value if it is a boolean, and raise `Misread` otherwise."""
+    """Return the value if it is a boolean, and raise `ParseError` otherwise."""
     if not isinstance(value, bool):
-        raise Misread(f"{what} is not true or false")
+        raise ParseError(f"{what} is not true or false")
     return value
 
 
 def is_texts(value: object, what: str) -> tuple[str, ...]:
-    """Return the value if it is an array of strings, and raise `Misread` otherwise."""
-    return tuple(fields.is_text(item, what) for item in fields.is_array(value, what))
+    """Return the value if it is an array of strings, and raise `ParseError` otherwise."""
+    return tuple(fields.require_text(item, what) for item in fields.require_array(value, what))
 
 
 def is_ipv4(value: object, what: str) -> IPv4Address:
-    """Return the value as an IPv4 address, or raise `Misread`."""
+    """Return the value as an IPv4 address, or raise `ParseError`."""
     try:
-        return IPv4Address(fields.is_text(value, what))
+        return IPv4Address(fields.require_text(value, what))
     except ValueError:
-        raise Misread(f"{what} is not an IPv4 address") from None
+        raise ParseError(f"{what} is not an IPv4 address") from None

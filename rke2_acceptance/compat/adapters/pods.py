@@ -5,21 +5,21 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from rke2_acceptance.asking.answers import succeeded, understood
-from rke2_acceptance.asking.kube import kubectl
-from rke2_acceptance.asking.kube.pods import Everywhere, Pods, parse_pods
-from rke2_acceptance.asking.question import Asking, Observer, question
+from rke2_acceptance.queries.kube import kubectl
+from rke2_acceptance.queries.kube.pods import PodList, Pods, parse_pods
+from rke2_acceptance.queries.query import Observer, Query, query
+from rke2_acceptance.queries.results import parse_stdout, require_success
 
 
 class _CompletePods(Observer):
-    @question
-    def everywhere(self) -> Asking[Everywhere]:
+    @query
+    def everywhere(self) -> Query[PodList]:
         """Return the pods of all namespaces, listed with kubectl on the first server."""
         # A complete pod includes its environment, which must not reach the evidence.
-        answer = yield replace(kubectl.get(self.cluster, "pods -A"), secret=True)
-        return understood(succeeded(answer), parse_pods, quote=False)
+        answer = yield replace(kubectl.build_kubectl_get(self.cluster, "pods -A"), secret=True)
+        return parse_stdout(require_success(answer), parse_pods, quote=False)
 
 
 def everywhere(pods: Pods, query: Any, for_0_1: bool) -> Any:
     """Adapt the query, which fetches only a few fields of each pod since release 0.2."""
-    return pods.beside(_CompletePods).everywhere if for_0_1 else query
+    return pods.observer_for(_CompletePods).everywhere if for_0_1 else query

@@ -16,12 +16,12 @@ from rke2_acceptance.applylog.health.results import (
     node_cause,
 )
 from rke2_acceptance.health.api_findings import (
-    escalate,
+    build_object_finding,
     format_duration,
+    get_level_for_age,
     has_lasted,
     is_recent,
     needs_api,
-    report,
     seconds_since,
     workload_cause,
 )
@@ -40,9 +40,9 @@ from rke2_acceptance.health.queries.pods import PODS, get_pods, parse_quantity
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from rke2_acceptance.asking.requests import Request
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.queries.requests import Request
 
 
 class _QuotaStatus(Struct, frozen=True):
@@ -194,12 +194,12 @@ def check_namespaces(ctx: HealthContext) -> Iterator[Finding]:
     ctx.record(Measurement("terminating_namespaces", len(deleted)))
     for namespace, age in deleted:
         if age > ctx.limits.stuck_deletion:
-            yield report(
+            yield build_object_finding(
                 "H36.terminating",
                 "namespace",
                 namespace.metadata,
                 f"the namespace has been Terminating for {format_duration(age)}",
-                level=escalate(ctx, age),
+                level=get_level_for_age(ctx, age),
                 urgency=Urgency.AT_RISK,
                 details=tuple(str(c) for c in namespace.status.conditions if c.status == "True"),
                 namespace=namespace.metadata.name,
@@ -208,7 +208,9 @@ def check_namespaces(ctx: HealthContext) -> Iterator[Finding]:
 
 
 def _warn(code: str, kind: str, name: Reference, message: str, **fields: Any) -> Finding:
-    return report(code, kind, name, message, level=Level.WARN, urgency=Urgency.AT_RISK, **fields)
+    return build_object_finding(
+        code, kind, name, message, level=Level.WARN, urgency=Urgency.AT_RISK, **fields
+    )
 
 
 def _warn_cluster(code: str, resource: str, message: str, expected: str, command: str) -> Finding:

@@ -9,27 +9,27 @@ from typing import TYPE_CHECKING, Any, Final
 from cryptography import x509
 
 from rke2_acceptance.applylog.health.results import API_CAUSE, Finding, Level, Measurement, Urgency
-from rke2_acceptance.asking import fields
-from rke2_acceptance.asking.answers import ran, succeeded, understood
-from rke2_acceptance.asking.commands import RKE2, TLS
-from rke2_acceptance.asking.host.units import service_of
-from rke2_acceptance.asking.question import Asking, Observer, question
-from rke2_acceptance.asking.rows import Row, json_of, typed
+from rke2_acceptance.components.ceph.inventory_keys import require_inventory_key
 from rke2_acceptance.health.queries.installation import (
     list_node_requests,
     query_localized,
 )
 from rke2_acceptance.inventory.cluster import Node, Role
-from rke2_acceptance.inventory.text import several
-from rke2_acceptance.reach.kube import config
-from rke2_acceptance.subjects.ceph.site import named
+from rke2_acceptance.inventory.text import format_count
+from rke2_acceptance.queries import fields
+from rke2_acceptance.queries.commands import RKE2, TLS
+from rke2_acceptance.queries.host.units import get_rke2_unit_name
+from rke2_acceptance.queries.json_models import JsonModel, as_json, convert_json
+from rke2_acceptance.queries.query import Observer, Query, query
+from rke2_acceptance.queries.results import parse_stdout, require_executed, require_success
+from rke2_acceptance.transport.kube import bastion_kubeconfig
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from rke2_acceptance.asking.requests import Request
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.queries.requests import Request
 
 _REQUIRED_FILES: Final = {
     Role.WORKER: {"client-kubelet.crt", "serving-kubelet.crt"},
@@ -44,57 +44,63 @@ _CA_FILES: Final = tuple(
 )
 
 
-class _Certificate(Row, frozen=True, rename="pascal"):
+class _Certificate(JsonModel, frozen=True, rename="pascal"):
     filename: str
     status: str
     expiry_time: Any = None
 
 
-class _Report(Row, frozen=True, rename="pascal"):
+class _Report(JsonModel, frozen=True, rename="pascal"):
     certificates: list[Any] | None = None
 
 
 class Certificates(Observer):
     """The certificates on a node and on the bastion."""
 
-    @question
-    def on_node(self, node: Node) -> Asking[Iterator[_Certificate]]:
+    @query
+    def node_certificates(self, node: Node) -> Query[Iterator[_Certificate]]:
         """Return the certificates that `rke2 certificate check` can read."""
         command = f"sudo -n {RKE2} certificate check --output json"
-        output = succeeded((yield self.command_on(node.name, command)))
-        report = understood(output, json_of(_Report))
-        return (typed(row, _Certificate) for row in report.certificates or ())
+        output = require_success((yield self.command_on(node.name, command)))
+        report = parse_stdout(output, as_json(_Report))
+        return (convert_json(row, _Certificate) for row in report.certificates or ())
 
-    @question
-    def supervisor_expiry(self, node: Node) -> Asking[datetime]:
+    @query
+    def supervisor_expiry(self, node: Node) -> Query[datetime]:
         """Return when the certificate that the supervisor presents expires."""
         address = f"127.0.0.1:{self.cluster.network.supervisor_port}"
         fetch = f"timeout 5 openssl s_client -connect {address} </dev/null 2>/dev/null"
         result = yield self.command_on(node.name, f"{fetch} | openssl x509 -noout -enddate")
-        text = succeeded(result).text.strip()
+        text = require_success(result).text.strip()
         return datetime.strptime(text, "notAfter=%b %d %H:%M:%S %Y GMT").replace(tzinfo=UTC)
 
-    @question
-    def ca_files(self, node: Node) -> Asking[dict[str, str]]:
+    @query
+    def ca_files(self, node: Node) -> Query[dict[str, str]]:
         """Return the content of each CA file, which is empty if the file cannot be read."""
         loop = f'for ca in {" ".join(_CA_FILES)}; do echo "file $ca"; sudo -n cat {TLS}/$ca; done'
-        output = ran((yield self.command_on(node.name, loop)))
+        output = require_executed((yield self.command_on(node.name, loop)))
         _, *parts = re.split(r"file (\S+-ca\.crt)\n", output.text)
         return dict(zip(parts[::2], parts[1::2], strict=True))
 
-    @question
-    def kubeconfig_chain(self) -> Asking[str]:
+    @query
+    def kubeconfig_chain(self) -> Query[str]:
         """Return the client certificate of the bastion's kubeconfig, with its chain."""
-        request = named(config.reading(self.cluster), f"operations: {config.NAME}", self.cluster)
-        return config.Kubeconfig.parse(ran((yield request))).admin.certificate
+        request = require_inventory_key(
+            bastion_kubeconfig.build_kubeconfig_request(self.cluster),
+            f"operations: {bastion_kubeconfig.KUBECONFIG_INVENTORY_KEY}",
+            self.cluster,
+        )
+        return bastion_kubeconfig.Kubeconfig.from_result(
+            require_executed((yield request))
+        ).admin.certificate
 
 
 def list_requests(cluster: Cluster) -> Iterable[Request]:
     """Return the first requests of these checks."""
     on_servers = Certificates.supervisor_expiry, Certificates.ca_files
     return [
-        *Certificates.kubeconfig_chain.requests(cluster),
-        *list_node_requests(cluster, cluster.nodes, Certificates.on_node),
+        *Certificates.kubeconfig_chain.first_requests(cluster),
+        *list_node_requests(cluster, cluster.nodes, Certificates.node_certificates),
         *list_node_requests(cluster, cluster.control_planes, *on_servers),
     ]
 
@@ -102,9 +108,9 @@ def list_requests(cluster: Cluster) -> Iterable[Request]:
 def check_node_certificates(ctx: HealthContext, node: Node) -> Iterator[Finding]:
     """Yield a finding if one of the node's certificates expires soon or is not valid yet."""
     expiries: dict[str, datetime] = {}
-    for row in query_localized(ctx, Certificates).on_node(node):
+    for row in query_localized(ctx, Certificates).node_certificates(node):
         # A file that holds a chain has one row for each of its certificates.
-        expiry = fields.is_time(row.expiry_time, "ExpiryTime")
+        expiry = fields.require_time(row.expiry_time, "ExpiryTime")
         expiries[row.filename] = min(expiry, expiries.get(row.filename, expiry))
         if row.status == "NOT YET VALID":
             message = f"{row.filename} is not valid yet"
@@ -152,14 +158,14 @@ def check_ca_certificates(ctx: HealthContext, node: Node) -> Iterator[Finding]:
                 cause="CA certificates",
             )
     if days_left:
-        _record(ctx, node.name, min(days_left), limit)
+        _record_days_remaining(ctx, node.name, min(days_left), limit)
 
 
 def check_kubeconfig_certificate(ctx: HealthContext) -> Iterator[Finding]:
     """Yield a finding if the bastion's kubeconfig expires soon. RKE2 does not renew a copy."""
     host, limit = ctx.cluster.bastion.name, ctx.limits.certificate_fail_days
     expiry = _find_first_to_expire(ctx.query(Certificates).kubeconfig_chain()).not_valid_after_utc
-    _record(ctx, host, days := _count_days(ctx, expiry), limit)
+    _record_days_remaining(ctx, host, days := _count_days(ctx, expiry), limit)
     if days < limit:
         yield Finding(
             "H4.expiry",
@@ -176,7 +182,7 @@ def _check_renewable(
     ctx: HealthContext, code: str, node: Node, name: str, expiry: datetime
 ) -> Iterator[Finding]:
     limits, days = ctx.limits, _count_days(ctx, expiry)
-    _record(ctx, node.name, days, limits.certificate_fail_days)
+    _record_days_remaining(ctx, node.name, days, limits.certificate_fail_days)
     fails = days < limits.certificate_fail_days
     if fails or days <= limits.certificate_warn_days:
         yield Finding(
@@ -187,7 +193,7 @@ def _check_renewable(
             Urgency.AT_RISK if expiry > ctx.now else Urgency.NODE_DOWN,
             fix=(
                 "A restart renews it. Restart one node at a time, and not while etcd is full.",
-                f"on {node.name}: sudo systemctl restart {service_of(node)}",
+                f"on {node.name}: sudo systemctl restart {get_rke2_unit_name(node)}",
             ),
             cause=f"certificates {node.name}",
         )
@@ -205,8 +211,8 @@ def _count_days(ctx: HealthContext, expiry: datetime) -> int:
 def _describe_expiry(ctx: HealthContext, expiry: datetime) -> str:
     if expiry <= ctx.now:
         return f"expired on {expiry:%Y-%m-%d}"
-    return f"expires in {several(_count_days(ctx, expiry), 'day')}, on {expiry:%Y-%m-%d}"
+    return f"expires in {format_count(_count_days(ctx, expiry), 'day')}, on {expiry:%Y-%m-%d}"
 
 
-def _record(ctx: HealthContext, host: str, days: int, minimum: float) -> None:
+def _record_days_remaining(ctx: HealthContext, host: str, days: int, minimum: float) -> None:
     ctx.record(Measurement("certificate_lifetime", days, "days", host, minimum, trend=True))

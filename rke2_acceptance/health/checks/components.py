@@ -14,23 +14,23 @@ from rke2_acceptance.applylog.health.results import (
     Urgency,
     node_cause,
 )
-from rke2_acceptance.asking.answers import Misread, succeeded
-from rke2_acceptance.asking.kube import objects
-from rke2_acceptance.asking.requests import KubeGet, Refusal, Response, Silence
+from rke2_acceptance.components.nodes.api import build_local_readyz_command, read_local_readyz
 from rke2_acceptance.health import causes
 from rke2_acceptance.health.api_findings import needs_api
-from rke2_acceptance.health.queries.installation import localize
+from rke2_acceptance.health.queries.installation import localize_request
 from rke2_acceptance.health.queries.nodes import KubeNode, query_kubelets
 from rke2_acceptance.health.queries.objects import request_lists
-from rke2_acceptance.inventory.text import several
-from rke2_acceptance.subjects.nodes.api import local_readyz, local_readyz_from
+from rke2_acceptance.inventory.text import format_count
+from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.requests import ConnectionRejected, HttpResponse, KubeGet, NoResponse
+from rke2_acceptance.queries.results import ParseError, require_success
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from rke2_acceptance.asking.requests import Answer, Request
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.queries.requests import Request, Result
 
 _Series: TypeAlias = list[tuple[str, str, float]]
 _SAMPLE: Final = re.compile(r"(?m)^(\w+)(\{.*\}|) (\S+)")
@@ -71,13 +71,13 @@ def _request_vip_readiness(cluster: Cluster) -> KubeGet:
 
 
 def _request_readiness(cluster: Cluster, node: Node) -> Request:
-    return localize(cluster, local_readyz(cluster, node.name))
+    return localize_request(cluster, build_local_readyz_command(cluster, node.name))
 
 
 def _request_metrics(cluster: Cluster, node: Node) -> Request:
-    request = local_readyz(cluster, node.name)
+    request = build_local_readyz_command(cluster, node.name)
     command = f"{request.command.removesuffix('/readyz')}/metrics | grep -E '^({_API_SERIES})'"
-    return localize(cluster, replace(request, command=command))
+    return localize_request(cluster, replace(request, command=command))
 
 
 @needs_api
@@ -85,29 +85,35 @@ def check_kubelets(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the Ready nodes whose kubelet is unreachable from the API server, or in trouble."""
     answered = 0
     for name, answer in query_kubelets(ctx, "metrics"):
-        answered += isinstance(answer, Response) and answer.status == 200
+        answered += isinstance(answer, HttpResponse) and answer.status == 200
         yield from ctx.isolate(name, _check_kubelet(ctx, name, answer))
     ctx.record(Measurement("reachable_kubelets", answered))
 
 
-def _check_kubelet(ctx: HealthContext, name: str, answer: Answer) -> Iterator[Finding]:
+def _check_kubelet(ctx: HealthContext, name: str, result: Result) -> Iterator[Finding]:
     # The API server has just listed the nodes, so a timeout is the kubelet's or its tunnel's.
-    if isinstance(answer, Silence) or (isinstance(answer, Response) and answer.status >= 500):
-        reason = objects.message(answer) if isinstance(answer, Response) else "no response"
+    if isinstance(result, NoResponse) or (
+        isinstance(result, HttpResponse) and result.status >= 500
+    ):
+        reason = (
+            objects.get_api_error_message(result)
+            if isinstance(result, HttpResponse)
+            else "no response"
+        )
         yield Finding(
             "H34.unreachable",
             name,
             "the API server cannot reach the kubelet, so `kubectl logs` and `exec` fail",
             details=(reason,),
-            diagnose=(objects.by_hand(answer), _show_journal(name)),
+            diagnose=(objects.format_kubectl_hint(result), _format_journal_command(name)),
             symptom_of=(node_cause(name), API_CAUSE),
         )
         return
-    series, limits = objects.got(answer, _parse_metrics), ctx.limits
+    series, limits = objects.parse_response(result, _parse_metrics), ctx.limits
     for code, metric, noun in _COUNTERS:
         if growth := ctx.measure_growth(f"{code} {name}", int(_sum(series, metric))):
             explanations = causes.full_disk_cause(name), causes.memory_cause(name)
-            yield _warn(code, name, f"{several(growth, noun)} in 24 hours", explanations)
+            yield _warn(code, name, f"{format_count(growth, noun)} in 24 hours", explanations)
     for code, metric, seconds, what in (
         ("H34.pleg", "kubelet_pleg_relist", limits.pleg_relist, "container listings (PLEG)"),
         ("H34.pod-start", "kubelet_pod_worker", limits.pod_sync, "pod starts and updates"),
@@ -126,22 +132,24 @@ def check_api_servers(ctx: HealthContext) -> Iterator[Finding]:
 
 def _check_vip(ctx: HealthContext) -> Iterator[Finding]:
     request = _request_vip_readiness(ctx.cluster)
-    answer = ctx.asker.ask([request])[request]
-    if isinstance(answer, Refusal) or (isinstance(answer, Response) and answer.status >= 500):
+    answer = ctx.client.send([request])[request]
+    if isinstance(answer, ConnectionRejected) or (
+        isinstance(answer, HttpResponse) and answer.status >= 500
+    ):
         yield Finding(
             "H35.down",
             "cluster",
             f"the Kubernetes API is not ready at the VIP {ctx.cluster.network.vip}",
             urgency=Urgency.CLUSTER_DOWN,
             details=_list_failures(answer.body.decode(errors="replace"))
-            if isinstance(answer, Response)
+            if isinstance(answer, HttpResponse)
             else (answer.reason,),
             diagnose=("kubectl get --raw '/readyz?verbose'",),
             cause=API_CAUSE,
             symptom_of=_ETCD_CAUSES,
         )
-    elif objects.got(answer, str) != "ok":
-        raise Misread("/readyz did not answer `ok`")
+    elif objects.parse_response(answer, str) != "ok":
+        raise ParseError("/readyz did not answer `ok`")
 
 
 def _list_failures(readyz: str) -> tuple[str, ...]:
@@ -151,21 +159,21 @@ def _list_failures(readyz: str) -> tuple[str, ...]:
 def _check_api_server(ctx: HealthContext, node: Node) -> Iterator[Finding]:
     name, limits = node.name, ctx.limits
     request = _request_readiness(ctx.cluster, node)
-    readyz = local_readyz_from(ctx.asker.ask([request])[request])
+    readyz = read_local_readyz(ctx.client.send([request])[request])
     ctx.record(Measurement("api_server_ready", int(readyz.ready), subject=name, minimum=1))
     if not readyz.ready:
         yield Finding(
             "H35.not-ready",
             name,
             f"its API server is not ready: {readyz}",
-            diagnose=(_show_journal(name),),
+            diagnose=(_format_journal_command(name),),
             cause=f"workload kube-system/kube-apiserver-{name}",
             symptom_of=(node_cause(name), *_ETCD_CAUSES, causes.etcd_member_cause(name), API_CAUSE),
             waivable_as=(("H17", f"kube-system/kube-apiserver-{name}"),),
         )
         return
     request = _request_metrics(ctx.cluster, node)
-    series = _parse_metrics(succeeded(ctx.asker.ask([request])[request]).text)
+    series = _parse_metrics(require_success(ctx.client.send([request])[request]).text)
     total = _sum(series, "apiserver_request_total")
     counts = _sum(series, "apiserver_request_total", _SERVER_ERROR), total
     message = "of its API server's responses were 5xx errors"
@@ -213,7 +221,7 @@ def _check_share(
 def _parse_metrics(text: str) -> _Series:
     series = [(name, labels, float(value)) for name, labels, value in _SAMPLE.findall(text)]
     if not series:
-        raise Misread("the answer has no metrics")
+        raise ParseError("the answer has no metrics")
     return series
 
 
@@ -237,9 +245,9 @@ def _count_slower(series: _Series, metric: str, seconds: float) -> tuple[float, 
 
 
 def _warn(code: str, name: str, message: str, symptom_of: tuple[str, ...] = ()) -> Finding:
-    diagnose = (_show_journal(name),)
+    diagnose = (_format_journal_command(name),)
     return Finding(code, name, message, Level.WARN, diagnose=diagnose, symptom_of=symptom_of)
 
 
-def _show_journal(name: str) -> str:
+def _format_journal_command(name: str) -> str:
     return f"on {name}: sudo journalctl -u 'rke2-*' -n 100"

@@ -12,13 +12,11 @@ from rke2_acceptance.applylog.health.results import (
     Urgency,
     node_cause,
 )
-from rke2_acceptance.asking.answers import Misread
-from rke2_acceptance.asking.host import clocks
 from rke2_acceptance.health.api_findings import (
+    build_object_finding,
     format_duration,
     is_recent,
     needs_api,
-    report,
     workload_cause,
 )
 from rke2_acceptance.health.causes import ETCD_NOSPACE_CAUSE, ETCD_QUORUM_CAUSE
@@ -33,13 +31,15 @@ from rke2_acceptance.health.queries.objects import (
     get_objects,
     request_lists,
 )
+from rke2_acceptance.queries.host import clocks
+from rke2_acceptance.queries.results import ParseError
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from rke2_acceptance.asking.requests import Request
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.queries.requests import Request
 
 _ADMISSION: Final = "/apis/admissionregistration.k8s.io/v1"
 
@@ -74,7 +74,7 @@ def list_requests(cluster: Cluster) -> Iterable[Request]:
     """Return the first requests of these checks."""
     return [
         *request_lists(cluster, Lease, EndpointSlice, _Validating, _Mutating, _ApiService),
-        *(clocks.ask(cluster, node.name) for node in cluster.control_planes),
+        *(clocks.build_clock_request(cluster, node.name) for node in cluster.control_planes),
     ]
 
 
@@ -84,12 +84,12 @@ def check_leader_leases(ctx: HealthContext) -> Iterator[Finding]:
     leases = {lease.metadata.name: lease.spec for lease in get_objects(ctx, Lease)}
     read_at = get_first_page(ctx, Lease.path).at
     # A Lease names the host, which may have capitals or a domain that the node's name lacks.
-    servers = {_shorten(node.name): node.name for node in ctx.cluster.control_planes}
+    servers = {_shorten_host_name(node.name): node.name for node in ctx.cluster.control_planes}
     for name in ("kube-scheduler", "kube-controller-manager"):
         lease, message = leases.get(name), "its Lease has no holder"
         explanations = [ETCD_NOSPACE_CAUSE, ETCD_QUORUM_CAUSE]
         if lease and lease.holder_identity and lease.renew_time:
-            holder = servers.get(_shorten(lease.holder_identity.partition("_")[0]), "")
+            holder = servers.get(_shorten_host_name(lease.holder_identity.partition("_")[0]), "")
             age = max(0.0, measure_age(ctx, lease.renew_time, read_at, holder))
             limit = max(ctx.limits.leader_lease_age, lease.lease_duration_seconds)
             ctx.record(Measurement("lease_age", round(age), "seconds", name, maximum=limit))
@@ -107,7 +107,7 @@ def check_leader_leases(ctx: HealthContext) -> Iterator[Finding]:
         )
 
 
-def _shorten(host: str) -> str:
+def _shorten_host_name(host: str) -> str:
     return host.lower().partition(".")[0]
 
 
@@ -149,7 +149,7 @@ def _check_ca_bundle(
     expiry = max(certificate.not_valid_after_utc for certificate in certificates)
     if (days := (expiry - ctx.now).total_seconds() / 86400) < ctx.limits.webhook_ca_days:
         verb = "expired" if days < 0 else "expires"
-        yield report(
+        yield build_object_finding(
             "H21.ca-bundle",
             kind,
             name,
@@ -165,13 +165,13 @@ def check_api_services(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the APIServices that are unavailable. One of them blocks all namespace deletions."""
     services = get_objects(ctx, _ApiService)
     if not services:
-        raise Misread("the list has no APIService, although the built-in ones always exist")
+        raise ParseError("the list has no APIService, although the built-in ones always exist")
     unavailable = [item for item in services if not item.status.find("Available", "True")]
     ctx.record(Measurement("unavailable_api_services", len(unavailable), maximum=0))
     for item in unavailable:
         condition, backend = item.status.find("Available"), item.spec.service
         if not is_recent(ctx, condition.since if condition else item.metadata.creation_timestamp):
-            yield report(
+            yield build_object_finding(
                 "H22.unavailable",
                 "apiservice",
                 item.metadata,

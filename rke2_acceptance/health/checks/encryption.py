@@ -8,27 +8,27 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from rke2_acceptance.applylog.health.results import API_CAUSE, Level, Measurement, Urgency
+from rke2_acceptance.components.secrets.encryption import Encryption, check_encryption_enabled
 from rke2_acceptance.health.causes import etcd_member_cause
 from rke2_acceptance.health.queries import installation
-from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.subjects.secrets.encryption import Encryption, protected
+from rke2_acceptance.inventory.verdicts import InconclusiveError
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from rke2_acceptance.applylog.health.results import Finding
-    from rke2_acceptance.asking.requests import Request
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.queries.requests import Request
 
 
 def list_requests(cluster: Cluster) -> Iterable[Request]:
     """Return the first requests of this check."""
     requests = [
-        *Encryption.everywhere.requests(cluster),
+        *Encryption.cluster_status.first_requests(cluster),
         *installation.list_settings_requests(cluster),
     ]
-    return [installation.localize(cluster, request) for request in requests]
+    return [installation.localize_request(cluster, request) for request in requests]
 
 
 def check_encryption(ctx: HealthContext) -> Iterator[Finding]:
@@ -36,17 +36,17 @@ def check_encryption(ctx: HealthContext) -> Iterator[Finding]:
     servers, providers = ctx.cluster.control_planes, {}
     for node in servers:
         # A server that cannot be reached has no status either, which is reported below.
-        with suppress(Undecided):
+        with suppress(InconclusiveError):
             providers[node.name] = installation.get_setting(
                 ctx, node, "secrets-encryption-provider"
             )
-    state = installation.query_localized(ctx, Encryption).everywhere()
+    state = installation.query_localized(ctx, Encryption).cluster_status()
     enabled = sum(getattr(status, "enabled", False) for status in state.statuses.values())
     ctx.record(Measurement("encrypting_servers", enabled, minimum=len(servers)))
     for finding in ctx.from_gate(
         "H29.encryption",
         "encryption",
-        lambda: protected(state, ctx.cluster, providers),
+        lambda: check_encryption_enabled(state, ctx.cluster, providers),
         urgency=Urgency.AT_RISK,
         cause="encryption",
     ):

@@ -14,8 +14,12 @@ from rke2_acceptance.applylog.health.results import (
     Measurement,
     Urgency,
 )
-from rke2_acceptance.asking.host.units import look_at
-from rke2_acceptance.asking.kube.nodes import Nodes
+from rke2_acceptance.components.etcd.etcd import Etcd, check_etcd_voter_on_every_server
+from rke2_acceptance.components.etcd.status import (
+    EtcdStatus,
+    check_etcd_members_caught_up,
+    check_etcd_voter_condition,
+)
 from rke2_acceptance.health.causes import (
     ETCD_NOSPACE_CAUSE,
     ETCD_QUORUM_CAUSE,
@@ -30,20 +34,20 @@ from rke2_acceptance.health.queries.etcd import (
     get_member,
 )
 from rke2_acceptance.health.rates import forecast_hours
-from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.subjects.etcd.etcd import Etcd, voters_on_every_control_plane
-from rke2_acceptance.subjects.etcd.status import EtcdStatus, caught_up, voting
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.host.units import format_unit_hint
+from rke2_acceptance.queries.kube.nodes import Nodes
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from rke2_acceptance.asking.requests import Request
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.health.queries.etcd import Member
     from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.queries.requests import Request
 
 _ALARM_CAUSES: Final = {"NOSPACE": ETCD_NOSPACE_CAUSE, "CORRUPT": "etcd CORRUPT alarm"}
-_COUNT_OBJECTS: Final = (
+_COUNT_OBJECTS_COMMAND: Final = (
     "kubectl get --raw /metrics | grep -E '^apiserver_(storage|resource)_objects'"
     " | sort -gk2 | tail"
 )
@@ -51,10 +55,13 @@ _COUNT_OBJECTS: Final = (
 
 def list_requests(cluster: Cluster) -> Iterable[Request]:
     """Return the first requests of these checks."""
-    etcdctl = [*Etcd.membership.requests(cluster), *EtcdStatus.everywhere.requests(cluster)]
+    etcdctl = [
+        *Etcd.membership.first_requests(cluster),
+        *EtcdStatus.via_all_servers.first_requests(cluster),
+    ]
     on_servers = EtcdMetrics.metrics, EtcdMetrics.alarms
     return [
-        *(installation.localize(cluster, request) for request in etcdctl),
+        *(installation.localize_request(cluster, request) for request in etcdctl),
         *installation.list_settings_requests(cluster),
         *installation.list_node_requests(cluster, cluster.control_planes, *on_servers),
     ]
@@ -71,7 +78,7 @@ def check_quota(ctx: HealthContext) -> Iterator[Finding]:
             "etcd has a NOSPACE alarm and refuses all writes",
             urgency=Urgency.CLUSTER_DOWN,
             details=tuple(_describe_size(member) for member in members),
-            diagnose=(_COUNT_OBJECTS,),
+            diagnose=(_COUNT_OBJECTS_COMMAND,),
             fix=tuple(list_reclaim_steps(ctx, members, disarm=True)),
             cause=ETCD_NOSPACE_CAUSE,
             waivable_as=tuple(("H7", member.node.name) for member in members),
@@ -79,7 +86,7 @@ def check_quota(ctx: HealthContext) -> Iterator[Finding]:
     steps = () if is_full else tuple(list_reclaim_steps(ctx, members, disarm=False))
     for node in ctx.cluster.control_planes:
         findings = _check_database(ctx, node, ETCD_NOSPACE_CAUSE if is_full else "etcd size", steps)
-        yield from _attribute(ctx, ctx.isolate(node.name, findings))
+        yield from _attach_causes(ctx, ctx.isolate(node.name, findings))
 
 
 def check_consistency(ctx: HealthContext) -> Iterator[Finding]:
@@ -96,15 +103,15 @@ def check_consistency(ctx: HealthContext) -> Iterator[Finding]:
                 name,
                 "the etcd member has no leader",
                 urgency=Urgency.CLUSTER_DOWN,
-                diagnose=(look_at(name, "rke2-server"),),
+                diagnose=(format_unit_hint(name, "rke2-server"),),
                 cause=ETCD_QUORUM_CAUSE,
             )
-    sample = installation.query_localized(ctx, EtcdStatus).everywhere.polling()
+    sample = installation.query_localized(ctx, EtcdStatus).via_all_servers.polling()
 
     def compare_members() -> Iterator[Finding]:
         views, revisions = sample(), dict[int, set[int]]()
         for view in views:
-            for status in getattr(view.progress, "statuses", ()):
+            for status in getattr(view.cluster_status, "statuses", ()):
                 revisions.setdefault(status.applied, set()).add(status.revision)
         if any(len(values) > 1 for values in revisions.values()):
             node = cluster.first_control_plane
@@ -118,13 +125,15 @@ def check_consistency(ctx: HealthContext) -> Iterator[Finding]:
                 fix=("Change nothing until you know which member differs from the others.",),
             )
         yield from ctx.from_gate(
-            "H8.member", "etcd", lambda: caught_up(views, cluster, cluster.control_planes)
+            "H8.member",
+            "etcd",
+            lambda: check_etcd_members_caught_up(views, cluster, cluster.control_planes),
         )
 
     # The members answer one after another while the cluster writes, so a difference must persist.
     findings = list(compare_members())
     differ = any(finding.level is Level.FAIL for finding in findings)
-    yield from _attribute(ctx, compare_members() if differ else findings)
+    yield from _attach_causes(ctx, compare_members() if differ else findings)
 
 
 def check_members(ctx: HealthContext) -> Iterator[Finding]:
@@ -140,7 +149,7 @@ def check_members(ctx: HealthContext) -> Iterator[Finding]:
             name,
             "etcd is not running",
             urgency=Urgency.NODE_DOWN,
-            diagnose=(look_at(name, "rke2-server"),),
+            diagnose=(format_unit_hint(name, "rke2-server"),),
             cause=etcd_member_cause(name),
             symptom_of=list_etcd_outage_causes(name),
         )
@@ -151,16 +160,16 @@ def check_members(ctx: HealthContext) -> Iterator[Finding]:
             f"etcd has lost its quorum: it is not running on {', '.join(stopped)}",
             urgency=Urgency.CLUSTER_DOWN,
             expected=f"expected at least {quorum} of {len(servers)} members",
-            diagnose=tuple(look_at(name, "rke2-server") for name in stopped),
+            diagnose=tuple(format_unit_hint(name, "rke2-server") for name in stopped),
             fix=("Start the stopped members again. Do not remove a member or reset the cluster.",),
             cause=ETCD_QUORUM_CAUSE,
         )
     membership = installation.query_localized(ctx, Etcd).membership
     for check in (
-        lambda: voters_on_every_control_plane(membership(), cluster),
-        lambda: voting(ctx.query(Nodes).listed(), servers),
+        lambda: check_etcd_voter_on_every_server(membership(), cluster),
+        lambda: check_etcd_voter_condition(ctx.query(Nodes).via_api(), servers),
     ):
-        yield from _attribute(ctx, ctx.from_gate("H10.member", "etcd", check))
+        yield from _attach_causes(ctx, ctx.from_gate("H10.member", "etcd", check))
 
 
 def _check_database(
@@ -178,7 +187,7 @@ def _check_database(
         f"etcd is at {percent:.0f} % of its quota",
         expected=f"expected under {limit:g} %",
         details=(_describe_size(member),),
-        diagnose=(_COUNT_OBJECTS,),
+        diagnose=(_COUNT_OBJECTS_COMMAND,),
         fix=steps,
         cause=cause,
     )
@@ -198,7 +207,7 @@ def _check_database(
                 "H7.error",
                 node.name,
                 f"etcd reports an error: {error}",
-                diagnose=(look_at(node.name, "rke2-server"),),
+                diagnose=(format_unit_hint(node.name, "rke2-server"),),
             )
 
 
@@ -208,12 +217,12 @@ def _describe_size(member: Member) -> str:
 
 
 def _is_stopped(ctx: HealthContext, node: Node) -> bool:
-    with suppress(Undecided):
+    with suppress(InconclusiveError):
         return ctx.query(EtcdMetrics).alarms(node) is None
     return False
 
 
-def _attribute(ctx: HealthContext, findings: Iterable[Finding]) -> Iterator[Finding]:
+def _attach_causes(ctx: HealthContext, findings: Iterable[Finding]) -> Iterator[Finding]:
     """Yield the findings with their causes, because every member reports the same problem."""
     servers = {node.name for node in ctx.cluster.control_planes}
     for finding in findings:

@@ -9,21 +9,21 @@ from rke2_acceptance.health import causes
 from rke2_acceptance.health.queries.etcd import EtcdMetrics
 from rke2_acceptance.health.queries.installation import list_node_requests
 from rke2_acceptance.health.rates import measure_increase
-from rke2_acceptance.inventory.text import several
+from rke2_acceptance.inventory.text import format_count
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from rke2_acceptance.asking.requests import Request
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.health.queries.etcd import Metrics
     from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.queries.requests import Request
 
-_FSYNC: Final = "etcd_disk_wal_fsync_duration_seconds"
-_COMMIT: Final = "etcd_disk_backend_commit_duration_seconds"
-_PEERS: Final = "etcd_network_peer_round_trip_time_seconds"
-_REQUESTS: Final = "grpc_server_handling_seconds"
-_HANDLED: Final = "grpc_server_handled_total"
+_FSYNC_METRIC: Final = "etcd_disk_wal_fsync_duration_seconds"
+_COMMIT_METRIC: Final = "etcd_disk_backend_commit_duration_seconds"
+_PEER_RTT_METRIC: Final = "etcd_network_peer_round_trip_time_seconds"
+_REQUEST_DURATION_METRIC: Final = "grpc_server_handling_seconds"
+_HANDLED_REQUESTS_METRIC: Final = "grpc_server_handled_total"
 _SERVER_ERRORS: Final = (
     'code="(Unknown|FailedPrecondition|ResourceExhausted|Internal|Unavailable|DataLoss'
     '|DeadlineExceeded)"'
@@ -47,14 +47,29 @@ def check_performance(ctx: HealthContext) -> Iterator[Finding]:
 def _check_member(ctx: HealthContext, node: Node) -> Iterator[Finding]:
     metrics, limits = ctx.query(EtcdMetrics).metrics(node), ctx.limits
     for code, operations, histogram, seconds, level in (
-        ("H9.fsync", "fsyncs", _FSYNC, limits.etcd_fsync_fail, Level.FAIL),
-        ("H9.fsync", "fsyncs", _FSYNC, limits.etcd_fsync_warn, Level.WARN),
-        ("H9.commit", "commits", _COMMIT, limits.etcd_commit_fail, Level.FAIL),
-        ("H9.peer-latency", "peer round trips", _PEERS, limits.etcd_request_warn, Level.WARN),
-        ("H9.slow-requests", "requests", _REQUESTS, limits.etcd_request_warn, Level.WARN),
+        ("H9.fsync", "fsyncs", _FSYNC_METRIC, limits.etcd_fsync_fail, Level.FAIL),
+        ("H9.fsync", "fsyncs", _FSYNC_METRIC, limits.etcd_fsync_warn, Level.WARN),
+        ("H9.commit", "commits", _COMMIT_METRIC, limits.etcd_commit_fail, Level.FAIL),
+        (
+            "H9.peer-latency",
+            "peer round trips",
+            _PEER_RTT_METRIC,
+            limits.etcd_request_warn,
+            Level.WARN,
+        ),
+        (
+            "H9.slow-requests",
+            "requests",
+            _REQUEST_DURATION_METRIC,
+            limits.etcd_request_warn,
+            Level.WARN,
+        ),
     ):
         # A single member has no peers, and requests are only timed with `metrics=extensive`.
-        if histogram in {_PEERS, _REQUESTS} and f"{histogram}_bucket" not in metrics.series:
+        if (
+            histogram in {_PEER_RTT_METRIC, _REQUEST_DURATION_METRIC}
+            and f"{histogram}_bucket" not in metrics.series
+        ):
             continue
         counts = metrics.count_slower(histogram, seconds)
         percent = _measure_percent(ctx, f"{node.name} {operations} {seconds:g}", metrics, counts)
@@ -64,8 +79,11 @@ def _check_member(ctx: HealthContext, node: Node) -> Iterator[Finding]:
         if percent > limits.etcd_slow_percent:
             message = f"{percent:.1f} % of etcd's {operations} took longer than {seconds:g} s"
             yield _report(code, node, message, level)
-    if _HANDLED in metrics.series:
-        counts = metrics.total(_HANDLED, _SERVER_ERRORS), metrics.total(_HANDLED)
+    if _HANDLED_REQUESTS_METRIC in metrics.series:
+        counts = (
+            metrics.total(_HANDLED_REQUESTS_METRIC, _SERVER_ERRORS),
+            metrics.total(_HANDLED_REQUESTS_METRIC),
+        )
         percent = _measure_percent(ctx, f"{node.name} failed requests", metrics, counts)
         if percent > limits.etcd_failed_requests_percent:
             yield _report("H9.failed-requests", node, f"{percent:.1f} % of etcd's requests failed")
@@ -81,7 +99,7 @@ def _check_counters(ctx: HealthContext, node: Node, metrics: Metrics) -> Iterato
     ctx.record(Measurement("etcd_elections", elections, "", node.name, None, limits.etcd_elections))
     if elections:
         level = Level.FAIL if elections > limits.etcd_elections else Level.WARN
-        message = f"etcd had {several(elections, 'leader election')} in 24 hours"
+        message = f"etcd had {format_count(elections, 'leader election')} in 24 hours"
         yield _report("H9.elections", node, message, level)
     slow = measure("slow requests", "etcd_server_slow_apply_total")
     if slow > limits.etcd_slow_applies:
@@ -95,7 +113,7 @@ def _check_counters(ctx: HealthContext, node: Node, metrics: Metrics) -> Iterato
 def _measure_percent(
     ctx: HealthContext, name: str, metrics: Metrics, counts: tuple[float, float]
 ) -> float:
-    part, total = measure_increase(ctx, name, metrics.started, counts)
+    part, total = measure_increase(ctx, name, metrics.start_time, counts)
     return 100 * part / max(total, _MIN_OBSERVATIONS)
 
 

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, ClassVar, Final
 
 from rke2_acceptance.applylog.health.results import Finding, Level, Measurement, Urgency
 from rke2_acceptance.health.api_findings import (
-    escalate,
+    build_object_finding,
     format_duration,
+    get_level_for_age,
     is_recent,
     needs_api,
-    report,
     seconds_since,
     workload_cause,
 )
@@ -23,16 +23,16 @@ from rke2_acceptance.health.queries.objects import (
     get_objects,
     request_lists,
 )
-from rke2_acceptance.inventory.text import several
+from rke2_acceptance.inventory.text import format_count
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
-    from rke2_acceptance.asking.requests import Request
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.queries.requests import Request
 
-_INSTALLER: Final = "helm-install-"
+_HELM_JOB_PREFIX: Final = "helm-install-"
 
 
 class HelmChart(Object, frozen=True):
@@ -71,7 +71,7 @@ class _Job(Object, frozen=True):
 
     @property
     def installs_chart(self) -> bool:
-        return str(self.metadata).startswith(f"kube-system/{_INSTALLER}")
+        return str(self.metadata).startswith(f"kube-system/{_HELM_JOB_PREFIX}")
 
 
 class _CronJobStatus(Struct, frozen=True):
@@ -96,8 +96,8 @@ def check_charts(ctx: HealthContext) -> Iterator[Finding]:
     ctx.record(Measurement("charts", len(charts)))
     for chart in charts:
         if failure := chart.status.find("Failed", "True"):
-            installer = f"{chart.metadata.namespace}/{_INSTALLER}{chart.metadata.name}"
-            yield report(
+            installer = f"{chart.metadata.namespace}/{_HELM_JOB_PREFIX}{chart.metadata.name}"
+            yield build_object_finding(
                 "H19.failed",
                 "helmchart",
                 chart.metadata,
@@ -156,8 +156,8 @@ def _check_cron_job(
     observed = ctx.measure_duration(f"{name} fails").total_seconds()
     failing_for = max(observed, seconds_since(ctx, failures[0].started))
     since = f"since its last success on {last_success:%F}" if last_success else "and none succeeded"
-    message = f"the CronJob has {several(len(failures), 'failed run')} {since}"
-    yield _report("H32.cron-job", name, failures[-1], message, escalate(ctx, failing_for))
+    message = f"the CronJob has {format_count(len(failures), 'failed run')} {since}"
+    yield _report("H32.cron-job", name, failures[-1], message, get_level_for_age(ctx, failing_for))
 
 
 def _report(

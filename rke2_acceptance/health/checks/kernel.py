@@ -9,17 +9,17 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from rke2_acceptance.applylog.health.results import Finding, Level, Measurement, Urgency
-from rke2_acceptance.asking.answers import ran
-from rke2_acceptance.asking.question import Asking, Observer, question
 from rke2_acceptance.health.queries.installation import list_node_requests
 from rke2_acceptance.health.rates import measure_increase
+from rke2_acceptance.queries.query import Observer, Query, query
+from rke2_acceptance.queries.results import require_executed
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from rke2_acceptance.asking.requests import Request
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.queries.requests import Request
 
 _CONNTRACK: Final = "/proc/sys/net/netfilter/nf_conntrack"
 _FILES: Final = (
@@ -41,12 +41,12 @@ _MIN_PACKETS: Final = 1000
 class Kernel(Observer):
     """The kernel of a node."""
 
-    @question
-    def files(self, node: Node) -> Asking[dict[str, str]]:
+    @query
+    def files(self, node: Node) -> Query[dict[str, str]]:
         """Return the content of files in /proc by path. Some exist only with a kernel module."""
         result = yield self.command_on(node.name, f"grep -rsvE '{_OMITTED_LINES}' {_FILES}")
         files: dict[str, str] = {}
-        for path, line in re.findall(r"(?m)^(/proc/[^:]+):(.*\n)", ran(result).text):
+        for path, line in re.findall(r"(?m)^(/proc/[^:]+):(.*\n)", require_executed(result).text):
             files[path] = files.get(path, "") + line
         return files
 

@@ -12,9 +12,14 @@ from rke2_acceptance.applylog.health.results import (
     Urgency,
     node_cause,
 )
-from rke2_acceptance.asking.host import clocks
+from rke2_acceptance.components.nodes.readiness import NOT_READY_TAINTS
 from rke2_acceptance.health import causes
-from rke2_acceptance.health.api_findings import format_duration, is_recent, needs_api, report
+from rke2_acceptance.health.api_findings import (
+    build_object_finding,
+    format_duration,
+    is_recent,
+    needs_api,
+)
 from rke2_acceptance.health.queries.nodes import KubeNode, NodeLease, get_nodes, measure_age
 from rke2_acceptance.health.queries.objects import (
     Reference,
@@ -22,15 +27,15 @@ from rke2_acceptance.health.queries.objects import (
     get_objects,
     request_lists,
 )
-from rke2_acceptance.subjects.nodes.readiness import NOT_READY_TAINTS
+from rke2_acceptance.queries.host import clocks
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
     from datetime import datetime
 
-    from rke2_acceptance.asking.requests import Request
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.queries.requests import Request
 
 # By convention a node's condition names a problem. These endings name the good state instead.
 _GOOD_WHEN_TRUE: Final = re.compile(r"(?<!Not)(Ready|Healthy|Available|Voter|Valid|Up|OK)$")
@@ -47,7 +52,7 @@ def list_requests(cluster: Cluster) -> Iterable[Request]:
     """Return the first requests of this check."""
     return [
         *request_lists(cluster, KubeNode, NodeLease),
-        *(clocks.ask(cluster, node.name) for node in cluster.nodes),
+        *(clocks.build_clock_request(cluster, node.name) for node in cluster.nodes),
     ]
 
 
@@ -61,7 +66,7 @@ def check_nodes(ctx: HealthContext) -> Iterator[Finding]:
         yield _report_down("H16.missing", name, "is not registered with the cluster")
     for name, node in nodes.items():
         if name not in listed:
-            yield report(
+            yield build_object_finding(
                 "H16.unlisted",
                 "node",
                 node.metadata,
@@ -85,7 +90,7 @@ def _check_node(ctx: HealthContext, node: KubeNode) -> Iterator[Finding]:
     else:
         yield from _check_flapping(ctx, node, ready.since)
     if node.spec.unschedulable:
-        yield report(
+        yield build_object_finding(
             "H16.cordoned",
             "node",
             node.metadata,
@@ -98,7 +103,7 @@ def _check_node(ctx: HealthContext, node: KubeNode) -> Iterator[Finding]:
         bad = "False" if _GOOD_WHEN_TRUE.search(condition.type) else "True"
         if condition.type != "Ready" and condition.status == bad:
             cause = _CONDITION_CAUSES.get(condition.type)
-            yield report(
+            yield build_object_finding(
                 "H16.condition",
                 "node",
                 node.metadata,
@@ -117,7 +122,7 @@ def _check_flapping(ctx: HealthContext, node: KubeNode, ready_since: datetime) -
     ctx.measure_duration(state)
     if (flaps := ctx.measure_growth(counter, total)) > ctx.limits.node_flaps:
         message = f"{name} is flapping: it became Ready again {flaps} times in 24 hours"
-        yield report("H16.flapping", "node", node.metadata, message, level=Level.WARN)
+        yield build_object_finding("H16.flapping", "node", node.metadata, message, level=Level.WARN)
 
 
 @needs_api

@@ -11,8 +11,6 @@ from rke2_acceptance.applylog.health.results import (
     Measurement,
     node_cause,
 )
-from rke2_acceptance.asking.answers import succeeded
-from rke2_acceptance.asking.requests import HostCommand
 from rke2_acceptance.health import causes
 from rke2_acceptance.health.api_findings import (
     format_duration,
@@ -23,15 +21,17 @@ from rke2_acceptance.health.api_findings import (
 from rke2_acceptance.health.queries.nodes import KubeNode, get_nodes
 from rke2_acceptance.health.queries.objects import request_list
 from rke2_acceptance.health.queries.pods import PODS, get_pods
-from rke2_acceptance.inventory.text import several
+from rke2_acceptance.inventory.text import format_count
+from rke2_acceptance.queries.requests import HostCommand
+from rke2_acceptance.queries.results import require_success
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
-    from rke2_acceptance.asking.requests import Request
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.health.queries.pods import Container, Pod
     from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.queries.requests import Request
 
 _ALL_RESTARTS: Final = "restarts:*"
 # The kubelet resets its back-off once a container has run for this long.
@@ -64,14 +64,14 @@ def check_kernel_oom_kills(ctx: HealthContext) -> Iterator[Finding]:
 
 def _check_kernel(ctx: HealthContext, node: Node) -> Iterator[Finding]:
     request = _request_oom_kills(ctx.cluster, node)
-    _, total = succeeded(ctx.asker.ask([request])[request]).text.split()
+    _, total = require_success(ctx.client.send([request])[request]).text.split()
     kills = ctx.measure_growth(node.name, int(total))
     ctx.record(Measurement("kernel_oom_kills", kills, subject=node.name, maximum=0))
     if kills:
         yield Finding(
             "H14.kernel",
             node.name,
-            f"{several(kills, 'OOM kill')} in 24 hours",
+            f"{format_count(kills, 'OOM kill')} in 24 hours",
             Level.WARN,
             diagnose=(f"on {node.name}: sudo journalctl -k -g oom",),
             symptom_of=(causes.memory_cause(node.name),),
@@ -170,7 +170,7 @@ def check_restarts(ctx: HealthContext) -> Iterator[Finding]:
             yield _report(
                 "H17.restarts",
                 pod,
-                f"a container of pod {pod.name} had {several(restarts, 'restart')} in 24 hours",
+                f"a container of pod {pod.name} had {format_count(restarts, 'restart')} in 24 hours",
                 level=Level.FAIL if restarts > limit else Level.WARN,
             )
     ctx.measure_growth(_ALL_RESTARTS, 0)

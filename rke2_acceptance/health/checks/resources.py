@@ -10,8 +10,6 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from rke2_acceptance.applylog.health.results import Finding, Level, Measurement, Urgency
-from rke2_acceptance.asking.answers import ran, succeeded
-from rke2_acceptance.asking.question import Asking, Observer, question
 from rke2_acceptance.health import causes
 from rke2_acceptance.health.queries.installation import (
     DATA_DIR,
@@ -20,13 +18,15 @@ from rke2_acceptance.health.queries.installation import (
     query_localized,
 )
 from rke2_acceptance.health.rates import forecast_hours
+from rke2_acceptance.queries.query import Observer, Query, query
+from rke2_acceptance.queries.results import require_executed, require_success
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from rke2_acceptance.asking.requests import Request
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.queries.requests import Request
 
 _DIRECTORIES: Final = (
     f"/var/lib/rancher {DATA_DIR} {DATA_DIR}/agent/containerd {DATA_DIR}/server/db/etcd "
@@ -50,8 +50,8 @@ class FileSystem:
 class Resources(Observer):
     """The disks and the memory of a node."""
 
-    @question
-    def file_systems(self, node: Node) -> Asking[tuple[list[FileSystem], list[str]]]:
+    @query
+    def file_systems(self, node: Node) -> Query[tuple[list[FileSystem], list[str]]]:
         """Return the file systems that RKE2 writes to, and the errors that `df` reports."""
         nested = f"findmnt -rn -o TARGET | grep -F -e /var/lib/rancher/ -e {DATA_DIR}/"
         command = (
@@ -59,29 +59,29 @@ class Resources(Observer):
             f"{_DIRECTORIES} $({nested} | grep -vE {_OTHER_MOUNTS}) "
             f"{lookup_path(node, 'etcd-snapshot-dir')} {lookup_path(node, 'root-dir')}"
         )
-        output = ran((yield self.command_on(node.name, command)))
+        output = require_executed((yield self.command_on(node.name, command)))
         # An agent has no database directory, and the kubelet's directory may be elsewhere.
-        errors = [line for line in output.complaints if "No such file or directory" not in line]
+        errors = [line for line in output.stderr_lines if "No such file or directory" not in line]
         if output.rc != 1 or not output.stdout:
-            succeeded(output)
+            require_success(output)
         _, first, *others = output.text.splitlines()
         found = {system.target: system for system in map(_parse_row, (first, *others))}
         return list(found.values()), errors if output.rc else []
 
-    @question
-    def read_only_mounts(self, node: Node) -> Asking[set[str]]:
+    @query
+    def read_only_mounts(self, node: Node) -> Query[set[str]]:
         """Return the mount points that are read-only."""
         result = yield self.command_on(node.name, f"grep -vE {_OTHER_MOUNTS} /proc/mounts")
-        rows = (line.split() for line in succeeded(result).text.splitlines())
+        rows = (line.split() for line in require_success(result).text.splitlines())
         # Of several mounts on the same directory, the last one is visible.
         options = {row[1].replace(r"\040", " "): row[3].split(",") for row in rows}
         return {target for target in options if _READ_ONLY.intersection(options[target])}
 
-    @question
-    def memory_available_percent(self, node: Node) -> Asking[float]:
+    @query
+    def memory_available_percent(self, node: Node) -> Query[float]:
         """Return the share of memory that the kernel could give to new processes."""
         result = yield self.command_on(node.name, "grep ^Mem /proc/meminfo")
-        kilobytes = dict(re.findall(r"Mem(\w+): +(\d+)", succeeded(result).text))
+        kilobytes = dict(re.findall(r"Mem(\w+): +(\d+)", require_success(result).text))
         return 100 * int(kilobytes["Available"]) / int(kilobytes["Total"])
 
 

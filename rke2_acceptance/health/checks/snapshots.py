@@ -16,26 +16,31 @@ from rke2_acceptance.applylog.health.results import (
     Urgency,
     node_cause,
 )
-from rke2_acceptance.asking.answers import ran, succeeded
-from rke2_acceptance.asking.host.files import is_absent, parse_digest
+from rke2_acceptance.components.restore.snapshot.files import (
+    PAGE_BYTES,
+    TRAILER_BYTES,
+    parse_snapshot_stat,
+    parse_trailer,
+)
 from rke2_acceptance.health import causes
 from rke2_acceptance.health.queries import installation
 from rke2_acceptance.health.queries.schedule import find_longest_interval
 from rke2_acceptance.health.queries.snapshots import Snapshots
-from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.subjects.restore.snapshot.files import PAGE, TRAILER, parse_size, parse_trailer
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.host.files import is_file_missing, parse_sha256sum
+from rke2_acceptance.queries.results import require_executed, require_success
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
-    from rke2_acceptance.asking.requests import Answer, Request
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.health.queries.snapshots import Snapshot
     from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.queries.requests import Request, Result
 
 _DEFAULT_SCHEDULE: Final = "0 */12 * * *"
 _HOUR: Final = timedelta(hours=1)
-_VERIFIED: Final = "sound"
+_VERIFIED_FILES_KEY: Final = "sound"
 """The key in H5's facts that lists the verified files, so that each is hashed only once."""
 _ZIP_END: Final = re.compile("504b0506.{36}$")
 _COPY_NAME: Final = re.compile(r"(?P<name>.*-(?P<taken>\d{10}))(?P<extensions>(?:\.\w+){0,2})")
@@ -44,8 +49,8 @@ _COPY_NAME: Final = re.compile(r"(?P<name>.*-(?P<taken>\d{10}))(?P<extensions>(?
 def list_requests(cluster: Cluster) -> Iterable[Request]:
     """Return the first requests of these checks."""
     return [
-        *Snapshots.listed.requests(cluster),
-        *Snapshots.copies.requests(cluster),
+        *Snapshots.api_snapshots.first_requests(cluster),
+        *Snapshots.copies.first_requests(cluster),
         *installation.list_settings_requests(cluster),
         *installation.list_node_requests(cluster, cluster.control_planes, Snapshots.files),
     ]
@@ -62,8 +67,8 @@ def check_snapshot_copies(ctx: HealthContext) -> Iterator[Finding]:
 
 
 def _check_servers(ctx: HealthContext) -> Iterator[Finding]:
-    local = [snapshot for snapshot in ctx.query(Snapshots).listed() if not snapshot.in_s3]
-    ctx.facts[_VERIFIED] = []
+    local = [snapshot for snapshot in ctx.query(Snapshots).api_snapshots() if not snapshot.in_s3]
+    ctx.facts[_VERIFIED_FILES_KEY] = []
     to_hash: dict[str, str] = {}
 
     def check_server(ctx: HealthContext, node: Node) -> Iterator[Finding]:
@@ -75,8 +80,8 @@ def _check_servers(ctx: HealthContext) -> Iterator[Finding]:
         path = posixpath.normpath(own[-1].path)
         file = files.get(path)
         key = file and f"{node.name}:{path}:{file.size}:{file.modified.timestamp():.0f}"
-        if key in ctx.previous_facts.get(_VERIFIED, ()):
-            ctx.facts[_VERIFIED].append(key)
+        if key in ctx.previous_facts.get(_VERIFIED_FILES_KEY, ()):
+            ctx.facts[_VERIFIED_FILES_KEY].append(key)
         else:
             to_hash[node.name] = path
         directories = set(map(posixpath.dirname, files))
@@ -110,15 +115,15 @@ def _check_newest(ctx: HealthContext, node: Node, newest: Snapshot | None) -> It
             yield _report("H5.overdue", node.name, message)
 
 
-def _check_file(ctx: HealthContext, host: str, path: str, result: Answer) -> Iterator[Finding]:
-    if is_absent(ran(result)):
+def _check_file(ctx: HealthContext, host: str, path: str, result: Result) -> Iterator[Finding]:
+    if is_file_missing(require_executed(result)):
         yield _report("H5.missing", host, f"the newest snapshot is listed, but {path} is gone")
         return
-    stat, digest, end = succeeded(result).text.split("\n", 2)
-    (_, size, modified), trailer = parse_size(stat), parse_trailer(end)
+    stat, digest, end = require_success(result).text.split("\n", 2)
+    (_, size, modified), trailer = parse_snapshot_stat(stat), parse_trailer(end)
     # A snapshot ends with its own SHA-256. Of an archive, only the end record can be verified.
-    if _ZIP_END.search(trailer) if path.endswith(".zip") else trailer == parse_digest(digest):
-        ctx.facts[_VERIFIED].append(f"{host}:{path}:{size}:{modified}")
+    if _ZIP_END.search(trailer) if path.endswith(".zip") else trailer == parse_sha256sum(digest):
+        ctx.facts[_VERIFIED_FILES_KEY].append(f"{host}:{path}:{size}:{modified}")
     else:
         yield _report("H5.corrupt", host, f"the newest snapshot, {path}, is truncated or corrupt")
 
@@ -149,7 +154,7 @@ def _get_max_age(ctx: HealthContext, node: Node) -> timedelta:
 
 
 def _check_copies(ctx: HealthContext) -> Iterator[Finding]:
-    snapshots, host = ctx.query(Snapshots).listed(), ctx.cluster.bastion.name
+    snapshots, host = ctx.query(Snapshots).api_snapshots(), ctx.cluster.bastion.name
     yield from _check_tokens(ctx, [snapshot for snapshot in snapshots if not snapshot.defect])
     uploads = [snapshot for snapshot in snapshots if snapshot.in_s3]
     if uploads and uploads[-1].defect:
@@ -168,7 +173,9 @@ def _check_copies(ctx: HealthContext) -> Iterator[Finding]:
                 continue
             taken = datetime.fromtimestamp(int(match["taken"]), UTC)
             written = min(file.modified, ctx.now)
-            is_whole = file.size > PAGE and (match["extensions"] or file.size % PAGE == TRAILER)
+            is_whole = file.size > PAGE_BYTES and (
+                match["extensions"] or file.size % PAGE_BYTES == TRAILER_BYTES
+            )
             if is_whole and file.size == (sizes.get(name) or file.size):
                 # Copying an old snapshot again does not make it recent.
                 ages.append(ctx.now - (written if written - taken <= interval else taken))
@@ -194,7 +201,7 @@ def _get_cluster_max_age(ctx: HealthContext) -> timedelta:
     """Return the age that the schedule of the first reachable server allows."""
     *others, last = ctx.cluster.control_planes
     for node in others:
-        with suppress(Undecided):
+        with suppress(InconclusiveError):
             return _get_max_age(ctx, node)
     return _get_max_age(ctx, last)
 

@@ -13,43 +13,43 @@ from rke2_acceptance.applylog.health.results import (
     Urgency,
     node_cause,
 )
-from rke2_acceptance.asking.answers import succeeded
-from rke2_acceptance.asking.host import clocks
-from rke2_acceptance.asking.host.units import Units, look_at, service_of
-from rke2_acceptance.asking.question import Asking, Observer, question
+from rke2_acceptance.components.nodes.units import check_unit_running
 from rke2_acceptance.health import causes
 from rke2_acceptance.health.queries.installation import list_node_requests
-from rke2_acceptance.subjects.nodes.units import running
+from rke2_acceptance.queries.host import clocks
+from rke2_acceptance.queries.host.units import Units, format_unit_hint, get_rke2_unit_name
+from rke2_acceptance.queries.query import Observer, Query, query
+from rke2_acceptance.queries.results import require_success
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from rke2_acceptance.asking.clock import Skew
-    from rke2_acceptance.asking.host.units import Unit
-    from rke2_acceptance.asking.requests import Request
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.queries.clock import Skew
+    from rke2_acceptance.queries.host.units import Unit
+    from rke2_acceptance.queries.requests import Request
 
 
 class System(Observer):
     """The clock and the systemd units of a node."""
 
-    @question
-    def skew(self, node: Node) -> Asking[Skew]:
+    @query
+    def skew(self, node: Node) -> Query[Skew]:
         """Return how far the node's clock is ahead of this machine's."""
-        return clocks.ahead((yield clocks.ask(self.cluster, node.name)))
+        return clocks.read_clock_skew((yield clocks.build_clock_request(self.cluster, node.name)))
 
-    @question
-    def is_synchronized(self, node: Node) -> Asking[bool]:
+    @query
+    def is_synchronized(self, node: Node) -> Query[bool]:
         """Return whether the kernel considers its clock synchronized."""
         result = yield self.command_on(node.name, "timedatectl show -p NTPSynchronized --value")
-        return {"yes": True, "no": False}[succeeded(result).text.strip()]
+        return {"yes": True, "no": False}[require_success(result).text.strip()]
 
-    @question
-    def broken_units(self, node: Node) -> Asking[dict[str, str]]:
+    @query
+    def broken_units(self, node: Node) -> Query[dict[str, str]]:
         """Return the substate of each unit that has failed or is waiting to be restarted."""
         command = "systemctl list-units --state=failed,auto-restart --plain --no-legend --full"
-        lines = succeeded((yield self.command_on(node.name, command))).text.splitlines()
+        lines = require_success((yield self.command_on(node.name, command))).text.splitlines()
         return {row[0]: row[3] for row in map(str.split, lines) if row}
 
 
@@ -71,7 +71,7 @@ def check_clock(ctx: HealthContext, node: Node) -> Iterator[Finding]:
     ctx.record(Measurement("clock_offset", offset, "seconds", node.name, maximum=limit))
     # Nodes share their time source, so several wrong clocks are one problem.
     report = partial(Finding, diagnose=(f"on {node.name}: timedatectl",), cause="clocks")
-    if skew.beyond(limit):
+    if skew.exceeds(limit):
         message = f"the clock differs from this machine's by {skew.ahead:+.0f} s"
         yield report("H12.skew", node.name, message, expected=f"expected at most {limit:g} s")
     if not ctx.query(System).is_synchronized(node):
@@ -80,7 +80,7 @@ def check_clock(ctx: HealthContext, node: Node) -> Iterator[Finding]:
 
 def check_services(ctx: HealthContext, node: Node) -> Iterator[Finding]:
     """Yield findings for RKE2 and keepalived, and a warning for any other unit that is broken."""
-    units, checked = ctx.query(Units), {service_of(node)}
+    units, checked = ctx.query(Units), {get_rke2_unit_name(node)}
     yield from _check_unit(ctx, node, units.rke2(node), node_cause(node.name))
     if node.vip_priority:
         checked.add("keepalived.service")
@@ -105,7 +105,7 @@ def check_services(ctx: HealthContext, node: Node) -> Iterator[Finding]:
 
 
 def _check_unit(ctx: HealthContext, node: Node, unit: Unit, cause: str) -> Iterator[Finding]:
-    stopped = partial(running, unit, node.name)
+    stopped = partial(check_unit_running, unit, node.name)
     yield from ctx.from_gate(
         "H13.stopped", node.name, stopped, urgency=Urgency.NODE_DOWN, cause=cause
     )
@@ -131,6 +131,6 @@ def _check_unit(ctx: HealthContext, node: Node, unit: Unit, cause: str) -> Itera
             node.name,
             f"systemd restarted {unit.name} {restarts} times in 24 hours",
             expected=f"expected at most {limit}",
-            diagnose=(look_at(node.name, unit.name),),
+            diagnose=(format_unit_hint(node.name, unit.name),),
             symptom_of=(cause, causes.ETCD_NOSPACE_CAUSE, causes.ETCD_QUORUM_CAUSE),
         )

@@ -9,25 +9,25 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from rke2_acceptance.applylog.health.results import API_CAUSE, Finding, Measurement, Urgency
-from rke2_acceptance.asking.kube import objects
-from rke2_acceptance.asking.kube.nodes import Nodes
-from rke2_acceptance.asking.kube.pods import parse_selected
-from rke2_acceptance.asking.question import Asking, Observer, question
+from rke2_acceptance.components.etcd.status import EtcdStatus, check_etcd_version_matches
+from rke2_acceptance.components.nodes.registration import check_nodes_match_inventory
+from rke2_acceptance.components.pods.rollouts import Rollouts, check_rollout_complete
+from rke2_acceptance.components.pods.system_components import Components
 from rke2_acceptance.health.queries import installation
 from rke2_acceptance.health.queries.installation import Installation
-from rke2_acceptance.subjects.etcd.status import EtcdStatus, of_the_pinned_version
-from rke2_acceptance.subjects.nodes.registration import registered_as_planned
-from rke2_acceptance.subjects.pods.components import Components
-from rke2_acceptance.subjects.pods.rollouts import Rollouts, rolled_out
+from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.nodes import Nodes
+from rke2_acceptance.queries.kube.pods import parse_selected_pods
+from rke2_acceptance.queries.query import Observer, Query, query
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from rke2_acceptance.asking.kube.pods import Everywhere
-    from rke2_acceptance.asking.requests import Request
+    from rke2_acceptance.components.pods.rollouts import Rollout
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.subjects.pods.rollouts import Rollout
+    from rke2_acceptance.queries.kube.pods import PodList
+    from rke2_acceptance.queries.requests import Request
 
 _CAUSE: Final = "versions"
 _SELECTOR: Final = "component in (kube-apiserver,kube-controller-manager,kube-scheduler,kube-proxy)"
@@ -36,20 +36,31 @@ _SELECTOR: Final = "component in (kube-apiserver,kube-controller-manager,kube-sc
 class StaticPods(Observer):
     """The static pods whose version must be the kubelet's."""
 
-    @question
-    def listed(self) -> Asking[Everywhere]:
+    @query
+    def pods(self) -> Query[PodList]:
         """Return those of all nodes."""
         path = "/api/v1/namespaces/kube-system/pods"
-        return objects.got(
-            (yield objects.listing(self.cluster, path, labels=_SELECTOR)), parse_selected
+        return objects.parse_response(
+            (yield objects.build_list_request(self.cluster, path, label_selector=_SELECTOR)),
+            parse_selected_pods,
         )
 
 
 def list_requests(cluster: Cluster) -> Iterable[Request]:
     """Return the first requests of this check."""
-    queries = Nodes.listed, StaticPods.listed, Rollouts.cilium, Rollouts.csi, EtcdStatus.everywhere
+    queries = (
+        Nodes.via_api,
+        StaticPods.pods,
+        Rollouts.cilium,
+        Rollouts.csi,
+        EtcdStatus.via_all_servers,
+    )
     return [
-        *(installation.localize(cluster, r) for query in queries for r in query.requests(cluster)),
+        *(
+            installation.localize_request(cluster, r)
+            for query in queries
+            for r in query.first_requests(cluster)
+        ),
         *installation.list_node_requests(cluster, cluster.nodes, Installation.version),
     ]
 
@@ -60,17 +71,17 @@ def check_versions(ctx: HealthContext) -> Iterator[Finding]:
 
 
 def _check_all(ctx: HealthContext) -> Iterator[Finding]:
-    cluster, nodes = ctx.cluster, ctx.query(Nodes).listed()
+    cluster, nodes = ctx.cluster, ctx.query(Nodes).via_api()
     kubelets = {node.name: node.kubelet for node in nodes.nodes if node.kubelet}
     versions = sorted(set(kubelets.values()))
     ctx.record(Measurement("kubelet_versions", len(versions), maximum=1))
     if len(versions) > 1:
         message = f"the kubelets run {' and '.join(versions)}"
         yield _report("H15.mixed", "nodes", message, "Finish the upgrade, one node at a time.")
-    etcd = installation.query_localized(ctx, EtcdStatus).everywhere
+    etcd = installation.query_localized(ctx, EtcdStatus).via_all_servers
     for subject, check in (
-        ("nodes", lambda: registered_as_planned(nodes, cluster.nodes, cluster)),
-        ("etcd", lambda: of_the_pinned_version(etcd(), cluster)),
+        ("nodes", lambda: check_nodes_match_inventory(nodes, cluster.nodes, cluster)),
+        ("etcd", lambda: check_etcd_version_matches(etcd(), cluster)),
     ):
         yield from ctx.from_gate("H15.inventory", subject, check, cause=_CAUSE)
 
@@ -82,7 +93,7 @@ def _check_all(ctx: HealthContext) -> Iterator[Finding]:
             yield _report("H15.binary", node.name, message, fix)
 
     yield from ctx.for_each_node(cluster.nodes, check_binary)
-    for pod in ctx.query(StaticPods).listed().pods:
+    for pod in ctx.query(StaticPods).pods().pods:
         expected = kubelets.get(pod.node, "").partition("+")[0]
         image = re.search(r":(v\d+\.\d+\.\d+)", " ".join(pod.images[:1]))
         if image and expected and image[1] != expected:
@@ -95,8 +106,8 @@ def _check_all(ctx: HealthContext) -> Iterator[Finding]:
     yield from _check_rollout(ctx, rollouts.csi(), pods.csi())
 
 
-def _check_rollout(ctx: HealthContext, rollout: Rollout, pods: Everywhere) -> Iterator[Finding]:
-    unfinished = [s for s in rollout.sets if s.updated < s.desired or not s.noticed]
+def _check_rollout(ctx: HealthContext, rollout: Rollout, pods: PodList) -> Iterator[Finding]:
+    unfinished = [s for s in rollout.daemonsets if s.updated < s.desired or not s.is_status_current]
     if unfinished:
         # A rollout is still in progress if it began recently and has just replaced a pod.
         transition = timedelta(seconds=ctx.limits.transition)
@@ -105,7 +116,10 @@ def _check_rollout(ctx: HealthContext, rollout: Rollout, pods: Everywhere) -> It
             return
     cause = f"workload {unfinished[0].namespace}/{unfinished[0].name}" if unfinished else _CAUSE
     yield from ctx.from_gate(
-        "H15.rollout", rollout.name, lambda: rolled_out(rollout, ctx.cluster), cause=cause
+        "H15.rollout",
+        rollout.name,
+        lambda: check_rollout_complete(rollout, ctx.cluster),
+        cause=cause,
     )
 
 

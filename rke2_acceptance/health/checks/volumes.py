@@ -12,11 +12,14 @@ from rke2_acceptance.applylog.health.results import (
     Urgency,
     node_cause,
 )
-from rke2_acceptance.asking.kube import objects
-from rke2_acceptance.asking.kube.pods import Everywhere
+from rke2_acceptance.components.pods.system_components import (
+    CSI_NODE_PLUGIN,
+    Components,
+    check_csi_pods_running,
+)
 from rke2_acceptance.health import api_findings
 from rke2_acceptance.health.api_findings import (
-    escalate,
+    get_level_for_age,
     has_lasted,
     is_recent,
     needs_api,
@@ -35,14 +38,15 @@ from rke2_acceptance.health.queries.objects import (
     request_lists,
 )
 from rke2_acceptance.health.queries.pods import PODS, get_pods
-from rke2_acceptance.subjects.pods.components import NODE_PLUGIN, Components, csi_runs
+from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.pods import PodList
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from rke2_acceptance.asking.requests import Answer, Request
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.queries.requests import Request, Result
 
 _DRIVER: Final = "ceph-csi-rbd"
 _DRIVER_CAUSES: Final = tuple(
@@ -111,7 +115,7 @@ def list_requests(cluster: Cluster) -> Iterable[Request]:
     return [
         *request_lists(cluster, _StorageClass, _Claim, _Volume, _Attachment, KubeNode),
         request_list(cluster, PODS),
-        *Components.csi.requests(cluster),
+        *Components.csi.first_requests(cluster),
     ]
 
 
@@ -153,7 +157,7 @@ def _check_volume(ctx: HealthContext, volume: _Volume) -> Iterator[Finding]:
     is_due = status.phase == "Released" and volume.spec.persistent_volume_reclaim_policy == "Delete"
     if is_due and (age := seconds_since(ctx, since)) > ctx.limits.stuck_deletion:
         message = "the volume is Released but has not been deleted"
-        fields = {"level": escalate(ctx, age), "urgency": Urgency.AT_RISK}
+        fields = {"level": get_level_for_age(ctx, age), "urgency": Urgency.AT_RISK}
         yield _report("H20.released", "pv", name, message, details=details, **fields)
 
 
@@ -178,7 +182,7 @@ def check_ceph_driver(ctx: HealthContext) -> Iterator[Finding]:
     current = tuple(
         pod
         for pod in pods
-        if not pod.finished and (pod.node in listed or NODE_PLUGIN.label not in pod.labels)
+        if not pod.finished and (pod.node in listed or CSI_NODE_PLUGIN.label not in pod.labels)
     )
     unhealthy = [pod for pod in current if not pod.healthy]
     is_starting = unhealthy and all(pod.since and is_recent(ctx, pod.since) for pod in unhealthy)
@@ -186,7 +190,7 @@ def check_ceph_driver(ctx: HealthContext) -> Iterator[Finding]:
         yield from ctx.from_gate(
             "H20.driver",
             _DRIVER,
-            lambda: csi_runs(Everywhere(current), ctx.cluster),
+            lambda: check_csi_pods_running(PodList(current), ctx.cluster),
             symptom_of=_DRIVER_CAUSES,
         )
 
@@ -202,8 +206,8 @@ def check_free_space(ctx: HealthContext) -> Iterator[Finding]:
     }
     lowest: dict[str, float] = {}
 
-    def check_node(answer: Answer) -> Iterator[Finding]:
-        summary = objects.got(answer, lambda text: decode(text, _Summary))
+    def check_node(answer: Result) -> Iterator[Finding]:
+        summary = objects.parse_response(answer, lambda text: decode(text, _Summary))
         for usage in (usage for pod in summary.pods for usage in pod.volume):
             if not (claim := usage.pvc_ref) or str(claim) in read_only:
                 continue
@@ -226,15 +230,15 @@ def check_free_space(ctx: HealthContext) -> Iterator[Finding]:
 
 
 def _check_percent_free(
-    ctx: HealthContext, claim: Reference, what: str, percent: float
+    ctx: HealthContext, claim: Reference, resource: str, percent: float
 ) -> Iterator[Finding]:
     warning, failure = ctx.limits.volume_free_warning_percent, ctx.limits.volume_free_percent
     if percent < max(warning, failure):
         yield _report(
-            "H20.space" if what == "space" else "H20.inodes",
+            "H20.space" if resource == "space" else "H20.inodes",
             "pvc",
             claim,
-            f"the volume has {int(percent)} % of its {what} free",
+            f"the volume has {int(percent)} % of its {resource} free",
             level=Level.FAIL if percent < failure else Level.WARN,
             expected=f"expected at least {warning:g} %",
             fix=("Delete data, or request more storage:", claim.kubectl("edit", "pvc")),
@@ -244,4 +248,4 @@ def _check_percent_free(
 
 def _report(code: str, kind: str, name: Reference, message: str, **fields: Any) -> Finding:
     """Return a finding without a namespace, because storage problems count for tenants too."""
-    return api_findings.report(code, kind, name, message, namespace="", **fields)
+    return api_findings.build_object_finding(code, kind, name, message, namespace="", **fields)

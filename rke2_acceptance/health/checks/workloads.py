@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, NamedTuple
 
 from rke2_acceptance.applylog.health.results import Finding, Level, Measurement, Urgency
 from rke2_acceptance.health.api_findings import (
+    build_object_finding,
     has_lasted,
     is_recent,
     needs_api,
-    report,
     workload_cause,
 )
 from rke2_acceptance.health.causes import ETCD_NOSPACE_CAUSE
@@ -30,10 +30,10 @@ from rke2_acceptance.health.queries.pods import PODS, get_pods
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-    from rke2_acceptance.asking.requests import Request
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.health.queries.pods import Pod
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.queries.requests import Request
 
 _COREDNS: Final = "kube-system/rke2-coredns-rke2-coredns"
 # The main workload of each chart that RKE2 bundles.
@@ -183,7 +183,7 @@ def _check_controller(
     if outside and all(outside) and not failure:
         explanations = dict.fromkeys(cause for found in outside for cause in found)
         fields = {"symptom_of": tuple(explanations), "namespace": ""}
-    yield report(
+    yield build_object_finding(
         code,
         controller.kind_name.lower(),
         name,

@@ -4,52 +4,56 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.asking.answers import ran, succeeded, understood
-from rke2_acceptance.asking.host import clis
-from rke2_acceptance.asking.kube import objects
-from rke2_acceptance.asking.kube.pods import parse_selected
-from rke2_acceptance.asking.question import Asking, Observer, question
-from rke2_acceptance.asking.requests import HostCommand
-from rke2_acceptance.asking.rows import Row, json_of
+from rke2_acceptance.components.cilium.health import AgentHealth, parse_agent_health
+from rke2_acceptance.components.pods.system_components import (
+    CILIUM_AGENT,
+    CILIUM_OPERATOR,
+    SYSTEM_NAMESPACE,
+)
 from rke2_acceptance.inventory.cluster import Label
-from rke2_acceptance.subjects.cilium.health import Health, parse_health
-from rke2_acceptance.subjects.pods.components import AGENT, NAMESPACE, OPERATOR
+from rke2_acceptance.queries.host import bastion_tools
+from rke2_acceptance.queries.json_models import JsonModel, as_json
+from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.pods import parse_selected_pods
+from rke2_acceptance.queries.query import Observer, Query, query
+from rke2_acceptance.queries.requests import HostCommand
+from rke2_acceptance.queries.results import parse_stdout, require_executed, require_success
 
 if TYPE_CHECKING:
-    from rke2_acceptance.asking.kube.pod import Pod
+    from rke2_acceptance.queries.kube.pod import Pod
 
 _NO_HEALTH_DAEMON: Final = "health.sock: connect: no such file"
 
 
-class _Rest(Row, frozen=True):
+class _ListMetadata(JsonModel, frozen=True):
     remaining_item_count: int = 0
 
 
-class _Page(Row, frozen=True):
+class _Page(JsonModel, frozen=True):
     items: list[Any] | None
-    metadata: _Rest = _Rest()
+    metadata: _ListMetadata = _ListMetadata()
 
 
-class _Ipam(Row, frozen=True):
+class _Ipam(JsonModel, frozen=True):
     status: str = ""
 
 
-class _Monitor(Row, frozen=True):
+class _Monitor(JsonModel, frozen=True):
     lost: int = 0
 
 
-class AgentStatus(Row, frozen=True):
+class AgentStatus(JsonModel, frozen=True):
     """The parts of an agent's own status in the report of `cilium status` that health reads."""
 
     ipam: _Ipam = _Ipam()
     node_monitor: _Monitor = _Monitor()
 
 
-class _EndpointState(Row, frozen=True):
+class _EndpointState(JsonModel, frozen=True):
     state: str = ""
 
 
-class Endpoint(Row, frozen=True):
+class Endpoint(JsonModel, frozen=True):
     """One endpoint of an agent in the report of `cilium status`."""
 
     status: _EndpointState = _EndpointState()
@@ -58,38 +62,46 @@ class Endpoint(Row, frozen=True):
 class CiliumCluster(Observer):
     """What health needs to know about Cilium beyond `cilium status`."""
 
-    @question
-    def system_pods(self) -> Asking[dict[str, Pod]]:
+    @query
+    def system_pods(self) -> Query[dict[str, Pod]]:
         """Return the pods of kube-system that have not finished, by name."""
-        answer = yield objects.listing(self.cluster, f"/api/v1/namespaces/{NAMESPACE}/pods")
-        pods = objects.got(answer, parse_selected).pods
+        answer = yield objects.build_list_request(
+            self.cluster, f"/api/v1/namespaces/{SYSTEM_NAMESPACE}/pods"
+        )
+        pods = objects.parse_response(answer, parse_selected_pods).pods
         return {pod.name: pod for pod in pods if not pod.finished}
 
-    @question
-    def count_identities(self) -> Asking[int]:
+    @query
+    def count_identities(self) -> Query[int]:
         """Return the number of CiliumIdentities. One is fetched, and the API counts the rest."""
-        answer = yield objects.listing(self.cluster, "/apis/cilium.io/v2/ciliumidentities?limit=1")
-        page = objects.got(answer, json_of(_Page))
+        answer = yield objects.build_list_request(
+            self.cluster, "/apis/cilium.io/v2/ciliumidentities?limit=1"
+        )
+        page = objects.parse_response(answer, as_json(_Page))
         return len(page.items or ()) + page.metadata.remaining_item_count
 
-    @question
-    def probes(self) -> Asking[Health | None]:
+    @query
+    def probes(self) -> Query[AgentHealth | None]:
         """Return one agent's last probes of all nodes, or None if health checking is disabled.
 
         kubectl picks a Ready agent itself, so this needs no earlier query and only one kubelet.
         """
         cluster, limit = self.cluster, self.cluster.limits.kubectl
         command = (
-            f"KUBECONFIG={clis.kubeconfig(cluster)} {clis.tool(cluster, 'kubectl')} "
-            f"-n {NAMESPACE} exec daemonset/cilium -c cilium-agent -- cilium-health status -o json"
+            f"KUBECONFIG={bastion_tools.get_kubeconfig_path(cluster)} {bastion_tools.get_tool_path(cluster, 'kubectl')} "
+            f"-n {SYSTEM_NAMESPACE} exec daemonset/cilium -c cilium-agent -- cilium-health status -o json"
         )
-        output = ran((yield HostCommand(cluster.bastion.name, command, limit)))
-        if output.rc and _NO_HEALTH_DAEMON in output.complaint:
+        output = require_executed((yield HostCommand(cluster.bastion.name, command, limit)))
+        if output.rc and _NO_HEALTH_DAEMON in output.stderr_text:
             return None
-        return understood(succeeded(output), parse_health)
+        return parse_stdout(require_success(output), parse_agent_health)
 
 
-def is_pod_of(component: str, pod: Pod) -> bool:
+def is_component_pod(component: str, pod: Pod) -> bool:
     """Return whether the pod belongs to that component, as `cilium status` names them."""
-    label = OPERATOR.label if component == "cilium-operator" else Label(AGENT.label.key, component)
+    label = (
+        CILIUM_OPERATOR.label
+        if component == "cilium-operator"
+        else Label(CILIUM_AGENT.label.key, component)
+    )
     return label in pod.labels

@@ -7,12 +7,12 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.asking.answers import Unknown, ran, succeeded
-from rke2_acceptance.asking.question import Asking, Observer, question
+from rke2_acceptance.components.etcd.etcdctl import find_server_name_by_url
+from rke2_acceptance.components.etcd.status import EtcdStatus
 from rke2_acceptance.health.queries.installation import query_localized
-from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.subjects.etcd.etcdctl import node_at
-from rke2_acceptance.subjects.etcd.status import EtcdStatus
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.query import Observer, Query, query
+from rke2_acceptance.queries.results import Unknown, require_executed, require_success
 
 if TYPE_CHECKING:
     from rke2_acceptance.health.context import HealthContext
@@ -43,7 +43,7 @@ class Metrics:
         return sum(value for text, value in self.series[name] if re.search(labels, text))
 
     @property
-    def started(self) -> float:
+    def start_time(self) -> float:
         """The Unix time at which the member started, or 0 if it does not say."""
         return max(value for _, value in self.series.get("process_start_time_seconds", [("", 0)]))
 
@@ -73,33 +73,35 @@ class Member:
 class EtcdMetrics(Observer):
     """The metrics port of a server's etcd."""
 
-    @question
-    def metrics(self, node: Node) -> Asking[Metrics]:
+    @query
+    def metrics(self, node: Node) -> Query[Metrics]:
         """Return the metrics that the checks use."""
         command = f"{_CURL}/metrics | grep -E '^({'|'.join(_SERIES)})'"
-        text = succeeded((yield self.command_on(node.name, command))).text
+        text = require_success((yield self.command_on(node.name, command))).text
         series: dict[str, list[tuple[str, float]]] = {}
         for name, labels, value in re.findall(r"(?m)^(\w+)(\{.*\}|) (\S+)$", text):
             series.setdefault(name, []).append((labels, float(value)))
         return Metrics(series)
 
-    @question
-    def alarms(self, node: Node) -> Asking[tuple[str, ...] | None]:
+    @query
+    def alarms(self, node: Node) -> Query[tuple[str, ...] | None]:
         """Return the active alarms, or None if nothing listens on the port."""
-        output = ran((yield self.command_on(node.name, f"{_CURL}/health")))
+        output = require_executed((yield self.command_on(node.name, f"{_CURL}/health")))
         if output.rc == _CURL_REFUSED:
             return None
-        return tuple(re.findall(r"ALARM \w+", succeeded(output).text))
+        return tuple(re.findall(r"ALARM \w+", require_success(output).text))
 
 
 def get_member(ctx: HealthContext, node: Node) -> Member:
     """Return the member's state according to etcdctl on any server, or else to its metrics."""
-    views = query_localized(ctx, EtcdStatus).everywhere()
+    views = query_localized(ctx, EtcdStatus).via_all_servers()
     for view in sorted(views, key=lambda view: view.node != node.name):
-        for status in () if isinstance(view.progress, Unknown) else view.progress.statuses:
-            if node_at(status.endpoint, ctx.cluster) == node.name:
+        for status in (
+            () if isinstance(view.cluster_status, Unknown) else view.cluster_status.statuses
+        ):
+            if find_server_name_by_url(status.endpoint, ctx.cluster) == node.name:
                 sizes = status.db_size, status.in_use, status.quota or _get_quota(ctx, node)
-                return Member(node, *sizes, status.leads, bool(status.leader), status.errors)
+                return Member(node, *sizes, status.is_leader, bool(status.leader), status.errors)
     metrics = ctx.query(EtcdMetrics).metrics(node)
     return Member(
         node,
@@ -116,13 +118,13 @@ def find_members(ctx: HealthContext) -> list[Member]:
     """Return the members whose state is known, in the order of the inventory."""
     members = []
     for node in ctx.cluster.control_planes:
-        with suppress(Undecided, LookupError, ValueError):
+        with suppress(InconclusiveError, LookupError, ValueError):
             members.append(get_member(ctx, node))
     return members
 
 
 def _get_quota(ctx: HealthContext, node: Node) -> int:
     """Return the quota from the metrics. Before version 3.6, etcdctl does not report it."""
-    with suppress(Undecided, KeyError):
+    with suppress(InconclusiveError, KeyError):
         return int(ctx.query(EtcdMetrics).metrics(node).total("etcd_server_quota_backend_bytes"))
     return _DEFAULT_QUOTA

@@ -13,21 +13,21 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from rke2_acceptance.asking.answers import ran, succeeded
-from rke2_acceptance.asking.commands import RKE2, RKE2_CONFIG
-from rke2_acceptance.asking.host.units import service_of
-from rke2_acceptance.asking.kube.nodes import Nodes
-from rke2_acceptance.asking.question import Asking, Observer, question
-from rke2_acceptance.asking.requests import HostCommand
-from rke2_acceptance.inventory.verdicts import Undecided
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.commands import RKE2, RKE2_CONFIG
+from rke2_acceptance.queries.host.units import get_rke2_unit_name
+from rke2_acceptance.queries.kube.nodes import Nodes
+from rke2_acceptance.queries.query import Observer, Query, query
+from rke2_acceptance.queries.requests import HostCommand
+from rke2_acceptance.queries.results import require_executed, require_success
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
 
-    from rke2_acceptance.asking.question import Question
-    from rke2_acceptance.asking.requests import Answer, Asker, Request
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.queries.query import QueryMethod
+    from rke2_acceptance.queries.requests import Client, Request, Result
 
 ObserverT = TypeVar("ObserverT", bound=Observer)
 
@@ -41,9 +41,9 @@ _KEYS: Final = (
 _SETTING: Final = rf"""({_KEYS})[\"']?[ :=]+[\"']?[^#:\"']*"""
 
 
-def _print_configuration(node: Node) -> str:
+def _build_config_dump_command(node: Node) -> str:
     """Return a command that prints every source of settings, in the order of their precedence."""
-    unit = service_of(node).removesuffix(".service")
+    unit = get_rke2_unit_name(node).removesuffix(".service")
     files = (
         f"/etc/default/{unit} /etc/sysconfig/{unit} /usr/local/lib/systemd/system/{unit}.env "
         f"/opt/rke2/lib/systemd/system/{unit}.env "
@@ -55,10 +55,10 @@ def _print_configuration(node: Node) -> str:
 def lookup_path(node: Node, keys: str) -> str:
     """Return a shell expression for the path that a setting has on the node, or for nothing."""
     extract = rf"s,^[^#]*({keys})[^/#a-z]*(/[[:alnum:]_./@+-]*).*,\2,p"
-    return f"$({_print_configuration(node)} | sed -nE '{extract}' | tail -n 1)"
+    return f"$({_build_config_dump_command(node)} | sed -nE '{extract}' | tail -n 1)"
 
 
-def localize(cluster: Cluster, request: Request) -> Request:
+def localize_request(cluster: Cluster, request: Request) -> Request:
     """Return the request with the node's own paths in place of RKE2's default paths.
 
     The default paths must not be quoted in the command.
@@ -69,7 +69,7 @@ def localize(cluster: Cluster, request: Request) -> Request:
     command, lookups = request.command, ""
     if f"{RKE2} " in command:
         extract = r"s,^ExecStart=(/[^ ]*/rke2) .*,\1,p"
-        unit = f"systemctl cat {service_of(node)} 2>/dev/null"
+        unit = f"systemctl cat {get_rke2_unit_name(node)} 2>/dev/null"
         lookups = f"rke2=$({unit} | sed -nE '{extract}' | tail -n 1); "
         # RKE2's subcommands do not read config.yaml.
         command += "" if command.endswith("--version") else f" --data-dir {DATA_DIR}"
@@ -81,54 +81,54 @@ def localize(cluster: Cluster, request: Request) -> Request:
 
 
 @dataclass(frozen=True, slots=True)
-class _LocalizingAsker:
+class _LocalizingClient:
     cluster: Cluster
-    asker: Asker
+    client: Client
 
-    def ask(self, requests: Sequence[Request]) -> Mapping[Request, Answer]:
-        return self._send(self.asker.ask, requests)
+    def send(self, requests: Sequence[Request]) -> Mapping[Request, Result]:
+        return self._send_localized(self.client.send, requests)
 
-    def refresh(self, requests: Sequence[Request]) -> Mapping[Request, Answer]:
-        return self._send(self.asker.refresh, requests)
+    def refresh(self, requests: Sequence[Request]) -> Mapping[Request, Result]:
+        return self._send_localized(self.client.refresh, requests)
 
-    def _send(
+    def _send_localized(
         self,
-        send: Callable[[Sequence[Request]], Mapping[Request, Answer]],
+        send: Callable[[Sequence[Request]], Mapping[Request, Result]],
         requests: Sequence[Request],
-    ) -> Mapping[Request, Answer]:
-        localized = {request: localize(self.cluster, request) for request in requests}
+    ) -> Mapping[Request, Result]:
+        localized = {request: localize_request(self.cluster, request) for request in requests}
         answers = send(list(localized.values()))
         return {request: answers[sent] for request, sent in localized.items()}
 
 
 def query_localized(ctx: HealthContext, observer: type[ObserverT]) -> ObserverT:
     """Return an observer whose commands use each node's own paths."""
-    return observer(ctx.cluster, _LocalizingAsker(ctx.cluster, ctx.asker))
+    return observer(ctx.cluster, _LocalizingClient(ctx.cluster, ctx.client))
 
 
 class Installation(Observer):
     """RKE2's files on a node."""
 
-    @question
-    def settings(self, node: Node) -> Asking[dict[str, str]]:
+    @query
+    def settings(self, node: Node) -> Query[dict[str, str]]:
         """Return the settings that the checks need, as the node's files have them."""
-        command = f"{_print_configuration(node)} | grep -v '^ *#' | grep -oE \"{_SETTING}\""
-        output = ran((yield self.command_on(node.name, command)))
-        text = "" if output.rc == 1 else succeeded(output).text
+        command = f"{_build_config_dump_command(node)} | grep -v '^ *#' | grep -oE \"{_SETTING}\""
+        output = require_executed((yield self.command_on(node.name, command)))
+        text = "" if output.rc == 1 else require_success(output).text
         pairs = re.findall(rf"""(?m)^({_KEYS})["']?[ :=]+["']?(.*)""", text)
         return {key.replace("RKE2_DATA_DIR", "data-dir"): value.strip() for key, value in pairs}
 
-    @question
-    def version(self, node: Node) -> Asking[str]:
+    @query
+    def version(self, node: Node) -> Query[str]:
         """Return the version of the binary on disk, such as `v1.36.3+rke2r1`."""
-        output = succeeded((yield self.command_on(node.name, f"sudo -n {RKE2} --version")))
+        output = require_success((yield self.command_on(node.name, f"sudo -n {RKE2} --version")))
         version: str = re.findall(r"(?m)^rke2 version (v\S+)", output.text)[0]
         return version
 
 
 def get_data_dir(ctx: HealthContext, node: Node) -> str:
     """Return the node's data directory for use in advice, or the default if it is unknown."""
-    with suppress(Undecided, KeyError):
+    with suppress(InconclusiveError, KeyError):
         if path := re.match(r"/[\w./@+-]*", ctx.query(Installation).settings(node)["data-dir"]):
             return path[0].rstrip("/")
     return DATA_DIR
@@ -136,9 +136,9 @@ def get_data_dir(ctx: HealthContext, node: Node) -> str:
 
 def get_setting(ctx: HealthContext, node: Node, key: str, default: str = "") -> str:
     """Return the value that RKE2 was started with, or else the one in the node's files."""
-    with suppress(Undecided):
-        registered = ctx.query(Nodes).listed().node(node.name)
-        if registered and (annotation := registered.annotation("rke2.io/node-args")):
+    with suppress(InconclusiveError):
+        registered = ctx.query(Nodes).via_api().find_node(node.name)
+        if registered and (annotation := registered.get_annotation("rke2.io/node-args")):
             values = dict(pairwise([*json.loads(annotation), "--"]))
             value = str(values.get(f"--{key}", default))
             return "true" if value.startswith("--") else value
@@ -149,12 +149,14 @@ def get_setting(ctx: HealthContext, node: Node, key: str, default: str = "") -> 
 def list_settings_requests(cluster: Cluster) -> list[Request]:
     """Return the requests that `get_setting` needs for every server."""
     settings = list_node_requests(cluster, cluster.control_planes, Installation.settings)
-    return [*Nodes.listed.requests(cluster), *settings]
+    return [*Nodes.via_api.first_requests(cluster), *settings]
 
 
 def list_node_requests(
-    cluster: Cluster, nodes: Iterable[Node], *queries: Question[Any, [Node], Any]
+    cluster: Cluster, nodes: Iterable[Node], *queries: QueryMethod[Any, [Node], Any]
 ) -> list[Request]:
     """Return the localized first requests of these queries for each of the nodes."""
-    requests = (r for node in nodes for query in queries for r in query.requests(cluster, node))
-    return [localize(cluster, request) for request in requests]
+    requests = (
+        r for node in nodes for query in queries for r in query.first_requests(cluster, node)
+    )
+    return [localize_request(cluster, request) for request in requests]

@@ -8,16 +8,16 @@ from urllib.parse import quote
 
 import msgspec
 
-from rke2_acceptance.asking.clock import measured_skew
-from rke2_acceptance.asking.host import clocks
-from rke2_acceptance.asking.requests import KubeGet
 from rke2_acceptance.health.queries.objects import Object, Status, Struct, get_objects
+from rke2_acceptance.queries.clock import parse_skew
+from rke2_acceptance.queries.host import clocks
+from rke2_acceptance.queries.requests import KubeGet
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator
 
-    from rke2_acceptance.asking.requests import Answer
     from rke2_acceptance.health.context import HealthContext
+    from rke2_acceptance.queries.requests import Result
 
 
 class _Taint(Struct, frozen=True):
@@ -92,14 +92,14 @@ def measure_age(ctx: HealthContext, written: datetime, read_at: datetime, node: 
     age = (read_at - written).total_seconds()
     if node not in {known.name for known in ctx.cluster.nodes}:
         return age
-    request = clocks.ask(ctx.cluster, node)
-    skew = measured_skew(ctx.asker.ask([request])[request])
+    request = clocks.build_clock_request(ctx.cluster, node)
+    skew = parse_skew(ctx.client.send([request])[request])
     return age + skew.ahead - skew.within if skew else age
 
 
 def query_kubelets(
     ctx: HealthContext, endpoint: str, only: Collection[str] | None = None
-) -> Iterator[tuple[str, Answer]]:
+) -> Iterator[tuple[str, Result]]:
     """Yield the name and the answer of each Ready node's kubelet, querying a few at a time."""
     timeout, at_once = ctx.limits.kubelet_request, max(1, ctx.limits.parallel_kubelets)
     requests = [
@@ -109,5 +109,5 @@ def query_kubelets(
     ]
     for start in range(0, len(requests), at_once):
         group = requests[start : start + at_once]
-        answers = ctx.asker.ask([request for _, request in group])
+        answers = ctx.client.send([request for _, request in group])
         yield from ((name, answers[request]) for name, request in group)

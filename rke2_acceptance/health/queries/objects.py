@@ -10,16 +10,16 @@ from urllib.parse import quote
 
 import msgspec
 
-from rke2_acceptance.asking.answers import Misread
-from rke2_acceptance.asking.kube import objects
-from rke2_acceptance.asking.requests import KubeGet
+from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.requests import KubeGet
+from rke2_acceptance.queries.results import ParseError
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from rke2_acceptance.asking.requests import Answer, Request
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.queries.requests import Request, Result
 
 LONG_AGO: Final = datetime(1970, 1, 1, tzinfo=UTC)
 """Stands for a missing timestamp, so that a missing one never excuses a bad state."""
@@ -132,7 +132,7 @@ class Pager(Protocol):
     def __hash__(self) -> int:
         """Make the client usable as a cache key."""
 
-    def once(self, request: Request) -> Answer:
+    def once(self, request: Request) -> Result:
         """Send a request without keeping its answer, either for reuse or as evidence."""
 
 
@@ -146,44 +146,44 @@ def request_lists(cluster: Cluster, *kinds: type[Object]) -> list[Request]:
     return [request_list(cluster, kind.path) for kind in kinds]
 
 
-def get_first_page(ctx: HealthContext, path: str) -> Answer:
+def get_first_page(ctx: HealthContext, path: str) -> Result:
     """Return the first page of a list. Only this page becomes evidence."""
     request = request_list(ctx.cluster, path)
-    return ctx.asker.ask([request])[request]
+    return ctx.client.send([request])[request]
 
 
 def get_objects(ctx: HealthContext, kind: type[ObjectT]) -> list[ObjectT]:
     """Return all objects of a kind. The list is shared between checks and must not be changed."""
-    return _read_all(cast("Pager", ctx.asker), get_first_page(ctx, kind.path), cast("Any", kind))
+    return _read_all(cast("Pager", ctx.client), get_first_page(ctx, kind.path), cast("Any", kind))
 
 
 @lru_cache(maxsize=32)
-def _read_all(asker: Pager, first_page: Answer, kind: type[Object]) -> list[Any]:
-    return list(read_pages(asker, first_page, kind))
+def _read_all(client: Pager, first_page: Result, kind: type[Object]) -> list[Any]:
+    return list(read_pages(client, first_page, kind))
 
 
-def read_pages(asker: Pager, answer: Answer, kind: type[StructT]) -> Iterator[StructT]:
+def read_pages(client: Pager, result: Result, kind: type[StructT]) -> Iterator[StructT]:
     """Yield the objects of a list, starting with its first page. One page is held at a time."""
-    first = cast("KubeGet", answer.request)
+    first = cast("KubeGet", result.request)
     page_type = cast("Any", _Page)[kind]
     tokens: set[str] = set()
 
     def parse(text: str) -> _Page[StructT]:
         page: _Page[StructT] = decode(text, page_type)
         if not page.kind.endswith("List"):
-            raise Misread("the answer is not a list")
+            raise ParseError("the answer is not a list")
         if page.metadata.token in tokens or len(tokens) >= _MAX_PAGES:
-            raise Misread("the list does not end")
+            raise ParseError("the list does not end")
         return page
 
     while True:
-        page = objects.got(answer, parse)
+        page = objects.parse_response(result, parse)
         yield from page.items
         if not (token := page.metadata.token):
             return
         tokens.add(token)
         path = f"{first.path}&continue={quote(token, safe='')}"
-        answer = asker.once(KubeGet(path, first.limit))
+        result = client.once(KubeGet(path, first.limit))
 
 
 def decode(text: str, kind: type[StructT]) -> StructT:
@@ -194,7 +194,7 @@ def decode(text: str, kind: type[StructT]) -> StructT:
         except msgspec.ValidationError:
             return msgspec.convert(_drop_nulls(msgspec.json.decode(text)), kind)
     except (msgspec.DecodeError, RecursionError) as error:
-        raise Misread(str(error)) from None
+        raise ParseError(str(error)) from None
 
 
 def _drop_nulls(value: object) -> object:

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Final, cast
 
 from msgspec import field
 
-from rke2_acceptance.asking.answers import Misread
 from rke2_acceptance.health.queries.objects import (
     LONG_AGO,
     Owner,
@@ -20,11 +19,12 @@ from rke2_acceptance.health.queries.objects import (
     get_first_page,
     read_pages,
 )
+from rke2_acceptance.queries.results import ParseError
 
 if TYPE_CHECKING:
-    from rke2_acceptance.asking.requests import Answer
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.health.queries.objects import Pager
+    from rke2_acceptance.queries.requests import Result
 
 PODS: Final = "/api/v1/pods"
 _QUANTITY: Final = re.compile(r"([+-]?[\d.]+(?:[eE][+-]?\d+)?)([A-Za-z]{0,2})")
@@ -154,14 +154,14 @@ class _Pod(Struct, frozen=True):
 
 def get_pods(ctx: HealthContext) -> list[Pod]:
     """Return the pods of all namespaces. The list is shared and must not be changed."""
-    return _read_pods(cast("Pager", ctx.asker), get_first_page(ctx, PODS))
+    return _read_pods(cast("Pager", ctx.client), get_first_page(ctx, PODS))
 
 
 @lru_cache(maxsize=1)
-def _read_pods(asker: Pager, first_page: Answer) -> list[Pod]:
-    pods = list(map(_summarize, read_pages(asker, first_page, _Pod)))
+def _read_pods(client: Pager, first_page: Result) -> list[Pod]:
+    pods = list(map(_summarize, read_pages(client, first_page, _Pod)))
     if not pods:
-        raise Misread("the list has no pod, although kube-system always has some")
+        raise ParseError("the list has no pod, although kube-system always has some")
     return pods
 
 

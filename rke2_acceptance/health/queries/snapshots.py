@@ -11,45 +11,45 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec import field
 
-from rke2_acceptance.asking import fields
-from rke2_acceptance.asking.answers import ran, succeeded
-from rke2_acceptance.asking.host.files import is_absent
-from rke2_acceptance.asking.kube import kubectl, objects
-from rke2_acceptance.asking.question import Asking, Observer, question
-from rke2_acceptance.asking.requests import HostCommand
-from rke2_acceptance.asking.rows import Row, typed
+from rke2_acceptance.components.restore.snapshot.files import TRAILER_BYTES
 from rke2_acceptance.health.queries.installation import DATA_DIR, lookup_path
-from rke2_acceptance.subjects.restore.snapshot.files import TRAILER
+from rke2_acceptance.queries import fields
+from rke2_acceptance.queries.host.files import is_file_missing
+from rke2_acceptance.queries.json_models import JsonModel, convert_json
+from rke2_acceptance.queries.kube import kubectl, objects
+from rke2_acceptance.queries.query import Observer, Query, query
+from rke2_acceptance.queries.requests import HostCommand
+from rke2_acceptance.queries.results import require_executed, require_success
 
 if TYPE_CHECKING:
-    from rke2_acceptance.asking.requests import Answer, Output
     from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.queries.requests import CommandResult, Result
 
 _PREFIX: Final = "etcd.rke2.cattle.io/snapshot-"
 _STAT: Final = 'stat -c "%F %s %Y %n"'
 _FACTORS: Final = {"": 1, "k": 10**3, "M": 10**6, "G": 10**9, "Ki": 2**10, "Mi": 2**20, "Gi": 2**30}
 
 
-class _Metadata(Row, frozen=True):
+class _Metadata(JsonModel, frozen=True):
     labels: dict[str, Any] = field(default_factory=dict)
     annotations: dict[str, Any] = field(default_factory=dict)
     creation_timestamp: Any = None
 
 
-class _Spec(Row, frozen=True):
+class _Spec(JsonModel, frozen=True):
     snapshot_name: str = ""
     node_name: str = ""
     location: str | None = None
 
 
-class _Status(Row, frozen=True):
+class _Status(JsonModel, frozen=True):
     size: Any = None
     ready_to_use: Any = None
     creation_time: Any = None
     error: dict[str, Any] | None = None
 
 
-class Snapshot(Row, frozen=True):
+class Snapshot(JsonModel, frozen=True):
     """An ETCDSnapshotFile object."""
 
     metadata: _Metadata
@@ -60,7 +60,7 @@ class Snapshot(Row, frozen=True):
     def created(self) -> datetime:
         """When the snapshot was taken."""
         created = self.status.creation_time or self.metadata.creation_timestamp
-        return fields.is_time(created, "creationTime")
+        return fields.require_time(created, "creationTime")
 
     @property
     def in_s3(self) -> bool:
@@ -104,47 +104,54 @@ class File:
 class Snapshots(Observer):
     """The snapshots of etcd."""
 
-    @question
-    def listed(self) -> Asking[list[Snapshot]]:
+    @query
+    def api_snapshots(self) -> Query[list[Snapshot]]:
         """Return the snapshots that the API lists, oldest first."""
-        result = yield objects.listing(self.cluster, "/apis/k3s.cattle.io/v1/etcdsnapshotfiles")
-        snapshots = [typed(item, Snapshot) for item in objects.got(result, kubectl.items)]
+        result = yield objects.build_list_request(
+            self.cluster, "/apis/k3s.cattle.io/v1/etcdsnapshotfiles"
+        )
+        snapshots = [
+            convert_json(item, Snapshot)
+            for item in objects.parse_response(result, kubectl.parse_list_items)
+        ]
         return sorted(snapshots, key=lambda snapshot: snapshot.created)
 
-    @question
-    def files(self, node: Node) -> Asking[dict[str, File]]:
+    @query
+    def files(self, node: Node) -> Query[dict[str, File]]:
         """Return the files in a server's default and configured snapshot directories, by path."""
         script = f'{_STAT} "$1"/server/db/snapshots/* "${{2:-/nonexistent}}"/*'
         configured = lookup_path(node, "etcd-snapshot-dir")
         command = f"sudo -n sh -c '{script}' sh {DATA_DIR} {configured}"
-        return _parse_files(ran((yield self.command_on(node.name, command))))
+        return _parse_files(require_executed((yield self.command_on(node.name, command))))
 
-    @question
-    def copies(self) -> Asking[dict[str, File]]:
+    @query
+    def copies(self) -> Query[dict[str, File]]:
         """Return the files in the bastion's snapshot directory, by path."""
         directory = self.cluster.operations.get("snapshots", "~/rke2-snapshots")
         command = f"stat -c '%F %s %Y %n' {directory}/*"
-        return _parse_files(ran((yield self.command_on(self.cluster.bastion.name, command))))
+        return _parse_files(
+            require_executed((yield self.command_on(self.cluster.bastion.name, command)))
+        )
 
-    @question
-    def hash_files(self, paths: dict[str, str]) -> Asking[dict[str, Answer]]:
+    @query
+    def hash_files(self, paths: dict[str, str]) -> Query[dict[str, Result]]:
         """Return the size, digest and last bytes of one file on each host, at idle priority."""
         return dict((yield {host: self._hash_file(host, path) for host, path in paths.items()}))
 
     def _hash_file(self, host: str, path: str) -> HostCommand:
         file = shlex.quote(f"/{path.lstrip('/')}")
         script = (
-            f'stat -c "%F %s %Y" {file} && test -f {file} && head -c -{TRAILER} {file} | sha256sum'
-            f" && tail -c {TRAILER} {file} | od -An -tx1"
+            f'stat -c "%F %s %Y" {file} && test -f {file} && head -c -{TRAILER_BYTES} {file} | sha256sum'
+            f" && tail -c {TRAILER_BYTES} {file} | od -An -tx1"
         )
         command = f"sudo -n ionice -c 3 nice -n 19 sh -c {shlex.quote(script)}"
         return HostCommand(host, command, self.cluster.limits.snapshot_save)
 
 
-def _parse_files(output: Output) -> dict[str, File]:
+def _parse_files(output: CommandResult) -> dict[str, File]:
     # The pattern of an empty directory is passed on as it is, and `stat` does not find it.
-    if not is_absent(replace(output, stdout=b"")):
-        succeeded(output)
+    if not is_file_missing(replace(output, stdout=b"")):
+        require_success(output)
     rows = re.findall(r"(?m)^regular (?:empty )?file (\d+) (\d{1,11}) (.+)", output.text)
     return {
         posixpath.normpath(path): File(int(size), datetime.fromtimestamp(int(modified), UTC))

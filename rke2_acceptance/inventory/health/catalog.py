@@ -123,6 +123,6 @@ def find_check(id_or_name: str) -> Check | None:
     return _BY_ID_OR_NAME.get(id_or_name.lower())
 
 
-def are_checks(keys: Iterable[str]) -> bool:
+def are_all_health_checks(keys: Iterable[str]) -> bool:
     """Return whether these keys of tests all belong to health checks."""
     return all(map(find_check, keys))

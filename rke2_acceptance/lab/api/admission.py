@@ -3,20 +3,24 @@
 from collections import defaultdict
 from collections.abc import Callable
 
-from rke2_acceptance.lab.api.objects import Object, Store
+from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore
 from rke2_acceptance.lab.model.world import World
 
-ADMITS: dict[str, list[Callable[[World, Store, Object], None]]] = defaultdict(list)
+ADMISSION_HOOKS: dict[str, list[Callable[[World, ObjectStore, KubeObject], None]]] = defaultdict(
+    list
+)
 """They fill in an object before it is stored, or raise `StatusError`."""
-LINGERS: dict[str, Callable[[World, Store, Object], bool]] = {}
+DELETION_BLOCKERS: dict[str, Callable[[World, ObjectStore, KubeObject], bool]] = {}
 """Whether a deleted object stays until a controller calls `writes.finish`."""
 
 
-def admits(*kinds: str) -> Callable[[Callable[[World, Store, Object], None]], None]:
+def admission_hook(
+    *kinds: str,
+) -> Callable[[Callable[[World, ObjectStore, KubeObject], None]], None]:
     """Register: it sees every new object of these kinds, after those registered before it."""
 
-    def register(function: Callable[[World, Store, Object], None]) -> None:
+    def register(function: Callable[[World, ObjectStore, KubeObject], None]) -> None:
         for kind in kinds:
-            ADMITS[kind].append(function)
+            ADMISSION_HOOKS[kind].append(function)
 
     return register

@@ -12,10 +12,15 @@ from dataclasses import dataclass
 from urllib.parse import urlsplit
 
 from rke2_acceptance.lab.api import paths
-from rke2_acceptance.lab.api.objects import Object
-from rke2_acceptance.lab.api.rules import forbidden
-from rke2_acceptance.lab.api.statuses import Answer, StatusError, bad_request, document
-from rke2_acceptance.lab.model.pki import Client
+from rke2_acceptance.lab.api.objects import KubeObject
+from rke2_acceptance.lab.api.responses import (
+    ApiResponse,
+    StatusError,
+    bad_request_error,
+    build_json_response,
+)
+from rke2_acceptance.lab.api.rules import build_forbidden_response
+from rke2_acceptance.lab.model.pki import ClientIdentity
 
 _MASTERS, _AUTHENTICATED = "system:masters", "system:authenticated"
 _DEFAULT_ACCOUNT = re.compile(r"system:serviceaccount:([^:]+):default")
@@ -49,23 +54,23 @@ class User:
             group.startswith("system:") and not group.startswith(known_groups)
             for group in self.groups
         ):
-            raise not_modelled(f"the roles of {self.name}")
+            raise not_modelled_error(f"the roles of {self.name}")
         return False
 
 
-def not_modelled(feature: str) -> StatusError:
+def not_modelled_error(feature: str) -> StatusError:
     """Return the refusal of something that a real API server supports and the lab does not."""
     return StatusError(501, "NotImplemented", f"the embedded lab does not model {feature}")
 
 
-def effective_user(client: Client, headers: Iterable[tuple[str, str]]) -> User:
+def get_effective_user(client: ClientIdentity, headers: Iterable[tuple[str, str]]) -> User:
     """Return the impersonated user, or else the administrator that the certificate names."""
     given = [(name.lower(), value) for name, value in headers]
     name = next((value for key, value in given if key == "impersonate-user"), "")
     groups = [value for key, value in given if key == "impersonate-group"]
     if not name:
         if any(key.startswith("impersonate-") and value for key, value in given):
-            raise bad_request(
+            raise bad_request_error(
                 "requested groups, extra fields or a UID without impersonating a user"
             )
         return User(client.user, (_MASTERS, _AUTHENTICATED))
@@ -74,45 +79,47 @@ def effective_user(client: Client, headers: Iterable[tuple[str, str]]) -> User:
     return User(name, tuple(dict.fromkeys([*groups, _AUTHENTICATED])))
 
 
-def denial(user: User, method: str, path: str) -> Answer | None:
+def find_rbac_denial(user: User, method: str, path: str) -> ApiResponse | None:
     """Return the 403 that RBAC gives to the request, or None if it is allowed."""
     review = _REVIEW_PATH.fullmatch(urlsplit(path).path)
     if user.is_administrator() or (review and review[2].startswith("self")):
         return None
-    target = paths.target(path)
+    target = paths.parse_request_target(path)
     if target is None:
-        raise not_modelled(f"{method} {path} for {user.name}")
-    return forbidden(target, method, Client(user.name, valid=True))
+        raise not_modelled_error(f"{method} {path} for {user.name}")
+    return build_forbidden_response(target, method, ClientIdentity(user.name, is_valid=True))
 
 
-def is_review(method: str, path: str) -> bool:
+def is_review_request(method: str, path: str) -> bool:
     """Return whether the request creates an access review or a token review."""
     return method == "POST" and bool(_REVIEW_PATH.fullmatch(urlsplit(path).path))
 
 
-def review(user: User, path: str, body: Object) -> Answer:
+def handle_review_request(user: User, path: str, body: KubeObject) -> ApiResponse:
     """Answer a review that `user` sent."""
     match = _REVIEW_PATH.fullmatch(urlsplit(path).path)
     assert match is not None
     if not (kind := _REVIEW_KINDS.get(match[2])):
-        raise not_modelled(match[2])
-    result: Object = {"kind": kind, "apiVersion": match[1], "metadata": {}}
+        raise not_modelled_error(match[2])
+    result: KubeObject = {"kind": kind, "apiVersion": match[1], "metadata": {}}
     if kind == "SelfSubjectReview":
         identity = {"username": user.name, "groups": user.groups}
-        return document(201, result | {"status": {"userInfo": identity}})
+        return build_json_response(201, result | {"status": {"userInfo": identity}})
     spec = body.get("spec") or {}
     if not kind.startswith("Self"):
         user = User(spec.get("user") or "", tuple(spec.get("groups") or ()))
     if not (user.name or user.groups):
-        raise _invalid(kind, "spec.user", "at least one of user or group must be specified")
+        raise _invalid_review_error(
+            kind, "spec.user", "at least one of user or group must be specified"
+        )
     if ("resourceAttributes" in spec) == ("nonResourceAttributes" in spec):
         why = "exactly one of nonResourceAttributes or resourceAttributes must be specified"
-        raise _invalid(kind, "spec.resourceAttributes", why)
+        raise _invalid_review_error(kind, "spec.resourceAttributes", why)
     allowed = user.is_administrator() or (_AUTHENTICATED in user.groups and _is_public(spec))
-    return document(201, result | {"spec": spec, "status": {"allowed": allowed}})
+    return build_json_response(201, result | {"spec": spec, "status": {"allowed": allowed}})
 
 
-def _is_public(spec: Object) -> bool:
+def _is_public(spec: KubeObject) -> bool:
     """Return whether the roles system:discovery and system:basic-user allow what is reviewed."""
     if url := spec.get("nonResourceAttributes"):
         return url.get("verb") == "get" and bool(_PUBLIC_PATH.fullmatch(url.get("path", "")))
@@ -127,5 +134,5 @@ def _is_public(spec: Object) -> bool:
     )
 
 
-def _invalid(kind: str, field: str, why: str) -> StatusError:
-    return StatusError(422, "Invalid", f'{kind} "" is invalid: {field}: Invalid value: {why}')
+def _invalid_review_error(kind: str, field: str, reason: str) -> StatusError:
+    return StatusError(422, "Invalid", f'{kind} "" is invalid: {field}: Invalid value: {reason}')

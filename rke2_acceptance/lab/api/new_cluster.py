@@ -2,27 +2,33 @@
 
 from datetime import UTC, datetime
 
-from rke2_acceptance.lab.api import kinds
+from rke2_acceptance.lab.api import builders
+from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster
+from rke2_acceptance.lab.components.pods.workloads import iterate_namespaces
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.world import World
-from rke2_acceptance.lab.subjects.etcd.etcd import EtcdCluster
-from rke2_acceptance.lab.subjects.pods.workloads import namespaces
 
 
-def populate(world: World, host: Host, cluster: EtcdCluster) -> None:
+def populate_new_cluster(world: World, host: Host, cluster: EtcdCluster) -> None:
     """Put into the cluster's own objects what is there after a first start."""
     store = cluster.objects
     assert store is not None
     now = datetime.now(UTC)
-    for name in namespaces(Phase.B):
-        namespace = kinds.namespace(world.seed, name, now)
-        namespace["metadata"]["uid"] = world.seed.uuid("namespace", name, cluster.key)
+    for name in iterate_namespaces(Phase.B):
+        namespace = builders.build_namespace(world.seed, name, now)
+        namespace["metadata"]["uid"] = world.seed.derive_uuid("namespace", name, cluster.key)
         store.put(namespace)
     member = next(each.name for each in cluster.members if each.node == host.name)
-    node = kinds.node(
-        world.seed, host, now, ready=False, tainted=False, member=member, pod_cidr="10.64.0.0/24"
+    node = builders.build_node(
+        world.seed,
+        host,
+        now,
+        ready=False,
+        tainted=False,
+        etcd_member_name=member,
+        pod_cidr="10.64.0.0/24",
     )
-    node["metadata"]["uid"] = world.seed.uuid("node", host.name, cluster.key)
+    node["metadata"]["uid"] = world.seed.derive_uuid("node", host.name, cluster.key)
     store.put(node)
-    store.put(kinds.lease(world.seed, host.name, now))
+    store.put(builders.build_node_lease(world.seed, host.name, now))

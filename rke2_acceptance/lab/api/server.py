@@ -10,27 +10,27 @@ from dataclasses import replace
 from urllib.parse import urlsplit
 
 from rke2_acceptance.lab.api import authorization, lists, paths, writes
-from rke2_acceptance.lab.api.objects import RESOURCES, Object, Store
-from rke2_acceptance.lab.api.paths import Target
-from rke2_acceptance.lab.api.statuses import (
-    PLAIN,
-    SUCCESS,
-    Answer,
+from rke2_acceptance.lab.api.objects import RESOURCE_TYPES, KubeObject, ObjectStore
+from rke2_acceptance.lab.api.paths import RequestTarget
+from rke2_acceptance.lab.api.responses import (
+    PLAIN_TEXT_CONTENT_TYPE,
+    SUCCESS_STATUS,
+    ApiResponse,
     StatusError,
-    bad_request,
-    document,
-    existing,
-    failure,
+    bad_request_error,
+    build_failure_response,
+    build_json_response,
+    require_existing_object,
 )
 from rke2_acceptance.lab.cluster import disruption
 from rke2_acceptance.lab.cluster.kubelet import logs
+from rke2_acceptance.lab.components.health import metrics
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.host import Host
-from rke2_acceptance.lab.model.pki import Client
+from rke2_acceptance.lab.model.pki import ClientIdentity
 from rke2_acceptance.lab.model.world import World
-from rke2_acceptance.lab.subjects.health import metrics
 
-_CHECKS = (
+_HEALTH_CHECKS = (
     "ping",
     "log",
     "etcd",
@@ -68,11 +68,11 @@ _CHECKS = (
     "poststarthook/apiservice-openapiv3-controller",
     "shutdown",
 )
-_ONLY_READYZ = frozenset({"etcd-readiness", "informer-sync", "shutdown"})
-_VERSION = {
+_READYZ_ONLY_CHECKS = frozenset({"etcd-readiness", "informer-sync", "shutdown"})
+_VERSION_INFO = {
     "major": "1",
     "minor": "36",
-    "gitVersion": layout.RKE2,
+    "gitVersion": layout.RKE2_VERSION,
     "gitCommit": "0" * 40,
     "gitTreeState": "clean",
     "buildDate": "1970-01-01T00:00:00Z",
@@ -80,120 +80,149 @@ _VERSION = {
     "compiler": "gc",
     "platform": "linux/amd64",
 }
-_NEED_ETCD = frozenset({"etcd", "etcd-readiness"})
-TIMED_OUT = (
+_ETCD_DEPENDENT_CHECKS = frozenset({"etcd", "etcd-readiness"})
+TIMEOUT_MESSAGE = (
     "the server was unable to return a response in the time allotted, but may still be "
     "processing requests"
 )
-UNKNOWN_PATH = "the server could not find the requested resource"
+UNKNOWN_PATH_MESSAGE = "the server could not find the requested resource"
 
 
-def answer(
+def handle_api_request(
     world: World,
     host: Host,
     method: str,
     path: str,
-    client: Client | None,
+    client: ClientIdentity | None,
     *,
     body: bytes = b"",
     headers: Iterable[tuple[str, str]] = (),
-) -> Answer:
+) -> ApiResponse:
     """Answer a request to that control plane; `client` is whom its certificate names, if any."""
     url = urlsplit(path)
     name = url.path.strip("/")
-    if client is None or not client.valid:
-        return failure(401, "Unauthorized", "Unauthorized")
+    if client is None or not client.is_valid:
+        return build_failure_response(401, "Unauthorized", "Unauthorized")
     if name in ("readyz", "livez", "healthz"):
-        return _health(name, serving=world.etcd_serves(host), verbose="verbose" in url.query)
+        return _build_health_response(
+            name, etcd_available=world.is_etcd_available(host), verbose="verbose" in url.query
+        )
     if name == "version":
-        return document(200, _VERSION)
-    scraped = metrics.answer(world, name)
+        return build_json_response(200, _VERSION_INFO)
+    scraped = metrics.serve_metrics(world, name)
     try:
-        if not (scraped or world.etcd_serves(host)):
-            return failure(504, "Timeout", TIMED_OUT)
-        user = authorization.effective_user(client, headers)
+        if not (scraped or world.is_etcd_available(host)):
+            return build_failure_response(504, "Timeout", TIMEOUT_MESSAGE)
+        user = authorization.get_effective_user(client, headers)
         return (
-            authorization.denial(user, method, path)
+            authorization.find_rbac_denial(user, method, path)
             or scraped
-            or _review(user, method, path, body)
-            or _resource(world, host, method, path, body)
+            or _handle_if_review(user, method, path, body)
+            or _handle_resource_request(world, host, method, path, body)
         )
     except StatusError as error:
-        return error.answer
+        return error.response
 
 
-def _review(user: authorization.User, method: str, path: str, sent: bytes) -> Answer | None:
-    is_review = authorization.is_review(method, path)
-    return authorization.review(user, path, _parse(sent)) if is_review else None
+def _handle_if_review(
+    user: authorization.User, method: str, path: str, raw_body: bytes
+) -> ApiResponse | None:
+    is_review = authorization.is_review_request(method, path)
+    return (
+        authorization.handle_review_request(user, path, _parse_request_body(raw_body))
+        if is_review
+        else None
+    )
 
 
-def _resource(world: World, host: Host, method: str, path: str, sent: bytes) -> Answer:
-    target = paths.target(path)
-    if target is None or not world.phase.reached(target.resource.since):
-        groups = [f"/apis/{each.group}/" for each in RESOURCES if world.phase.reached(each.since)]
+def _handle_resource_request(
+    world: World, host: Host, method: str, path: str, raw_body: bytes
+) -> ApiResponse:
+    target = paths.parse_request_target(path)
+    if target is None or not world.phase.has_reached(target.resource.installed_in_phase):
+        groups = [
+            f"/apis/{each.group}/"
+            for each in RESOURCE_TYPES
+            if world.phase.has_reached(each.installed_in_phase)
+        ]
         if f"{path}/".startswith(("/api/", *groups)):
-            return replace(failure(404, "NotFound", UNKNOWN_PATH, {}), known=bool(target))
-        return Answer(404, "404 page not found\n", PLAIN, known=bool(target))
-    body, store = _parse(sent), world.objects_of(host)
+            return replace(
+                build_failure_response(404, "NotFound", UNKNOWN_PATH_MESSAGE, {}),
+                is_modelled=bool(target),
+            )
+        return ApiResponse(
+            404, "404 page not found\n", PLAIN_TEXT_CONTENT_TYPE, is_modelled=bool(target)
+        )
+    body, store = _parse_request_body(raw_body), world.get_host_store(host)
     # If a DELETE has a body, the real server ignores dryRun in the query.
-    dry_run = body.get("dryRun") if method == "DELETE" and sent else target.query.get("dryRun")
+    dry_run = body.get("dryRun") if method == "DELETE" and raw_body else target.query.get("dryRun")
     if dry_run and method != "GET":
         if dry_run != ["All"]:
             raise StatusError(422, "Invalid", 'dryRun: Unsupported value: supported values: "All"')
-        store = store.scratch_copy()
+        store = store.copy_for_dry_run()
     if method == "DELETE":  # Its options are in the body, or in the query.
-        grace = target.asked("gracePeriodSeconds")
+        grace = target.get_parameter("gracePeriodSeconds")
         body.setdefault("gracePeriodSeconds", int(grace) if grace.isdigit() else None)
-        body.setdefault("propagationPolicy", target.asked("propagationPolicy"))
+        body.setdefault("propagationPolicy", target.get_parameter("propagationPolicy"))
     if method == "POST" and not target.name:
-        return document(201, writes.add(world, host, target, body, store))
-    if found := (_object if target.name else _collection)(world, store, method, target, body):
+        return build_json_response(201, writes.create_object(world, host, target, body, store))
+    if found := (_handle_object_request if target.name else _handle_collection_request)(
+        world, store, method, target, body
+    ):
         return found
     text = "the server does not allow this method on the requested resource"
-    return replace(failure(405, "MethodNotAllowed", text, {}), known=False)
+    return replace(build_failure_response(405, "MethodNotAllowed", text, {}), is_modelled=False)
 
 
-def _parse(sent: bytes) -> Object:
+def _parse_request_body(raw_body: bytes) -> KubeObject:
     with suppress(ValueError):
-        if isinstance(body := json.loads(sent or b"{}"), dict):
+        if isinstance(body := json.loads(raw_body or b"{}"), dict):
             return body
-    raise bad_request("the object provided is unrecognized: it is not a JSON object")
+    raise bad_request_error("the object provided is unrecognized: it is not a JSON object")
 
 
-def _collection(world: World, store: Store, method: str, at: Target, body: Object) -> Answer | None:
-    if method == "DELETE" and at.asked("labelSelector"):
-        listed = lists.answer(store, at)
-        for each in listed.document["items"]:
-            if item := store.current(each | {"kind": at.resource.kind}):
-                writes.remove(world, store, item, body)
+def _handle_collection_request(
+    world: World, store: ObjectStore, method: str, target: RequestTarget, body: KubeObject
+) -> ApiResponse | None:
+    if method == "DELETE" and target.get_parameter("labelSelector"):
+        listed = lists.handle_list_request(store, target)
+        for each in listed.json_body["items"]:
+            if item := store.get_current(each | {"kind": target.resource.kind}):
+                writes.delete_object(world, store, item, body)
         return listed
-    return lists.answer(store, at) if method == "GET" else None
+    return lists.handle_list_request(store, target) if method == "GET" else None
 
 
-def _object(world: World, store: Store, method: str, at: Target, body: Object) -> Answer | None:
-    whole = at.part in ("", "status")
+def _handle_object_request(
+    world: World, store: ObjectStore, method: str, target: RequestTarget, body: KubeObject
+) -> ApiResponse | None:
+    whole = target.subresource in ("", "status")
     if whole and method not in ("GET", "PATCH", "DELETE"):
         return None
-    item = existing(store, at.resource.kind, at.namespace, at.name)
+    item = require_existing_object(store, target.resource.kind, target.namespace, target.name)
     if whole:
-        change = {"PATCH": writes.merge, "DELETE": writes.remove}.get(method)
-        return document(200, change(world, store, item, body) if change else item)
-    match method, item["kind"], at.part:
+        change = {"PATCH": writes.patch_object, "DELETE": writes.delete_object}.get(method)
+        return build_json_response(200, change(world, store, item, body) if change else item)
+    match method, item["kind"], target.subresource:
         case "GET", "Pod", "log":
-            return Answer(200, logs.read(world, item, at.asked), "text/plain")
+            return ApiResponse(
+                200, logs.read_container_log(world, item, target.get_parameter), "text/plain"
+            )
         case "POST", "Pod", "eviction":
-            disruption.evict(world, store, item, body.get("deleteOptions") or {})
-            return document(201, SUCCESS | {"code": 201})
+            disruption.evict_pod(world, store, item, body.get("deleteOptions") or {})
+            return build_json_response(201, SUCCESS_STATUS | {"code": 201})
     return None
 
 
-def _health(name: str, *, serving: bool, verbose: bool) -> Answer:
-    failed = () if serving else _NEED_ETCD
+def _build_health_response(endpoint: str, *, etcd_available: bool, verbose: bool) -> ApiResponse:
+    failed = () if etcd_available else _ETCD_DEPENDENT_CHECKS
     lines = "".join(
         f"[-]{check} failed: reason withheld\n" if check in failed else f"[+]{check} ok\n"
-        for check in _CHECKS
-        if name == "readyz" or check not in _ONLY_READYZ
+        for check in _HEALTH_CHECKS
+        if endpoint == "readyz" or check not in _READYZ_ONLY_CHECKS
     )
     if failed:
-        return Answer(500, f"{lines}{name} check failed\n", PLAIN)
-    return Answer(200, f"{lines}{name} check passed\n" if verbose else "ok", PLAIN)
+        return ApiResponse(500, f"{lines}{endpoint} check failed\n", PLAIN_TEXT_CONTENT_TYPE)
+    return ApiResponse(
+        200, f"{lines}{endpoint} check passed\n" if verbose else "ok", PLAIN_TEXT_CONTENT_TYPE
+    )

@@ -3,119 +3,139 @@
 import re
 from datetime import timedelta
 
-from rke2_acceptance.lab.api.admission import ADMITS, LINGERS
-from rke2_acceptance.lab.api.kinds import stamp
+from rke2_acceptance.lab.api.admission import ADMISSION_HOOKS, DELETION_BLOCKERS
+from rke2_acceptance.lab.api.builders import format_timestamp
 from rke2_acceptance.lab.api.objects import (
-    BY_KIND,
-    Object,
-    Resource,
-    Store,
-    is_going,
-    key_of,
-    merged,
-    owns,
+    RESOURCE_TYPES_BY_KIND,
+    KubeObject,
+    ObjectStore,
+    ResourceType,
+    apply_merge_patch,
+    get_object_key,
+    is_owner,
+    is_terminating,
 )
-from rke2_acceptance.lab.api.paths import Target
-from rke2_acceptance.lab.api.selectors import dig
-from rke2_acceptance.lab.api.statuses import (
-    SUCCESS,
-    Answer,
+from rke2_acceptance.lab.api.paths import RequestTarget
+from rke2_acceptance.lab.api.responses import (
+    SUCCESS_STATUS,
+    ApiResponse,
     StatusError,
-    bad_request,
-    details,
-    document,
-    existing,
-    invalid,
+    bad_request_error,
+    build_json_response,
+    build_status_details,
+    invalid_field_error,
+    require_existing_object,
 )
+from rke2_acceptance.lab.api.selectors import get_nested_field
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.world import World
 
-_NAME = re.compile(r"[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*")
-_NAME_WANTED = (
+_OBJECT_NAME_PATTERN = re.compile(
+    r"[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*"
+)
+_INVALID_NAME_MESSAGE = (
     "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or "
     "'.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used "
-    f"for validation is '{_NAME.pattern}')"
+    f"for validation is '{_OBJECT_NAME_PATTERN.pattern}')"
 )
-_COUNTS_GENERATIONS = frozenset({"apps/v1", "policy/v1", "networking.k8s.io/v1"})
+_GROUPS_WITH_GENERATION = frozenset({"apps/v1", "policy/v1", "networking.k8s.io/v1"})
 _PRECONDITIONS = (
     ("uid", "UID", "deleted and then recreated"),
     ("resourceVersion", "ResourceVersion", "modified"),
 )
 
 
-def create(world: World, host: Host, target: Target, body: Object) -> Answer:
+def handle_create_request(
+    world: World, host: Host, target: RequestTarget, body: KubeObject
+) -> ApiResponse:
     """`POST` to that control plane's API: 201 and the object, or why not."""
     try:
-        return document(201, add(world, host, target, body))
+        return build_json_response(201, create_object(world, host, target, body))
     except StatusError as error:
-        return error.answer
+        return error.response
 
 
-def add(
-    world: World, host: Host, target: Target, body: Object, store: Store | None = None
-) -> Object:
+def create_object(
+    world: World,
+    host: Host,
+    target: RequestTarget,
+    body: KubeObject,
+    store: ObjectStore | None = None,
+) -> KubeObject:
     """Store a new object, by default in the host's store; its name is in `body`."""
-    resource, namespace, store = target.resource, target.namespace, store or world.objects_of(host)
+    resource, namespace, store = (
+        target.resource,
+        target.namespace,
+        store or world.get_host_store(host),
+    )
     metadata = dict(body.get("metadata") or {})
-    item: Object = {"apiVersion": resource.group_version, "kind": resource.kind} | body
+    item: KubeObject = {"apiVersion": resource.group_version, "kind": resource.kind} | body
     item["metadata"] = metadata
-    _check_type(resource, item["apiVersion"], item["kind"])
+    _require_matching_type(resource, item["apiVersion"], item["kind"])
     if not metadata.get("name") and not metadata.get("generateName"):
-        raise invalid(item, "metadata.name", "Required value: name or generateName is required")
+        raise invalid_field_error(
+            item, "metadata.name", "Required value: name or generateName is required"
+        )
     if resource.namespaced:
-        _check_home(store, target, metadata)
+        _require_usable_namespace(store, target, metadata)
     serial, base = world.next_serial(), metadata.get("generateName", "")
-    name = metadata.get("name") or base + world.seed.suffix(base, serial, digits=5)
-    uid = world.seed.uuid(resource.kind, namespace, name, serial)
-    metadata |= {"name": name, "creationTimestamp": stamp(world.now(host)), "uid": uid}
-    if not _NAME.fullmatch(name):
-        raise invalid(item, "metadata.name", f'Invalid value: "{name}": {_NAME_WANTED}')
+    name = metadata.get("name") or base + world.seed.derive_name_suffix(base, serial, digits=5)
+    uid = world.seed.derive_uuid(resource.kind, namespace, name, serial)
+    metadata |= {"name": name, "creationTimestamp": format_timestamp(world.now(host)), "uid": uid}
+    if not _OBJECT_NAME_PATTERN.fullmatch(name):
+        raise invalid_field_error(
+            item, "metadata.name", f'Invalid value: "{name}": {_INVALID_NAME_MESSAGE}'
+        )
     if there := store.peek(resource.kind, namespace, name):
-        dying = "object is being deleted: " if is_going(there) else ""
-        text = f'{dying}{resource.grouped()} "{name}" already exists'
-        raise StatusError(409, "AlreadyExists", text, details(resource, name))
-    if resource.group_version in _COUNTS_GENERATIONS:
+        dying = "object is being deleted: " if is_terminating(there) else ""
+        text = f'{dying}{resource.qualify_name()} "{name}" already exists'
+        raise StatusError(409, "AlreadyExists", text, build_status_details(resource, name))
+    if resource.group_version in _GROUPS_WITH_GENERATION:
         metadata["generation"] = 1
-    for admit in ADMITS[resource.kind]:
+    for admit in ADMISSION_HOOKS[resource.kind]:
         admit(world, store, item)
     store.put(item)
-    world.timeline.changed()
+    world.timeline.notify_watchers()
     return item
 
 
-def merge(world: World, store: Store, item: Object, patch: Object) -> Object:
+def patch_object(
+    world: World, store: ObjectStore, item: KubeObject, patch: KubeObject
+) -> KubeObject:
     """`PATCH` with a merge patch: what the object is then."""
-    key, metadata = key_of(item), item["metadata"]
+    key, metadata = get_object_key(item), item["metadata"]
     given = metadata | (patch.get("metadata") or {})
-    resource, name = BY_KIND[item["kind"]], metadata["name"]
+    resource, name = RESOURCE_TYPES_BY_KIND[item["kind"]], metadata["name"]
     if given["name"] != name:
-        raise bad_request(
+        raise bad_request_error(
             f"the name of the object ({given['name']}) does not match the name on the URL ({name})"
         )
     if given["uid"] != metadata["uid"]:
         why = f'Invalid value: "{given["uid"]}": field is immutable'
-        raise invalid(item, "metadata.uid", why, times=2)
+        raise invalid_field_error(item, "metadata.uid", why, cause_count=2)
     if given["resourceVersion"] != metadata["resourceVersion"]:
         text = (
-            f'Operation cannot be fulfilled on {resource.grouped()} "{name}": the object has been '
+            f'Operation cannot be fulfilled on {resource.qualify_name()} "{name}": the object has been '
             "modified; please apply your changes to the latest version and try again"
         )
-        raise StatusError(409, "Conflict", text, details(resource, name))
-    if (after := merged(item, patch)) == item:
+        raise StatusError(409, "Conflict", text, build_status_details(resource, name))
+    if (after := apply_merge_patch(item, patch)) == item:
         return item
     store.merge(*key, patch)
     if "generation" in metadata and after.get("spec") != item.get("spec"):
         store.merge(*key, {"metadata": {"generation": metadata["generation"] + 1}})
-    if is_going(item):
-        _settle(world, store, after)
-    world.timeline.changed()
+    if is_terminating(item):
+        _finalize_unless_blocked(world, store, after)
+    world.timeline.notify_watchers()
     return store.get(*key) or after
 
 
-def remove(world: World, store: Store, item: Object, options: Object) -> Object:
+def delete_object(
+    world: World, store: ObjectStore, item: KubeObject, options: KubeObject
+) -> KubeObject:
     """`DELETE` with DeleteOptions: what is left of the object, or a Status."""
-    kind, _, name = key = key_of(item)
-    metadata, resource = item["metadata"], BY_KIND[kind]
+    kind, _, name = key = get_object_key(item)
+    metadata, resource = item["metadata"], RESOURCE_TYPES_BY_KIND[kind]
     wanted = metadata | (options.get("preconditions") or {})
     for field, title, consequence in _PRECONDITIONS:
         if wanted[field] != metadata[field]:
@@ -124,73 +144,91 @@ def remove(world: World, store: Store, item: Object, options: Object) -> Object:
                 f"precondition ({wanted[field]}) does not match the {title} in record "
                 f"({metadata[field]}). The object might have been {consequence}"
             )
-            raise StatusError(409, "Conflict", text, details(resource, name, kind=kind))
+            raise StatusError(
+                409, "Conflict", text, build_status_details(resource, name, kind=kind)
+            )
     if options.get("propagationPolicy") == "Orphan":
-        for each in _dependents(store, item):
+        for each in _list_dependents(store, item):
             owners = each["metadata"]["ownerReferences"]
             others = [owner for owner in owners if owner["uid"] != metadata["uid"]]
-            store.merge(*key_of(each), {"metadata": {"ownerReferences": others}})
-    item = _begin_to_delete(world, store, item, options.get("gracePeriodSeconds"))
-    world.timeline.changed()
-    status = SUCCESS | {"details": details(resource, name, uid=metadata["uid"])}
+            store.merge(*get_object_key(each), {"metadata": {"ownerReferences": others}})
+    item = _start_deletion(world, store, item, options.get("gracePeriodSeconds"))
+    world.timeline.notify_watchers()
+    status = SUCCESS_STATUS | {"details": build_status_details(resource, name, uid=metadata["uid"])}
     return store.get(*key) or (item if kind in ("Namespace", "Pod") else status)
 
 
-def finish(world: World, store: Store, item: Object) -> None:
+def finalize_deletion(world: World, store: ObjectStore, item: KubeObject) -> None:
     """Let an object be gone, and whatever it owns: nobody holds it any more."""
-    store.delete(*key_of(item))
-    for dependent in _dependents(store, item):
-        _begin_to_delete(world, store, dependent, None)
+    store.delete(*get_object_key(item))
+    for dependent in _list_dependents(store, item):
+        _start_deletion(world, store, dependent, None)
 
 
-def _begin_to_delete(world: World, store: Store, item: Object, grace: int | None) -> Object:
-    if is_going(item) and grace != 0:
+def _start_deletion(
+    world: World, store: ObjectStore, item: KubeObject, grace_seconds: int | None
+) -> KubeObject:
+    if is_terminating(item) and grace_seconds != 0:
         return item
-    if grace is None:
-        grace = int(item.get("spec", {}).get("terminationGracePeriodSeconds", 0))
-    moment = stamp(world.now() + timedelta(seconds=grace))
+    if grace_seconds is None:
+        grace_seconds = int(item.get("spec", {}).get("terminationGracePeriodSeconds", 0))
+    moment = format_timestamp(world.now() + timedelta(seconds=grace_seconds))
     dying = {"deletionTimestamp": item["metadata"].get("deletionTimestamp", moment)}
-    patch: Object = {"metadata": dying | {"deletionGracePeriodSeconds": grace}}
+    patch: KubeObject = {"metadata": dying | {"deletionGracePeriodSeconds": grace_seconds}}
     if item["kind"] == "Namespace":  # It has no grace, and its state is the API's own.
         patch = {"metadata": dying, "status": {"phase": "Terminating"}}
-    store.merge(*key_of(item), patch)
-    item = merged(item, patch)
-    _settle(world, store, item)
+    store.merge(*get_object_key(item), patch)
+    item = apply_merge_patch(item, patch)
+    _finalize_unless_blocked(world, store, item)
     return item
 
 
-def _settle(world: World, store: Store, item: Object) -> None:
+def _finalize_unless_blocked(world: World, store: ObjectStore, item: KubeObject) -> None:
     """Let a deleted object be gone unless something still holds it."""
-    stays = LINGERS.get(item["kind"])
+    stays = DELETION_BLOCKERS.get(item["kind"])
     if not item["metadata"].get("finalizers") and not (stays and stays(world, store, item)):
-        finish(world, store, item)
+        finalize_deletion(world, store, item)
 
 
-def _dependents(store: Store, owner: Object) -> list[Object]:
-    return [item for kind in BY_KIND for item in store.each(kind) if owns(owner, item)]
+def _list_dependents(store: ObjectStore, owner: KubeObject) -> list[KubeObject]:
+    return [
+        item
+        for kind in RESOURCE_TYPES_BY_KIND
+        for item in store.iterate(kind)
+        if is_owner(owner, item)
+    ]
 
 
-def _check_type(resource: Resource, version: str, kind: str) -> None:
+def _require_matching_type(resource: ResourceType, version: str, kind: str) -> None:
     cannot = f'{kind} in version "{version}" cannot be handled as a {resource.kind}'
     if version != resource.group_version:
         why = f'no kind "{kind}" is registered for version "{version}"'
-        raise bad_request(f'{cannot}: {why} in scheme "pkg/runtime/scheme.go:111"')
+        raise bad_request_error(f'{cannot}: {why} in scheme "pkg/runtime/scheme.go:111"')
     if kind != resource.kind:
         wanted = f"{resource.group.partition('.')[0] or 'core'}.{resource.kind}"
-        raise bad_request(f"{cannot}: converting (v1.{kind}) to ({wanted}): unknown conversion")
+        raise bad_request_error(
+            f"{cannot}: converting (v1.{kind}) to ({wanted}): unknown conversion"
+        )
 
 
-def _check_home(store: Store, target: Target, metadata: Object) -> None:
+def _require_usable_namespace(
+    store: ObjectStore, target: RequestTarget, metadata: KubeObject
+) -> None:
     resource, namespace, name = target.resource, target.namespace, metadata.get("name", "")
     if metadata.setdefault("namespace", namespace) != namespace:
-        raise bad_request(
+        raise bad_request_error(
             "the namespace of the provided object does not match the namespace sent on the request"
         )
-    if dig(existing(store, "Namespace", "", namespace), "status.phase") == "Terminating":
+    if (
+        get_nested_field(require_existing_object(store, "Namespace", "", namespace), "status.phase")
+        == "Terminating"
+    ):
         text = (
-            f'{resource.grouped()} "{name}" is forbidden: unable to create new content in '
+            f'{resource.qualify_name()} "{name}" is forbidden: unable to create new content in '
             f"namespace {namespace} because it is being terminated"
         )
         why = f"namespace {namespace} is being terminated"
         cause = {"reason": "NamespaceTerminating", "message": why, "field": "metadata.namespace"}
-        raise StatusError(403, "Forbidden", text, details(resource, name, causes=[cause]))
+        raise StatusError(
+            403, "Forbidden", text, build_status_details(resource, name, causes=[cause])
+        )

@@ -2,23 +2,30 @@
 
 from datetime import datetime
 
-from rke2_acceptance.lab.api.kinds import stamp
-from rke2_acceptance.lab.api.objects import Object
+from rke2_acceptance.lab.api.builders import format_timestamp
+from rke2_acceptance.lab.api.objects import KubeObject
 
 
-def state(item: Object, kind: str, now: datetime, *, holds: bool | None, **why: str) -> None:
-    """Set the item's condition; None is Unknown. `why` is `reason` and `message`, if any."""
-    status = "Unknown" if holds is None else str(holds)
+def set_condition(
+    item: KubeObject, condition_type: str, now: datetime, *, value: bool | None, **extra_fields: str
+) -> None:
+    """Set the item's condition; None is Unknown. `extra_fields` is `reason` and `message`, if any."""
+    status = "Unknown" if value is None else str(value)
     others = {each["type"]: each for each in item["status"].get("conditions", [])}
-    old = others.pop(kind, {})
-    since = old["lastTransitionTime"] if old.get("status") == status else stamp(now)
-    new = {**why, "lastTransitionTime": since, "status": status, "type": kind}
+    old = others.pop(condition_type, {})
+    since = old["lastTransitionTime"] if old.get("status") == status else format_timestamp(now)
+    new = {**extra_fields, "lastTransitionTime": since, "status": status, "type": condition_type}
     if "lastHeartbeatTime" in old:
-        new["lastHeartbeatTime"] = stamp(now)
+        new["lastHeartbeatTime"] = format_timestamp(now)
     item["status"]["conditions"] = [*others.values(), new]
 
 
-def of(item: Object, kind: str) -> str:
+def get_condition_status(item: KubeObject, condition_type: str) -> str:
     """The status of the item's condition; empty without one."""
-    conditions, kind = item.get("status", {}).get("conditions", []), kind.lower()
-    return next((str(each["status"]) for each in conditions if each["type"].lower() == kind), "")
+    conditions, condition_type = (
+        item.get("status", {}).get("conditions", []),
+        condition_type.lower(),
+    )
+    return next(
+        (str(each["status"]) for each in conditions if each["type"].lower() == condition_type), ""
+    )

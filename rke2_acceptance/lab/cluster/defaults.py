@@ -1,31 +1,33 @@
 """What the API server fills in, or refuses, when a pod, a Service or a controller is made."""
 
-from rke2_acceptance.lab.api.admission import admits
-from rke2_acceptance.lab.api.objects import Object, Store, key_of
-from rke2_acceptance.lab.api.selectors import dig
-from rke2_acceptance.lab.api.statuses import StatusError, invalid
+from rke2_acceptance.lab.api.admission import admission_hook
+from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore, get_object_key
+from rke2_acceptance.lab.api.responses import StatusError, invalid_field_error
+from rke2_acceptance.lab.api.selectors import get_nested_field
+from rke2_acceptance.lab.components.nodes import taints
+from rke2_acceptance.lab.components.pods import services
 from rke2_acceptance.lab.model.world import World
-from rke2_acceptance.lab.subjects.nodes import taints
-from rke2_acceptance.lab.subjects.pods import services
 
-WORKLOADS = ("DaemonSet", "Deployment", "ReplicaSet", "StatefulSet")
+WORKLOAD_KINDS = ("DaemonSet", "Deployment", "ReplicaSet", "StatefulSet")
 
 
-@admits("Pod")
-def _pod(world: World, store: Store, item: Object) -> None:
-    (_, namespace, name), spec = key_of(item), item.get("spec") or {}
-    if world.timeline.runs and not store.peek("ServiceAccount", namespace, "default"):
+@admission_hook("Pod")
+def _admit_pod(world: World, store: ObjectStore, item: KubeObject) -> None:
+    (_, namespace, name), spec = get_object_key(item), item.get("spec") or {}
+    if world.timeline.is_running and not store.peek("ServiceAccount", namespace, "default"):
         text = (
             f'pods "{name}" is forbidden: error looking up service account {namespace}/default: '
             'serviceaccount "default" not found'
         )
         raise StatusError(403, "Forbidden", text, {"name": name, "kind": "pods"})
     if not spec.get("containers"):
-        raise invalid(item, "spec.containers", "Required value")
+        raise invalid_field_error(item, "spec.containers", "Required value")
     for index, container in enumerate(spec["containers"]):
         for wanted in ("name", "image"):
             if not container.get(wanted):
-                raise invalid(item, f"spec.containers[{index}].{wanted}", "Required value")
+                raise invalid_field_error(
+                    item, f"spec.containers[{index}].{wanted}", "Required value"
+                )
     own = spec.get("tolerations") or []
     # Admission DefaultTolerationSeconds: five minutes on a node that is gone.
     added = [
@@ -45,13 +47,13 @@ def _pod(world: World, store: Store, item: Object) -> None:
         "serviceAccountName": "default",
         "terminationGracePeriodSeconds": 30,
         **spec,
-        "containers": [_container(each) for each in spec["containers"]],
+        "containers": [_apply_container_defaults(each) for each in spec["containers"]],
         "tolerations": own + added,
     }
     item["status"] = {"phase": "Pending", "qosClass": "BestEffort"}
 
 
-def _container(spec: Object) -> Object:
+def _apply_container_defaults(spec: KubeObject) -> KubeObject:
     tag = spec["image"].rpartition("/")[2].partition(":")[2]
     return {
         "imagePullPolicy": "IfNotPresent" if tag not in ("", "latest") else "Always",
@@ -61,9 +63,9 @@ def _container(spec: Object) -> Object:
     } | spec
 
 
-@admits("Service")
-def _service(world: World, store: Store, item: Object) -> None:
-    spec: Object = {
+@admission_hook("Service")
+def _admit_service(world: World, store: ObjectStore, item: KubeObject) -> None:
+    spec: KubeObject = {
         "internalTrafficPolicy": "Cluster",
         "ipFamilies": ["IPv4"],
         "ipFamilyPolicy": "SingleStack",
@@ -71,30 +73,30 @@ def _service(world: World, store: Store, item: Object) -> None:
         "type": "ClusterIP",
     } | (item.get("spec") or {})
     if "clusterIP" not in spec:
-        spec["clusterIP"] = services.free_address(store, world.seed, item["metadata"]["uid"])
+        spec["clusterIP"] = services.allocate_cluster_ip(store, world.seed, item["metadata"]["uid"])
     spec["clusterIPs"] = [spec["clusterIP"]]
     ports = spec.get("ports") or []
     spec["ports"] = [{"protocol": "TCP", "targetPort": port.get("port")} | port for port in ports]
     item |= {"spec": spec, "status": {"loadBalancer": {}}}
 
 
-@admits(*WORKLOADS)
-def _workload(_world: World, _store: Store, item: Object) -> None:
-    if not (selector := dig(item, "spec.selector.matchLabels")):
-        raise invalid(item, "spec.selector", "Required value")
-    labels = dig(item, "spec.template.metadata.labels") or {}
+@admission_hook(*WORKLOAD_KINDS)
+def _admit_workload(_world: World, _store: ObjectStore, item: KubeObject) -> None:
+    if not (selector := get_nested_field(item, "spec.selector.matchLabels")):
+        raise invalid_field_error(item, "spec.selector", "Required value")
+    labels = get_nested_field(item, "spec.template.metadata.labels") or {}
     if not selector.items() <= labels.items():
         shown = " ".join(f'"{key}":"{value}"' for key, value in labels.items())
         why = f"Invalid value: {{{shown}}}: `selector` does not match template `labels`"
-        raise invalid(item, "spec.template.metadata.labels", why)
+        raise invalid_field_error(item, "spec.template.metadata.labels", why)
     item["status"] = {"observedGeneration": 0}
     if item["kind"] != "DaemonSet":
         item["spec"] = {"replicas": 1} | item["spec"]
         item["status"]["replicas"] = 0
 
 
-@admits("PodDisruptionBudget")
-def _budget(_world: World, _store: Store, item: Object) -> None:
+@admission_hook("PodDisruptionBudget")
+def _admit_disruption_budget(_world: World, _store: ObjectStore, item: KubeObject) -> None:
     """Until its controller has counted, it allows nothing."""
     counts = ("currentHealthy", "desiredHealthy", "disruptionsAllowed", "expectedPods")
     item["status"] = dict.fromkeys(counts, 0)

@@ -1,25 +1,34 @@
 """Events: what scheduler, kubelets and controllers tell about an object."""
 
-from rke2_acceptance.lab.api.kinds import new, reference, stamp
-from rke2_acceptance.lab.api.objects import Object, Store, key_of, merged
+from rke2_acceptance.lab.api.builders import build_object, build_object_reference, format_timestamp
+from rke2_acceptance.lab.api.objects import (
+    KubeObject,
+    ObjectStore,
+    apply_merge_patch,
+    get_object_key,
+)
 from rke2_acceptance.lab.model.world import World
 
 
-def record(
-    world: World, store: Store, item: Object, reason: str, message: str, *, source: str
+def record_event(
+    world: World, store: ObjectStore, item: KubeObject, reason: str, message: str, *, source: str
 ) -> None:
     """Write an event; the same again is counted."""
-    (_, namespace, own), now = key_of(item), world.now()
-    name = f"{own}.{world.seed.hex(item['metadata']['uid'], reason, message, digits=16)}"
+    (_, namespace, own), now = get_object_key(item), world.now()
+    name = f"{own}.{world.seed.derive_hex(item['metadata']['uid'], reason, message, digits=16)}"
     key = ("Event", namespace or "default", name)
-    event = store.peek(*key) or new(*key, now, world.seed.uuid("event", name)) | {
+    event = store.peek(*key) or build_object(*key, now, world.seed.derive_uuid("event", name)) | {
         "count": 0,
-        "firstTimestamp": stamp(now),
-        "involvedObject": reference(item) | {"namespace": namespace},
+        "firstTimestamp": format_timestamp(now),
+        "involvedObject": build_object_reference(item) | {"namespace": namespace},
         "message": message,
         "reason": reason,
         "reportingComponent": source,
         "source": {"component": source},
         "type": "Normal" if reason == "Scheduled" else "Warning",
     }
-    store.put(merged(event, {"count": event["count"] + 1, "lastTimestamp": stamp(now)}))
+    store.put(
+        apply_merge_patch(
+            event, {"count": event["count"] + 1, "lastTimestamp": format_timestamp(now)}
+        )
+    )

@@ -1,55 +1,64 @@
 """Namespaces: a new one gets its service account, a deleted one is emptied first."""
 
 from rke2_acceptance.lab.api import writes
-from rke2_acceptance.lab.api.admission import LINGERS, admits
-from rke2_acceptance.lab.api.kinds import activate, new
-from rke2_acceptance.lab.api.objects import RESOURCES, Object, Store, is_going, key_of
-from rke2_acceptance.lab.cluster.work import soon
+from rke2_acceptance.lab.api.admission import DELETION_BLOCKERS, admission_hook
+from rke2_acceptance.lab.api.builders import activate_namespace, build_object
+from rke2_acceptance.lab.api.objects import (
+    RESOURCE_TYPES,
+    KubeObject,
+    ObjectStore,
+    get_object_key,
+    is_terminating,
+)
+from rke2_acceptance.lab.cluster.work_queue import schedule_action
 from rke2_acceptance.lab.model.world import World
 
 
-@admits("Namespace")
-def _admit(world: World, store: Store, item: Object) -> None:
-    name = activate(item)["metadata"]["name"]
-    world.timeline.later(world.pace.account, lambda: give_account(world, store, name))
+@admission_hook("Namespace")
+def _admit_namespace(world: World, store: ObjectStore, item: KubeObject) -> None:
+    name = activate_namespace(item)["metadata"]["name"]
+    world.timeline.call_later(
+        world.delays.service_account_creation,
+        lambda: create_default_service_account(world, store, name),
+    )
 
 
-def give_account(world: World, store: Store, name: str) -> None:
+def create_default_service_account(world: World, store: ObjectStore, namespace: str) -> None:
     """Make the default service account, without which no pod is made there."""
-    home = store.peek("Namespace", "", name)
-    if home and not store.peek("ServiceAccount", name, "default"):
-        uid = world.seed.uuid("serviceaccount", name, home["metadata"]["uid"])
-        store.put(new("ServiceAccount", name, "default", world.now(), uid))
+    home = store.peek("Namespace", "", namespace)
+    if home and not store.peek("ServiceAccount", namespace, "default"):
+        uid = world.seed.derive_uuid("serviceaccount", namespace, home["metadata"]["uid"])
+        store.put(build_object("ServiceAccount", namespace, "default", world.now(), uid))
 
 
-def empty(world: World, name: str) -> None:
+def purge_namespace(world: World, name: str) -> None:
     """Delete what is left in the namespace, and look again until nothing is."""
     store = world.objects
     item = store.get("Namespace", "", name)
-    if item is None or not is_going(item):
+    if item is None or not is_terminating(item):
         return
     if item["status"]["phase"] != "Terminating":
-        store.merge(*key_of(item), {"status": {"phase": "Terminating"}})
-    if not (content := _content(store, name)):
-        writes.finish(world, store, item)
+        store.merge(*get_object_key(item), {"status": {"phase": "Terminating"}})
+    if not (content := _list_object_keys(store, name)):
+        writes.finalize_deletion(world, store, item)
         return
     for key in content:
-        if (left := store.get(*key)) and not is_going(left):
-            writes.remove(world, store, left, {})
-    soon(world, world.pace.namespace, empty, name)
+        if (left := store.get(*key)) and not is_terminating(left):
+            writes.delete_object(world, store, left, {})
+    schedule_action(world, world.delays.namespace_purge_interval, purge_namespace, name)
 
 
-def _content(store: Store, namespace: str) -> list[tuple[str, str, str]]:
-    kinds = [each.kind for each in RESOURCES if each.namespaced]
-    return [key_of(item) for kind in kinds for item in store.each(kind, namespace)]
+def _list_object_keys(store: ObjectStore, namespace: str) -> list[tuple[str, str, str]]:
+    kinds = [each.kind for each in RESOURCE_TYPES if each.namespaced]
+    return [get_object_key(item) for kind in kinds for item in store.iterate(kind, namespace)]
 
 
-def _stays(world: World, store: Store, item: Object) -> bool:
+def _defer_or_purge_namespace(world: World, store: ObjectStore, item: KubeObject) -> bool:
     """It is held until it is empty; in a world that stands still it takes all with it at once."""
-    if not world.timeline.runs:
-        for key in _content(store, item["metadata"]["name"]):
+    if not world.timeline.is_running:
+        for key in _list_object_keys(store, item["metadata"]["name"]):
             store.delete(*key)
-    return world.timeline.runs
+    return world.timeline.is_running
 
 
-LINGERS["Namespace"] = _stays
+DELETION_BLOCKERS["Namespace"] = _defer_or_purge_namespace

@@ -2,40 +2,43 @@
 
 from collections import Counter
 
-from rke2_acceptance.lab.api.objects import Object, has_labels, is_going
-from rke2_acceptance.lab.api.selectors import dig, meets
+from rke2_acceptance.lab.api.objects import KubeObject, has_labels, is_terminating
+from rke2_acceptance.lab.api.selectors import get_nested_field, matches_requirement
 from rke2_acceptance.lab.cluster import conditions, events
-from rke2_acceptance.lab.cluster.census import owner_of
+from rke2_acceptance.lab.cluster.pod_index import get_controller_reference
+from rke2_acceptance.lab.components.nodes import taints
 from rke2_acceptance.lab.model.world import World
-from rke2_acceptance.lab.subjects.nodes import taints
 
-_NAME = "default-scheduler"
+_SCHEDULER_NAME = "default-scheduler"
 
 
-def place(world: World, namespace: str, name: str) -> None:
+def schedule_pod(world: World, namespace: str, name: str) -> None:
     """Bind the pod to a node that fits, or say why there is none."""
     store = world.objects
     pod = store.get("Pod", namespace, name)
     if pod is None or pod["spec"].get("nodeName"):
         return
-    reasons = {node["metadata"]["name"]: why_not(pod["spec"], node) for node in store.each("Node")}
+    reasons = {
+        node["metadata"]["name"]: get_unschedulable_reason(pod["spec"], node)
+        for node in store.iterate("Node")
+    }
     if fitting := [node for node, reason in reasons.items() if not reason]:
-        chosen = pod["spec"]["nodeName"] = _spread(world, pod, fitting)
+        chosen = pod["spec"]["nodeName"] = _pick_least_loaded_node(world, pod, fitting)
         text = f"Successfully assigned {namespace}/{name} to {chosen}"
-        events.record(world, store, pod, "Scheduled", text, source=_NAME)
-        conditions.state(pod, "PodScheduled", world.now(), holds=True)
+        events.record_event(world, store, pod, "Scheduled", text, source=_SCHEDULER_NAME)
+        conditions.set_condition(pod, "PodScheduled", world.now(), value=True)
     else:
-        text = _explain(Counter(reasons.values()))
+        text = _format_unschedulable_message(Counter(reasons.values()))
         if any(each.get("message") == text for each in pod["status"].get("conditions", [])):
             return
-        events.record(world, store, pod, "FailedScheduling", text, source=_NAME)
+        events.record_event(world, store, pod, "FailedScheduling", text, source=_SCHEDULER_NAME)
         pod["status"]["phase"] = "Pending"
         why = {"message": text, "reason": "Unschedulable"}
-        conditions.state(pod, "PodScheduled", world.now(), holds=False, **why)
+        conditions.set_condition(pod, "PodScheduled", world.now(), value=False, **why)
     store.put(pod)
 
 
-def _explain(reasons: Counter[str]) -> str:
+def _format_unschedulable_message(reasons: Counter[str]) -> str:
     if not (count := reasons.total()):
         return "no nodes available to schedule pods"
     told = ", ".join(sorted(f"{number} node(s) {reason}" for reason, number in reasons.items()))
@@ -45,31 +48,36 @@ def _explain(reasons: Counter[str]) -> str:
     )
 
 
-def _spread(world: World, pod: Object, fitting: list[str]) -> str:
+def _pick_least_loaded_node(world: World, pod: KubeObject, candidates: list[str]) -> str:
     """The node with the fewest siblings, then the fewest pods; ties go round."""
-    census, owner = world.cluster.census, owner_of(pod)
-    family = census.pods(owner["uid"]) if owner else []
-    siblings = Counter(each["spec"].get("nodeName") for each in family if not is_going(each))
-    turn = world.seed.integer("turn", pod["metadata"]["name"]) % len(fitting)
-    rotated = fitting[turn:] + fitting[:turn]
-    return min(rotated, key=lambda node: (siblings[node], len(census.pods(node))))
+    census, owner = world.cluster.pod_index, get_controller_reference(pod)
+    family = census.list_pods(owner["uid"]) if owner else []
+    siblings = Counter(each["spec"].get("nodeName") for each in family if not is_terminating(each))
+    turn = world.seed.derive_integer("turn", pod["metadata"]["name"]) % len(candidates)
+    rotated = candidates[turn:] + candidates[:turn]
+    return min(rotated, key=lambda node: (siblings[node], len(census.list_pods(node))))
 
 
-def why_not(spec: Object, node: Object) -> str:
+def get_unschedulable_reason(pod_spec: KubeObject, node: KubeObject) -> str:
     """What keeps a pod of that spec from the node, in the scheduler's words and order."""
     cordon = {"key": taints.UNSCHEDULABLE, "effect": "NoSchedule"}
-    if node["spec"].get("unschedulable") and not _tolerates(spec, cordon):
+    if node["spec"].get("unschedulable") and not _tolerates(pod_spec, cordon):
         return "were unschedulable"
-    if not all(_tolerates(spec, taint) for taint in taints.of(node)):
+    if not all(_tolerates(pod_spec, taint) for taint in taints.get_taints(node)):
         return "had untolerated taint(s)"
-    affinity = dig(spec, "affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution")
-    fits = not affinity or any(_term(each, node) for each in dig(affinity, "nodeSelectorTerms"))
-    if fits and has_labels(node, spec.get("nodeSelector") or {}):
+    affinity = get_nested_field(
+        pod_spec, "affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution"
+    )
+    fits = not affinity or any(
+        _matches_node_selector_term(each, node)
+        for each in get_nested_field(affinity, "nodeSelectorTerms")
+    )
+    if fits and has_labels(node, pod_spec.get("nodeSelector") or {}):
         return ""
     return "didn't match Pod's node affinity/selector"
 
 
-def _tolerates(spec: Object, taint: Object) -> bool:
+def _tolerates(spec: KubeObject, taint: KubeObject) -> bool:
     return taint["effect"] == "PreferNoSchedule" or any(
         each.get("operator") == "Exists"
         or (each.get("key") and (each.get("value") or "") == (taint.get("value") or ""))
@@ -78,8 +86,8 @@ def _tolerates(spec: Object, taint: Object) -> bool:
     )
 
 
-def _term(term: Object, node: Object) -> bool:
+def _matches_node_selector_term(term: KubeObject, node: KubeObject) -> bool:
     values = node["metadata"].get("labels", {}) | {"metadata.name": node["metadata"]["name"]}
     wanted = (term.get("matchExpressions") or []) + (term.get("matchFields") or [])
     # An empty term matches nothing, as in the real one.
-    return bool(wanted) and all(meets(each, values) for each in wanted)
+    return bool(wanted) and all(matches_requirement(each, values) for each in wanted)

@@ -7,7 +7,7 @@ import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.replies import Cut
+from rke2_acceptance.lab.replies import CutLocation
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 FAULTS: dict[str, Fault] = {}
-_KINDS = {
+_PARAMETER_TYPES = {
     "str": ((str,), "text"),
     "int": ((int,), "a whole number"),
     "float": ((int, float), "a number"),
@@ -39,35 +39,35 @@ class Fault:
     function: Callable[..., None]
 
     @property
-    def parameters(self) -> str:
+    def parameter_usage(self) -> str:
         """The parameters as a scenario writes them."""
-        wanted = self._signature().items()
+        wanted = self._get_parameters().items()
         names = [
             key if each.default is each.empty else f"{key}={each.default}" for key, each in wanted
         ]
         return "{" + ", ".join(names) + "}" if names else "no parameters"
 
-    def apply(self, world: World, given: object) -> None:
-        """Change the world; `given` is nothing, a mapping, or the first parameter alone."""
-        wanted = self._signature()
-        if not isinstance(given, dict):
-            if given is not None and not wanted:
+    def apply(self, world: World, arguments: object) -> None:
+        """Change the world; `arguments` is nothing, a mapping, or the first parameter alone."""
+        wanted = self._get_parameters()
+        if not isinstance(arguments, dict):
+            if arguments is not None and not wanted:
                 raise FaultError(f"`{self.name}` takes no parameters")
-            given = {} if given is None else {next(iter(wanted)): given}
-        for key in given:
+            arguments = {} if arguments is None else {next(iter(wanted)): arguments}
+        for key in arguments:
             if key not in wanted:
-                raise FaultError(f"`{self.name}` has no parameter `{key}`: {self.parameters}")
+                raise FaultError(f"`{self.name}` has no parameter `{key}`: {self.parameter_usage}")
         for key, parameter in wanted.items():
             written = inspect.formatannotation(parameter.annotation).strip("'")
-            if key in given:
-                kinds, described = _KINDS[written.removesuffix(" | None")]
-                if type(value := given[key]) not in kinds:
+            if key in arguments:
+                kinds, described = _PARAMETER_TYPES[written.removesuffix(" | None")]
+                if type(value := arguments[key]) not in kinds:
                     raise FaultError(f"`{self.name}`: `{key}` must be {described}, not `{value}`")
             elif parameter.default is parameter.empty:
-                raise FaultError(f"`{self.name}` needs `{key}`: {self.parameters}")
-        self.function(world, **given)
+                raise FaultError(f"`{self.name}` needs `{key}`: {self.parameter_usage}")
+        self.function(world, **arguments)
 
-    def _signature(self) -> dict[str, inspect.Parameter]:
+    def _get_parameters(self) -> dict[str, inspect.Parameter]:
         return dict(list(inspect.signature(self.function).parameters.items())[1:])
 
 
@@ -81,14 +81,14 @@ def fault(name: str, summary: str) -> Callable[[Callable[..., None]], Callable[.
     return register
 
 
-def host_of(world: World, name: str) -> Host:
+def require_host(world: World, name: str) -> Host:
     """The host of that name."""
     if name not in world.hosts:
         raise FaultError(f"no host `{name}` in this lab ({', '.join(list(world.hosts)[:8])}, …)")
     return world.hosts[name]
 
 
-def pattern_of(command: str) -> re.Pattern[str]:
+def compile_command_pattern(command: str) -> re.Pattern[str]:
     """The commands that match."""
     try:
         return re.compile(command)
@@ -96,8 +96,8 @@ def pattern_of(command: str) -> re.Pattern[str]:
         raise FaultError(f"`command` is not a regular expression: {error}") from None
 
 
-def cut_of(where: str) -> Cut:
+def parse_cut_location(where: str) -> CutLocation:
     """Which link is cut."""
-    if where.upper() not in Cut.__members__:
+    if where.upper() not in CutLocation.__members__:
         raise FaultError(f"`where` is bastion or node, not `{where}`")
-    return Cut[where.upper()]
+    return CutLocation[where.upper()]

@@ -5,38 +5,51 @@ import json
 import yaml
 
 from rke2_acceptance.lab.api import writes
-from rke2_acceptance.lab.api.objects import BY_KIND, Object, key_of, merged
-from rke2_acceptance.lab.api.paths import Target
-from rke2_acceptance.lab.api.selectors import dig
-from rke2_acceptance.lab.api.statuses import StatusError, existing
-from rke2_acceptance.lab.kubectl.get import chosen, in_time, looked_up, served, title
-from rke2_acceptance.lab.kubectl.kubeconfig import Kubectl, KubectlError
+from rke2_acceptance.lab.api.objects import (
+    RESOURCE_TYPES_BY_KIND,
+    KubeObject,
+    apply_merge_patch,
+    get_object_key,
+)
+from rke2_acceptance.lab.api.paths import RequestTarget
+from rke2_acceptance.lab.api.responses import StatusError, require_existing_object
+from rke2_acceptance.lab.api.selectors import get_nested_field
+from rke2_acceptance.lab.kubectl.get import (
+    find_specified_objects,
+    format_object_name,
+    get_object_or_print_error,
+    require_resource_type,
+    wait_for_objects,
+)
+from rke2_acceptance.lab.kubectl.kubeconfig import KubectlError, KubectlSession
 from rke2_acceptance.lab.model.filesystem import FileError
-from rke2_acceptance.lab.tools.call import Call, UsageError
-from rke2_acceptance.lab.tools.durations import given
+from rke2_acceptance.lab.tools.call import Invocation, UsageError
+from rke2_acceptance.lab.tools.durations import parse_go_duration
 
-_LAST = "kubectl.kubernetes.io/last-applied-configuration"
-_FORCED = (
+_LAST_APPLIED_ANNOTATION = "kubectl.kubernetes.io/last-applied-configuration"
+_FORCE_DELETE_WARNING = (
     "Warning: Immediate deletion does not wait for confirmation that the running resource has been "
     "terminated. The resource may continue to run on the cluster indefinitely."
 )
 
 
-async def make(run: Kubectl, words: list[str], *, apply: bool) -> None:
+async def kubectl_create_or_apply(
+    session: KubectlSession, arguments: list[str], *, apply: bool
+) -> None:
     """`create|apply -f FILE|-`, `create namespace NAME`, `create configmap NAME`."""
-    if run.options.get("-o") not in (None, "json", "name"):
+    if session.options.get("-o") not in (None, "json", "name"):
         raise UsageError("error: the lab prints what it made as json and name only")
-    match words:
-        case [] if path := run.options.get("-f"):
-            for document in await _manifests(run.call, path):
-                _put(run, document, apply=apply)
+    match arguments:
+        case [] if path := session.options.get("-f"):
+            for document in await _read_manifests(session.call, path):
+                _submit_object(session, document, apply=apply)
         case ("configmap" | "cm" | "namespace" | "ns") as word, name if not apply:
-            kind = served(run.call, word).kind
-            body: Object = {"apiVersion": "v1", "kind": kind, "metadata": {"name": name}}
-            if literals := run.options.every("--from-literal"):
-                body["data"] = _pairs(literals)
+            kind = require_resource_type(session.call, word).kind
+            body: KubeObject = {"apiVersion": "v1", "kind": kind, "metadata": {"name": name}}
+            if literals := session.options.get_all("--from-literal"):
+                body["data"] = _parse_key_values(literals)
             try:
-                _put(run, body)
+                _submit_object(session, body)
             except StatusError as error:
                 if (kind, error.reason) == ("ConfigMap", "AlreadyExists"):
                     raise KubectlError(f"error: failed to create configmap: {error}") from None
@@ -45,10 +58,14 @@ async def make(run: Kubectl, words: list[str], *, apply: bool) -> None:
             raise UsageError("error: without -f the lab creates configmaps and namespaces only")
 
 
-async def _manifests(call: Call, path: str) -> list[Object]:
+async def _read_manifests(call: Invocation, path: str) -> list[KubeObject]:
     try:
         stdin = call.streams.stdin
-        text = await stdin.read() if path == "-" else call.files.read(call.path(path), call.user)
+        text = (
+            await stdin.read()
+            if path == "-"
+            else call.files.read(call.make_absolute(path), call.user)
+        )
         if documents := [each for each in yaml.safe_load_all(text) if each]:
             return documents
     except FileError:
@@ -59,84 +76,103 @@ async def _manifests(call: Call, path: str) -> list[Object]:
     raise KubectlError("error: no objects passed to apply")
 
 
-def _place(run: Kubectl, body: Object) -> tuple[str, str, str]:
+def _get_manifest_key(session: KubectlSession, body: KubeObject) -> tuple[str, str, str]:
     """Kind, namespace and name of a manifest."""
-    kind = served(run.call, str(body.get("kind"))).kind
-    if not (name := dig(body, "metadata.name")):
+    kind = require_resource_type(session.call, str(body.get("kind"))).kind
+    if not (name := get_nested_field(body, "metadata.name")):
         raise UsageError("error: resource name may not be empty")
-    default = run.namespace(kind)
+    default = session.get_namespace(kind)
     return kind, default and (body["metadata"].get("namespace") or default), name
 
 
-def _put(run: Kubectl, body: Object, done: str = "created", *, apply: bool = False) -> None:
-    world, (kind, namespace, name) = run.call.world, _place(run, body)
+def _submit_object(
+    session: KubectlSession, body: KubeObject, outcome: str = "created", *, apply: bool = False
+) -> None:
+    world, (kind, namespace, name) = session.call.world, _get_manifest_key(session, body)
     if apply:
-        body = merged(body, {"metadata": {"annotations": {_LAST: json.dumps(body) + "\n"}}})
-    if apply and (there := run.store.get(kind, namespace, name)):
-        item = writes.merge(world, run.store, there, body)
-        done = "unchanged" if item == there else "configured"
+        body = apply_merge_patch(
+            body, {"metadata": {"annotations": {_LAST_APPLIED_ANNOTATION: json.dumps(body) + "\n"}}}
+        )
+    if apply and (there := session.store.get(kind, namespace, name)):
+        item = writes.patch_object(world, session.store, there, body)
+        outcome = "unchanged" if item == there else "configured"
     else:
-        item = writes.add(world, run.host, Target(BY_KIND[kind], namespace), body)
-    forms = {"json": json.dumps(item, indent=4, sort_keys=True), "name": title(item)}
-    run.call.say(forms.get(run.options.get("-o") or "", f"{title(item)} {done}"))
+        item = writes.create_object(
+            world, session.host, RequestTarget(RESOURCE_TYPES_BY_KIND[kind], namespace), body
+        )
+    forms = {"json": json.dumps(item, indent=4, sort_keys=True), "name": format_object_name(item)}
+    session.call.print_lines(
+        forms.get(session.options.get("-o") or "", f"{format_object_name(item)} {outcome}")
+    )
 
 
-def run_pod(run: Kubectl, name: str, command: list[str]) -> None:
+def kubectl_run(session: KubectlSession, name: str, command: list[str]) -> None:
     """`run NAME --image=… [--restart=…] [--labels=…] [--overrides=JSON] [--command] [-- ARGV]`."""
-    options = run.options
+    options = session.options
     if "--image" not in options:
         raise KubectlError('error: required flag(s) "image" not set')
-    container: Object = {"image": options.get("--image"), "name": name}
+    container: KubeObject = {"image": options.get("--image"), "name": name}
     if command:
         container["command" if "--command" in options else "args"] = command
-    labels = _pairs((options.get("-l") or f"run={name}").split(","))
+    labels = _parse_key_values((options.get("-l") or f"run={name}").split(","))
     spec = {"containers": [container], "restartPolicy": options.get("--restart") or "Always"}
     body = {"kind": "Pod", "metadata": {"labels": labels, "name": name}, "spec": spec}
-    _put(run, merged(body, json.loads(options.get("--overrides") or "{}")))
+    _submit_object(session, apply_merge_patch(body, json.loads(options.get("--overrides") or "{}")))
 
 
-def expose(run: Kubectl, pod: Object) -> None:
+def kubectl_expose(session: KubectlSession, pod: KubeObject) -> None:
     """`expose pod NAME --port=N`."""
     if not (labels := pod["metadata"].get("labels")):
         why = "the pod has no labels"
         raise KubectlError(f"error: couldn't retrieve selectors via --selector flag: {why}")
-    port = int(run.options.values["--port"])
+    port = int(session.options.values["--port"])
     spec = {"ports": [{"port": port, "protocol": "TCP", "targetPort": port}], "selector": labels}
     metadata = {"labels": labels, "name": pod["metadata"]["name"]}
-    _put(run, {"kind": "Service", "metadata": metadata, "spec": spec}, "exposed")
+    _submit_object(session, {"kind": "Service", "metadata": metadata, "spec": spec}, "exposed")
 
 
-def _pairs(words: list[str]) -> dict[str, str]:
-    return dict(word.partition("=")[::2] for word in words)
+def _parse_key_values(arguments: list[str]) -> dict[str, str]:
+    return dict(word.partition("=")[::2] for word in arguments)
 
 
-def grace(seconds: str | None) -> Object:
+def build_grace_period_options(seconds: str | None) -> KubeObject:
     """The DeleteOptions of `--grace-period`; a negative one is the object's own."""
     return {"gracePeriodSeconds": int(seconds)} if seconds and seconds.isdigit() else {}
 
 
-async def delete(run: Kubectl, words: list[str]) -> int:
+async def kubectl_delete(session: KubectlSession, arguments: list[str]) -> int:
     """`delete KIND NAMES…|-l …|--all | -f FILE [--ignore-not-found] [--wait=false] [--force]`."""
-    call, options = run.call, run.options
+    call, options = session.call, session.options
     if path := options.get("-f"):
-        places = [_place(run, document) for document in await _manifests(call, path)]
-        found = [looked_up(run, *place) for place in places]
+        places = [
+            _get_manifest_key(session, document) for document in await _read_manifests(call, path)
+        ]
+        found = [get_object_or_print_error(session, *place) for place in places]
     else:
-        found = chosen(run, "".join(words[:1]), words[1:])
+        found = find_specified_objects(session, "".join(arguments[:1]), arguments[1:])
     forced, items = "--force" in options, list(filter(None, found))
     seconds = options.get("--grace-period") or ("0" if forced else "")
     if "--now" in options or (seconds == "0" and not forced):
         seconds = "1"
     if seconds == "0":
-        call.complain(_FORCED)
+        call.print_error(_FORCE_DELETE_WARNING)
     for item in items:
-        kind, namespace, name = key_of(item)
-        writes.remove(call.world, run.store, existing(run.store, *key_of(item)), grace(seconds))
+        kind, namespace, name = get_object_key(item)
+        writes.delete_object(
+            call.world,
+            session.store,
+            require_existing_object(session.store, *get_object_key(item)),
+            build_grace_period_options(seconds),
+        )
         done = "force deleted" if seconds == "0" else "deleted"
         where = f" from {namespace} namespace" if namespace else ""
-        call.say(f'{BY_KIND[kind].grouped(kind.lower())} "{name}" {done}{where}')
+        call.print_lines(
+            f'{RESOURCE_TYPES_BY_KIND[kind].qualify_name(kind.lower())} "{name}" {done}{where}'
+        )
     if not found:
-        call.say("No resources found")
-    if options.get("--wait") != "false" and call.world.timeline.runs:
-        await in_time(run, items, given(options.get("--timeout") or "0") or None)
+        call.print_lines("No resources found")
+    if options.get("--wait") != "false" and call.world.timeline.is_running:
+        await wait_for_objects(
+            session, items, parse_go_duration(options.get("--timeout") or "0") or None
+        )
     return call.rc or int(None in found and "--ignore-not-found" not in options)

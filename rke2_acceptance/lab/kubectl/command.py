@@ -4,22 +4,28 @@ import json
 from itertools import pairwise
 
 from rke2_acceptance.lab.api import server as apiserver
-from rke2_acceptance.lab.api.objects import Object
-from rke2_acceptance.lab.api.server import TIMED_OUT, UNKNOWN_PATH
-from rke2_acceptance.lab.api.statuses import PLAIN, StatusError
-from rke2_acceptance.lab.cluster.census import is_ready
+from rke2_acceptance.lab.api.objects import KubeObject
+from rke2_acceptance.lab.api.responses import PLAIN_TEXT_CONTENT_TYPE, StatusError
+from rke2_acceptance.lab.api.server import TIMEOUT_MESSAGE, UNKNOWN_PATH_MESSAGE
 from rke2_acceptance.lab.cluster.kubelet import logs
-from rke2_acceptance.lab.kubectl import changes, marks, tables
-from rke2_acceptance.lab.kubectl.drain import cordon, drain
-from rke2_acceptance.lab.kubectl.get import get, wait
-from rke2_acceptance.lab.kubectl.kubeconfig import Kubectl, KubectlError, connect
+from rke2_acceptance.lab.cluster.pod_index import is_pod_ready
+from rke2_acceptance.lab.components.pods.in_container import run_kubectl_exec
+from rke2_acceptance.lab.kubectl import changes, labels_and_taints, tables
+from rke2_acceptance.lab.kubectl.drain import kubectl_cordon, kubectl_drain
+from rke2_acceptance.lab.kubectl.get import kubectl_get, kubectl_wait
+from rke2_acceptance.lab.kubectl.kubeconfig import (
+    KubectlError,
+    KubectlSession,
+    open_kubectl_session,
+)
 from rke2_acceptance.lab.model import layout
-from rke2_acceptance.lab.subjects.pods.in_container import execute_in_pod
-from rke2_acceptance.lab.tools.call import Call, UsageError, split
+from rke2_acceptance.lab.tools.call import Invocation, UsageError, parse_arguments
 
 # Flags of every verb, and of each; one that takes a value ends with `=`.
-_COMMON = "--kubeconfig= -n|--namespace= -s|--server= --request-timeout= --insecure-skip-tls-verify"
-_VERBS = {
+_GLOBAL_FLAGS = (
+    "--kubeconfig= -n|--namespace= -s|--server= --request-timeout= --insecure-skip-tls-verify"
+)
+_FLAGS_BY_VERB = {
     "apply": "-f|--filename=",
     "cordon": "",
     "create": "-f|--filename= --from-literal= -o|--output=",
@@ -39,115 +45,127 @@ _VERBS = {
     "version": "--client",
     "wait": "--for= --timeout= -l|--selector= --all -A|--all-namespaces",
 }
-_VERSION = f"Client Version: {layout.RKE2}\nKustomize Version: v5.7.1"
+_CLIENT_VERSION_TEXT = f"Client Version: {layout.RKE2_VERSION}\nKustomize Version: v5.7.1"
 
 
-async def kubectl(call: Call) -> int:
+async def kubectl(call: Invocation) -> int:
     """`kubectl [OPTIONS] VERB …`."""
     pairs = pairwise(["", *call.arguments])
     verbs = (word for before, word in pairs if before not in ("-n", "--namespace"))
-    known = next((_VERBS[word] for word in verbs if word in _VERBS), "")
-    flags = f"{_COMMON} {known}".split()
-    options = split(
+    known = next((_FLAGS_BY_VERB[word] for word in verbs if word in _FLAGS_BY_VERB), "")
+    flags = f"{_GLOBAL_FLAGS} {known}".split()
+    options = parse_arguments(
         call.arguments,
         flags=[flag for flag in flags if not flag.endswith("=")],
-        valued=[flag[:-1] for flag in flags if flag.endswith("=")],
+        value_flags=[flag[:-1] for flag in flags if flag.endswith("=")],
         name="kubectl",
-        refuse="error: unknown flag: {flag}\nSee 'kubectl --help' for usage.",
+        error_template="error: unknown flag: {flag}\nSee 'kubectl --help' for usage.",
     )
-    verb, *words = options.rest or [""]
-    if verb not in _VERBS:
+    verb, *words = options.positional or [""]
+    if verb not in _FLAGS_BY_VERB:
         raise UsageError(f'error: unknown command "{verb}" for "kubectl"')
     if "--client" in options:
-        call.say(_VERSION)
+        call.print_lines(_CLIENT_VERSION_TEXT)
         return 0
     try:
-        run = await connect(call, options)
-        return await _play(run, verb, words) if run else 1
+        run = await open_kubectl_session(call, options)
+        return await _dispatch_verb(run, verb, words) if run else 1
     except StatusError as error:
-        call.complain(f"Error from server ({error.reason}): {error}")
+        call.print_error(f"Error from server ({error.reason}): {error}")
     except KubectlError as error:
-        call.complain(str(error))
+        call.print_error(str(error))
     return 1
 
 
-async def _play(run: Kubectl, verb: str, words: list[str]) -> int:
-    call, container = run.call, run.options.get("-c") or ""
-    match verb, *words:
+async def _dispatch_verb(session: KubectlSession, verb: str, arguments: list[str]) -> int:
+    call, container = session.call, session.options.get("-c") or ""
+    match verb, *arguments:
         case ["version"]:
-            call.say(f"{_VERSION}\nServer Version: {layout.RKE2}")
-        case ["get"] if path := run.options.get("--raw"):
-            _raw(run, path)
-        case _ if not call.world.etcd_serves(run.host):
-            raise StatusError(504, "Timeout", f"{TIMED_OUT} ({verb} {''.join(words[:1])})")
+            call.print_lines(f"{_CLIENT_VERSION_TEXT}\nServer Version: {layout.RKE2_VERSION}")
+        case ["get"] if path := session.options.get("--raw"):
+            _kubectl_get_raw(session, path)
+        case _ if not call.world.is_etcd_available(session.host):
+            raise StatusError(
+                504, "Timeout", f"{TIMEOUT_MESSAGE} ({verb} {''.join(arguments[:1])})"
+            )
         case "get", kinds, *names:
-            return get(run, kinds, names)
+            return kubectl_get(session, kinds, names)
         case "wait", kind, *names:
-            return await wait(run, kind, names)
+            return await kubectl_wait(session, kind, names)
         case "exec", target, *command if command:
-            return await execute_in_pod(call, _pod_of(run, target), container, command)
+            return await run_kubectl_exec(
+                call, _resolve_exec_pod(session, target), container, command
+            )
         case "logs", pod:
-            _logs(run, run.named("Pod", pod), container)
+            _kubectl_logs(session, session.get_object("Pod", pod), container)
         case "describe", kind, name:
-            call.write(tables.node_description(run.named("Node", f"{kind}/{name}")))
+            call.write(tables.format_node_description(session.get_object("Node", f"{kind}/{name}")))
         case _:
-            return await _change(run, verb, words)
+            return await _dispatch_write_verb(session, verb, arguments)
     return 0
 
 
-async def _change(run: Kubectl, verb: str, words: list[str]) -> int:
-    match verb, *words:
+async def _dispatch_write_verb(session: KubectlSession, verb: str, arguments: list[str]) -> int:
+    match verb, *arguments:
         case "delete", *_:
-            return await changes.delete(run, words)
+            return await changes.kubectl_delete(session, arguments)
         case "apply" | "create", *_:
-            await changes.make(run, words, apply=verb == "apply")
+            await changes.kubectl_create_or_apply(session, arguments, apply=verb == "apply")
         case "run", name, *command:
-            changes.run_pod(run, name, command)
-        case "expose", kind, name if "--port" in run.options:
-            changes.expose(run, run.named("Pod", f"{kind}/{name}"))
+            changes.kubectl_run(session, name, command)
+        case "expose", kind, name if "--port" in session.options:
+            changes.kubectl_expose(session, session.get_object("Pod", f"{kind}/{name}"))
         case "label" | "taint", _, _, *_:
-            marks.mark(run, verb, words)
+            labels_and_taints.kubectl_label_or_taint(session, verb, arguments)
         case "cordon" | "uncordon", node:
-            cordon(run, run.named("Node", node), wanted=verb == "cordon")
+            kubectl_cordon(
+                session, session.get_object("Node", node), unschedulable=verb == "cordon"
+            )
         case "drain", node:
-            await drain(run, run.named("Node", node))
+            await kubectl_drain(session, session.get_object("Node", node))
         case _:
-            raise UsageError(f"error: the lab does not know `{verb} {' '.join(words)}`")
+            raise UsageError(f"error: the lab does not know `{verb} {' '.join(arguments)}`")
     return 0
 
 
-def _pod_of(run: Kubectl, target: str) -> Object:
+def _resolve_exec_pod(session: KubectlSession, target: str) -> KubeObject:
     """Return the named pod, or for `daemonset/NAME` one of its pods, preferably a Ready one."""
     if not target.startswith("daemonset/"):
-        return run.named("Pod", target)
-    owner = run.named("DaemonSet", target)
+        return session.get_object("Pod", target)
+    owner = session.get_object("DaemonSet", target)
     labels = owner["spec"]["selector"]["matchLabels"]
-    pods = run.call.world.objects_of(run.host).select("Pod", owner["metadata"]["namespace"], labels)
+    pods = session.call.world.get_host_store(session.host).select(
+        "Pod", owner["metadata"]["namespace"], labels
+    )
     if not pods:
         raise KubectlError("error: timed out waiting for the condition")
-    return max(pods, key=is_ready)
+    return max(pods, key=is_pod_ready)
 
 
-def _raw(run: Kubectl, path: str) -> None:
-    answer = apiserver.answer(run.call.world, run.host, "GET", path, run.client)
-    if not answer.known:
-        run.call.mystery(f"API {path}")
+def _kubectl_get_raw(session: KubectlSession, path: str) -> None:
+    answer = apiserver.handle_api_request(
+        session.call.world, session.host, "GET", path, session.client
+    )
+    if not answer.is_modelled:
+        session.call.record_unsupported(f"API {path}")
     if answer.status == 500:
         body = json.dumps(answer.body.rstrip("\n"))
         text = f"an error on the server ({body}) has prevented the request from succeeding"
         raise StatusError(500, "InternalError", text)
-    if answer.status == 404 and answer.content_type == PLAIN:
-        raise StatusError(404, "NotFound", UNKNOWN_PATH)
+    if answer.status == 404 and answer.content_type == PLAIN_TEXT_CONTENT_TYPE:
+        raise StatusError(404, "NotFound", UNKNOWN_PATH_MESSAGE)
     if answer.status != 200:
-        raise StatusError(answer.status, answer.document["reason"], answer.document["message"])
-    run.call.write(answer.body)
+        raise StatusError(answer.status, answer.json_body["reason"], answer.json_body["message"])
+    session.call.write(answer.body)
 
 
-def _logs(run: Kubectl, pod: Object, container: str) -> None:
+def _kubectl_logs(session: KubectlSession, pod: KubeObject, container: str) -> None:
     names = [each["name"] for each in pod["spec"]["containers"]]
     if not container and len(names) > 1:
-        run.call.complain(f'Defaulted container "{names[0]}" out of: {", ".join(names)}')
-    query = {"container": container or names[0], "tailLines": run.options.get("--tail") or ""}
-    if "-p" in run.options:
+        session.call.print_error(f'Defaulted container "{names[0]}" out of: {", ".join(names)}')
+    query = {"container": container or names[0], "tailLines": session.options.get("--tail") or ""}
+    if "-p" in session.options:
         query["previous"] = "true"
-    run.call.write(logs.read(run.call.world, pod, lambda key: query.get(key, "")))
+    session.call.write(
+        logs.read_container_log(session.call.world, pod, lambda key: query.get(key, ""))
+    )

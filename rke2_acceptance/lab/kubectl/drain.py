@@ -7,71 +7,77 @@ from itertools import compress
 
 from rke2_acceptance.lab.api import server as apiserver
 from rke2_acceptance.lab.api import writes
-from rke2_acceptance.lab.api.objects import Object, key_of
-from rke2_acceptance.lab.cluster.census import is_over, owner_of
-from rke2_acceptance.lab.kubectl.changes import grace
-from rke2_acceptance.lab.kubectl.kubeconfig import Kubectl, KubectlError
-from rke2_acceptance.lab.subjects.pods.objects import MIRROR
-from rke2_acceptance.lab.tools.call import Options
-from rke2_acceptance.lab.tools.durations import given, shown
+from rke2_acceptance.lab.api.objects import KubeObject, get_object_key
+from rke2_acceptance.lab.cluster.pod_index import get_controller_reference, is_pod_finished
+from rke2_acceptance.lab.components.pods.objects import MIRROR_ANNOTATION
+from rke2_acceptance.lab.kubectl.changes import build_grace_period_options
+from rke2_acceptance.lab.kubectl.kubeconfig import KubectlError, KubectlSession
+from rke2_acceptance.lab.tools.call import ParsedOptions
+from rke2_acceptance.lab.tools.durations import format_go_duration, parse_go_duration
 
 
-def cordon(run: Kubectl, node: Object, *, wanted: bool) -> None:
+def kubectl_cordon(session: KubectlSession, node: KubeObject, *, unschedulable: bool) -> None:
     """Make the node unschedulable, or schedulable again."""
-    world, name = run.call.world, node["metadata"]["name"]
-    done = "cordoned" if wanted else "uncordoned"
-    if bool(node["spec"].get("unschedulable")) is wanted:
+    world, name = session.call.world, node["metadata"]["name"]
+    done = "cordoned" if unschedulable else "uncordoned"
+    if bool(node["spec"].get("unschedulable")) is unschedulable:
         done = f"already {done}"
-    elif wanted or name not in world.trouble.stays_cordoned:
-        writes.merge(world, run.store, node, {"spec": {"unschedulable": wanted or None}})
-    run.call.say(f"node/{name} {done}")
+    elif unschedulable or name not in world.faults.uncordon_ignored_nodes:
+        writes.patch_object(
+            world, session.store, node, {"spec": {"unschedulable": unschedulable or None}}
+        )
+    session.call.print_lines(f"node/{name} {done}")
 
 
-async def drain(run: Kubectl, node: Object) -> None:
+async def kubectl_drain(session: KubectlSession, node: KubeObject) -> None:
     """Cordon, evict, wait until the pods are gone."""
-    cordon(run, node, wanted=True)
-    call, name = run.call, node["metadata"]["name"]
-    pods, remarks = _planned(run, name)
+    kubectl_cordon(session, node, unschedulable=True)
+    call, name = session.call, node["metadata"]["name"]
+    pods, remarks = _plan_evictions(session, name)
     if errors := [each for each in remarks if each.startswith("cannot")]:
-        raise _failed(name, errors)
+        raise _drain_error(name, errors)
     if remarks:
-        call.complain(f"Warning: {'; '.join(remarks)}")
-    limit = given(run.options.get("--timeout") or "0s")
-    ends = await asyncio.gather(*(_evict(run, pod, limit) for pod in pods))
+        call.print_error(f"Warning: {'; '.join(remarks)}")
+    limit = parse_go_duration(session.options.get("--timeout") or "0s")
+    ends = await asyncio.gather(*(_evict_and_wait(session, pod, limit) for pod in pods))
     if errors := [end for end in ends if end]:
-        listed = _listed(errors)
-        call.complain(f'There are pending pods in node "{name}" when an error occurred: {listed}')
+        listed = _format_errors(errors)
+        call.print_error(
+            f'There are pending pods in node "{name}" when an error occurred: {listed}'
+        )
         for pod in compress(pods, ends):
-            call.complain(f"pod/{pod['metadata']['name']}")
-        raise _failed(name, errors)
-    call.say(f"node/{name} drained")
+            call.print_error(f"pod/{pod['metadata']['name']}")
+        raise _drain_error(name, errors)
+    call.print_lines(f"node/{name} drained")
 
 
-def _listed(errors: list[str]) -> str:
+def _format_errors(errors: list[str]) -> str:
     return errors[0] if len(errors) == 1 else f"[{', '.join(errors)}]"
 
 
-def _failed(node: str, errors: list[str]) -> KubectlError:
+def _drain_error(node: str, errors: list[str]) -> KubectlError:
     return KubectlError(
-        f'error: unable to drain node "{node}" due to error: {_listed(errors)}, continuing '
+        f'error: unable to drain node "{node}" due to error: {_format_errors(errors)}, continuing '
         f"command...\nThere are pending nodes to be drained:\n {node}\n" + "\n".join(errors)
     )
 
 
-def _planned(run: Kubectl, node: str) -> tuple[list[Object], list[str]]:
+def _plan_evictions(session: KubectlSession, node: str) -> tuple[list[KubeObject], list[str]]:
     """The pods to evict, and the refusals and warnings, which name pods by their reason."""
     pods, remarks = [], defaultdict(list)
-    for pod in run.store.select("Pod", on=node):
-        if MIRROR not in pod["metadata"].get("annotations", {}):
-            remark = "" if is_over(pod) else _remark(pod, run.options)
-            remarks[remark].append("/".join(key_of(pod)[1:]))
+    for pod in session.store.select("Pod", node_name=node):
+        if MIRROR_ANNOTATION not in pod["metadata"].get("annotations", {}):
+            remark = (
+                "" if is_pod_finished(pod) else _get_drain_warning_or_error(pod, session.options)
+            )
+            remarks[remark].append("/".join(get_object_key(pod)[1:]))
             if not remark.startswith("ignoring"):
                 pods.append(pod)
     return pods, [f"{why}: {', '.join(who)}" for why, who in sorted(remarks.items()) if why]
 
 
-def _remark(pod: Object, options: Options) -> str:
-    owner = owner_of(pod)
+def _get_drain_warning_or_error(pod: KubeObject, options: ParsedOptions) -> str:
+    owner = get_controller_reference(pod)
     if owner and owner["kind"] == "DaemonSet":
         if "--ignore-daemonsets" in options:
             return "ignoring DaemonSet-managed Pods"
@@ -84,26 +90,30 @@ def _remark(pod: Object, options: Options) -> str:
     return "" if owner else "deleting Pods that declare no controller"
 
 
-async def _evict(run: Kubectl, pod: Object, limit: float) -> str:
+async def _evict_and_wait(session: KubectlSession, pod: KubeObject, timeout: float) -> str:
     """Evict and wait; an error, or nothing when the pod is gone."""
-    call, (_, namespace, name) = run.call, key_of(pod)
+    call, (_, namespace, name) = session.call, get_object_key(pod)
     path = f"/api/v1/namespaces/{namespace}/pods/{name}/eviction"
-    body = json.dumps({"deleteOptions": grace(run.options.get("--grace-period"))}).encode()
+    body = json.dumps(
+        {"deleteOptions": build_grace_period_options(session.options.get("--grace-period"))}
+    ).encode()
     what = f'error when evicting pods/"{name}" -n "{namespace}"'
     try:
-        async with asyncio.timeout(limit or None):
+        async with asyncio.timeout(timeout or None):
             while True:
-                call.say(f"evicting pod {namespace}/{name}")
-                answer = apiserver.answer(call.world, run.host, "POST", path, run.client, body=body)
+                call.print_lines(f"evicting pod {namespace}/{name}")
+                answer = apiserver.handle_api_request(
+                    call.world, session.host, "POST", path, session.client, body=body
+                )
                 if answer.status != 429:
                     break
-                call.complain(f"{what} (will retry after 5s): {answer.document['message']}")
-                await call.world.timeline.pause(call.world.pace.evict)
+                call.print_error(f"{what} (will retry after 5s): {answer.json_body['message']}")
+                await call.world.timeline.sleep(call.world.delays.eviction_retry)
             if answer.status >= 400:
-                return "" if answer.status == 404 else f"{what}: {answer.document['message']}"
+                return "" if answer.status == 404 else f"{what}: {answer.json_body['message']}"
             what = f'error when waiting for pod "{name}" in namespace "{namespace}" to terminate'
-            await run.until(pod)
+            await session.wait_until(pod)
     except TimeoutError:
-        return f"{what}: global timeout reached: {shown(limit)}"
-    call.say(f"pod/{name} evicted")
+        return f"{what}: global timeout reached: {format_go_duration(timeout)}"
+    call.print_lines(f"pod/{name} evicted")
     return ""

@@ -3,51 +3,55 @@
 from collections.abc import Iterator
 from datetime import UTC, datetime
 
-from rke2_acceptance.lab.api.objects import Object, is_going, key_of
-from rke2_acceptance.lab.api.selectors import dig
+from rke2_acceptance.lab.api.objects import KubeObject, get_object_key, is_terminating
+from rke2_acceptance.lab.api.selectors import get_nested_field
 from rke2_acceptance.lab.cluster import conditions
-from rke2_acceptance.lab.kubectl.kubeconfig import Kubectl
-from rke2_acceptance.lab.subjects.imitation import aligned
+from rke2_acceptance.lab.components.program_helpers import format_table
+from rke2_acceptance.lab.kubectl.kubeconfig import KubectlSession
 
-_ROLE = "node-role.kubernetes.io/"
+_ROLE_LABEL_PREFIX = "node-role.kubernetes.io/"
 _NONE = "<none>"
 
 
-def table(run: Kubectl, items: list[Object], *, wide: bool) -> str:
+def format_object_table(session: KubectlSession, items: list[KubeObject], *, wide: bool) -> str:
     """Rows padded as kubectl pads them: three spaces between columns."""
-    cells = [list(_cells(run, item, wide=wide)) for item in items]
+    cells = [list(_build_row_cells(session, item, wide=wide)) for item in items]
     rows = [[value for _, value in row] for row in cells]
-    if "--no-headers" not in run.options:
+    if "--no-headers" not in session.options:
         rows.insert(0, [title for title, _ in cells[0]])
-    return "".join(f"{line}\n" for line in aligned(rows, "   "))
+    return "".join(f"{line}\n" for line in format_table(rows, "   "))
 
 
-def _cells(run: Kubectl, item: Object, *, wide: bool) -> Iterator[tuple[str, str]]:
-    kind, namespace, name = key_of(item)
-    if namespace and not run.namespace(kind):
+def _build_row_cells(
+    session: KubectlSession, item: KubeObject, *, wide: bool
+) -> Iterator[tuple[str, str]]:
+    kind, namespace, name = get_object_key(item)
+    if namespace and not session.get_namespace(kind):
         yield "NAMESPACE", namespace
     yield "NAME", name
     if kind == "Namespace":
         yield "STATUS", item["status"]["phase"]
     elif kind == "CiliumNode":
         # No column has the podCIDR, which the runbook looks for here (facts, 11.4).
-        addresses = {each["type"].upper(): each["ip"] for each in dig(item, "spec.addresses")}
+        addresses = {
+            each["type"].upper(): each["ip"] for each in get_nested_field(item, "spec.addresses")
+        }
         yield from ((each, addresses.get(each, "")) for each in ("CILIUMINTERNALIP", "INTERNALIP"))
-    own = {"Node": _node, "Pod": _pod}.get(kind)
-    yield from own(item, wide=wide) if own else [("AGE", _age(item))]
+    own = {"Node": _build_node_cells, "Pod": _build_pod_cells}.get(kind)
+    yield from own(item, wide=wide) if own else [("AGE", _format_age(item))]
     labels = item["metadata"].get("labels", {})
-    for label in filter(None, (run.options.get("-L") or "").split(",")):
+    for label in filter(None, (session.options.get("-L") or "").split(",")):
         yield label.rpartition("/")[2].upper(), labels.get(label, "")
-    if "--show-labels" in run.options:
+    if "--show-labels" in session.options:
         yield "LABELS", ",".join(f"{key}={labels[key]}" for key in sorted(labels)) or _NONE
 
 
-def _node(item: Object, *, wide: bool) -> Iterator[tuple[str, str]]:
+def _build_node_cells(item: KubeObject, *, wide: bool) -> Iterator[tuple[str, str]]:
     info = item["status"]["nodeInfo"]
-    ready = "Ready" if conditions.of(item, "Ready") == "True" else "NotReady"
+    ready = "Ready" if conditions.get_condition_status(item, "Ready") == "True" else "NotReady"
     yield "STATUS", ready + (",SchedulingDisabled" if item["spec"].get("unschedulable") else "")
-    yield "ROLES", _roles(item)
-    yield "AGE", _age(item)
+    yield "ROLES", _format_roles(item)
+    yield "AGE", _format_age(item)
     yield "VERSION", info["kubeletVersion"]
     if wide:
         yield "INTERNAL-IP", item["status"]["addresses"][0]["address"]
@@ -57,19 +61,26 @@ def _node(item: Object, *, wide: bool) -> Iterator[tuple[str, str]]:
         yield "CONTAINER-RUNTIME", info["containerRuntimeVersion"]
 
 
-def _roles(node: Object) -> str:
+def _format_roles(node: KubeObject) -> str:
     labels = sorted(node["metadata"].get("labels", {}))
-    return ",".join(key.removeprefix(_ROLE) for key in labels if key.startswith(_ROLE)) or _NONE
+    return (
+        ",".join(
+            key.removeprefix(_ROLE_LABEL_PREFIX)
+            for key in labels
+            if key.startswith(_ROLE_LABEL_PREFIX)
+        )
+        or _NONE
+    )
 
 
-def _pod(item: Object, *, wide: bool) -> Iterator[tuple[str, str]]:
+def _build_pod_cells(item: KubeObject, *, wide: bool) -> Iterator[tuple[str, str]]:
     status, statuses = item["status"], item["status"].get("containerStatuses", [])
     states = [*(state for each in statuses for state in each["state"].values()), status]
     reason = next((state["reason"] for state in states if state.get("reason")), status["phase"])
     yield "READY", f"{sum(each['ready'] for each in statuses)}/{len(item['spec']['containers'])}"
-    yield "STATUS", "Terminating" if is_going(item) else reason
+    yield "STATUS", "Terminating" if is_terminating(item) else reason
     yield "RESTARTS", str(sum(each["restartCount"] for each in statuses))
-    yield "AGE", _age(item)
+    yield "AGE", _format_age(item)
     if wide:
         yield "IP", status.get("podIP", _NONE)
         yield "NODE", item["spec"].get("nodeName", _NONE)
@@ -77,7 +88,7 @@ def _pod(item: Object, *, wide: bool) -> Iterator[tuple[str, str]]:
         yield "READINESS GATES", _NONE
 
 
-def _age(item: Object) -> str:
+def _format_age(item: KubeObject) -> str:
     created = datetime.fromisoformat(item["metadata"]["creationTimestamp"]).astimezone(UTC)
     seconds = max(0, int((datetime.now(UTC) - created).total_seconds()))
     minutes, rest = divmod(seconds, 60)
@@ -88,7 +99,7 @@ def _age(item: Object) -> str:
     return f"{minutes // 60}h" if minutes < 48 * 60 else f"{minutes // (24 * 60)}d"
 
 
-def node_description(node: Object) -> str:
+def format_node_description(node: KubeObject) -> str:
     """The part of `kubectl describe node` that operators read in phases B and C."""
     metadata, spec, status = node["metadata"], node["spec"], node["status"]
     taints = [
@@ -97,7 +108,7 @@ def node_description(node: Object) -> str:
     ]
     fields = {
         "Name:": [metadata["name"]],
-        "Roles:": [_roles(node)],
+        "Roles:": [_format_roles(node)],
         "Labels:": [f"{k}={v}" for k, v in sorted(metadata["labels"].items())],
         "Annotations:": [f"{k}: {v}" for k, v in sorted(metadata["annotations"].items())],
         "CreationTimestamp:": [metadata["creationTimestamp"]],

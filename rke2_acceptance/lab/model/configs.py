@@ -6,7 +6,7 @@ from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.layout import Machine
 
 # Runbook, "keepalived design facts": the local API with certificates, and the supervisor's port.
-CHECK_SCRIPT = """\
+CHECK_SCRIPT_TEXT = """\
 #!/bin/bash
 TLS=/var/lib/rancher/rke2/server/tls
 curl -sf --max-time 2 --cacert "$TLS/server-ca.crt" \\
@@ -15,7 +15,7 @@ curl -sf --max-time 2 --cacert "$TLS/server-ca.crt" \\
 timeout 2 bash -c '</dev/tcp/127.0.0.1/9345' 2>/dev/null || exit 1
 """
 
-KEEPALIVED_UNIT = """\
+KEEPALIVED_UNIT_FILE = """\
 [Unit]
 Description=Keepalive Daemon (LVS and VRRP)
 After=network-online.target
@@ -32,14 +32,14 @@ WantedBy=multi-user.target
 """
 
 
-def keepalived(
+def render_keepalived_conf(
     machine: Machine,
     peers: Sequence[str],
     *,
     priority: int | None = None,
     vrid: int = 51,
     interface: str = "eth0",
-    prefix: int = layout.VIP_PREFIX,
+    prefix: int = layout.VIP_PREFIX_LENGTH,
     advert_int: int = 1,
     source: str | None = None,
     interval: int = 2,
@@ -87,7 +87,7 @@ vrrp_instance VI_1 {{
 """
 
 
-def server(token: str, *, bootstrap: bool) -> str:
+def render_server_config(token: str, *, bootstrap: bool) -> str:
     """/etc/rancher/rke2/config.yaml of a control plane; the first one has no `server:`."""
     join = "" if bootstrap else f"server: https://{layout.VIP}:9345\n"
     names = "".join(f"  - {name}\n" for name in layout.TLS_SAN)
@@ -95,13 +95,13 @@ def server(token: str, *, bootstrap: bool) -> str:
 # Managed by Ansible
 token: {token}
 {join}tls-san:
-{names}cluster-cidr: {layout.PODS}
-service-cidr: {layout.SERVICES}
+{names}cluster-cidr: {layout.POD_CIDR}
+service-cidr: {layout.SERVICE_CIDR}
 cni: none
 """
 
 
-def agent(token: str) -> str:
+def render_agent_config(token: str) -> str:
     """/etc/rancher/rke2/config.yaml of a worker."""
     return f"""\
 # Managed by Ansible
@@ -112,13 +112,13 @@ node-label:
 """
 
 
-def kubeconfig(server_url: str, authority: str, certificate: str, key: str) -> str:
+def render_kubeconfig(server_url: str, ca_certificate: str, certificate: str, key: str) -> str:
     """An admin kubeconfig; the three arguments after the URL are base64 data."""
     return f"""\
 apiVersion: v1
 clusters:
 - cluster:
-    certificate-authority-data: {authority}
+    certificate-authority-data: {ca_certificate}
     server: {server_url}
   name: default
 contexts:
@@ -136,11 +136,11 @@ users:
 """
 
 
-def rke2_unit(part: str) -> str:
-    """The systemd unit of `server` or `agent`."""
+def render_rke2_unit(role: str) -> str:
+    """The systemd unit of `render_server_config` or `render_agent_config`."""
     return f"""\
 [Unit]
-Description=Rancher Kubernetes Engine v2 ({part})
+Description=Rancher Kubernetes Engine v2 ({role})
 Documentation=https://github.com/rancher/rke2#readme
 Wants=network-online.target
 After=network-online.target
@@ -162,5 +162,5 @@ TasksMax=infinity
 TimeoutStartSec=0
 Restart=always
 RestartSec=5s
-ExecStart=/usr/local/bin/rke2 {part}
+ExecStart=/usr/local/bin/rke2 {role}
 """

@@ -14,20 +14,20 @@ if TYPE_CHECKING:
     Content: TypeAlias = bytes | Callable[[], bytes]
 
 
-class Kind(StrEnum):
+class FileType(StrEnum):
     """What stands at a path, as `stat -c %F` names it."""
 
     FILE = "regular file"
-    FOLDER = "directory"
+    DIRECTORY = "directory"
     LINK = "symbolic link"
     DEVICE = "character special file"
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class FileEntry:
     """One path."""
 
-    kind: Kind
+    kind: FileType
     mode: int  # permission bits
     owner: str = "root"
     group: str = "root"
@@ -37,7 +37,7 @@ class Entry:
     target: str = ""  # where a link points
     size: int | None = None  # bytes, when the content is only pretended (binaries)
     modified: float | None = None  # seconds since the epoch; None is before the lab began
-    born: float | None = None  # the same of its making; None where nothing asks
+    created: float | None = None  # the same of its making; None where nothing asks
 
     def read(self) -> bytes:
         """The whole content."""
@@ -48,12 +48,14 @@ class Entry:
         """Bytes, as `stat` tells them."""
         return self.size if self.size is not None else len(self.read())
 
-    def allows(self, user: str, need: int) -> bool:
-        """Whether `user` has the bits `need` (4 read, 2 write, 1 execute)."""
+    def allows(self, user: str, permission_bits: int) -> bool:
+        """Whether `user` has the bits `permission_bits` (4 read, 2 write, 1 execute)."""
         if user == "root":
-            return need != 1 or self.kind is Kind.FOLDER or bool(self.mode & 0o111)
+            return (
+                permission_bits != 1 or self.kind is FileType.DIRECTORY or bool(self.mode & 0o111)
+            )
         shift = 6 if user == self.owner else 3 if user == self.group else 0
-        return (self.mode >> shift) & need == need
+        return (self.mode >> shift) & permission_bits == permission_bits
 
 
 class FileError(Exception):
@@ -67,8 +69,8 @@ class FileError(Exception):
 
 NO_SUCH_FILE = "No such file or directory"
 PERMISSION_DENIED = "Permission denied"
-IS_A_FOLDER = "Is a directory"
-NOT_A_FOLDER = "Not a directory"
+IS_A_DIRECTORY = "Is a directory"
+NOT_A_DIRECTORY = "Not a directory"
 
 
 class FileSystem:
@@ -79,18 +81,18 @@ class FileSystem:
 
     def __init__(self) -> None:
         self.clock: Callable[[], float] | None = None  # dates what is written from now on
-        self._entries: dict[str, Entry] = {"/": Entry(Kind.FOLDER, 0o755)}
+        self._entries: dict[str, FileEntry] = {"/": FileEntry(FileType.DIRECTORY, 0o755)}
 
-    def put(self, path: str, entry: Entry) -> None:
+    def put(self, path: str, entry: FileEntry) -> None:
         """Place an entry, and the folders above it where they are missing."""
         parent = posixpath.dirname(path)
         if parent not in self._entries:
-            self.put(parent, Entry(Kind.FOLDER, 0o755))
+            self.put(parent, FileEntry(FileType.DIRECTORY, 0o755))
         if self.clock is not None and entry.modified is None:
             entry = replace(entry, modified=self.clock())
         self._entries[path] = entry
 
-    def file(
+    def add_file(
         self,
         path: str,
         content: Content,
@@ -99,17 +101,17 @@ class FileSystem:
         group: str | None = None,
     ) -> None:
         """Place a regular file."""
-        self.put(path, Entry(Kind.FILE, mode, owner, group or owner, content))
+        self.put(path, FileEntry(FileType.FILE, mode, owner, group or owner, content))
 
-    def folder(self, path: str, mode: int = 0o755, owner: str = "root") -> None:
+    def add_directory(self, path: str, mode: int = 0o755, owner: str = "root") -> None:
         """Place a folder."""
-        self.put(path, Entry(Kind.FOLDER, mode, owner, owner))
+        self.put(path, FileEntry(FileType.DIRECTORY, mode, owner, owner))
 
-    def binary(self, path: str, program: str, size: int = 1_234_560) -> None:
+    def add_binary(self, path: str, program: str, size: int = 1_234_560) -> None:
         """Place an executable that runs the lab's tool `program`."""
-        self.put(path, Entry(Kind.FILE, 0o755, program=program, size=size))
+        self.put(path, FileEntry(FileType.FILE, 0o755, program=program, size=size))
 
-    def change(self, path: str, **fields: object) -> None:
+    def update_entry(self, path: str, **fields: object) -> None:
         """Replace fields of the entry at `path`."""
         if self.clock is not None and "content" in fields:
             fields["modified"] = self.clock()
@@ -117,10 +119,10 @@ class FileSystem:
 
     def remove(self, path: str) -> None:
         """Take away the path and everything below it."""
-        for known in self._tree(path):
+        for known in self._list_subtree(path):
             del self._entries[known]
 
-    def take_over(self, other: FileSystem, path: str) -> None:
+    def copy_missing_from(self, other: FileSystem, path: str) -> None:
         """Copy what is below the path in `other` and not here."""
         for known, entry in other._entries.items():
             if known.startswith(path + "/"):
@@ -128,39 +130,39 @@ class FileSystem:
 
     def move(self, source: str, target: str) -> None:
         """Give the path and everything below it another name; the target must not be there."""
-        for known in self._tree(source):
+        for known in self._list_subtree(source):
             self._entries[target + known.removeprefix(source)] = self._entries.pop(known)
 
-    def _tree(self, path: str) -> list[str]:
+    def _list_subtree(self, path: str) -> list[str]:
         return [known for known in self._entries if f"{known}/".startswith(f"{path}/")]
 
-    def resolve(self, path: str, user: str, *, follow: bool = True) -> tuple[str, Entry]:
+    def resolve(self, path: str, user: str, *, follow: bool = True) -> tuple[str, FileEntry]:
         """The real path and its entry, as `user` may reach it."""
         walked, rest, hops = "/", posixpath.normpath(path), 0
         while rest := rest.lstrip("/"):
             part, _, rest = rest.partition("/")
             above, here = self._entries[walked], posixpath.join(walked, part)
-            if above.kind is not Kind.FOLDER:
-                raise FileError(path, NOT_A_FOLDER)
+            if above.kind is not FileType.DIRECTORY:
+                raise FileError(path, NOT_A_DIRECTORY)
             if not above.allows(user, 1):
                 raise FileError(path, PERMISSION_DENIED)
             if (entry := self._entries.get(here)) is None:
                 raise FileError(path, NO_SUCH_FILE)
-            if entry.kind is Kind.LINK and (follow or rest):
+            if entry.kind is FileType.LINK and (follow or rest):
                 if (hops := hops + 1) > 9:
                     raise FileError(path, "Too many levels of symbolic links")
                 here, rest = "/", posixpath.normpath(posixpath.join(walked, entry.target, rest))
             walked = here
         return walked, self._entries[walked]
 
-    def entry(self, path: str, user: str = "root", *, follow: bool = True) -> Entry:
+    def get_entry(self, path: str, user: str = "root", *, follow: bool = True) -> FileEntry:
         """The entry at `path`."""
         return self.resolve(path, user, follow=follow)[1]
 
-    def has(self, path: str) -> bool:
+    def exists(self, path: str) -> bool:
         """Whether root finds something at `path`."""
         try:
-            self.entry(path)
+            self.get_entry(path)
         except FileError:
             return False
         return True
@@ -178,26 +180,26 @@ class FileSystem:
         except FileError as error:
             if error.reason != NO_SUCH_FILE:
                 raise
-            self.check_folder_of(path, user)
-            self.file(posixpath.normpath(path), content, mode, user)
+            self.require_writable_parent(path, user)
+            self.add_file(posixpath.normpath(path), content, mode, user)
             return
-        if entry.kind is not Kind.DEVICE:
-            self.change(real, content=entry.read() + content if append else content)
+        if entry.kind is not FileType.DEVICE:
+            self.update_entry(real, content=entry.read() + content if append else content)
 
-    def _open(self, path: str, user: str, need: int) -> tuple[str, Entry]:
+    def _open(self, path: str, user: str, permission_bits: int) -> tuple[str, FileEntry]:
         real, entry = self.resolve(path, user)
-        if entry.kind is Kind.FOLDER:
-            raise FileError(path, IS_A_FOLDER)
-        if not entry.allows(user, need):
+        if entry.kind is FileType.DIRECTORY:
+            raise FileError(path, IS_A_DIRECTORY)
+        if not entry.allows(user, permission_bits):
             raise FileError(path, PERMISSION_DENIED)
         return real, entry
 
-    def check_folder_of(self, path: str, user: str) -> None:
+    def require_writable_parent(self, path: str, user: str) -> None:
         """Make sure that `user` may add and remove entries beside `path`."""
-        if not self.entry(posixpath.dirname(path) or "/", user).allows(user, 2):
+        if not self.get_entry(posixpath.dirname(path) or "/", user).allows(user, 2):
             raise FileError(path, PERMISSION_DENIED)
 
-    def children(self, path: str) -> list[str]:
+    def list_directory(self, path: str) -> list[str]:
         """The names in a folder, sorted."""
         folder, parts = path.rstrip("/"), (known.rpartition("/") for known in self._entries)
         return sorted(name for parent, _, name in parts if name and parent == folder)
@@ -205,11 +207,16 @@ class FileSystem:
     def walk(self, path: str) -> Iterator[str]:
         """The path and everything below it, folders before their content."""
         yield path
-        for name in self.children(path):
+        for name in self.list_directory(path):
             yield from self.walk(posixpath.join(path, name))
 
 
-def ls_mode(entry: Entry) -> str:
+def format_ls_mode(entry: FileEntry) -> str:
     """The entry's type and permissions as `ls -l` prints them."""
-    letters = {Kind.FILE: "-", Kind.FOLDER: "d", Kind.LINK: "l", Kind.DEVICE: "c"}
+    letters = {
+        FileType.FILE: "-",
+        FileType.DIRECTORY: "d",
+        FileType.LINK: "l",
+        FileType.DEVICE: "c",
+    }
     return letters[entry.kind] + stat.filemode(stat.S_IFREG | entry.mode)[1:]

@@ -5,19 +5,23 @@ from dataclasses import dataclass, field
 
 
 @dataclass(frozen=True, slots=True)
-class Service:
+class TransientService:
     """A one-shot service as `systemd-run` describes it."""
 
     name: str  # with `.service`
     argv: tuple[str, ...]  # what it runs; the program is a path
-    remains: bool = False  # RemainAfterExit: it stays `active (exited)` until it is stopped
+    remain_after_exit: bool = (
+        False  # RemainAfterExit: it stays `active (exited)` until it is stopped
+    )
     # Files that stdout and stderr are appended to; empty is the journal.
-    outputs: tuple[str, str] = ("", "")
-    again: float | None = None  # Restart=on-failure: seconds until one that failed is started again
+    output_paths: tuple[str, str] = ("", "")
+    restart_delay: float | None = (
+        None  # Restart=on-failure: seconds until one that failed is started again
+    )
 
 
 @dataclass(slots=True)
-class Jobs:
+class BackgroundJobs:
     """The work of one host that goes on by itself."""
 
     # Transient services that run now.
@@ -26,4 +30,4 @@ class Jobs:
     timers: dict[str, asyncio.TimerHandle | None] = field(default_factory=dict)
     locks: dict[str, asyncio.Lock] = field(default_factory=dict)
     # The start of rke2-server, and its restarts after it ended by itself.
-    server: asyncio.Task[int] | None = None
+    server_start_task: asyncio.Task[int] | None = None

@@ -7,24 +7,24 @@ from enum import StrEnum
 from ipaddress import IPv4Address
 
 VIP = "10.72.0.20"
-VIP_PREFIX = 23
-NODE_LAN = "10.72.0.0/23"
+VIP_PREFIX_LENGTH = 23
+NODE_LAN_CIDR = "10.72.0.0/23"
 LAN_BROADCAST = "10.72.1.255"
-PODS = "10.64.0.0/14"
-SERVICES = "10.68.0.0/16"
-KUBERNETES = "10.68.0.1"
-DNS = "10.68.0.10"
+POD_CIDR = "10.64.0.0/14"
+SERVICE_CIDR = "10.68.0.0/16"
+KUBERNETES_SERVICE_IP = "10.68.0.1"
+CLUSTER_DNS_IP = "10.68.0.10"
 CLUSTER_DOMAIN = "cluster.local"
 TLS_SAN = (VIP, "10.72.0.21", "10.72.0.22", "10.72.0.23")
-RKE2 = "v1.36.3+rke2r1"
-CEPH_CSI = "3.17.1"
-ETCD = "3.6.14"
-CILIUM = "1.20.1"
-USER = "ubuntu"
-HOME = f"/home/{USER}"
+RKE2_VERSION = "v1.36.3+rke2r1"
+CEPH_CSI_VERSION = "3.17.1"
+ETCD_VERSION = "3.6.14"
+CILIUM_VERSION = "1.20.1"
+SSH_USER = "ubuntu"
+SSH_USER_HOME = f"/home/{SSH_USER}"
 
 
-class Part(StrEnum):
+class MachineRole(StrEnum):
     """What a machine is for."""
 
     BASTION = "bastion"
@@ -40,7 +40,7 @@ class Machine:
 
     name: str
     address: str
-    part: Part
+    role: MachineRole
     proxmox_node: str
     vm_id: int
     priority: int | None = None  # keepalived's, control planes only
@@ -57,12 +57,12 @@ class Layout:
     @property
     def control_planes(self) -> tuple[Machine, ...]:
         """The three control planes, the bootstrapping one first."""
-        return tuple(node for node in self.nodes if node.part is Part.CONTROL_PLANE)
+        return tuple(node for node in self.nodes if node.role is MachineRole.CONTROL_PLANE)
 
     @property
     def workers(self) -> tuple[Machine, ...]:
         """The platform workers."""
-        return tuple(node for node in self.nodes if node.part is Part.WORKER)
+        return tuple(node for node in self.nodes if node.role is MachineRole.WORKER)
 
     @property
     def machines(self) -> tuple[Machine, ...]:
@@ -75,31 +75,31 @@ class Layout:
         names = dict.fromkeys(machine.proxmox_node for machine in self.machines)
         first = IPv4Address("203.0.113.11")
         return tuple(
-            Machine(name, str(first + number), Part.HYPERVISOR, name, 0)
+            Machine(name, str(first + number), MachineRole.HYPERVISOR, name, 0)
             for number, name in enumerate(names)
         )
 
     @classmethod
-    def of(cls, nodes: int) -> Layout:
+    def from_node_count(cls, node_count: int) -> Layout:
         """Three control planes and `nodes - 3` workers; ValueError if the lab cannot have them."""
-        if not 3 <= nodes <= 300:
-            raise ValueError(f"the lab has 3 to 300 nodes, not {nodes}")
+        if not 3 <= node_count <= 300:
+            raise ValueError(f"the lab has 3 to 300 nodes, not {node_count}")
         return cls(
-            Machine("wetopi-ops01", "10.72.0.10", Part.BASTION, "ns3249468", 8001),
-            Machine("wetopi-natgw01", "10.72.0.2", Part.GATEWAY, "ns3243421", 8031),
-            (*_CONTROL_PLANES, *map(_worker, range(1, nodes - 2))),
+            Machine("wetopi-ops01", "10.72.0.10", MachineRole.BASTION, "ns3249468", 8001),
+            Machine("wetopi-natgw01", "10.72.0.2", MachineRole.GATEWAY, "ns3243421", 8031),
+            (*_CONTROL_PLANES, *map(_build_worker, range(1, node_count - 2))),
         )
 
 
 _CONTROL_PLANES = (
-    Machine("rke-cp01", "10.72.0.21", Part.CONTROL_PLANE, "ns3243421", 8011, priority=150),
-    Machine("rke-cp02", "10.72.0.22", Part.CONTROL_PLANE, "ns3226939", 8012, priority=100),
-    Machine("rke-cp03", "10.72.0.23", Part.CONTROL_PLANE, "ns3214108", 8013, priority=50),
+    Machine("rke-cp01", "10.72.0.21", MachineRole.CONTROL_PLANE, "ns3243421", 8011, priority=150),
+    Machine("rke-cp02", "10.72.0.22", MachineRole.CONTROL_PLANE, "ns3226939", 8012, priority=100),
+    Machine("rke-cp03", "10.72.0.23", MachineRole.CONTROL_PLANE, "ns3214108", 8013, priority=50),
 )
 
 
-def _worker(number: int) -> Machine:
+def _build_worker(number: int) -> Machine:
     address = str(IPv4Address("10.72.0.40") + number)
     hypervisor = ("ns31826929", "ns3226931", "ns31826925")[(number - 1) % 3]
     vm_id = number + (8020 if number <= 10 else 8090)  # The gateway's sits among the workers'.
-    return Machine(f"rke-platform{number:02}", address, Part.WORKER, hypervisor, vm_id)
+    return Machine(f"rke-platform{number:02}", address, MachineRole.WORKER, hypervisor, vm_id)

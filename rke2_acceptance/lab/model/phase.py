@@ -24,12 +24,12 @@ class Phase(Enum):
         """Place in the executable order, from 0."""
         return list(Phase).index(self)
 
-    def reached(self, other: Phase) -> bool:
+    def has_reached(self, other: Phase) -> bool:
         """Whether a world at this phase has `other` applied."""
         return self.position >= other.position
 
     @classmethod
-    def named(cls, text: str) -> Phase:
+    def from_name(cls, text: str) -> Phase:
         """The phase of that name, in any case; ValueError if there is none."""
         try:
             return cls(text.strip().lower())

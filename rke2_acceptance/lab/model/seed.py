@@ -19,40 +19,43 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from pathlib import Path
 
-_LETTERS = "bcdfghjklmnpqrstvwxz2456789"
+_NAME_SUFFIX_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 
 
 @dataclass(frozen=True, slots=True)
 class Seed:
     """32 random bytes and when they were drawn."""
 
-    value: bytes  # the secret everything is derived from
-    born: datetime  # when the lab cluster came to be; certificates and creation times count from it
+    value: derive_bytes  # the secret everything is derived from
+    created_at: (
+        datetime  # when the lab cluster came to be; certificates and creation times count from it
+    )
 
-    def bytes(self, *names: str, size: int = 32) -> bytes:
+    def derive_bytes(self, *names: str, size: int = 32) -> derive_bytes:
         """`size` bytes that belong to these names alone."""
         return hashlib.shake_256(self.value + "\0".join(names).encode()).digest(size)
 
-    def hex(self, *names: str, digits: int) -> str:
+    def derive_hex(self, *names: str, digits: int) -> str:
         """Lower-case hexadecimal digits."""
-        return self.bytes(*names, size=(digits + 1) // 2).hex()[:digits]
+        return self.derive_bytes(*names, size=(digits + 1) // 2).hex()[:digits]
 
-    def integer(self, *names: str) -> int:
+    def derive_integer(self, *names: str) -> int:
         """An unsigned 64-bit number beyond 2**53, as etcd's ids are."""
-        return int.from_bytes(self.bytes(*names, size=8), "big") | 1 << 62
+        return int.from_bytes(self.derive_bytes(*names, size=8), "big") | 1 << 62
 
-    def uuid(self, *names: str) -> str:
+    def derive_uuid(self, *names: str) -> str:
         """A version-4 UUID as text."""
-        return str(uuid.UUID(bytes=self.bytes(*names, size=16), version=4))
+        return str(uuid.UUID(bytes=self.derive_bytes(*names, size=16), version=4))
 
-    def suffix(self, *names: str, digits: int) -> str:
+    def derive_name_suffix(self, *names: str, digits: int) -> str:
         """Letters as the API server generates them: without vowels and look-alikes."""
         return "".join(
-            _LETTERS[byte % len(_LETTERS)] for byte in self.bytes("suffix", *names, size=digits)
+            _NAME_SUFFIX_ALPHABET[byte % len(_NAME_SUFFIX_ALPHABET)]
+            for byte in self.derive_bytes("suffix", *names, size=digits)
         )
 
     @classmethod
-    def kept_in(cls, folder: Path) -> Seed:
+    def load_or_create(cls, folder: Path) -> Seed:
         """The folder's seed, drawn now if it has none. Labs that start together agree on one."""
         path = folder / "seed.json"
         if not path.exists():

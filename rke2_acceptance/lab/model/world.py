@@ -11,47 +11,47 @@ from datetime import UTC, datetime, timedelta
 from enum import Enum, auto
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.cluster.kubelet.containers import Containers
+from rke2_acceptance.lab.cluster.kubelet.containers import ContainerRuntime
+from rke2_acceptance.lab.components.argocd import gitops
+from rke2_acceptance.lab.components.argocd.gitops import ArgoCdState
+from rke2_acceptance.lab.components.ceph.network import CephLan, is_ceph_address, is_gateway
+from rke2_acceptance.lab.components.ceph.storage import StorageState
+from rke2_acceptance.lab.components.cilium.cilium import HUBBLE_PORT, CiliumState, is_hubble_serving
+from rke2_acceptance.lab.components.cilium.connectivity import ConnectivityFaults
+from rke2_acceptance.lab.components.cilium.flows import FlowState
+from rke2_acceptance.lab.components.nodes import node_heartbeat
+from rke2_acceptance.lab.components.nodes.controllers import NodeControllers
+from rke2_acceptance.lab.components.preconditions.bastion import BastionState
+from rke2_acceptance.lab.components.preconditions.proxmox import ProxmoxState
+from rke2_acceptance.lab.components.vip.election import VipElection
 from rke2_acceptance.lab.model import layout
-from rke2_acceptance.lab.model.host import Host, Link, Ssh
-from rke2_acceptance.lab.model.pace import Pace
+from rke2_acceptance.lab.model.delays import Delays
+from rke2_acceptance.lab.model.host import Host, LinkState, SshdState
+from rke2_acceptance.lab.model.injected_faults import InjectedFaults
 from rke2_acceptance.lab.model.timeline import Timeline
-from rke2_acceptance.lab.model.trouble import Trouble
-from rke2_acceptance.lab.subjects.argocd import gitops
-from rke2_acceptance.lab.subjects.argocd.gitops import GitOps
-from rke2_acceptance.lab.subjects.ceph.network import CephLan, inside, is_gateway
-from rke2_acceptance.lab.subjects.ceph.storage import Storage
-from rke2_acceptance.lab.subjects.cilium.cilium import HUBBLE_PORT, Cilium, serves_hubble
-from rke2_acceptance.lab.subjects.cilium.connectivity import Connectivity
-from rke2_acceptance.lab.subjects.cilium.flows import Flows
-from rke2_acceptance.lab.subjects.nodes import node_heartbeat
-from rke2_acceptance.lab.subjects.nodes.controllers import Controllers
-from rke2_acceptance.lab.subjects.preconditions.bastion import Operations
-from rke2_acceptance.lab.subjects.preconditions.proxmox import Proxmox
-from rke2_acceptance.lab.subjects.vip.election import Election
 
 if TYPE_CHECKING:
-    from rke2_acceptance.lab.api.objects import Store
-    from rke2_acceptance.lab.api.rules import ApiRule
-    from rke2_acceptance.lab.cluster.manager import Manager
+    from rke2_acceptance.lab.api.objects import ObjectStore
+    from rke2_acceptance.lab.api.rules import ApiFaultRule
+    from rke2_acceptance.lab.cluster.manager import ClusterManager
+    from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster
     from rke2_acceptance.lab.model.layout import Layout
     from rke2_acceptance.lab.model.phase import Phase
     from rke2_acceptance.lab.model.pki import Pki
     from rke2_acceptance.lab.model.seed import Seed
-    from rke2_acceptance.lab.replies import Noise, Reply, Severing
+    from rke2_acceptance.lab.replies import CannedReply, PendingLinkCut, StderrNoise
     from rke2_acceptance.lab.shell.commands import CommandLog
-    from rke2_acceptance.lab.subjects.etcd.etcd import EtcdCluster
 
-KEEPALIVED = "keepalived.service"
-SERVER = "rke2-server.service"
-AGENT = "rke2-agent.service"
+KEEPALIVED_UNIT = "keepalived.service"
+SERVER_UNIT = "rke2-server.service"
+AGENT_UNIT = "rke2-agent.service"
 
 SSH_PORT = 22
 API_PORT = 6443
 SUPERVISOR_PORT = 9345
 
 # Which process listens on which port of a node.
-LISTENERS = {
+PROCESS_BY_PORT = {
     API_PORT: "kube-apiserver",
     SUPERVISOR_PORT: "supervisor",
     2379: "etcd",
@@ -60,7 +60,7 @@ LISTENERS = {
 }
 
 
-class Door(Enum):
+class TcpOutcome(Enum):
     """What a TCP connection attempt meets."""
 
     OPEN = auto()
@@ -70,10 +70,10 @@ class Door(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Reached:
+class ConnectionAttempt:
     """Where a connection attempt ended; `host` is set when a machine answered, also with RST."""
 
-    door: Door
+    outcome: TcpOutcome
     host: Host | None = None
 
 
@@ -87,60 +87,62 @@ class World:
     hosts: dict[str, Host]
     # One cluster in health; a split makes more. Every control plane belongs to one.
     etcd: list[EtcdCluster]
-    objects: Store
+    objects: ObjectStore
     pki: Pki
-    cluster: Manager  # scheduler, kubelets and controllers of the Kubernetes objects
+    cluster: ClusterManager  # scheduler, kubelets and controllers of the Kubernetes objects
     # Holders that a fault decrees whatever the election says.
     vip_override: tuple[str, ...] | None = None
     # Wire-level answers that come before the model's.
-    replies: list[Reply] = field(default_factory=list)
+    replies: list[CannedReply] = field(default_factory=list)
     # New connections the bastion still takes; None is no limit.
-    bastion_allowance: int | None = None
+    bastion_connections_remaining: int | None = None
     bastion_resets: bool = False
     admin_expired: bool = False  # the admin certificate in every rke2.yaml is out of date
-    ping_lost: int = 0  # how many pings to the VIP are lost, whoever sends them
+    lost_ping_count: int = 0  # how many pings to the VIP are lost, whoever sends them
     # What commands print on stderr beside their answers.
-    noises: list[Noise] = field(default_factory=list)
+    stderr_noises: list[StderrNoise] = field(default_factory=list)
     # Links that break when a command has done its work.
-    severings: list[Severing] = field(default_factory=list)
+    pending_link_cuts: list[PendingLinkCut] = field(default_factory=list)
     # What is wrong with single requests to the API.
-    api_rules: list[ApiRule] = field(default_factory=list)
+    api_rules: list[ApiFaultRule] = field(default_factory=list)
     # Limits of the inventory that a fault or a scenario changes.
     limits: dict[str, float] = field(default_factory=dict)
-    pace: Pace = field(default_factory=Pace)
+    delays: Delays = field(default_factory=Delays)
     timeline: Timeline = field(default_factory=Timeline)
-    election: Election = field(default_factory=Election)
-    controllers: Controllers = field(default_factory=Controllers)
+    election: VipElection = field(default_factory=VipElection)
+    controllers: NodeControllers = field(default_factory=NodeControllers)
     # What goes wrong when something is changed, not before.
-    trouble: Trouble = field(default_factory=Trouble)
+    faults: InjectedFaults = field(default_factory=InjectedFaults)
     # What runs in pods, and what it has printed.
-    containers: Containers = field(default_factory=Containers)
+    containers: ContainerRuntime = field(default_factory=ContainerRuntime)
     # Where what the lab does not know is recorded when no command waits for it.
     log: CommandLog | None = None
     serial: int = 0  # counts what came to be after the build, so that it gets names of its own
-    flows: Flows = field(default_factory=Flows)  # what passed between pods, for Hubble
-    cilium: Cilium = field(default_factory=Cilium)  # what faults have done to Cilium
+    flows: FlowState = field(default_factory=FlowState)  # what passed between pods, for Hubble
+    cilium: CiliumState = field(default_factory=CiliumState)  # what faults have done to Cilium
     # What lies on ops01 and is more than files.
-    operations: Operations = field(default_factory=Operations)
+    operations: BastionState = field(default_factory=BastionState)
     # What the next connectivity tests find, by decree.
-    connectivity: Connectivity = field(default_factory=Connectivity)
+    connectivity: ConnectivityFaults = field(default_factory=ConnectivityFaults)
     ceph_lan: CephLan = field(default_factory=CephLan)  # the network beyond the gateway
     # The storage beyond the nodes, and Secrets as etcd keeps them.
-    storage: Storage = field(default_factory=Storage)
-    gitops: GitOps = field(default_factory=GitOps)  # what Argo CD does
-    proxmox: Proxmox = field(default_factory=Proxmox)  # the VMs as their Proxmox nodes know them
+    storage: StorageState = field(default_factory=StorageState)
+    gitops: ArgoCdState = field(default_factory=ArgoCdState)  # what Argo CD does
+    proxmox: ProxmoxState = field(
+        default_factory=ProxmoxState
+    )  # the VMs as their Proxmox nodes know them
 
-    def begin(self) -> None:
+    def start(self) -> None:
         """Let time pass: from now on, consequences take as long as `pace` says."""
-        self.timeline.begin()
+        self.timeline.start()
         for host in self.hosts.values():
             host.files.clock = lambda host=host: self.now(host).timestamp()
-        self.controllers.begin(self)
-        self.cluster.begin(self)
-        gitops.begin(self)
-        self.election.begin(self)
-        self.timeline.watch(lambda: self.controllers.react(self))
-        self.timeline.watch(lambda: self.election.react(self))
+        self.controllers.start(self)
+        self.cluster.start(self)
+        gitops.start_drift_detection(self)
+        self.election.start(self)
+        self.timeline.watch(lambda: self.controllers.reconcile(self))
+        self.timeline.watch(lambda: self.election.reconcile(self))
 
     @property
     def bastion(self) -> Host:
@@ -166,92 +168,98 @@ class World:
         self.serial += 1
         return str(self.serial)
 
-    def cluster_of(self, host: Host) -> EtcdCluster | None:
+    def get_etcd_cluster(self, host: Host) -> EtcdCluster | None:
         """The etcd cluster whose member runs, or ran, on that host."""
         for cluster in self.etcd:
             if any(member.node == host.name for member in cluster.members):
-                return self.with_life(cluster)
+                return self.refresh_live_members(cluster)
         return None
 
-    def with_life(self, cluster: EtcdCluster) -> EtcdCluster:
+    def refresh_live_members(self, cluster: EtcdCluster) -> EtcdCluster:
         """The cluster, knowing which of its members run now."""
-        cluster.alive = frozenset(
+        cluster.alive_nodes = frozenset(
             host.name
             for host in self.control_planes
-            if "etcd" in host.processes and host.link is Link.UP
+            if "etcd" in host.processes and host.link is LinkState.UP
         )
         return cluster
 
-    def store_of(self, cluster: EtcdCluster) -> Store:
+    def get_cluster_store(self, cluster: EtcdCluster) -> ObjectStore:
         """The objects in that cluster: its own, else the world's."""
         store = self.objects if cluster.objects is None else cluster.objects
-        if not store.views:
-            node_heartbeat.attach(self, store)
+        if not store.read_hooks:
+            node_heartbeat.register_heartbeat_views(self, store)
         return store
 
-    def objects_of(self, host: Host) -> Store:
+    def get_host_store(self, host: Host) -> ObjectStore:
         """The objects as the API of that control plane reads them from its own etcd."""
-        cluster = self.cluster_of(host)
-        return self.objects if cluster is None else self.store_of(cluster)
+        cluster = self.get_etcd_cluster(host)
+        return self.objects if cluster is None else self.get_cluster_store(cluster)
 
-    def api_ready(self, host: Host) -> bool:
+    def is_api_ready(self, host: Host) -> bool:
         """Whether the host's own API says `ok`: it needs its own etcd member and quorum."""
-        return "kube-apiserver" in host.processes and not host.api_hangs and self.etcd_serves(host)
+        return (
+            "kube-apiserver" in host.processes
+            and not host.api_hangs
+            and self.is_etcd_available(host)
+        )
 
-    def etcd_serves(self, host: Host) -> bool:
+    def is_etcd_available(self, host: Host) -> bool:
         """Whether the member on that host can commit."""
-        cluster = self.cluster_of(host) if "etcd" in host.processes else None
-        return cluster is not None and cluster.quorum and not cluster.leaderless
+        cluster = self.get_etcd_cluster(host) if "etcd" in host.processes else None
+        return cluster is not None and cluster.has_quorum and not cluster.leaderless
 
-    def check_passes(self, host: Host) -> bool:
+    def is_vip_check_passing(self, host: Host) -> bool:
         """Whether keepalived's check script succeeds there (runbook, phase B)."""
-        return self.api_ready(host) and "supervisor" in host.processes
+        return self.is_api_ready(host) and "supervisor" in host.processes
 
-    def holders(self) -> list[Host]:
+    def list_vip_holders(self) -> list[Host]:
         """The control planes with the VIP on an interface, by keepalived's own rules."""
         if self.vip_override is not None:
             return [self.hosts[name] for name in self.vip_override]
-        masters = self.election.masters(self)
-        return [host for host in self.control_planes if host.stuck_vip or host.name in masters]
+        masters = self.election.get_masters(self)
+        return [host for host in self.control_planes if host.has_stale_vip or host.name in masters]
 
-    def holds_vip(self, host: Host) -> bool:
+    def has_vip(self, host: Host) -> bool:
         """Whether the VIP is on one of the host's interfaces."""
-        return any(holder is host for holder in self.holders())
+        return any(holder is host for holder in self.list_vip_holders())
 
-    def owner_of(self, address: str, source: Host) -> Host | None:
+    def find_host_by_address(self, address: str, source: Host) -> Host | None:
         """The machine that answers ARP for an address, as `source` would see it."""
         if address == layout.VIP:
-            holders = [host for host in self.holders() if host.link is Link.UP]
+            holders = [host for host in self.list_vip_holders() if host.link is LinkState.UP]
             return source if source in holders else next(iter(holders), None)
         for host in self.hosts.values():
             if address in (host.machine.address, *(extra.address for extra in host.addresses)):
                 return host
         return None
 
-    def connect(self, source: Host, address: str, port: int) -> Reached:
+    def connect(self, source: Host, address: str, port: int) -> ConnectionAttempt:
         """What a TCP connection from `source` meets."""
         local = address.startswith("127.")
-        if not local and inside(address):
-            return self._connect_monitor(source, address, port)
-        host = source if local else self.owner_of(address, source)
-        if host is None or (host.link is Link.DOWN and host is not source):
-            return Reached(Door.NO_ROUTE)
-        drops = host.link is Link.DROPPED or (host.name, port) in self.cilium.dropped
+        if not local and is_ceph_address(address):
+            return self._connect_to_ceph_monitor(source, address, port)
+        host = source if local else self.find_host_by_address(address, source)
+        if host is None or (host.link is LinkState.DOWN and host is not source):
+            return ConnectionAttempt(TcpOutcome.NO_ROUTE)
+        drops = host.link is LinkState.DROPPED or (host.name, port) in self.cilium.dropped_ports
         if drops and host is not source:
-            return Reached(Door.DROPPED, host)
-        return Reached(Door.OPEN if self.listens(host, port) else Door.REFUSED, host)
+            return ConnectionAttempt(TcpOutcome.DROPPED, host)
+        return ConnectionAttempt(
+            TcpOutcome.OPEN if self.is_listening(host, port) else TcpOutcome.REFUSED, host
+        )
 
-    def _connect_monitor(self, source: Host, address: str, port: int) -> Reached:
-        if not self.ceph_lan.passes(self, source, address):
-            on_link = is_gateway(source) and self.ceph_lan.leg
-            return Reached(Door.NO_ROUTE if on_link else Door.DROPPED)
-        open_ = port in self.ceph_lan.monitors[address]
-        return Reached(Door.OPEN if open_ else Door.REFUSED)
+    def _connect_to_ceph_monitor(self, source: Host, address: str, port: int) -> ConnectionAttempt:
+        if not self.ceph_lan.can_reach_monitor(self, source, address):
+            on_link = is_gateway(source) and self.ceph_lan.has_interface
+            return ConnectionAttempt(TcpOutcome.NO_ROUTE if on_link else TcpOutcome.DROPPED)
+        open_ = port in self.ceph_lan.monitor_ports[address]
+        return ConnectionAttempt(TcpOutcome.OPEN if open_ else TcpOutcome.REFUSED)
 
-    def listens(self, host: Host, port: int) -> bool:
+    def is_listening(self, host: Host, port: int) -> bool:
         """Whether something accepts on that port of the host."""
         if port == SSH_PORT:
-            return host.ssh is not Ssh.REFUSED
+            return host.ssh is not SshdState.REFUSED
         if port == HUBBLE_PORT:
-            return serves_hubble(self, host)
-        return LISTENERS.get(port, "") in host.processes
+            return is_hubble_serving(self, host)
+        return PROCESS_BY_PORT.get(port, "") in host.processes

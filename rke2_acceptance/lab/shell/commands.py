@@ -8,29 +8,33 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import NamedTuple
 
-from rke2_acceptance.inventory.preamble import AFTER_EACH, PREAMBLE, STATUS
+from rke2_acceptance.inventory.preamble import (
+    BUNDLED_COMMAND_SUFFIX,
+    COMMAND_PREAMBLE,
+    EXIT_STATUS_MARKER,
+)
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.world import World
-from rke2_acceptance.lab.replies import Reply
+from rke2_acceptance.lab.replies import CannedReply
 from rke2_acceptance.lab.shell.interpreter import Shell
 from rke2_acceptance.lab.shell.streams import Stdin, Streams
 
-_DEFECT = 70
+_INTERNAL_ERROR_EXIT_CODE = 70
 
 
-class LinkCut(Exception):  # noqa: N818
-    """The link that its `Cut` names breaks in the middle of the answer."""
+class LinkCutError(Exception):  # noqa: N818
+    """The link that its `CutLocation` names breaks in the middle of the answer."""
 
 
-class Chunk(NamedTuple):
-    """A piece of output; `error` says that it is of stderr."""
+class OutputChunk(NamedTuple):
+    """A piece of output; `is_stderr` says that it is of stderr."""
 
     data: bytes
-    error: bool
+    is_stderr: bool
 
 
-class Ended(NamedTuple):
+class CommandExit(NamedTuple):
     """How the command ended: a status, or a signal's name."""
 
     rc: int
@@ -47,15 +51,15 @@ class CommandLog:
         """Close the file."""
         os.close(self._handle)
 
-    def write(self, host: str, command: str, rc: int | None, mysteries: list[str]) -> None:
+    def write(self, host: str, command: str, rc: int | None, unsupported: list[str]) -> None:
         """Append one line. `rc` is None when the command never ended."""
         at = f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%S.%fZ}"
         line: dict[str, object] = {"at": at, "host": host, "command": command, "rc": rc}
-        line |= {"known": False, "unknown": mysteries} if mysteries else {"known": True}
+        line |= {"known": False, "unknown": unsupported} if unsupported else {"known": True}
         os.write(self._handle, (json.dumps(line) + "\n").encode())
 
 
-async def run(
+async def run_ssh_command(
     world: World,
     host: Host,
     line: str,
@@ -63,113 +67,115 @@ async def run(
     stdin: Stdin | None = None,
     *,
     shell: Shell | None = None,
-) -> AsyncIterator[Chunk | Ended]:
-    """The command's output and, last, how it ended; or `LinkCut`."""
+) -> AsyncIterator[OutputChunk | CommandExit]:
+    """The command's output and, last, how it ended; or `LinkCutError`."""
     rc: int | None = None
     mysteries: list[str] = []
-    fresh, shell = shell is None, shell or Shell.login(world, host, layout.USER)
+    fresh, shell = shell is None, shell or Shell.login(world, host, layout.SSH_USER)
     try:
         # Scenarios and the log speak of the command behind the preamble.
-        sent, line = line, line.removeprefix(PREAMBLE)
-        for piece in await _logged_in(shell, sent) if fresh else ():
+        sent, line = line, line.removeprefix(COMMAND_PREAMBLE)
+        for piece in await _run_login_scripts(shell, sent) if fresh else ():
             yield piece
-        if reply := next((r for r in world.replies if r.answers_host(host.name, line)), None):
-            async for piece in _replied(reply):
+        if reply := next(
+            (r for r in world.replies if r.matches_host_command(host.name, line)), None
+        ):
+            async for piece in _stream_canned_reply(reply):
                 yield piece
             rc = reply.rc
-            yield Ended(reply.rc, reply.signal)
+            yield CommandExit(reply.rc, reply.signal)
             return
-        for noise in world.noises:
-            for _ in range(noise.blocks(host.name, line)):
-                yield Chunk(noise.block, error=True)
-        mysteries = shell.journal.mysteries
+        for noise in world.stderr_noises:
+            for _ in range(noise.count_blocks(host.name, line)):
+                yield OutputChunk(noise.block, is_stderr=True)
+        mysteries = shell.session.unsupported
         news = asyncio.Event()
         streams = Streams(stdin or Stdin(), flush=news.set)
-        work = asyncio.create_task(_run_line(shell, line, streams))
-        async for piece in _told_meanwhile(work, streams, news):
+        work = asyncio.create_task(_run_line_catching_errors(shell, line, streams))
+        async for piece in _stream_flushed_output(work, streams, news):
             yield piece
         rc = work.result()
-        world.timeline.changed()
-        for severing in world.severings:
-            if severing.cuts(host.name, line):
-                raise LinkCut(severing.where)
-        for piece in _taken(streams):
+        world.timeline.notify_watchers()
+        for severing in world.pending_link_cuts:
+            if severing.consume_if_matches(host.name, line):
+                raise LinkCutError(severing.location)
+        for piece in _drain_streams(streams):
             yield piece
-        yield Ended(rc)
+        yield CommandExit(rc)
     finally:
         log.write(host.name, line, rc, mysteries)
 
 
-async def run_each(
+async def run_ssh_command_batch(
     world: World, host: Host, line: str, log: CommandLog, stdin: Stdin
-) -> AsyncIterator[Chunk | Ended]:
+) -> AsyncIterator[OutputChunk | CommandExit]:
     """The same; of a bundle of commands, a scenario may answer each by itself."""
-    if AFTER_EACH not in line:
-        async for piece in run(world, host, line, log, stdin):
+    if BUNDLED_COMMAND_SUFFIX not in line:
+        async for piece in run_ssh_command(world, host, line, log, stdin):
             yield piece
         return
-    shell, streams = Shell.login(world, host, layout.USER), Streams()
-    for piece in await _logged_in(shell, line):
+    shell, streams = Shell.login(world, host, layout.SSH_USER), Streams()
+    for piece in await _run_login_scripts(shell, line):
         yield piece
-    for command in line.split(AFTER_EACH)[:-1]:
-        async for piece in run(world, host, command, log, shell=shell):
-            if isinstance(piece, Ended):
-                streams.out += f"{STATUS}{piece.rc}\n".encode()
-                streams.err += f"{STATUS}0\n".encode()
+    for command in line.split(BUNDLED_COMMAND_SUFFIX)[:-1]:
+        async for piece in run_ssh_command(world, host, command, log, shell=shell):
+            if isinstance(piece, CommandExit):
+                streams.out += f"{EXIT_STATUS_MARKER}{piece.rc}\n".encode()
+                streams.err += f"{EXIT_STATUS_MARKER}0\n".encode()
             else:
-                (streams.err if piece.error else streams.out).extend(piece.data)
-    for piece in _taken(streams):
+                (streams.err if piece.is_stderr else streams.out).extend(piece.data)
+    for piece in _drain_streams(streams):
         yield piece
-    yield Ended(0)
+    yield CommandExit(0)
 
 
-async def _logged_in(shell: Shell, sent: str) -> list[Chunk]:
+async def _run_login_scripts(shell: Shell, command_line: str) -> list[OutputChunk]:
     streams, files = Streams(), shell.host.files
-    for path in filter(files.has, ("/etc/default/locale", f"{layout.HOME}/.bashrc")):
+    for path in filter(files.exists, ("/etc/default/locale", f"{layout.SSH_USER_HOME}/.bashrc")):
         await shell.run_line(files.read(path).decode(errors="replace"), streams)
-    if sent.startswith(PREAMBLE):
-        await shell.run_line(PREAMBLE, streams)
-    return _taken(streams)
+    if command_line.startswith(COMMAND_PREAMBLE):
+        await shell.run_line(COMMAND_PREAMBLE, streams)
+    return _drain_streams(streams)
 
 
-async def _told_meanwhile(
-    work: asyncio.Task[int], streams: Streams, news: asyncio.Event
-) -> AsyncIterator[Chunk]:
+async def _stream_flushed_output(
+    task: asyncio.Task[int], streams: Streams, flushed: asyncio.Event
+) -> AsyncIterator[OutputChunk]:
     """What is flushed before the command ends. A client that goes away ends it."""
     try:
-        while not work.done():
-            waiting = asyncio.create_task(news.wait())
-            await asyncio.wait({work, waiting}, return_when=asyncio.FIRST_COMPLETED)
+        while not task.done():
+            waiting = asyncio.create_task(flushed.wait())
+            await asyncio.wait({task, waiting}, return_when=asyncio.FIRST_COMPLETED)
             waiting.cancel()
-            if news.is_set() and not work.done():
-                news.clear()
-                for piece in _taken(streams):
+            if flushed.is_set() and not task.done():
+                flushed.clear()
+                for piece in _drain_streams(streams):
                     yield piece
     finally:
-        work.cancel()
-        await asyncio.wait({work})
+        task.cancel()
+        await asyncio.wait({task})
 
 
-def _taken(streams: Streams) -> list[Chunk]:
-    taken = [Chunk(bytes(streams.out), False), Chunk(bytes(streams.err), True)]
+def _drain_streams(streams: Streams) -> list[OutputChunk]:
+    taken = [OutputChunk(bytes(streams.out), False), OutputChunk(bytes(streams.err), True)]
     streams.out.clear()
     streams.err.clear()
     return [chunk for chunk in taken if chunk.data]
 
 
-async def _run_line(shell: Shell, line: str, streams: Streams) -> int:
+async def _run_line_catching_errors(shell: Shell, line: str, streams: Streams) -> int:
     try:
         return await shell.run_line(line, streams)
     except Exception as defect:  # a client must not wait for what the lab got wrong
-        shell.journal.mysteries.append(f"defect: {type(defect).__name__}: {defect}")
+        shell.session.unsupported.append(f"defect: {type(defect).__name__}: {defect}")
         streams.err += f"the lab failed: {type(defect).__name__}: {defect}\n".encode()
-        return _DEFECT
+        return _INTERNAL_ERROR_EXIT_CODE
 
 
-async def _replied(reply: Reply) -> AsyncIterator[Chunk]:
-    await reply.take()
-    for chunk in [Chunk(reply.stdout, False), Chunk(reply.stderr, True)] * reply.repeat:
+async def _stream_canned_reply(reply: CannedReply) -> AsyncIterator[OutputChunk]:
+    await reply.consume_and_wait()
+    for chunk in [OutputChunk(reply.stdout, False), OutputChunk(reply.stderr, True)] * reply.repeat:
         if chunk.data:
             yield chunk
     if reply.cut is not None:
-        raise LinkCut(reply.cut)
+        raise LinkCutError(reply.cut)

@@ -6,44 +6,49 @@ import posixpath
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.lab.model.filesystem import NO_SUCH_FILE, PERMISSION_DENIED, FileError, Kind
-from rke2_acceptance.lab.shell.parser import UnknownSyntax, parse
-from rke2_acceptance.lab.shell.streams import Exit, Journal, Streams
-from rke2_acceptance.lab.tools import KNOWN, run_program
-from rke2_acceptance.lab.tools.call import Call
+from rke2_acceptance.lab.model.filesystem import (
+    NO_SUCH_FILE,
+    PERMISSION_DENIED,
+    FileError,
+    FileType,
+)
+from rke2_acceptance.lab.shell.parser import UnsupportedSyntaxError, parse_shell_script
+from rke2_acceptance.lab.shell.streams import ShellExitError, ShellSession, Streams
+from rke2_acceptance.lab.tools import MODELLED_PROGRAMS, run_program
+from rke2_acceptance.lab.tools.call import Invocation
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rke2_acceptance.lab.model.filesystem import Entry
+    from rke2_acceptance.lab.model.filesystem import FileEntry
     from rke2_acceptance.lab.model.host import Host
     from rke2_acceptance.lab.model.world import World
-    from rke2_acceptance.lab.shell.compound import Command
+    from rke2_acceptance.lab.shell.compound import ShellCommand
 
 USER_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/usr/games:/snap/bin"
 
 
 @dataclass(slots=True)
 class Shell:
-    """Its errors begin with `name`; `status` is `$?`, `substituted` that of the last `$(…)`."""
+    """Its errors begin with `name`; `status` is `$?`, `substitution_status` that of the last `$(…)`."""
 
     world: World
     host: Host
     user: str
     variables: dict[str, str]
-    journal: Journal
+    session: ShellSession
     name: str = "bash: line 1"
     cwd: str = "/"
-    zero: str = "bash"
+    script_name: str = "bash"
     arguments: list[str] = field(default_factory=list)
     status: int = 0
-    substituted: int = 0
+    substitution_status: int = 0
     errexit: bool = False
     nounset: bool = False
     pipefail: bool = False
     umask: int = 0o022
     exit_trap: str = ""
-    functions: dict[str, Command] = field(default_factory=dict)
+    functions: dict[str, ShellCommand] = field(default_factory=dict)
 
     @classmethod
     def login(cls, world: World, host: Host, user: str) -> Shell:
@@ -51,9 +56,9 @@ class Shell:
         home = f"/home/{user}" if user != "root" else "/root"
         variables = {"HOME": home, "USER": user, "LOGNAME": user, "PATH": USER_PATH, "PWD": home}
         variables |= {"SHELL": "/bin/bash", "LANG": "C.UTF-8"}
-        return cls(world, host, user, variables, Journal(), cwd=home)
+        return cls(world, host, user, variables, ShellSession(), cwd=home)
 
-    def child(self, **changes: Any) -> Shell:
+    def fork(self, **changes: Any) -> Shell:
         """A subshell or a new process: what it changes does not reach this one."""
         child = replace(self, exit_trap="", **changes)
         child.variables = dict(child.variables)
@@ -67,16 +72,16 @@ class Shell:
     async def run_line(self, line: str, streams: Streams) -> int:
         """Run a command line or a script text; its exit status."""
         try:
-            return await self.run(parse(line), streams)
-        except UnknownSyntax as error:
-            self.journal.mysteries.append(f"shell syntax: {error}")
+            return await self.run(parse_shell_script(line), streams)
+        except UnsupportedSyntaxError as error:
+            self.session.unsupported.append(f"shell syntax: {error}")
             return self.fail(streams, f"syntax error: {error}", 2)
 
-    async def run(self, command: Command, streams: Streams) -> int:
+    async def run(self, command: ShellCommand, streams: Streams) -> int:
         """Run it to its end or to an `exit`, then what `trap` has set."""
         try:
             return await command(self, streams)
-        except Exit as leave:
+        except ShellExitError as leave:
             return leave.rc
         finally:
             trapped, self.exit_trap = self.exit_trap, ""
@@ -86,53 +91,53 @@ class Shell:
     async def execute(self, argv: Sequence[str], streams: Streams) -> int:
         """Find and run a program."""
         name = argv[0]
-        if path := self.find(name):
+        if path := self.find_executable(name):
             return await self.execute_path(path, argv, streams)
-        if "/" not in name and name not in KNOWN:
-            self.journal.mysteries.append(f"command {name}")
+        if "/" not in name and name not in MODELLED_PROGRAMS:
+            self.session.unsupported.append(f"command {name}")
         reason = NO_SUCH_FILE if "/" in name else "command not found"
         return self.fail(streams, f"{name}: {reason}", 127)
 
     async def execute_path(self, path: str, argv: Sequence[str], streams: Streams) -> int:
         """Run the file that `find` gave."""
-        entry = self.entry(path)
-        if entry and entry.kind is Kind.FOLDER:
+        entry = self.find_entry(path)
+        if entry and entry.kind is FileType.DIRECTORY:
             return self.fail(streams, f"{argv[0]}: Is a directory", 126)
         if not entry or not entry.allows(self.user, 1):
             return self.fail(streams, f"{argv[0]}: {PERMISSION_DENIED}", 126)
         if entry.program:
-            return await run_program(entry.program, Call(self, tuple(argv), streams))
+            return await run_program(entry.program, Invocation(self, tuple(argv), streams))
         if not entry.allows(self.user, 4):
-            return self.child(name="/bin/bash").fail(streams, f"{path}: {PERMISSION_DENIED}", 126)
-        script = self.child(name=f"{path}: line 1", errexit=False, nounset=False)
-        script.zero, script.arguments = path, list(argv[1:])
+            return self.fork(name="/bin/bash").fail(streams, f"{path}: {PERMISSION_DENIED}", 126)
+        script = self.fork(name=f"{path}: line 1", errexit=False, nounset=False)
+        script.script_name, script.arguments = path, list(argv[1:])
         return await script.run_line(entry.read().decode(errors="replace"), streams)
 
-    def find(self, name: str) -> str | None:
+    def find_executable(self, name: str) -> str | None:
         """The path that `name` runs, by PATH."""
         if "/" in name:
             return name if self.exists(name) else None
         for folder in self.variables.get("PATH", "").split(":"):
-            entry = self.entry(path := posixpath.join(folder, name))
-            if entry and entry.kind is Kind.FILE and entry.allows(self.user, 1):
+            entry = self.find_entry(path := posixpath.join(folder, name))
+            if entry and entry.kind is FileType.FILE and entry.allows(self.user, 1):
                 return path
         return None
 
-    def entry(self, path: str, *, follow: bool = True) -> Entry | None:
+    def find_entry(self, path: str, *, follow: bool = True) -> FileEntry | None:
         """What is at `path`, if the user can reach it."""
         try:
-            return self.host.files.entry(self.absolute(path), self.user, follow=follow)
+            return self.host.files.get_entry(self.make_absolute(path), self.user, follow=follow)
         except FileError:
             return None
 
-    def absolute(self, path: str) -> str:
+    def make_absolute(self, path: str) -> str:
         """A path as seen from the working directory."""
         return posixpath.join(self.cwd, path)
 
     def exists(self, path: str) -> bool:
         """Whether something is at `path`, as far as the user can tell."""
         try:
-            self.host.files.entry(self.absolute(path), self.user)
+            self.host.files.get_entry(self.make_absolute(path), self.user)
         except FileError as error:
             # What lies behind a closed folder is reported by whoever opens it.
             return error.reason == PERMISSION_DENIED

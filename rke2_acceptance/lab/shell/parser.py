@@ -7,133 +7,145 @@ import re
 from functools import lru_cache, partial
 
 from rke2_acceptance.lab.shell import compound
-from rke2_acceptance.lab.shell.compound import Command
-from rke2_acceptance.lab.shell.expansion import ALL_ARGUMENTS, Piece, Word, variable
-from rke2_acceptance.lab.shell.redirects import Redirect, redirected
+from rke2_acceptance.lab.shell.compound import ShellCommand
+from rke2_acceptance.lab.shell.expansion import ALL_ARGUMENTS, Word, WordPart, expand_variable
+from rke2_acceptance.lab.shell.redirects import Redirect, run_with_redirects
 
-_BLANK = r"(?>(?:[ \t\r]|\\\n|#.*)*)"
-_LINES = r"(?>(?:[ \t\r\n]|\\\n|#.*)*)"
-_END = r"(?=[ \t\n;&|()<>]|\Z)"
-_CLOSER = rf"(?=\)|\Z|(?:then|elif|else|fi|do|done|\}}){_END})"
-_NO_EXPANSION = r"""(?!\$'|[^\s;&|()<>'"\\$`]*\{[^\s{}'"]*(?:,|\.\.)[^\s{}'"]*\})"""  # $'a', {a,b}
-_NAME = r"[A-Za-z_]\w*|[?$#@*!\d-]"
+_SKIP_BLANKS = r"(?>(?:[ \t\r]|\\\n|#.*)*)"
+_SKIP_BLANK_LINES = r"(?>(?:[ \t\r\n]|\\\n|#.*)*)"
+_WORD_END = r"(?=[ \t\n;&|()<>]|\Z)"
+_BLOCK_END = rf"(?=\)|\Z|(?:then|elif|else|fi|do|done|\}}){_WORD_END})"
+_NO_UNSUPPORTED_EXPANSION = (
+    r"""(?!\$'|[^\s;&|()<>'"\\$`]*\{[^\s{}'"]*(?:,|\.\.)[^\s{}'"]*\})"""  # $'a', {a,b}
+)
+_VARIABLE_NAME = r"[A-Za-z_]\w*|[?$#@*!\d-]"
 
 
-class UnknownSyntax(Exception):  # noqa: N818
+class UnsupportedSyntaxError(Exception):  # noqa: N818
     """The line uses what this shell does not know, or is not shell at all."""
 
 
 @lru_cache(maxsize=256)
-def parse(text: str) -> Command:
-    """The script in `text`, ready to run; the lab raises `UnknownSyntax` and does not guess."""
-    return _Reader(text).script(r"\Z")
+def parse_shell_script(text: str) -> ShellCommand:
+    """The script in `text`, ready to run; the lab raises `UnsupportedSyntaxError` and does not guess."""
+    return _Parser(text).parse_script(r"\Z")
 
 
-class _Reader:
+class _Parser:
     """Recursive descent over one text."""
 
     def __init__(self, text: str) -> None:
-        self.text, self.at = text, 0
+        self.text, self.position = text, 0
 
-    def take(self, pattern: str, skip: str = _BLANK) -> re.Match[str] | None:
-        if match := re.compile(f"{skip}(?:{pattern})").match(self.text, self.at):
-            self.at = match.end()
+    def accept(self, pattern: str, skip: str = _SKIP_BLANKS) -> re.Match[str] | None:
+        if match := re.compile(f"{skip}(?:{pattern})").match(self.text, self.position):
+            self.position = match.end()
         return match
 
-    def need(self, pattern: str, skip: str = _BLANK) -> re.Match[str]:
-        if match := self.take(pattern, skip):
+    def expect(self, pattern: str, skip: str = _SKIP_BLANKS) -> re.Match[str]:
+        if match := self.accept(pattern, skip):
             return match
-        raise UnknownSyntax(f"near `{self.text[self.at : self.at + 10]}`")
+        raise UnsupportedSyntaxError(f"near `{self.text[self.position : self.position + 10]}`")
 
-    def script(self, closer: str) -> Command:
-        chains: list[Command] = []
-        while not self.take(_CLOSER, _LINES):
-            links = [("", *self.pipeline())]
-            while operator := self.take(r"(&&|\|\|)"):
-                links.append((operator[1], *self.pipeline()))
-            chain = partial(compound.chain, links)
-            behind = self.need(rf"(&)|;|\n|{_CLOSER}")[1]
-            chains.append(partial(compound.background, chain) if behind else chain)
-        self.need(closer)
-        return partial(compound.script, chains)
+    def parse_script(self, end_pattern: str) -> ShellCommand:
+        chains: list[ShellCommand] = []
+        while not self.accept(_BLOCK_END, _SKIP_BLANK_LINES):
+            links = [("", *self.parse_pipeline())]
+            while operator := self.accept(r"(&&|\|\|)"):
+                links.append((operator[1], *self.parse_pipeline()))
+            chain = partial(compound.run_and_or_list, links)
+            behind = self.expect(rf"(&)|;|\n|{_BLOCK_END}")[1]
+            chains.append(partial(compound.run_in_background, chain) if behind else chain)
+        self.expect(end_pattern)
+        return partial(compound.run_script, chains)
 
-    def pipeline(self) -> tuple[bool, Command]:
-        negated = bool(self.take("!" + _END, _LINES))
-        commands = [self.command()]
-        while self.take(r"\|(?!\|)"):
-            commands.append(self.command())
-        return negated, partial(compound.pipeline, commands) if commands[1:] else commands[0]
+    def parse_pipeline(self) -> tuple[bool, ShellCommand]:
+        negated = bool(self.accept("!" + _WORD_END, _SKIP_BLANK_LINES))
+        commands = [self.parse_command()]
+        while self.accept(r"\|(?!\|)"):
+            commands.append(self.parse_command())
+        return negated, partial(compound.run_pipeline, commands) if commands[1:] else commands[0]
 
-    def command(self) -> Command:
-        self.need(rf"(?!{_CLOSER}|[;&|]|\(\(|(?:case|esac|in|function|\[\[){_END})", _LINES)
-        if self.take("if" + _END):
-            command = self.branch()
-        elif loop := self.take(r"for +(\w+)\s+in" + _END):
+    def parse_command(self) -> ShellCommand:
+        self.expect(
+            rf"(?!{_BLOCK_END}|[;&|]|\(\(|(?:case|esac|in|function|\[\[){_WORD_END})",
+            _SKIP_BLANK_LINES,
+        )
+        if self.accept("if" + _WORD_END):
+            command = self.parse_if()
+        elif loop := self.accept(r"for +(\w+)\s+in" + _WORD_END):
             words = []
-            while not self.take(r"[;\n]"):
-                words.append(self.word())
-            self.need("do" + _END, _LINES)
-            command = partial(compound.for_each, loop[1], words, self.script("done"))
-        elif loop := self.take("(while|until)" + _END):
-            command = partial(compound.loop, loop[1], self.script("do" + _END), self.script("done"))
-        elif named := self.take(r"(\w+)\(\)"):
-            command = partial(compound.define, named[1], self.command())
-        elif self.take(r"\("):
-            command = partial(compound.subshell, self.script(r"\)"))
-        elif self.take(r"\{" + _END):
-            command = self.script(r"\}")
+            while not self.accept(r"[;\n]"):
+                words.append(self.parse_word())
+            self.expect("do" + _WORD_END, _SKIP_BLANK_LINES)
+            command = partial(compound.run_for_loop, loop[1], words, self.parse_script("done"))
+        elif loop := self.accept("(while|until)" + _WORD_END):
+            command = partial(
+                compound.run_while_loop,
+                loop[1],
+                self.parse_script("do" + _WORD_END),
+                self.parse_script("done"),
+            )
+        elif named := self.accept(r"(\w+)\(\)"):
+            command = partial(compound.define_function, named[1], self.parse_command())
+        elif self.accept(r"\("):
+            command = partial(compound.run_subshell, self.parse_script(r"\)"))
+        elif self.accept(r"\{" + _WORD_END):
+            command = self.parse_script(r"\}")
         else:
-            return self.simple()
-        return partial(redirected, self.redirects(), command)
+            return self.parse_simple_command()
+        return partial(run_with_redirects, self.parse_redirects(), command)
 
-    def branch(self) -> Command:
-        condition, body, otherwise = self.script("then"), self.script(""), None
-        word = self.need("(elif|else|fi)")[1]
+    def parse_if(self) -> ShellCommand:
+        condition, body, otherwise = self.parse_script("then"), self.parse_script(""), None
+        word = self.expect("(elif|else|fi)")[1]
         if word != "fi":
-            otherwise = self.branch() if word == "elif" else self.script("fi")
-        return partial(compound.branch, condition, body, otherwise)
+            otherwise = self.parse_if() if word == "elif" else self.parse_script("fi")
+        return partial(compound.run_if, condition, body, otherwise)
 
-    def simple(self) -> Command:
+    def parse_simple_command(self) -> ShellCommand:
         words: list[Word] = []
-        assignments, redirects = {}, self.redirects()
-        while not self.take(r"(?=[\n;&|()]|\Z)"):
-            if not words and (name := self.take(r"([A-Za-z_]\w*)=")):
-                assignments[name[1]] = [] if self.take(_END, "") else self.word("")
+        assignments, redirects = {}, self.parse_redirects()
+        while not self.accept(r"(?=[\n;&|()]|\Z)"):
+            if not words and (name := self.accept(r"([A-Za-z_]\w*)=")):
+                assignments[name[1]] = [] if self.accept(_WORD_END, "") else self.parse_word("")
             else:
-                words.append(self.word())
-            redirects += self.redirects()
-        return partial(compound.simple, assignments, words, redirects)
+                words.append(self.parse_word())
+            redirects += self.parse_redirects()
+        return partial(compound.run_simple_command, assignments, words, redirects)
 
-    def redirects(self) -> list[Redirect]:
+    def parse_redirects(self) -> list[Redirect]:
         found = []
-        while match := self.take(r"(\d*|&)(<<<|>>|>&|>|<)"):
-            found.append((match[1] or "1", match[2], self.word()))
+        while match := self.accept(r"(\d*|&)(<<<|>>|>&|>|<)"):
+            found.append((match[1] or "1", match[2], self.parse_word()))
         return found
 
-    def word(self, skip: str = _BLANK) -> Word:
-        self.need(f"(?!{_END})", skip)
-        if self.take(r'"\$(@|\{@\})"' + _END, ""):
+    def parse_word(self, skip: str = _SKIP_BLANKS) -> Word:
+        self.expect(f"(?!{_WORD_END})", skip)
+        if self.accept(r'"\$(@|\{@\})"' + _WORD_END, ""):
             return ALL_ARGUMENTS
         pieces: Word = []
-        if home := self.take(rf"(\w+=|)~(?=/|{_END})", ""):
-            pieces += [(home[1], True), (partial(variable, "HOME", "/"), True)]
-        while not self.take(_END, ""):
-            self.need(_NO_EXPANSION, "")
-            if match := self.take(r"'([^']*)'|\\\n|\\(.?)", ""):
+        if home := self.accept(rf"(\w+=|)~(?=/|{_WORD_END})", ""):
+            pieces += [(home[1], True), (partial(expand_variable, "HOME", "/"), True)]
+        while not self.accept(_WORD_END, ""):
+            self.expect(_NO_UNSUPPORTED_EXPANSION, "")
+            if match := self.accept(r"'([^']*)'|\\\n|\\(.?)", ""):
                 pieces.append((match[1] or match[2] or "", True))
-            elif self.take('"', ""):
+            elif self.accept('"', ""):
                 pieces.append(("", True))
-                while not self.take('"', ""):
-                    pieces.append((self.piece(r'\\\n|\\(["\\$`])|([^"\\$`]+|\\)'), True))
+                while not self.accept('"', ""):
+                    pieces.append((self.parse_word_part(r'\\\n|\\(["\\$`])|([^"\\$`]+|\\)'), True))
             else:
-                pieces.append((self.piece(r"""([^ \t\n;&|()<>'"\\$`]+)"""), False))
+                pieces.append((self.parse_word_part(r"""([^ \t\n;&|()<>'"\\$`]+)"""), False))
         return pieces
 
-    def piece(self, literal: str) -> Piece:
-        if match := self.take("`([^`]*)`", ""):
-            return partial(compound.substitute, parse(match[1]))
-        if self.take(r"\$\((?!\()", ""):
-            return partial(compound.substitute, self.script(r"\)"))
-        if match := self.take(rf"\$({_NAME})|\$\{{({_NAME})(?::-([^}}$`'\"]*))?\}}", ""):
-            return partial(variable, match[1] or match[2], match[3])
-        return "".join(self.need(literal + r"|(\$)(?![({])", "").groups(""))
+    def parse_word_part(self, literal_pattern: str) -> WordPart:
+        if match := self.accept("`([^`]*)`", ""):
+            return partial(compound.run_command_substitution, parse_shell_script(match[1]))
+        if self.accept(r"\$\((?!\()", ""):
+            return partial(compound.run_command_substitution, self.parse_script(r"\)"))
+        if match := self.accept(
+            rf"\$({_VARIABLE_NAME})|\$\{{({_VARIABLE_NAME})(?::-([^}}$`'\"]*))?\}}", ""
+        ):
+            return partial(expand_variable, match[1] or match[2], match[3])
+        return "".join(self.expect(literal_pattern + r"|(\$)(?![({])", "").groups(""))

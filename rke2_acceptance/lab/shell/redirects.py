@@ -8,22 +8,24 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.model.filesystem import FileError
-from rke2_acceptance.lab.model.world import Door
-from rke2_acceptance.lab.shell.expansion import Word, joined
+from rke2_acceptance.lab.model.world import TcpOutcome
+from rke2_acceptance.lab.shell.expansion import Word, expand_to_string
 from rke2_acceptance.lab.shell.streams import Stdin, Streams
-from rke2_acceptance.lab.tools.network import REASONS, SYN_PATIENCE
+from rke2_acceptance.lab.tools.network import CONNECT_ERROR_MESSAGES, SYN_TIMEOUT_SECONDS
 
 if TYPE_CHECKING:
-    from rke2_acceptance.lab.shell.compound import Command
+    from rke2_acceptance.lab.shell.compound import ShellCommand
     from rke2_acceptance.lab.shell.interpreter import Shell
 
 Redirect = tuple[str, str, Word]
 """Which stream (`&` is both), the operator, the target."""
 
 
-async def redirected(redirects: list[Redirect], body: Command, shell: Shell, outer: Streams) -> int:
+async def run_with_redirects(
+    redirects: list[Redirect], body: ShellCommand, shell: Shell, outer_streams: Streams
+) -> int:
     """Run `body` with these applied from left to right; one that fails keeps it from starting."""
-    io, files = replace(outer), shell.host.files
+    io, files = replace(outer_streams), shell.host.files
     opened: list[tuple[str, bytearray]] = []
 
     def flush() -> None:
@@ -32,15 +34,15 @@ async def redirected(redirects: list[Redirect], body: Command, shell: Shell, out
             buffer.clear()
 
     for stream, operator, word in redirects:
-        target = await joined(word, shell, outer)
-        path, buffer, content = shell.absolute(target), bytearray(), b""
+        target = await expand_to_string(word, shell, outer_streams)
+        path, buffer, content = shell.make_absolute(target), bytearray(), b""
         try:
             if operator == "<<<":
                 content = f"{target}\n".encode()
             elif operator == ">&":
                 buffer = io.out if target == "1" else io.err
             elif device := re.fullmatch(r"/dev/tcp/([^/]+)/(\d+)", target):
-                await _connect(shell, device[1], int(device[2]), io)
+                await _open_dev_tcp(shell, device[1], int(device[2]), io)
             elif operator == "<":
                 content = files.read(path, shell.user)
             else:
@@ -60,10 +62,10 @@ async def redirected(redirects: list[Redirect], body: Command, shell: Shell, out
     return rc
 
 
-async def _connect(shell: Shell, address: str, port: int, io: Streams) -> None:
-    door = shell.world.connect(shell.host, address, port).door
-    if door is Door.DROPPED:
-        await asyncio.sleep(SYN_PATIENCE)
-    if door is not Door.OPEN:
-        shell.fail(io, f"connect: {REASONS[door]}")
-        raise FileError(address, REASONS[door])
+async def _open_dev_tcp(shell: Shell, address: str, port: int, io: Streams) -> None:
+    door = shell.world.connect(shell.host, address, port).outcome
+    if door is TcpOutcome.DROPPED:
+        await asyncio.sleep(SYN_TIMEOUT_SECONDS)
+    if door is not TcpOutcome.OPEN:
+        shell.fail(io, f"connect: {CONNECT_ERROR_MESSAGES[door]}")
+        raise FileError(address, CONNECT_ERROR_MESSAGES[door])

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field
 
 
-class Exit(Exception):  # noqa: N818
+class ShellExitError(Exception):  # noqa: N818
     """`exit`: leaves the shell with a status."""
 
     def __init__(self, rc: int) -> None:
@@ -20,7 +20,7 @@ class Stdin:
         self._content = content
         self._source = source
 
-    async def chunks(self) -> AsyncIterator[bytes]:
+    async def read_chunks(self) -> AsyncIterator[bytes]:
         """The pieces as they come."""
         content, self._content = self._content, b""
         if content:
@@ -32,15 +32,15 @@ class Stdin:
 
     async def read(self) -> bytes:
         """Everything up to the end."""
-        return b"".join([chunk async for chunk in self.chunks()])
+        return b"".join([chunk async for chunk in self.read_chunks()])
 
-    async def take(self, count: int) -> bytes:
+    async def read_up_to(self, count: int) -> bytes:
         """The next bytes, so many at most; the others stay."""
         content = await self.read()
         taken, self._content = content[:count], content[count:]
         return taken
 
-    async def line(self) -> bytes:
+    async def read_line(self) -> bytes:
         """The next line with its newline; empty at the end."""
         text = await self.read()
         line, newline, self._content = text.partition(b"\n")
@@ -58,8 +58,8 @@ class Streams:
 
 
 @dataclass(slots=True)
-class Journal:
+class ShellSession:
     """What one command line met that the lab does not know, and its background jobs by pid."""
 
-    mysteries: list[str] = field(default_factory=list)
-    children: dict[str, asyncio.Task[int]] = field(default_factory=dict)
+    unsupported: list[str] = field(default_factory=list)
+    background_jobs: dict[str, asyncio.Task[int]] = field(default_factory=dict)

@@ -6,10 +6,10 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from rke2_acceptance.lab.model.seed import Seed
 
 
-def key_pair(seed: Seed, host: str = "", generation: int = 0) -> tuple[bytes, str]:
+def derive_ssh_key_pair(seed: Seed, host: str = "", generation: int = 0) -> tuple[bytes, str]:
     """The private and the public key of a host, or else of the operator."""
     names = ("host", host, str(generation)) if host else ("user",)
-    key = Ed25519PrivateKey.from_private_bytes(seed.bytes("ssh", *names))
+    key = Ed25519PrivateKey.from_private_bytes(seed.derive_bytes("ssh", *names))
     return (
         key.private_bytes(forms.Encoding.PEM, forms.PrivateFormat.OpenSSH, forms.NoEncryption()),
         key.public_key().public_bytes(forms.Encoding.OpenSSH, forms.PublicFormat.OpenSSH).decode(),

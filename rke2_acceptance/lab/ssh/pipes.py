@@ -6,7 +6,7 @@ import socket
 from rke2_acceptance.lab.ssh.sshlib import asyncssh
 
 
-class _Far(asyncio.Protocol):
+class _SocketProtocol(asyncio.Protocol):
     """The socket's end; it reads nothing before the channel is open."""
 
     channel: asyncssh.SSHTCPChannel[bytes] | None = None
@@ -33,48 +33,48 @@ class _Far(asyncio.Protocol):
             self.channel.resume_reading()
 
 
-class Pipe(asyncssh.SSHTCPSession[bytes]):
+class ChannelPipe(asyncssh.SSHTCPSession[bytes]):
     """A direct-tcpip channel whose other end is a socket of this process."""
 
-    def __init__(self, transport: asyncio.Transport, far: _Far) -> None:
-        self._transport, self._far = transport, far
-        self._held: list[bytes] | None = None
+    def __init__(self, transport: asyncio.Transport, socket_protocol: _SocketProtocol) -> None:
+        self._transport, self._socket_protocol = transport, socket_protocol
+        self._buffered_data: list[bytes] | None = None
         transport.pause_reading()
 
     @property
-    def closed(self) -> bool:
+    def is_closed(self) -> bool:
         """Whether either end is gone."""
         return self._transport.is_closing()
 
-    def hold(self) -> None:
+    def suspend(self) -> None:
         """Nobody answers at the address: bytes are lost on the way and sent again later."""
-        self._held = self._held or []
+        self._buffered_data = self._buffered_data or []
         self._transport.pause_reading()
 
-    def release(self) -> None:
+    def resume(self) -> None:
         """The peer is reached again: what was held arrives."""
-        held, self._held = self._held, None
-        if held is not None and self._far.channel and not self.closed:
+        held, self._buffered_data = self._buffered_data, None
+        if held is not None and self._socket_protocol.channel and not self.is_closed:
             self._transport.resume_reading()
             self._transport.write(b"".join(held))
 
     def reset(self) -> None:
         """Whoever has the address now knows nothing of this connection: RST."""
-        if self._far.channel:
-            self._far.channel.abort()
+        if self._socket_protocol.channel:
+            self._socket_protocol.channel.abort()
         self._transport.abort()
 
     def connection_made(self, chan: asyncssh.SSHTCPChannel[bytes]) -> None:
         """The channel is open."""
-        self._far.channel = chan
-        if self.closed:
+        self._socket_protocol.channel = chan
+        if self.is_closed:
             chan.close()
-        elif self._held is None:
+        elif self._buffered_data is None:
             self._transport.resume_reading()
 
     def data_received(self, data: bytes, _datatype: int | None) -> None:
         """Bytes from the SSH client."""
-        (self._transport.write if self._held is None else self._held.append)(data)
+        (self._transport.write if self._buffered_data is None else self._buffered_data.append)(data)
 
     def eof_received(self) -> bool:
         """The client will send no more."""
@@ -94,8 +94,10 @@ class Pipe(asyncssh.SSHTCPSession[bytes]):
         self._transport.resume_reading()
 
 
-async def pair() -> tuple[Pipe, socket.socket]:
+async def open_channel_pipe() -> tuple[ChannelPipe, socket.socket]:
     """A pipe and the socket at its other end."""
     near, far = socket.socketpair()
     far.setblocking(False)
-    return Pipe(*await asyncio.get_running_loop().create_connection(_Far, sock=near)), far
+    return ChannelPipe(
+        *await asyncio.get_running_loop().create_connection(_SocketProtocol, sock=near)
+    ), far

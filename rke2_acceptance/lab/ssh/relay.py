@@ -5,7 +5,7 @@ import socket
 from contextlib import suppress
 
 
-async def carry(source: socket.socket, target: socket.socket, delay: float) -> None:
+async def relay_with_delay(source: socket.socket, target: socket.socket, delay: float) -> None:
     """One direction. Latency, not bandwidth: many chunks may be under way at once."""
     loop = asyncio.get_running_loop()
     queue: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue()

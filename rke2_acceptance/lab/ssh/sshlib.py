@@ -6,10 +6,10 @@ else the lab does to start. The lab offers no algorithm that needs them.
 
 import ctypes.util
 
-_search, ctypes.util.find_library = ctypes.util.find_library, lambda *_, **__: None
+_original_find_library, ctypes.util.find_library = ctypes.util.find_library, lambda *_, **__: None
 try:
     import asyncssh
 finally:
-    ctypes.util.find_library = _search
+    ctypes.util.find_library = _original_find_library
 
 __all__ = ["asyncssh"]

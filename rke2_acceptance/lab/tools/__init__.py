@@ -2,19 +2,19 @@
 
 from importlib import import_module
 
-from rke2_acceptance.lab.tools.call import Call
+from rke2_acceptance.lab.tools.call import Invocation
 
-_OF_UBUNTU = {
-    "subjects.ceph.busybox": ("busybox",),
-    "subjects.ceph.kernel": ("arping", "sysctl"),
-    "subjects.ceph.nft": ("nft",),
-    "subjects.ceph.tracing": ("tracepath", "traceroute"),
+_UBUNTU_PROGRAMS = {
+    "components.ceph.busybox": ("busybox",),
+    "components.ceph.kernel": ("arping", "sysctl"),
+    "components.ceph.nft": ("nft",),
+    "components.ceph.tracing": ("tracepath", "traceroute"),
     "subjects.health.tools": ("ionice", "nice", "openssl", "timedatectl"),
-    "subjects.nodes.journalctl": ("journalctl",),
-    "subjects.nodes.systemctl": ("systemctl",),
-    "subjects.nodes.systemd_run": ("systemd-run",),
-    "subjects.preconditions.git": ("git",),
-    "subjects.workers.power": ("reboot", "shutdown"),
+    "components.nodes.journalctl": ("journalctl",),
+    "components.nodes.systemctl": ("systemctl",),
+    "components.nodes.systemd_run": ("systemd-run",),
+    "components.preconditions.git": ("git",),
+    "components.workers.power": ("reboot", "shutdown"),
     "tools.changing": ("chmod", "mkdir", "mktemp", "mv", "rm", "sync", "touch"),
     "tools.clocks": ("date", "sleep", "timeout"),
     "tools.curl": ("curl",),
@@ -28,34 +28,47 @@ _OF_UBUNTU = {
     "tools.storage": ("dd", "df", "findmnt"),
     "tools.text": ("cut", "echo", "grep", "printf", "sed", "sort", "tr", "uniq"),
 }
-_OF_THE_RUNBOOK = {
+_RUNBOOK_PROGRAMS = {
     "kubectl.command": ("kubectl",),
-    "subjects.argocd.cli": ("argocd",),
-    "subjects.ceph.rbd": ("rbd",),
-    "subjects.ceph.tofu": ("tofu",),
-    "subjects.cilium.cli.command": ("cilium",),
-    "subjects.cilium.helm": ("helm",),
-    "subjects.cilium.hubble": ("hubble",),
-    "subjects.etcd.etcdctl": ("etcdctl",),
-    "subjects.nodes.crictl": ("crictl",),
-    "subjects.nodes.rke2": ("rke2", "rke2-killall.sh"),
-    "subjects.pods.in_container": ("in-pod",),
-    "subjects.preconditions.ansible": ("ansible-playbook",),
-    "subjects.preconditions.qm": ("qm",),
-    "subjects.vip.keepalived": ("keepalived",),
+    "components.argocd.cli": ("argocd",),
+    "components.ceph.rbd": ("rbd",),
+    "components.ceph.tofu": ("tofu",),
+    "components.cilium.cli.command": ("cilium",),
+    "components.cilium.helm": ("helm",),
+    "components.cilium.hubble": ("hubble",),
+    "components.etcd.etcdctl": ("etcdctl",),
+    "components.nodes.crictl": ("crictl",),
+    "components.nodes.rke2": ("rke2", "rke2-killall.sh"),
+    "components.pods.in_container": ("in-pod",),
+    "components.preconditions.ansible": ("ansible-playbook",),
+    "components.preconditions.qm": ("qm",),
+    "components.vip.keepalived": ("keepalived",),
 }
-_FILES = {
-    name: file for file, names in (*_OF_UBUNTU.items(), *_OF_THE_RUNBOOK.items()) for name in names
+_MODULE_BY_PROGRAM = {
+    name: file
+    for file, names in (*_UBUNTU_PROGRAMS.items(), *_RUNBOOK_PROGRAMS.items())
+    for name in names
 }
-PROGRAMS = {name: f"/usr/bin/{name}" for names in _OF_UBUNTU.values() for name in names}
-KNOWN = _FILES.keys() - {"ansible-playbook", "etcdctl", "in-pod", "rbd", "rke2-killall.sh", "tofu"}
+UBUNTU_PROGRAM_PATHS = {
+    name: f"/usr/bin/{name}" for names in _UBUNTU_PROGRAMS.values() for name in names
+}
+MODELLED_PROGRAMS = _MODULE_BY_PROGRAM.keys() - {
+    "ansible-playbook",
+    "etcdctl",
+    "in-pod",
+    "rbd",
+    "rke2-killall.sh",
+    "tofu",
+}
 """Programs whose absence from the PATH is a fact of the model, not a gap of the lab."""
 
 
-async def run_program(program: str, call: Call) -> int:
+async def run_program(program: str, call: Invocation) -> int:
     """Run one program; its exit status."""
-    if program not in _FILES:
-        call.mystery(f"program {program}")
+    if program not in _MODULE_BY_PROGRAM:
+        call.record_unsupported(f"program {program}")
         return call.fail(f"{call.argv[0]}: not part of the lab")
     name = "test" if program == "[" else program.partition(".")[0].replace("-", "_")
-    return await call.run(getattr(import_module(f"rke2_acceptance.lab.{_FILES[program]}"), name))
+    return await call.run(
+        getattr(import_module(f"rke2_acceptance.lab.{_MODULE_BY_PROGRAM[program]}"), name)
+    )

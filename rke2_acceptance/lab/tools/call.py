@@ -14,9 +14,9 @@ if TYPE_CHECKING:
     from rke2_acceptance.lab.shell.interpreter import Shell
     from rke2_acceptance.lab.shell.streams import Streams
 
-INVALID = "{name}: invalid option -- '{letter}'"
-UNRECOGNIZED = "{name}: unrecognized option '{flag}'"
-_SPANISH = {
+INVALID_OPTION_TEMPLATE = "{name}: invalid option -- '{letter}'"
+UNRECOGNIZED_OPTION_TEMPLATE = "{name}: unrecognized option '{flag}'"
+_SPANISH_TRANSLATIONS = {
     "regular file": "fichero regular",
     "No such file or directory": "No existe el fichero o el directorio",
     "File exists": "El fichero ya existe",
@@ -33,13 +33,13 @@ class UsageError(Exception):
         self.rc = rc
 
 
-def quoted(text: str) -> str:
+def gnu_quote(text: str) -> str:
     """Text in the quotation marks that GNU tools print in a UTF-8 locale."""
     return f"\u2018{text}\u2019"
 
 
 @dataclass
-class Call:
+class Invocation:
     """One program that runs; `rc` is its exit status unless it returns one."""
 
     shell: Shell
@@ -52,36 +52,37 @@ class Call:
         self.files = self.host.files
         self.rc = 0
 
-    async def run(self, program: Callable[[Call], Awaitable[int | None]]) -> int:
+    async def run(self, program: Callable[[Invocation], Awaitable[int | None]]) -> int:
         """The program's exit status; what it refuses is logged as unknown to the lab."""
         try:
             rc = await program(self)
         except UsageError as error:
-            self.mystery(f"{self.name}: {error.text.splitlines()[0]}")
+            self.record_unsupported(f"{self.name}: {error.text.splitlines()[0]}")
             return self.fail(error.text, error.rc)
         return self.rc if rc is None else int(rc)
 
-    def options(
+    def parse_options(
         self,
         flags: str = "",
-        valued: str = "",
-        refuse: str = INVALID + "\nTry '{name} --help' for more information.",
+        value_flags: str = "",
+        error_template: str = INVALID_OPTION_TEMPLATE
+        + "\nTry '{name} --help' for more information.",
         rc: int = 1,
         *,
         stop_at_first: bool = False,
-    ) -> Options:
-        """Its arguments by `split`, of flags as in `-a -q|--quiet`."""
-        return split(
+    ) -> ParsedOptions:
+        """Its arguments by `parse_arguments`, of flags as in `-a -q|--quiet`."""
+        return parse_arguments(
             self.arguments,
             flags=flags.split(),
-            valued=valued.split(),
-            refuse=refuse,
+            value_flags=value_flags.split(),
+            error_template=error_template,
             name=self.name,
             rc=rc,
             stop_at_first=stop_at_first,
         )
 
-    def say(self, *lines: str) -> None:
+    def print_lines(self, *lines: str) -> None:
         """Lines on stdout."""
         self.write("".join(f"{line}\n" for line in lines))
 
@@ -89,52 +90,52 @@ class Call:
         """Text on stdout as it is."""
         self.streams.out += text.encode(errors="surrogateescape") if isinstance(text, str) else text
 
-    def complain(self, text: str) -> None:
+    def print_error(self, text: str) -> None:
         """One line on stderr."""
-        self.streams.err += f"{self.translated(text)}\n".encode()
+        self.streams.err += f"{self.translate(text)}\n".encode()
 
     def fail(self, text: str, rc: int = 1) -> int:
         """Complain, and make `rc` the exit status."""
-        self.complain(text)
+        self.print_error(text)
         self.rc = rc
         return rc
 
     @contextmanager
-    def trying(self, what: str, rc: int = 1) -> Iterator[None]:
+    def report_file_errors(self, description: str, rc: int = 1) -> Iterator[None]:
         """Tell a file's error as GNU tools do, and go on behind the block."""
         try:
             yield
         except FileError as error:
-            self.fail(f"{self.name}: {what}: {error.reason}", rc)
+            self.fail(f"{self.name}: {description}: {error.reason}", rc)
 
-    def translated(self, text: str) -> str:
+    def translate(self, text: str) -> str:
         """In the language of its environment, as far as the lab knows one."""
         variables = self.shell.variables
         if (variables.get("LC_ALL") or variables.get("LANG", "")).startswith("es"):
-            for english, spanish in _SPANISH.items():
+            for english, spanish in _SPANISH_TRANSLATIONS.items():
                 text = text.replace(english, spanish)
         return text
 
-    def mystery(self, what: str) -> None:
+    def record_unsupported(self, description: str) -> None:
         """Record that the lab met something it does not know."""
-        self.shell.journal.mysteries.append(what)
+        self.shell.session.unsupported.append(description)
 
-    def path(self, path: str) -> str:
+    def make_absolute(self, path: str) -> str:
         """A path as seen from the working directory."""
-        return self.shell.absolute(path)
+        return self.shell.make_absolute(path)
 
-    def read(self, path: str) -> bytes:
+    def read_file(self, path: str) -> bytes:
         """A file's content, if its user may read it."""
-        return self.files.read(self.path(path), self.user)
+        return self.files.read(self.make_absolute(path), self.user)
 
 
 @dataclass(slots=True)
-class Options:
+class ParsedOptions:
     """Each flag's last value (empty if it takes none), the other arguments, all flags in order."""
 
     values: dict[str, str]
-    rest: list[str]
-    given: list[tuple[str, str]] = field(default_factory=list)
+    positional: list[str]
+    flags_in_order: list[tuple[str, str]] = field(default_factory=list)
 
     def __contains__(self, flag: str) -> bool:
         return flag in self.values
@@ -143,28 +144,28 @@ class Options:
         """The value of the first of these flags that was given."""
         return next((self.values[flag] for flag in flags if flag in self.values), None)
 
-    def every(self, flag: str) -> list[str]:
+    def get_all(self, flag: str) -> list[str]:
         """All values of a flag that may be repeated."""
-        return [value for name, value in self.given if name == flag]
+        return [value for name, value in self.flags_in_order if name == flag]
 
 
-def split(
+def parse_arguments(
     arguments: Sequence[str],
     *,
     flags: Collection[str] = (),
-    valued: Collection[str] = (),
-    refuse: str = UNRECOGNIZED,
+    value_flags: Collection[str] = (),
+    error_template: str = UNRECOGNIZED_OPTION_TEMPLATE,
     name: str = "",
     rc: int = 1,
     clustered: bool = True,
     stop_at_first: bool = False,
-) -> Options:
+) -> ParsedOptions:
     """Sort arguments as getopt does: `-abc` (if `clustered`), `-nVALUE`, `--long=VALUE`, `--`.
 
     A flag of several spellings, `-q|--quiet`, is found under its first.
-    An unknown flag is a `UsageError` with the text `refuse` and the status `rc`.
+    An unknown flag is a `UsageError` with the text `error_template` and the status `rc`.
     """
-    flags, valued = _spellings(flags), _spellings(valued)
+    flags, value_flags = _map_flag_aliases(flags), _map_flag_aliases(value_flags)
     given: list[tuple[str, str]] = []
     rest: list[str] = []
     queue = list(arguments)
@@ -173,25 +174,27 @@ def split(
             rest.append(word)
             continue
         flag, mark, value = word.partition("=")
-        if clustered and word not in flags and flag not in valued:
+        if clustered and word not in flags and flag not in value_flags:
             while word[:2] in flags and word[2:3] not in ("", "-"):
                 given.append((word[:2], ""))
                 word = "-" + word[2:]
         if word in flags:
             given.append((word, ""))
-        elif mark and flag in valued and word[2:] != "=":
+        elif mark and flag in value_flags and word[2:] != "=":
             given.append((flag, value))
-        elif word in valued:
+        elif word in value_flags:
             if not queue:
                 raise UsageError(f"{name}: option requires an argument -- '{word.lstrip('-')}'")
             given.append((word, queue.pop(0)))
-        elif word[:2] in valued:
+        elif word[:2] in value_flags:
             given.append((word[:2], word[2:]))
         else:
-            raise UsageError(refuse.format(name=name, flag=flag, letter=flag.lstrip("-")[:1]), rc)
-    given = [((flags | valued)[flag], value) for flag, value in given]
-    return Options(dict(given), rest + queue, given)
+            raise UsageError(
+                error_template.format(name=name, flag=flag, letter=flag.lstrip("-")[:1]), rc
+            )
+    given = [((flags | value_flags)[flag], value) for flag, value in given]
+    return ParsedOptions(dict(given), rest + queue, given)
 
 
-def _spellings(flags: Collection[str]) -> dict[str, str]:
+def _map_flag_aliases(flags: Collection[str]) -> dict[str, str]:
     return {name: each.partition("|")[0] for each in flags for name in each.split("|")}

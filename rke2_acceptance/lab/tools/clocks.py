@@ -5,36 +5,40 @@ import re
 from datetime import UTC
 
 from rke2_acceptance.lab.model.filesystem import NO_SUCH_FILE
-from rke2_acceptance.lab.tools.call import Call, UsageError, quoted
+from rke2_acceptance.lab.tools.call import Invocation, UsageError, gnu_quote
 
-_UNITS = {"": 1.0, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
+_SECONDS_PER_UNIT = {"": 1.0, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
 
 
-async def date(call: Call) -> None:
+async def date(call: Invocation) -> None:
     """`date [-u] [-Is] [+FORMAT]`."""
-    options = call.options("-u|--utc -Is|--iso-8601=seconds")
+    options = call.parse_options("-u|--utc -Is|--iso-8601=seconds")
     now = call.world.now(call.host).astimezone(UTC)
     form = "%Y-%m-%dT%H:%M:%S+00:00" if "-Is" in options else "%a %b %e %H:%M:%S UTC %Y"
-    form = next((word[1:] for word in options.rest if word.startswith("+")), form)
-    call.say(now.strftime(form.replace("%N", "%f137").replace("%s", str(int(now.timestamp())))))
+    form = next((word[1:] for word in options.positional if word.startswith("+")), form)
+    call.print_lines(
+        now.strftime(form.replace("%N", "%f137").replace("%s", str(int(now.timestamp()))))
+    )
 
 
-async def sleep(call: Call) -> None:
+async def sleep(call: Invocation) -> None:
     """`sleep TIME…`, in real time."""
     if not call.arguments:
         raise UsageError("sleep: missing operand\nTry 'sleep --help' for more information.")
-    await asyncio.sleep(sum(duration("sleep", word) for word in call.arguments))
+    await asyncio.sleep(sum(parse_time_interval("sleep", word) for word in call.arguments))
 
 
-async def timeout(call: Call) -> int:
+async def timeout(call: Invocation) -> int:
     """`timeout [-k TIME] TIME COMMAND …`; 124 when the time is over."""
     valued = "-k|--kill-after -s|--signal"
-    words = call.options("--foreground", valued, rc=125, stop_at_first=True).rest
+    words = call.parse_options("--foreground", valued, rc=125, stop_at_first=True).positional
     if len(words) < 2:
         raise UsageError("timeout: missing operand", 125)
-    limit = duration("timeout", words[0])
-    if call.shell.find(words[1]) is None:
-        return call.fail(f"timeout: failed to run command {quoted(words[1])}: {NO_SUCH_FILE}", 127)
+    limit = parse_time_interval("timeout", words[0])
+    if call.shell.find_executable(words[1]) is None:
+        return call.fail(
+            f"timeout: failed to run command {gnu_quote(words[1])}: {NO_SUCH_FILE}", 127
+        )
     try:
         async with asyncio.timeout(limit or None):
             return await call.shell.execute(words[1:], call.streams)
@@ -42,10 +46,10 @@ async def timeout(call: Call) -> int:
         return 124
 
 
-def duration(name: str, text: str) -> float:
+def parse_time_interval(program: str, text: str) -> float:
     """Seconds of `3`, `0.5s` or `2m`."""
     match = re.fullmatch(r"(\d+(?:\.\d*)?|\.\d+)([smhd]?)", text)
     if not match:
-        rc = 125 if name == "timeout" else 1
-        raise UsageError(f"{name}: invalid time interval {quoted(text)}", rc)
-    return float(match.group(1)) * _UNITS[match.group(2)]
+        rc = 125 if program == "timeout" else 1
+        raise UsageError(f"{program}: invalid time interval {gnu_quote(text)}", rc)
+    return float(match.group(1)) * _SECONDS_PER_UNIT[match.group(2)]

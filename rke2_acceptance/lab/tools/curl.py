@@ -5,83 +5,85 @@ import re
 from urllib.parse import urlsplit
 
 from rke2_acceptance.lab.api import server as apiserver
-from rke2_acceptance.lab.api.statuses import Answer, failure
+from rke2_acceptance.lab.api.responses import ApiResponse, build_failure_response
+from rke2_acceptance.lab.components.health.tools import render_etcd_health, render_etcd_metrics
+from rke2_acceptance.lab.components.program_helpers import format_compact_json
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.filesystem import FileError
 from rke2_acceptance.lab.model.host import Host
-from rke2_acceptance.lab.model.pki import client_of
-from rke2_acceptance.lab.model.world import API_PORT, SUPERVISOR_PORT, Door
-from rke2_acceptance.lab.subjects.health.tools import etcd_health, etcd_metrics
-from rke2_acceptance.lab.subjects.imitation import compact
-from rke2_acceptance.lab.tools.call import Call, Options
-from rke2_acceptance.lab.tools.network import SYN_PATIENCE
+from rke2_acceptance.lab.model.pki import parse_client_identity
+from rke2_acceptance.lab.model.world import API_PORT, SUPERVISOR_PORT, TcpOutcome
+from rke2_acceptance.lab.tools.call import Invocation, ParsedOptions
+from rke2_acceptance.lab.tools.network import SYN_TIMEOUT_SECONDS
 
-_HELP = "\ncurl: try 'curl --help' or 'curl --manual' for more information"
-_NO_CLIENT = (
+_HELP_HINT = "\ncurl: try 'curl --help' or 'curl --manual' for more information"
+_CLIENT_CERT_ERROR_TEMPLATE = (
     "could not load PEM client certificate from {}, OpenSSL error error:80000002:system library::"
     "No such file or directory, (no key found, wrong pass phrase, or wrong file format?)"
 )
-_NO_TRUST = "error setting certificate verify locations:  CAfile: {} CApath: none"
+_CA_FILE_ERROR_TEMPLATE = "error setting certificate verify locations:  CAfile: {} CApath: none"
 
 
 class _CurlError(Exception):
     """An exit status of curl, and its text."""
 
 
-async def curl(call: Call) -> int:
+async def curl(call: Invocation) -> int:
     """`curl [OPTIONS] URL`."""
-    options = call.options(
+    options = call.parse_options(
         "-s|--silent|--no-progress-meter -S|--show-error -k|--insecure -f|--fail --fail-with-body "
         "-I|--head -i|--include -L -g -v --http1.1",
         "-m|--max-time --connect-timeout --noproxy --cacert --cert|-E --key -w|--write-out "
         "-o|--output -H|--header -X|--request",
-        "curl: option {flag}: is unknown" + _HELP,
+        "curl: option {flag}: is unknown" + _HELP_HINT,
         2,
     )
-    if not options.rest:
-        return call.fail("curl: (2) no URL specified" + _HELP, 2)
+    if not options.positional:
+        return call.fail("curl: (2) no URL specified" + _HELP_HINT, 2)
     code = 0
     try:
-        answer = await _fetch(call, options, options.rest[0])
+        answer = await _fetch(call, options, options.positional[0])
         code = answer.status
-        _deliver(call, options, answer)
+        _write_response(call, options, answer)
     except _CurlError as error:
         call.rc, text = error.args
         if "-S" in options or "-s" not in options:
-            call.complain(f"curl: ({call.rc}) {text}")
+            call.print_error(f"curl: ({call.rc}) {text}")
     report = re.sub(r"%\{(http|response)_code\}", f"{code:03}", options.get("-w") or "")
     for unknown in re.findall(r"%\{(\w+)\}", report):
-        call.mystery(f"curl write-out {unknown}")
+        call.record_unsupported(f"curl write-out {unknown}")
     call.write(report.replace("\\n", "\n").replace("\\t", "\t"))
     return call.rc
 
 
-def _deliver(call: Call, options: Options, answer: Answer) -> None:
-    fails = answer.status >= 400 and options.get("-f", "--fail-with-body") is not None
-    body = "" if "-I" in options or (fails and "-f" in options) else answer.body
+def _write_response(call: Invocation, options: ParsedOptions, response: ApiResponse) -> None:
+    fails = response.status >= 400 and options.get("-f", "--fail-with-body") is not None
+    body = "" if "-I" in options or (fails and "-f" in options) else response.body
     if "-I" in options or "-i" in options:
-        body = f"HTTP/2 {answer.status} \r\ncontent-type: {answer.content_type}\r\n\r\n{body}"
+        body = f"HTTP/2 {response.status} \r\ncontent-type: {response.content_type}\r\n\r\n{body}"
     if (target := options.get("-o") or "-") == "-":
         call.write(body)
     elif body or not fails:
         try:
-            call.files.write(call.path(target), body.encode(), call.user)
+            call.files.write(call.make_absolute(target), body.encode(), call.user)
         except FileError as error:
             raise _CurlError(23, f"Failed to open the file {target}: {error.reason}") from None
     if fails:
-        raise _CurlError(22, f"The requested URL returned error: {answer.status}")
+        raise _CurlError(22, f"The requested URL returned error: {response.status}")
 
 
-async def _fetch(call: Call, options: Options, url: str) -> Answer:
+async def _fetch(call: Invocation, options: ParsedOptions, url: str) -> ApiResponse:
     parsed = urlsplit(url if "://" in url else f"http://{url}")
     address, port = parsed.hostname or "", parsed.port or (443 if parsed.scheme == "https" else 80)
-    limit = float(options.get("-m", "--connect-timeout") or SYN_PATIENCE)
-    etcd = call.world.cluster_of(call.host)
+    limit = float(options.get("-m", "--connect-timeout") or SYN_TIMEOUT_SECONDS)
+    etcd = call.world.get_etcd_cluster(call.host)
     if (address, port) == ("127.0.0.1", 2381) and etcd and "etcd" in call.host.processes:
-        metrics = 200, etcd_metrics(etcd, call.host.name)
-        return Answer(*(etcd_health(etcd) if parsed.path == "/health" else metrics))
-    client = _pem(call, options.get("--cert"), options.get("--key"), 58, _NO_CLIENT)
-    trust = _pem(call, options.get("--cacert"), None, 77, _NO_TRUST)
+        metrics = 200, render_etcd_metrics(etcd, call.host.name)
+        return ApiResponse(*(render_etcd_health(etcd) if parsed.path == "/health" else metrics))
+    client = _read_pem(
+        call, options.get("--cert"), options.get("--key"), 58, _CLIENT_CERT_ERROR_TEMPLATE
+    )
+    trust = _read_pem(call, options.get("--cacert"), None, 77, _CA_FILE_ERROR_TEMPLATE)
     host = await _connect(call, address, port, limit)
     if parsed.scheme != "https":
         raise _CurlError(52, "Empty reply from server")
@@ -91,55 +93,65 @@ async def _fetch(call: Call, options: Options, url: str) -> Answer:
     if (
         (port, parsed.path) == (2380, "/members")
         and client
-        and (etcd := call.world.cluster_of(host))
+        and (etcd := call.world.get_etcd_cluster(host))
     ):
         members = [{"id": m.id, "peerURLs": [m.peer_url], "name": m.name} for m in etcd.members]
-        return Answer(200, compact(members))
+        return ApiResponse(200, format_compact_json(members))
     if port not in (API_PORT, SUPERVISOR_PORT):
         raise _CurlError(35, "TLS connect error: error:00000000:lib(0)::reason(0)")
     if "-k" not in options:
-        _verify(call, host, address, trust)
+        _verify_server_certificate(call, host, address, trust)
     target = (parsed.path or "/") + (f"?{parsed.query}" if parsed.query else "")
     if port == SUPERVISOR_PORT:
-        call.mystery(f"supervisor {target}")
-        return failure(404, "NotFound", "the server could not find the requested resource")
-    who = client_of(client) if client else None
-    answer = apiserver.answer(call.world, host, options.get("-X") or "GET", target, who)
-    if not answer.known:
-        call.mystery(f"API {target}")
+        call.record_unsupported(f"supervisor {target}")
+        return build_failure_response(
+            404, "NotFound", "the server could not find the requested resource"
+        )
+    who = parse_client_identity(client) if client else None
+    answer = apiserver.handle_api_request(call.world, host, options.get("-X") or "GET", target, who)
+    if not answer.is_modelled:
+        call.record_unsupported(f"API {target}")
     return answer
 
 
-async def _connect(call: Call, address: str, port: int, limit: float) -> Host:
+async def _connect(call: Invocation, address: str, port: int, timeout: float) -> Host:
     reached = call.world.connect(call.host, address, port)
-    if reached.door is Door.OPEN and reached.host is not None:
+    if reached.outcome is TcpOutcome.OPEN and reached.host is not None:
         return reached.host
-    if reached.door is Door.DROPPED:
-        await asyncio.sleep(limit)
-        raise _CurlError(28, f"Connection timed out after {int(limit * 1000)} milliseconds")
-    reason = "No route to host" if reached.door is Door.NO_ROUTE else "Couldn't connect to server"
+    if reached.outcome is TcpOutcome.DROPPED:
+        await asyncio.sleep(timeout)
+        raise _CurlError(28, f"Connection timed out after {int(timeout * 1000)} milliseconds")
+    reason = (
+        "No route to host"
+        if reached.outcome is TcpOutcome.NO_ROUTE
+        else "Couldn't connect to server"
+    )
     raise _CurlError(7, f"Failed to connect to {address} port {port} after 0 ms: {reason}")
 
 
-def _pem(call: Call, path: str | None, key: str | None, rc: int, complaint: str) -> bytes | None:
+def _read_pem(
+    call: Invocation, path: str | None, key_path: str | None, rc: int, error_template: str
+) -> bytes | None:
     if path is None:
         return None
     try:
-        call.read(key or path)
-        return call.read(path)
+        call.read_file(key_path or path)
+        return call.read_file(path)
     except FileError:
-        raise _CurlError(rc, complaint.format(path)) from None
+        raise _CurlError(rc, error_template.format(path)) from None
 
 
-def _verify(call: Call, host: Host, address: str, trust: bytes | None) -> None:
-    if trust != call.world.pki.server_ca.certificate or host.certificate_foreign:
+def _verify_server_certificate(
+    call: Invocation, host: Host, address: str, ca_certificate: bytes | None
+) -> None:
+    if ca_certificate != call.world.pki.server_ca.certificate or host.has_foreign_certificate:
         raise _CurlError(60, "SSL certificate problem: unable to get local issuer certificate")
-    if address not in (host.certificate_names or certificate_names(host)):
+    if address not in (host.certificate_names or list_default_certificate_names(host)):
         text = f"no alternative certificate subject name matches target host name '{address}'"
         raise _CurlError(60, f"SSL: {text}")
 
 
-def certificate_names(host: Host) -> tuple[str, ...]:
+def list_default_certificate_names(host: Host) -> tuple[str, ...]:
     """What a control plane's API certificate is valid for: the tls-san, and RKE2's own names."""
     service = "kubernetes.default.svc"
     names = ("localhost", "kubernetes", "kubernetes.default", service, f"{service}.cluster.local")

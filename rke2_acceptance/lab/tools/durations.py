@@ -4,20 +4,23 @@ import re
 
 from rke2_acceptance.lab.tools.call import UsageError
 
-_PARTS = re.compile(r"(\d+(?:\.\d+)?)(ms|h|m|s)")
-_SECONDS = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}
+_DURATION_PART_PATTERN = re.compile(r"(\d+(?:\.\d+)?)(ms|h|m|s)")
+_SECONDS_PER_UNIT = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}
 
 
-def given(text: str) -> float:
+def parse_go_duration(text: str) -> float:
     """Seconds of `1m30s`; anything else is refused in pflag's words."""
-    if text != "0" and (not text or _PARTS.sub("", text)):
+    if text != "0" and (not text or _DURATION_PART_PATTERN.sub("", text)):
         raise UsageError(
             f'invalid argument "{text}" for "--timeout" flag: time: invalid duration "{text}"'
         )
-    return sum(float(number) * _SECONDS[unit] for number, unit in _PARTS.findall(text))
+    return sum(
+        float(number) * _SECONDS_PER_UNIT[unit]
+        for number, unit in _DURATION_PART_PATTERN.findall(text)
+    )
 
 
-def shown(seconds: float) -> str:
+def format_go_duration(seconds: float) -> str:
     """As Go prints it: `5m0s`, `8s`, `1.5s`."""
     whole, rest = divmod(seconds, 60)
     hours, minutes = divmod(int(whole), 60)

@@ -5,86 +5,86 @@ import re
 from gzip import decompress
 from itertools import pairwise
 
-from rke2_acceptance.lab.tools.call import Call, UsageError
+from rke2_acceptance.lab.tools.call import Invocation, UsageError
 
 
-async def inputs(call: Call, paths: list[str], rc: int = 1) -> list[tuple[str, bytes]]:
+async def read_inputs(call: Invocation, paths: list[str], rc: int = 1) -> list[tuple[str, bytes]]:
     """Each path with its content, or stdin without any; one that cannot be read costs `rc`."""
     found = []
     for path in paths or ["-"]:
-        with call.trying(f"can't read {path}" if call.name == "sed" else path, rc):
-            content = await call.streams.stdin.read() if path == "-" else call.read(path)
+        with call.report_file_errors(f"can't read {path}" if call.name == "sed" else path, rc):
+            content = await call.streams.stdin.read() if path == "-" else call.read_file(path)
             found.append((path, content))
     return found
 
 
-async def _joined(call: Call, paths: list[str]) -> bytes:
-    return b"".join(content for _, content in await inputs(call, paths))
+async def _read_concatenated(call: Invocation, paths: list[str]) -> bytes:
+    return b"".join(content for _, content in await read_inputs(call, paths))
 
 
-async def cat(call: Call) -> None:
+async def cat(call: Invocation) -> None:
     """`cat FILES…`."""
-    call.write(await _joined(call, call.options().rest))
+    call.write(await _read_concatenated(call, call.parse_options().positional))
 
 
-async def head(call: Call) -> None:
+async def head(call: Invocation) -> None:
     """`head [-n N|-c N] FILES…`, and `tail`."""
     # `-32` alone is a number of lines; behind `-c` or `-n` it is that option's value.
     call.arguments = tuple(
         word if before in {"-c", "-n"} else re.sub(r"^-(\d+)$", r"-n\1", word)
         for before, word in pairwise(["", *call.arguments])
     )
-    options = call.options("-q", "-n -c")
+    options = call.parse_options("-q", "-n -c")
     given = options.get("-c", "-n") or "10"
     count = int(given)
-    if call.name == "head" and "-c" in options and not options.rest:
+    if call.name == "head" and "-c" in options and not options.positional:
         # It takes no more than that, so that whoever shares the input gets the rest.
-        call.write(await call.streams.stdin.take(count))
+        call.write(await call.streams.stdin.read_up_to(count))
         return
     part = slice(count)
     if call.name == "tail" and count:
         part = slice(count - 1 if given.startswith("+") else -count, None)
-    for _, data in await inputs(call, options.rest):
+    for _, data in await read_inputs(call, options.positional):
         call.write(data[part] if "-c" in options else b"".join(data.splitlines(True)[part]))
 
 
-async def wc(call: Call) -> None:
+async def wc(call: Invocation) -> None:
     """`wc [-l|-c|-w] FILES…`."""
-    options = call.options("-l -c -w")
-    for path, data in await inputs(call, options.rest):
+    options = call.parse_options("-l -c -w")
+    for path, data in await read_inputs(call, options.positional):
         counts = {"-l": data.count(b"\n"), "-w": len(data.split()), "-c": len(data)}
         shown = [str(counts[flag]) for flag in counts if flag in options or not options.values]
-        call.say(" ".join(shown if path == "-" else [*shown, path]))
+        call.print_lines(" ".join(shown if path == "-" else [*shown, path]))
 
 
-async def sha256sum(call: Call) -> None:
+async def sha256sum(call: Invocation) -> None:
     """`sha256sum FILES…`, and `md5sum`."""
-    for path, data in await inputs(call, call.options().rest):
-        call.say(f"{hashlib.new(call.name.removesuffix('sum'), data).hexdigest()}  {path}")
+    for path, data in await read_inputs(call, call.parse_options().positional):
+        call.print_lines(f"{hashlib.new(call.name.removesuffix('sum'), data).hexdigest()}  {path}")
 
 
 tail, md5sum = head, sha256sum
 
 
-async def od(call: Call) -> None:
+async def od(call: Invocation) -> None:
     """`od -An -tx1 [-v] [-wWIDTH] [FILE]`."""
-    options = call.options("-v", "-A -t -w")
+    options = call.parse_options("-v", "-A -t -w")
     if (options.get("-A"), options.get("-t")) != ("n", "x1"):
         raise UsageError("od: the lab prints with -An -tx1 only")
-    data, width = await _joined(call, options.rest), int(options.get("-w") or 16)
-    call.say(*(" " + data[at : at + width].hex(" ") for at in range(0, len(data), width)))
+    data, width = await _read_concatenated(call, options.positional), int(options.get("-w") or 16)
+    call.print_lines(*(" " + data[at : at + width].hex(" ") for at in range(0, len(data), width)))
 
 
-async def xxd(call: Call) -> None:
+async def xxd(call: Invocation) -> None:
     """`xxd -p [-c COLUMNS] [FILE]`."""
-    options = call.options("-p", "-c")
+    options = call.parse_options("-p", "-c")
     if "-p" not in options:
         raise UsageError("xxd: the lab prints with -p only")
-    if data := await _joined(call, options.rest):
-        call.say(data.hex("\n", -int(options.get("-c") or 30)))
+    if data := await _read_concatenated(call, options.positional):
+        call.print_lines(data.hex("\n", -int(options.get("-c") or 30)))
 
 
-async def gzip(call: Call) -> None:
+async def gzip(call: Invocation) -> None:
     """`gzip -cdf FILE`: what is not compressed is passed on."""
-    for _, data in await inputs(call, call.options("-c -d -f").rest):
+    for _, data in await read_inputs(call, call.parse_options("-c -d -f").positional):
         call.write(decompress(data) if data.startswith(b"\x1f\x8b") else data)

@@ -1,77 +1,89 @@
 """Programs that tell who and where one is, and what is installed."""
 
-from rke2_acceptance.lab.tools.call import Call, UsageError, quoted
-from rke2_acceptance.lab.tools.ip import addresses_of
+from rke2_acceptance.lab.tools.call import Invocation, UsageError, gnu_quote
+from rke2_acceptance.lab.tools.ip import list_host_addresses
 
-_IDS = {"root": 0, "ubuntu": 1000, "nobody": 65534, "keepalived_script": 997}
+_USER_IDS = {"root": 0, "ubuntu": 1000, "nobody": 65534, "keepalived_script": 997}
 # A package is installed where its program is.
-_PROGRAMS = {"coreutils": "cat", "iproute2": "ip", "nftables": "nft", "systemd": "systemctl"}
+_PROGRAM_BY_PACKAGE = {
+    "coreutils": "cat",
+    "iproute2": "ip",
+    "nftables": "nft",
+    "systemd": "systemctl",
+}
 
 
-async def whoami(call: Call) -> None:
+async def whoami(call: Invocation) -> None:
     """`whoami`."""
-    call.say(call.user)
+    call.print_lines(call.user)
 
 
-async def id(call: Call) -> None:  # noqa: A001
+async def id(call: Invocation) -> None:  # noqa: A001
     """`id [-u|-g|-G] [-n] [USER]`."""
-    options = call.options("-u|-g -n -G")
-    user = options.rest[0] if options.rest else call.user
-    if user not in _IDS:
-        call.fail(f"id: {quoted(user)}: no such user")
+    options = call.parse_options("-u|-g -n -G")
+    user = options.positional[0] if options.positional else call.user
+    if user not in _USER_IDS:
+        call.fail(f"id: {gnu_quote(user)}: no such user")
         return
-    groups = {user: str(_IDS[user])}
+    groups = {user: str(_USER_IDS[user])}
     if user == "ubuntu" and "-u" not in options:
         groups["sudo"] = "27"
     if options.values:
-        call.say(" ".join(groups if "-n" in options else groups.values()))
+        call.print_lines(" ".join(groups if "-n" in options else groups.values()))
     else:
         named = [f"{number}({name})" for name, number in groups.items()]
-        call.say(f"uid={named[0]} gid={named[0]} groups={','.join(named)}")
+        call.print_lines(f"uid={named[0]} gid={named[0]} groups={','.join(named)}")
 
 
-async def hostname(call: Call) -> None:
+async def hostname(call: Invocation) -> None:
     """`hostname [-s|-f|-I]`."""
-    if "-I" in call.options("-s|--short -f|--fqdn -I", rc=255):
-        call.say("".join(f"{each.address} " for each in addresses_of(call.world, call.host)[1:]))
+    if "-I" in call.parse_options("-s|--short -f|--fqdn -I", rc=255):
+        call.print_lines(
+            "".join(f"{each.address} " for each in list_host_addresses(call.world, call.host)[1:])
+        )
     else:
-        call.say(call.host.name)
+        call.print_lines(call.host.name)
 
 
-async def uname(call: Call) -> None:
+async def uname(call: Invocation) -> None:
     """`uname [-a|-r|-n|-s|-m]`."""
-    options = call.options("-a -r -n -s -m -v -o")
+    options = call.parse_options("-a -r -n -s -m -v -o")
     parts = {"-s": "Linux", "-n": call.host.name, "-r": "6.8.0-60-generic"}
     parts |= {"-v": "#63-Ubuntu SMP", "-m": "x86_64", "-o": "GNU/Linux"}
-    call.say(" ".join(parts[key] for key in parts if key in options or "-a" in options) or "Linux")
+    call.print_lines(
+        " ".join(parts[key] for key in parts if key in options or "-a" in options) or "Linux"
+    )
 
 
-async def which(call: Call) -> int:
+async def which(call: Invocation) -> int:
     """`which NAMES…`."""
-    paths = [call.shell.find(name) for name in call.arguments]
-    call.say(*filter(None, paths))
+    paths = [call.shell.find_executable(name) for name in call.arguments]
+    call.print_lines(*filter(None, paths))
     return 0 if all(paths) else 1
 
 
-async def getent(call: Call) -> None:
+async def getent(call: Invocation) -> None:
     """`getent passwd|group|hosts [KEY]`; 2 when the key is not there."""
     database, *keys = call.arguments or ("",)
     if database not in ("passwd", "group", "hosts"):
-        call.complain(f"Unknown database: {database}")
+        call.print_error(f"Unknown database: {database}")
         raise UsageError("Try `getent --help' or `getent --usage' for more information.")
     lines = call.files.read(f"/etc/{database}").decode().splitlines()
     names = {line: line.split() if database == "hosts" else line.split(":")[:3:2] for line in lines}
     for found in [[line for line in lines if key in names[line]] for key in keys] or [lines]:
-        call.say(*found)
+        call.print_lines(*found)
         call.rc = call.rc if found else 2
 
 
-async def dpkg_query(call: Call) -> None:
+async def dpkg_query(call: Invocation) -> None:
     """`dpkg-query -f '${Status}' -W PACKAGE`."""
     if call.arguments[:-1] != ("-f", "${Status}", "-W"):
         raise UsageError("dpkg-query: the lab tells a package's status only", 2)
     name = call.arguments[-1]
-    if any(call.files.has(f"/usr/{each}/{_PROGRAMS.get(name, name)}") for each in ("bin", "sbin")):
+    if any(
+        call.files.exists(f"/usr/{each}/{_PROGRAM_BY_PACKAGE.get(name, name)}")
+        for each in ("bin", "sbin")
+    ):
         call.write("install ok installed")
     else:
         call.fail(f"dpkg-query: no packages found matching {name}")

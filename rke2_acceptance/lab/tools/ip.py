@@ -3,78 +3,85 @@
 from ipaddress import ip_interface
 from typing import Any
 
+from rke2_acceptance.lab.components.ceph import network as ceph_lan
+from rke2_acceptance.lab.components.program_helpers import format_compact_json
 from rke2_acceptance.lab.model import layout
-from rke2_acceptance.lab.model.host import Address, Host
+from rke2_acceptance.lab.model.host import Host, InterfaceAddress
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.world import World
-from rke2_acceptance.lab.subjects.ceph import network as ceph_lan
-from rke2_acceptance.lab.subjects.imitation import compact
-from rke2_acceptance.lab.tools.call import Call, Options, UsageError
+from rke2_acceptance.lab.tools.call import Invocation, ParsedOptions, UsageError
 
-_FOREVER = {"valid_life_time": 4294967295, "preferred_life_time": 4294967295}
-_ETHERNET = ("BROADCAST,MULTICAST,UP,LOWER_UP", 1500, "fq_codel", "UP")
+_INFINITE_LIFETIMES = {"valid_life_time": 4294967295, "preferred_life_time": 4294967295}
+_ETHERNET_PROPERTIES = ("BROADCAST,MULTICAST,UP,LOWER_UP", 1500, "fq_codel", "UP")
 _INTERFACES = {
     "lo": (1, "LOOPBACK,UP,LOWER_UP", 65536, "noqueue", "UNKNOWN"),
-    "eth0": (2, *_ETHERNET),
-    ceph_lan.WAN: (3, *_ETHERNET),
-    ceph_lan.LEG: (4, *_ETHERNET),
+    "eth0": (2, *_ETHERNET_PROPERTIES),
+    ceph_lan.WAN_INTERFACE: (3, *_ETHERNET_PROPERTIES),
+    ceph_lan.CEPH_INTERFACE: (4, *_ETHERNET_PROPERTIES),
     "cilium_host": (4, "BROADCAST,MULTICAST,NOARP,UP,LOWER_UP", 1500, "noqueue", "UP"),
 }
 
 
-def addresses_of(world: World, host: Host) -> list[Address]:
+def list_host_addresses(world: World, host: Host) -> list[InterfaceAddress]:
     """Every IPv4 address on the host, loopback and its own first, the VIP among the others."""
-    found = [Address("127.0.0.1", 8, "lo"), Address(host.machine.address, layout.VIP_PREFIX)]
-    if world.holds_vip(host):
-        found.append(Address(layout.VIP, layout.VIP_PREFIX))
+    found = [
+        InterfaceAddress("127.0.0.1", 8, "lo"),
+        InterfaceAddress(host.machine.address, layout.VIP_PREFIX_LENGTH),
+    ]
+    if world.has_vip(host):
+        found.append(InterfaceAddress(layout.VIP, layout.VIP_PREFIX_LENGTH))
     found += host.addresses
     if ceph_lan.is_gateway(host):
-        found.append(Address("203.0.113.31", 24, ceph_lan.WAN))
-        if world.ceph_lan.leg:
-            found.append(Address(world.ceph_lan.source, 20, ceph_lan.LEG))
-    if world.phase.reached(Phase.E) and host.processes:
+        found.append(InterfaceAddress("203.0.113.31", 24, ceph_lan.WAN_INTERFACE))
+        if world.ceph_lan.has_interface:
+            found.append(
+                InterfaceAddress(world.ceph_lan.gateway_address, 20, ceph_lan.CEPH_INTERFACE)
+            )
+    if world.phase.has_reached(Phase.E) and host.processes:
         node = world.objects.get("Node", "", host.name)
         if node:
             network = node["spec"]["podCIDR"].partition("/")[0]
-            found.append(Address(network.rpartition(".")[0] + ".117", 32, "cilium_host"))
+            found.append(InterfaceAddress(network.rpartition(".")[0] + ".117", 32, "cilium_host"))
     return found
 
 
-async def ip(call: Call) -> None:
+async def ip(call: Invocation) -> None:
     """`ip [-4] [-j] [-o] [-br] addr [show] [[dev] NAME]`, `ip route [show|get] [ADDRESS]`."""
     refuse = 'Option "{flag}" is unknown, try "ip -help".'
-    options = call.options("-4 -j|-json -o|-oneline -br|-brief -d -s -p", "", refuse, 255)
-    family, *words = options.rest or [""]
+    options = call.parse_options("-4 -j|-json -o|-oneline -br|-brief -d -s -p", "", refuse, 255)
+    family, *words = options.positional or [""]
     if family and "address".startswith(family):
-        found, lines = _interfaces(call, words), _interface_lines
+        found, lines = _list_interfaces(call, words), _format_interface
     elif family and "route".startswith(family):
-        found, lines = _routes(call, words), _route_lines
+        found, lines = _list_routes(call, words), _format_route
     else:
         raise UsageError(f'Object "{family}" is unknown, try "ip help".')
     if "-j" in options and not call.rc:
-        call.say(compact(found))
+        call.print_lines(format_compact_json(found))
     else:
-        call.say(*(line for each in found for line in lines(each, options)))
+        call.print_lines(*(line for each in found for line in lines(each, options)))
 
 
-def _interfaces(call: Call, words: list[str]) -> list[dict[str, Any]]:
-    wanted = next((word for word in words if word not in ("show", "list", "ls", "s", "dev")), None)
-    found, addresses = [], addresses_of(call.world, call.host)
+def _list_interfaces(call: Invocation, arguments: list[str]) -> list[dict[str, Any]]:
+    wanted = next(
+        (word for word in arguments if word not in ("show", "list", "ls", "s", "dev")), None
+    )
+    found, addresses = [], list_host_addresses(call.world, call.host)
     for name, row in _INTERFACES.items():
         index, flags, mtu, qdisc, state = row
-        if name == ceph_lan.LEG and call.world.ceph_lan.unplugged:
+        if name == ceph_lan.CEPH_INTERFACE and call.world.ceph_lan.unplugged:
             flags, state = "NO-CARRIER,BROADCAST,MULTICAST,UP", "DOWN"
         own = [each for each in addresses if each.interface == name]
         if own and wanted in (None, name):
             link = {"ifindex": index, "ifname": name, "flags": flags.split(","), "mtu": mtu}
             link |= {"qdisc": qdisc, "operstate": state, "group": "default", "txqlen": 1000}
-            found.append(link | {"addr_info": _described(own)})
+            found.append(link | {"addr_info": _build_address_info(own)})
     if not found:
         call.fail(f'Device "{wanted}" does not exist.')
     return found
 
 
-def _described(addresses: list[Address]) -> list[dict[str, Any]]:
+def _build_address_info(addresses: list[InterfaceAddress]) -> list[dict[str, Any]]:
     """A later address in a network that is already there is secondary."""
     found, networks = [], set()
     for each in addresses:
@@ -86,11 +93,11 @@ def _described(addresses: list[Address]) -> list[dict[str, Any]]:
         if each.prefix < 32 and network in networks:
             info["secondary"] = True
         networks.add(network)
-        found.append({**info, "label": each.interface, **_FOREVER})
+        found.append({**info, "label": each.interface, **_INFINITE_LIFETIMES})
     return found
 
 
-def _interface_lines(link: dict[str, Any], options: Options, /) -> list[str]:
+def _format_interface(link: dict[str, Any], options: ParsedOptions, /) -> list[str]:
     name, state = link["ifname"], link["operstate"]
     if "-br" in options:
         listed = "".join(f"{each['local']}/{each['prefixlen']} " for each in link["addr_info"])
@@ -110,17 +117,19 @@ def _interface_lines(link: dict[str, Any], options: Options, /) -> list[str]:
     return [f"{head} state {state} group default qlen 1000", *lines]
 
 
-def _routes(call: Call, words: list[str]) -> list[dict[str, Any]]:
-    verb, *wanted = words or ["show"]
+def _list_routes(call: Invocation, arguments: list[str]) -> list[dict[str, Any]]:
+    verb, *wanted = arguments or ["show"]
     if verb == "get" and wanted:
-        return [ceph_lan.way(call.world, call.host, wanted[0], 0 if call.user == "root" else 1000)]
+        return [
+            ceph_lan.get_route(call.world, call.host, wanted[0], 0 if call.user == "root" else 1000)
+        ]
     if verb not in ("show", "list", "ls") or wanted[1:]:
-        raise UsageError(f'Command "{" ".join(words)}" is unknown, try "ip route help".', 255)
-    routes = ceph_lan.routes(call.world, call.host)
+        raise UsageError(f'Command "{" ".join(arguments)}" is unknown, try "ip route help".', 255)
+    routes = ceph_lan.list_routes(call.world, call.host)
     return [each for each in routes if not wanted or each["dst"] == wanted[0]]
 
 
-def _route_lines(route: dict[str, Any], _options: Options, /) -> list[str]:
+def _format_route(route: dict[str, Any], _options: ParsedOptions, /) -> list[str]:
     names = {"gateway": "via", "dev": "dev", "protocol": "proto", "scope": "scope"}
     names |= {"prefsrc": "src", "uid": "uid"}
     words = [f"{word} {route[key]}" for key, word in names.items() if key in route]

@@ -6,74 +6,84 @@ import re
 from fnmatch import fnmatchcase
 from itertools import takewhile
 
-from rke2_acceptance.lab.model.filesystem import PERMISSION_DENIED, Entry, FileError, Kind, ls_mode
-from rke2_acceptance.lab.tools.call import Call, UsageError, quoted
+from rke2_acceptance.lab.model.filesystem import (
+    PERMISSION_DENIED,
+    FileEntry,
+    FileError,
+    FileType,
+    format_ls_mode,
+)
+from rke2_acceptance.lab.tools.call import Invocation, UsageError, gnu_quote
 
-_TYPES = {"f": Kind.FILE, "d": Kind.FOLDER, "l": Kind.LINK}
+_FILE_TYPES_BY_LETTER = {"f": FileType.FILE, "d": FileType.DIRECTORY, "l": FileType.LINK}
 
 
-async def stat(call: Call) -> None:
+async def stat(call: Invocation) -> None:
     """`stat [-L] -c FORMAT PATHS…`."""
-    options = call.options("-L|--dereference", "-c|--format")
+    options = call.parse_options("-L|--dereference", "-c|--format")
     if "-c" not in options:
         raise UsageError("stat: the lab prints with -c only")
-    for path in options.rest:
-        with call.trying(f"cannot statx '{path}'"):
-            entry = call.files.entry(call.path(path), call.user, follow="-L" in options)
-            call.say(_formatted(call, options.values["-c"], path, entry))
+    for path in options.positional:
+        with call.report_file_errors(f"cannot statx '{path}'"):
+            entry = call.files.get_entry(
+                call.make_absolute(path), call.user, follow="-L" in options
+            )
+            call.print_lines(_format_stat(call, options.values["-c"], path, entry))
 
 
-def _formatted(call: Call, form: str, path: str, entry: Entry) -> str:
+def _format_stat(call: Invocation, template: str, path: str, entry: FileEntry) -> str:
     kind = str(entry.kind)
-    if entry.kind is Kind.FILE and not entry.length:
+    if entry.kind is FileType.FILE and not entry.length:
         kind = "regular empty file"
     values = {
         "a": f"{entry.mode:o}",
         "U": entry.owner,
         "G": entry.group,
-        "F": call.translated(kind),
+        "F": call.translate(kind),
         "n": path,
         "s": str(entry.length),
-        "A": ls_mode(entry),
+        "A": format_ls_mode(entry),
         "N": f"'{path}'",
-        "Y": str(int(entry.modified or call.world.seed.born.timestamp())),
+        "Y": str(int(entry.modified or call.world.seed.created_at.timestamp())),
         # A file system that does not know says 0.
-        "W": str(int(entry.born or 0)),
+        "W": str(int(entry.created or 0)),
         "u": "0" if entry.owner == "root" else "1000",
         "g": "0" if entry.group == "root" else "1000",
     }
-    for unknown in set(re.findall("%(.?)", form)) - values.keys():
-        call.mystery(f"stat %{unknown}")
-    return re.sub("%(.?)", lambda match: values.get(match[1], "?"), form)
+    for unknown in set(re.findall("%(.?)", template)) - values.keys():
+        call.record_unsupported(f"stat %{unknown}")
+    return re.sub("%(.?)", lambda match: values.get(match[1], "?"), template)
 
 
-async def ls(call: Call) -> None:
+async def ls(call: Invocation) -> None:
     """`ls [-l] [-a] [-d] [-1] PATHS…`."""
-    options = call.options("-l -a|-A -d -1 -h -n -q", rc=2)
+    options = call.parse_options("-l -a|-A -d -1 -h -n -q", rc=2)
 
-    def show(name: str, entry: Entry) -> None:
-        when = f"{call.world.seed.born:%b %e %H:%M}"
+    def show(name: str, entry: FileEntry) -> None:
+        when = f"{call.world.seed.created_at:%b %e %H:%M}"
         if "-l" in options:
-            name += f" -> {entry.target}" if entry.kind is Kind.LINK else ""
-            call.write(f"{ls_mode(entry)} 1 {entry.owner} {entry.group} {entry.length} {when} ")
-        call.say(name)
+            name += f" -> {entry.target}" if entry.kind is FileType.LINK else ""
+            call.write(
+                f"{format_ls_mode(entry)} 1 {entry.owner} {entry.group} {entry.length} {when} "
+            )
+        call.print_lines(name)
 
-    for path in options.rest or ["."]:
-        with call.trying(f"cannot access '{path}'", 2):
-            real, entry = call.files.resolve(call.path(path), call.user)
-            if entry.kind is not Kind.FOLDER or "-d" in options:
+    for path in options.positional or ["."]:
+        with call.report_file_errors(f"cannot access '{path}'", 2):
+            real, entry = call.files.resolve(call.make_absolute(path), call.user)
+            if entry.kind is not FileType.DIRECTORY or "-d" in options:
                 show(path, entry)
             elif not entry.allows(call.user, 4):
                 call.fail(f"ls: cannot open directory '{path}': {PERMISSION_DENIED}", 2)
             else:
-                call.write(f"{path}:\n" if options.rest[1:] else "")
+                call.write(f"{path}:\n" if options.positional[1:] else "")
                 call.write("total 0\n" if "-l" in options else "")
-                for name in call.files.children(real):
+                for name in call.files.list_directory(real):
                     if "-a" in options or not name.startswith("."):
-                        show(name, call.files.entry(posixpath.join(real, name), follow=False))
+                        show(name, call.files.get_entry(posixpath.join(real, name), follow=False))
 
 
-async def find(call: Call) -> None:
+async def find(call: Invocation) -> None:
     """`find PATHS… [-maxdepth N] [-name GLOB] [-type f|d|l] [( -name GLOB -o -name GLOB … )]`."""
     paths = list(takewhile(lambda word: not word.startswith(("-", "(")), call.arguments))
     words = [word for word in call.arguments[len(paths) :] if word != "-print"]
@@ -95,54 +105,54 @@ async def find(call: Call) -> None:
     globs = globs or [tests.get("-name", "*")]
 
     def visit(path: str, depth: int) -> None:
-        with call.trying(quoted(path)):
-            real, entry = call.files.resolve(call.path(path), call.user, follow=False)
+        with call.report_file_errors(gnu_quote(path)):
+            real, entry = call.files.resolve(call.make_absolute(path), call.user, follow=False)
             named = any(fnmatchcase(posixpath.basename(real), glob) for glob in globs)
-            typed = "-type" not in tests or entry.kind is _TYPES.get(tests["-type"])
+            typed = "-type" not in tests or entry.kind is _FILE_TYPES_BY_LETTER.get(tests["-type"])
             if named and typed and depth >= int(tests.get("-mindepth", 0)):
-                call.say(path)
-            if entry.kind is Kind.FOLDER and depth < int(tests.get("-maxdepth", 99)):
+                call.print_lines(path)
+            if entry.kind is FileType.DIRECTORY and depth < int(tests.get("-maxdepth", 99)):
                 if not entry.allows(call.user, 5):
                     raise FileError(path, PERMISSION_DENIED)
-                for name in call.files.children(real):
+                for name in call.files.list_directory(real):
                     visit(posixpath.join(path, name), depth + 1)
 
     for path in paths or ["."]:
         visit(path, 0)
 
 
-async def readlink(call: Call) -> None:
+async def readlink(call: Invocation) -> None:
     """`readlink [-f] PATHS…`."""
-    options = call.options("-f|-e")
-    for path in options.rest:
-        entry = call.shell.entry(path, follow="-f" in options)
+    options = call.parse_options("-f|-e")
+    for path in options.positional:
+        entry = call.shell.find_entry(path, follow="-f" in options)
         if entry and "-f" in options:
-            call.say(call.files.resolve(call.path(path), call.user)[0])
-        elif entry and entry.kind is Kind.LINK:
-            call.say(entry.target)
+            call.print_lines(call.files.resolve(call.make_absolute(path), call.user)[0])
+        elif entry and entry.kind is FileType.LINK:
+            call.print_lines(entry.target)
         else:
             call.rc = 1
 
 
-async def test(call: Call) -> int:
+async def test(call: Invocation) -> int:
     """`test EXPRESSION` and `[ EXPRESSION ]` with one operator, and `!`."""
     words = list(call.arguments)
     if call.name == "[" and (not words or words.pop() != "]"):
         raise UsageError("[: missing `]'", 2)
-    return 0 if _holds(call, words) else 1
+    return 0 if _evaluate_test_expression(call, words) else 1
 
 
-def _holds(call: Call, words: list[str]) -> bool:
-    match words:
+def _evaluate_test_expression(call: Invocation, arguments: list[str]) -> bool:
+    match arguments:
         case ["!", *rest]:
-            return not _holds(call, rest)
+            return not _evaluate_test_expression(call, rest)
         case [] | [_]:
-            return any(words)
+            return any(arguments)
         case ["-z" | "-n" as sign, text]:
             return bool(text) == (sign == "-n")
         case [sign, path]:
-            entry = call.shell.entry(path, follow=sign not in ("-L", "-h"))
-            return entry is not None and _is(call, entry, sign)
+            entry = call.shell.find_entry(path, follow=sign not in ("-L", "-h"))
+            return entry is not None and _evaluate_file_test(call, entry, sign)
         case [left, "=" | "==" | "!=" as sign, right]:
             return (left == right) != (sign == "!=")
         case [left, "-eq" | "-ne" | "-gt" | "-ge" | "-lt" | "-le" as sign, right]:
@@ -153,13 +163,18 @@ def _holds(call: Call, words: list[str]) -> bool:
     raise UsageError(f"{call.name}: too many arguments", 2)
 
 
-def _is(call: Call, entry: Entry, sign: str) -> bool:
-    if kind := {"-f": Kind.FILE, "-d": Kind.FOLDER, "-L": Kind.LINK, "-h": Kind.LINK}.get(sign):
+def _evaluate_file_test(call: Invocation, entry: FileEntry, flag: str) -> bool:
+    if kind := {
+        "-f": FileType.FILE,
+        "-d": FileType.DIRECTORY,
+        "-L": FileType.LINK,
+        "-h": FileType.LINK,
+    }.get(flag):
         return entry.kind is kind
-    if need := {"-r": 4, "-w": 2, "-x": 1}.get(sign):
+    if need := {"-r": 4, "-w": 2, "-x": 1}.get(flag):
         return entry.allows(call.user, need)
-    if sign in ("-p", "-S"):  # The lab has neither pipes nor sockets among its files.
+    if flag in ("-p", "-S"):  # The lab has neither pipes nor sockets among its files.
         return False
-    if sign not in ("-e", "-s"):
-        raise UsageError(f"{call.name}: {sign}: unary operator expected", 2)
-    return sign == "-e" or entry.length > 0
+    if flag not in ("-e", "-s"):
+        raise UsageError(f"{call.name}: {flag}: unary operator expected", 2)
+    return flag == "-e" or entry.length > 0

@@ -3,80 +3,86 @@
 import asyncio
 import re
 
+from rke2_acceptance.lab.components.ceph.network import is_ceph_address
 from rke2_acceptance.lab.model import layout
-from rke2_acceptance.lab.model.host import Link
-from rke2_acceptance.lab.model.world import Door
-from rke2_acceptance.lab.subjects.ceph.network import inside
-from rke2_acceptance.lab.tools.call import INVALID, Call, UsageError
+from rke2_acceptance.lab.model.host import LinkState
+from rke2_acceptance.lab.model.world import TcpOutcome
+from rke2_acceptance.lab.tools.call import INVALID_OPTION_TEMPLATE, Invocation, UsageError
 
-SYN_PATIENCE = 127.0
+SYN_TIMEOUT_SECONDS = 127.0
 """Seconds for which the kernel repeats a lost SYN."""
-REASONS = {
-    Door.REFUSED: "Connection refused",
-    Door.NO_ROUTE: "No route to host",
-    Door.DROPPED: "Connection timed out",
+CONNECT_ERROR_MESSAGES = {
+    TcpOutcome.REFUSED: "Connection refused",
+    TcpOutcome.NO_ROUTE: "No route to host",
+    TcpOutcome.DROPPED: "Connection timed out",
 }
 
 
-async def ping(call: Call) -> int:
+async def ping(call: Invocation) -> int:
     """`ping -c N [-W S] [-i S] [-s SIZE] [-M do] ADDRESS`, without waiting between packets."""
-    usage = INVALID + "\nUsage\n  ping [options] <destination>\n"
-    options = call.options("-n -q -4 -O", "-c -W -w -i -s -M -I", usage, 2)
-    if len(options.rest) != 1:
+    usage = INVALID_OPTION_TEMPLATE + "\nUsage\n  ping [options] <destination>\n"
+    options = call.parse_options("-n -q -4 -O", "-c -W -w -i -s -M -I", usage, 2)
+    if len(options.positional) != 1:
         raise UsageError("ping: usage error: Destination address required")
-    world, target = call.world, options.rest[0]
+    world, target = call.world, options.positional[0]
     if not re.fullmatch(r"[0-9.]+", target):
         return call.fail(f"ping: {target}: Name or service not known", 2)
     count, size = int(options.get("-c") or 1), int(options.get("-s") or 56)
 
     def statistics(received: int, last: str = "", *, errors: bool = False) -> int:
-        call.say("", f"--- {target} ping statistics ---")
+        call.print_lines("", f"--- {target} ping statistics ---")
         call.write(f"{count} packets transmitted, {received} received, ")
         call.write(f"+{count} errors, " if errors else "")
         share = 100 * (count - received) / count
-        call.say(f"{share:.6g}% packet loss, time {1001 * (count - 1)}ms", last)
+        call.print_lines(f"{share:.6g}% packet loss, time {1001 * (count - 1)}ms", last)
         return 0 if received else 1
 
-    call.say(f"PING {target} ({target}) {size}({size + 28}) bytes of data.")
+    call.print_lines(f"PING {target} ({target}) {size}({size + 28}) bytes of data.")
     if options.get("-M") == "do" and size > 1472:
-        call.complain("\n".join(["ping: local error: message too long, mtu=1500"] * count))
+        call.print_error("\n".join(["ping: local error: message too long, mtu=1500"] * count))
         return statistics(0, errors=True)
-    host = call.host if target.startswith("127.") else world.owner_of(target, call.host)
-    alive = host is not None and (host is call.host or host.link is Link.UP)
+    host = call.host if target.startswith("127.") else world.find_host_by_address(target, call.host)
+    alive = host is not None and (host is call.host or host.link is LinkState.UP)
     # Who finds that nobody is there: the host itself on its own link, the gateway behind it.
     finder, absent, ttl = call.host.machine, host is None, 64
-    if inside(target):
-        alive = world.ceph_lan.passes(world, call.host, target)
-        finder, absent, ttl = world.layout.gateway, world.ceph_lan.off(target), 63
+    if is_ceph_address(target):
+        alive = world.ceph_lan.can_reach_monitor(world, call.host, target)
+        finder, absent, ttl = (
+            world.layout.gateway,
+            world.ceph_lan.is_monitor_powered_off(target),
+            63,
+        )
     if absent and "-q" not in options:
         for index in range(1, count + 1):
-            call.say(f"From {finder.address} icmp_seq={index} Destination Host Unreachable")
+            call.print_lines(f"From {finder.address} icmp_seq={index} Destination Host Unreachable")
         return statistics(0, "pipe 3", errors=True)
-    lost = world.ping_lost if target == layout.VIP else 0
+    lost = world.lost_ping_count if target == layout.VIP else 0
     if not alive or lost >= count:
         return statistics(0)
     times = [0.31 + 0.05 * (index % 3) for index in range(count - lost)]
     for index, time in enumerate([] if "-q" in options else times, 1 + lost):
-        call.say(f"{size + 8} bytes from {target}: icmp_seq={index} ttl={ttl} time={time:.3f} ms")
+        call.print_lines(
+            f"{size + 8} bytes from {target}: icmp_seq={index} ttl={ttl} time={time:.3f} ms"
+        )
     spread = f"{min(times):.3f}/{sum(times) / len(times):.3f}/{max(times):.3f}"
     return statistics(len(times), f"rtt min/avg/max/mdev = {spread}/0.041 ms")
 
 
-async def nc(call: Call) -> int:
+async def nc(call: Invocation) -> int:
     """OpenBSD's `nc -z [-v] [-w S] ADDRESS PORT`; every text is on stderr."""
-    options = call.options("-z -v -n -4", "-w", INVALID)
-    if len(options.rest) != 2 or "-z" not in options:
+    options = call.parse_options("-z -v -n -4", "-w", INVALID_OPTION_TEMPLATE)
+    if len(options.positional) != 2 or "-z" not in options:
         raise UsageError("usage: nc [-46CDdFhklNnrStUuvZz] [destination] [port]")
-    address, port = options.rest
-    door = call.world.connect(call.host, address, int(port)).door
+    address, port = options.positional
+    door = call.world.connect(call.host, address, int(port)).outcome
     text = f"{call.name}: connect to {address} port {port} (tcp) "
-    if door is Door.OPEN:
+    if door is TcpOutcome.OPEN:
         text = f"Connection to {address} {port} port [tcp/*] succeeded!"
-    elif door is Door.DROPPED:
-        await asyncio.sleep(float(options.get("-w") or SYN_PATIENCE))
+    elif door is TcpOutcome.DROPPED:
+        await asyncio.sleep(float(options.get("-w") or SYN_TIMEOUT_SECONDS))
         text += "timed out: Operation now in progress"
     else:
-        text += f"failed: {REASONS[door]}"
+        text += f"failed: {CONNECT_ERROR_MESSAGES[door]}"
     if "-v" in options:
-        call.complain(text)
-    return 0 if door is Door.OPEN else 1
+        call.print_error(text)
+    return 0 if door is TcpOutcome.OPEN else 1

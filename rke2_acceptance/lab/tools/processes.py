@@ -2,10 +2,10 @@
 
 import re
 
-from rke2_acceptance.lab.model.world import AGENT, KEEPALIVED, LISTENERS
-from rke2_acceptance.lab.tools.call import INVALID, Call, UsageError
+from rke2_acceptance.lab.model.world import AGENT_UNIT, KEEPALIVED_UNIT, PROCESS_BY_PORT
+from rke2_acceptance.lab.tools.call import INVALID_OPTION_TEMPLATE, Invocation, UsageError
 
-_COMMANDS = {
+_PID_AND_COMMAND_BY_PROCESS = {
     "etcd": (3011, "etcd --config-file=/var/lib/rancher/rke2/server/db/etcd/config"),
     "kube-apiserver": (3102, "kube-apiserver --advertise-address={address} --anonymous-auth=false"),
     "kube-controller-manager": (3160, "kube-controller-manager --allocate-node-cidrs=true"),
@@ -15,45 +15,57 @@ _COMMANDS = {
     "supervisor": (2877, "/usr/local/bin/rke2 server"),
     "kube-proxy": (3240, "kube-proxy --cluster-cidr=10.64.0.0/14"),
 }
-_OF_UNITS = {
+_COMMAND_BY_UNIT = {
     "ssh.service": "/usr/sbin/sshd -D",
-    KEEPALIVED: "/usr/sbin/keepalived --dont-fork",
-    AGENT: "/usr/local/bin/rke2 agent",
+    KEEPALIVED_UNIT: "/usr/sbin/keepalived --dont-fork",
+    AGENT_UNIT: "/usr/local/bin/rke2 agent",
 }
 
 
-async def ss(call: Call) -> None:
+async def ss(call: Invocation) -> None:
     """`ss -Hltn ['( sport = :A or sport = :B )']`."""
-    options = call.options("-H -l|--listening -t|--tcp -n|--numeric -p -4", refuse=INVALID)
+    options = call.parse_options(
+        "-H -l|--listening -t|--tcp -n|--numeric -p -4", error_template=INVALID_OPTION_TEMPLATE
+    )
     if {"-l", "-t", "-n"} - options.values.keys():
         raise UsageError("ss: the lab lists with -ltn only")
-    wanted = " ".join(options.rest).strip("() ")
+    wanted = " ".join(options.positional).strip("() ")
     if wanted and not re.fullmatch(r"sport = :\d+( +or +sport = :\d+)*", wanted):
         raise UsageError('ss: bison bellows (while parsing filter): "syntax error!"')
     if "-H" not in options:
-        call.say("State  Recv-Q Send-Q Local Address:Port Peer Address:PortProcess")
-    for port in [22, *sorted(port for port in LISTENERS if LISTENERS[port] in call.host.processes)]:
+        call.print_lines("State  Recv-Q Send-Q Local Address:Port Peer Address:PortProcess")
+    for port in [
+        22,
+        *sorted(port for port in PROCESS_BY_PORT if PROCESS_BY_PORT[port] in call.host.processes),
+    ]:
         if not wanted or f":{port}" in wanted.split():
-            bound = LISTENERS.get(port) == "etcd"
+            bound = PROCESS_BY_PORT.get(port) == "etcd"
             peer = "0.0.0.0:*" if bound else "*:*"
             for address in ("127.0.0.1", call.host.machine.address) if bound else ("*",):
-                call.say(f"LISTEN 0      4096   {f'{address}:{port}':>18} {peer:>13}")
+                call.print_lines(f"LISTEN 0      4096   {f'{address}:{port}':>18} {peer:>13}")
 
 
-async def pgrep(call: Call) -> int:
+async def pgrep(call: Invocation) -> int:
     """`pgrep [-a|-l] [-x] [-f] PATTERN`: 1 when nothing matches."""
-    options = call.options("-a -x -f -l", refuse=INVALID, rc=2)
-    if len(options.rest) != 1:
+    options = call.parse_options("-a -x -f -l", error_template=INVALID_OPTION_TEMPLATE, rc=2)
+    if len(options.positional) != 1:
         raise UsageError("pgrep: no matching criteria specified", 2)
     matches = re.fullmatch if "-x" in options else re.search
     rc = 1
-    running = [_COMMANDS[process] for process in call.host.processes & set(_COMMANDS)]
-    units = [unit for unit in call.host.units.values() if unit.pid and unit.name in _OF_UNITS]
-    for pid, command in sorted(running + [(unit.pid, _OF_UNITS[unit.name]) for unit in units]):
+    running = [
+        _PID_AND_COMMAND_BY_PROCESS[process]
+        for process in call.host.processes & set(_PID_AND_COMMAND_BY_PROCESS)
+    ]
+    units = [
+        unit for unit in call.host.units.values() if unit.pid and unit.name in _COMMAND_BY_UNIT
+    ]
+    for pid, command in sorted(
+        running + [(unit.pid, _COMMAND_BY_UNIT[unit.name]) for unit in units]
+    ):
         line = command.format(address=call.host.machine.address)
         name = line.split()[0].rpartition("/")[2][:15]
-        if matches(options.rest[0], line if "-f" in options else name):
+        if matches(options.positional[0], line if "-f" in options else name):
             shown = f" {line}" if "-a" in options else f" {name}" if "-l" in options else ""
-            call.say(f"{pid}{shown}")
+            call.print_lines(f"{pid}{shown}")
             rc = 0
     return rc

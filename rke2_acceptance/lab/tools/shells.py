@@ -2,97 +2,109 @@
 
 import asyncio
 
-from rke2_acceptance.lab.tools.call import INVALID, Call, quoted
+from rke2_acceptance.lab.tools.call import INVALID_OPTION_TEMPLATE, Invocation, gnu_quote
 
 _SECURE_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/snap/bin"
 
 
-async def true(_call: Call) -> None:
+async def true(_call: Invocation) -> None:
     """`true`."""
 
 
-async def false(_call: Call) -> int:
+async def false(_call: Invocation) -> int:
     """`false`."""
     return 1
 
 
-async def bash(call: Call) -> int:
+async def bash(call: Invocation) -> int:
     """`bash -c LINE [NAME ARGS…]`, `bash FILE` or a script on stdin; `sh` but for its texts."""
     flags = "-e -u -x -l|--login --norc --noprofile -s"
-    options = call.options(flags, "-c -o", "{name}: {flag}: invalid option", 2, stop_at_first=True)
-    shell = call.shell.child(name="bash: line 1" if call.name == "bash" else f"{call.name}: 1")
+    options = call.parse_options(
+        flags, "-c -o", "{name}: {flag}: invalid option", 2, stop_at_first=True
+    )
+    shell = call.shell.fork(name="bash: line 1" if call.name == "bash" else f"{call.name}: 1")
     shell.errexit, shell.pipefail = "-e" in options, options.get("-o") == "pipefail"
     shell.nounset = "-u" in options
-    words = options.rest if options.rest and "-s" not in options else [call.name, *options.rest]
-    shell.zero, *shell.arguments = words
+    words = (
+        options.positional
+        if options.positional and "-s" not in options
+        else [call.name, *options.positional]
+    )
+    shell.script_name, *shell.arguments = words
     if "-c" in options:
         return await shell.run_line(options.values["-c"], call.streams)
-    with call.trying(shell.zero, 127):
-        text = call.read(shell.zero) if words == options.rest else await call.streams.stdin.read()
+    with call.report_file_errors(shell.script_name, 127):
+        text = (
+            call.read_file(shell.script_name)
+            if words == options.positional
+            else await call.streams.stdin.read()
+        )
     return call.rc or await shell.run_line(text.decode(errors="replace"), call.streams)
 
 
 dash = bash
 
 
-async def env(call: Call) -> int:
+async def env(call: Invocation) -> int:
     """`env [-0] [NAME=VALUE…] [COMMAND …]`."""
-    options = call.options("-0", rc=125, stop_at_first=True)
-    words, end = options.rest, "\0" if "-0" in options else "\n"
-    shell = call.shell.child(variables=call.shell.variables | _take_assignments(words))
+    options = call.parse_options("-0", rc=125, stop_at_first=True)
+    words, end = options.positional, "\0" if "-0" in options else "\n"
+    shell = call.shell.fork(variables=call.shell.variables | _pop_assignments(words))
     if not words:
         call.write("".join(f"{key}={value}{end}" for key, value in shell.variables.items()))
         return 0
-    if path := shell.find(words[0]):
+    if path := shell.find_executable(words[0]):
         return await shell.execute_path(path, words, call.streams)
-    return call.fail(f"env: {quoted(words[0])}: No such file or directory", 127)
+    return call.fail(f"env: {gnu_quote(words[0])}: No such file or directory", 127)
 
 
-def _take_assignments(words: list[str]) -> dict[str, str]:
+def _pop_assignments(arguments: list[str]) -> dict[str, str]:
     taken = {}
-    while words and "=" in words[0]:
-        key, _, value = words.pop(0).partition("=")
+    while arguments and "=" in arguments[0]:
+        key, _, value = arguments.pop(0).partition("=")
         taken[key] = value
     return taken
 
 
-async def sudo(call: Call) -> int:
+async def sudo(call: Invocation) -> int:
     """`sudo [-n] [-u USER] COMMAND …` 1.9; ubuntu needs no password unless a fault says so."""
     flags, usage = "-n|--non-interactive -E -H -i -l -v|-k", "\nusage: sudo -h | -K | -k | -V"
-    options = call.options(flags, "-u|--user", INVALID + usage, stop_at_first=True)
-    user, words = options.get("-u") or "root", options.rest
+    options = call.parse_options(
+        flags, "-u|--user", INVALID_OPTION_TEMPLATE + usage, stop_at_first=True
+    )
+    user, words = options.get("-u") or "root", options.positional
     if not call.host.sudo and call.user != "root":
         if "-n" not in options:
-            call.complain(
+            call.print_error(
                 "sudo: a terminal is required to read the password; either use the -S option to "
                 "read from standard input or configure an askpass helper"
             )
         return call.fail("sudo: a password is required")
     if f"\n{user}:" not in "\n" + call.files.read("/etc/passwd").decode():
-        call.complain(f"sudo: unknown user {user}")
+        call.print_error(f"sudo: unknown user {user}")
         return call.fail("sudo: error initializing audit plugin sudoers_audit")
     if "-l" in options:
-        call.say(f"User {call.user} may run the following commands on {call.host.name}:")
-        call.say("    (ALL) NOPASSWD: ALL")
+        call.print_lines(f"User {call.user} may run the following commands on {call.host.name}:")
+        call.print_lines("    (ALL) NOPASSWD: ALL")
     if "-l" in options or "-v" in options:
         return 0
     home, before = "/root" if user == "root" else f"/home/{user}", call.shell.variables
     variables = {"HOME": home, "USER": user, "LOGNAME": user, "PATH": _SECURE_PATH}
     variables |= {key: before[key] for key in before if key.startswith(("LANG", "LC_"))}
-    variables |= {"SUDO_USER": call.user} | _take_assignments(words)
-    shell = call.shell.child(user=user, variables=variables, name="bash: line 1")
-    if words and (path := shell.find(words[0])):
+    variables |= {"SUDO_USER": call.user} | _pop_assignments(words)
+    shell = call.shell.fork(user=user, variables=variables, name="bash: line 1")
+    if words and (path := shell.find_executable(words[0])):
         return await shell.execute_path(path, words, call.streams)
     return call.fail(f"sudo: {words[0]}: command not found") if words else 1
 
 
-async def xargs(call: Call) -> None:
+async def xargs(call: Invocation) -> None:
     """`xargs [-r] [-0] [-n N|-I MARK] [COMMAND …]`."""
-    options = call.options("-r -0", "-n -I -P", stop_at_first=True)
+    options = call.parse_options("-r -0", "-n -I -P", stop_at_first=True)
     text = (await call.streams.stdin.read()).decode(errors="surrogateescape")
     mark = options.get("-I")
     items = list(filter(None, text.split("\0" if "-0" in options else "\n" if mark else None)))
-    size, command = int(options.get("-n") or len(items) or 1), options.rest or ["echo"]
+    size, command = int(options.get("-n") or len(items) or 1), options.positional or ["echo"]
     starts = range(0, len(items) or (0 if "-r" in options else 1), size)
     lines = [command + items[at : at + size] for at in starts]
     if mark:
@@ -102,16 +114,18 @@ async def xargs(call: Call) -> None:
             call.rc = 123
 
 
-async def flock(call: Call) -> int:
+async def flock(call: Invocation) -> int:
     """`flock [-o] [-w SECONDS] [-E STATUS] FILE COMMAND…`."""
-    options = call.options("-o", "-w -E", stop_at_first=True)
-    lock = call.host.jobs.locks.setdefault(call.path(options.rest[0]), asyncio.Lock())
+    options = call.parse_options("-o", "-w -E", stop_at_first=True)
+    lock = call.host.jobs.locks.setdefault(
+        call.make_absolute(options.positional[0]), asyncio.Lock()
+    )
     try:
         async with asyncio.timeout(float(options.get("-w") or 0) or None):
             await lock.acquire()
     except TimeoutError:
         return int(options.get("-E") or 1)
     try:
-        return await call.shell.execute(options.rest[1:], call.streams)
+        return await call.shell.execute(options.positional[1:], call.streams)
     finally:
         lock.release()

@@ -5,12 +5,12 @@ import re
 from dataclasses import replace
 from itertools import groupby
 
-from rke2_acceptance.lab.model.filesystem import Kind
-from rke2_acceptance.lab.tools.call import Call, Options, UsageError
-from rke2_acceptance.lab.tools.files import inputs
+from rke2_acceptance.lab.model.filesystem import FileType
+from rke2_acceptance.lab.tools.call import Invocation, ParsedOptions, UsageError
+from rke2_acceptance.lab.tools.files import read_inputs
 
 _ESCAPES = {"n": "\n", "t": "\t", "\\": "\\", "r": "\r", "0": "\0", "e": "\x1b"}
-_CLASSES = {
+_POSIX_CHARACTER_CLASSES = {
     "[:space:]": r"\s",
     "[:digit:]": "0-9",
     "[:alpha:]": "a-zA-Z",
@@ -20,29 +20,33 @@ _CLASSES = {
     "[:lower:]": "a-z",
     "[:xdigit:]": "0-9a-fA-F",
 }
-_PART = r"(?:\\.|(?!(?P=by)).)*"
-_EDIT = re.compile(
+_SED_DELIMITED_PART = r"(?:\\.|(?!(?P=by)).)*"
+_SED_COMMAND_PATTERN = re.compile(
     r"\s*(?:/(?P<where>(?:[^/\\]|\\.)*)/|(?P<first>\d+)(?:,(?P<last>\d+))?)?\s*(?P<but>!?)"
-    rf"(?P<command>[dp]|s(?P<by>[^\s\w\\])(?P<old>{_PART})(?P=by)(?P<new>{_PART})(?P=by)"
+    rf"(?P<command>[dp]|s(?P<by>[^\s\w\\])(?P<old>{_SED_DELIMITED_PART})(?P=by)(?P<new>{_SED_DELIMITED_PART})(?P=by)"
     r"(?P<flags>[\dgp]*))\s*(?:;|$)"
 )
 
 
-def _unescaped(text: str) -> str:
+def _expand_escapes(text: str) -> str:
     return re.sub(r"\\(.)", lambda match: _ESCAPES.get(match[1], match[0]), text)
 
 
-def _lines(data: bytes, *, ends: bool = False) -> list[str]:
-    return data.decode(errors="surrogateescape").splitlines(ends)
+def _decode_lines(data: bytes, *, keep_ends: bool = False) -> list[str]:
+    return data.decode(errors="surrogateescape").splitlines(keep_ends)
 
 
-async def _all_lines(call: Call, options: Options) -> list[str]:
-    return [line for _, data in await inputs(call, options.rest) for line in _lines(data)]
+async def _read_input_lines(call: Invocation, options: ParsedOptions) -> list[str]:
+    return [
+        line
+        for _, data in await read_inputs(call, options.positional)
+        for line in _decode_lines(data)
+    ]
 
 
-def _posix(pattern: str, options: Options) -> str:
+def _translate_posix_regex(pattern: str, options: ParsedOptions) -> str:
     """A POSIX regular expression as Python's `re` wants it."""
-    for name, characters in _CLASSES.items():
+    for name, characters in _POSIX_CHARACTER_CLASSES.items():
         pattern = pattern.replace(name, characters)
     if "-E" in options:
         return pattern
@@ -50,23 +54,23 @@ def _posix(pattern: str, options: Options) -> str:
     return re.sub(r"\\([(){}|+?])|[(){}|+?]", lambda match: match[1] or "\\" + match[0], pattern)
 
 
-def _expressions(call: Call, options: Options) -> list[str]:
+def _pop_expressions(call: Invocation, options: ParsedOptions) -> list[str]:
     """Those of `-e`, or else the first argument, which is taken from the files."""
-    if "-e" not in options and not options.rest:
+    if "-e" not in options and not options.positional:
         raise UsageError(f"Usage: {call.name} [OPTION]... PATTERNS [FILE]...", 2)
-    return options.every("-e") or [options.rest.pop(0)]
+    return options.get_all("-e") or [options.positional.pop(0)]
 
 
-async def echo(call: Call) -> None:
+async def echo(call: Invocation) -> None:
     """`echo [-n] [-e] WORDS…`."""
     words, flags = list(call.arguments), ""
     while words and re.fullmatch("-[neE]+", words[0]):
         flags += words.pop(0)
     text = " ".join(words) + ("" if "n" in flags else "\n")
-    call.write(_unescaped(text) if "e" in flags else text)
+    call.write(_expand_escapes(text) if "e" in flags else text)
 
 
-async def printf(call: Call) -> None:
+async def printf(call: Invocation) -> None:
     """`printf FORMAT WORDS…` with %s, %d and escapes."""
     form, *words = call.arguments or ("%",)
 
@@ -77,71 +81,87 @@ async def printf(call: Call) -> None:
 
     while True:
         before = len(words)
-        call.write(re.sub("%(.?)", filled, _unescaped(form)))
+        call.write(re.sub("%(.?)", filled, _expand_escapes(form)))
         if len(words) in (0, before):
             return
 
 
-async def grep(call: Call) -> int:
+async def grep(call: Invocation) -> int:
     """`grep [OPTIONS] PATTERN FILES…`; 1 without a match."""
-    options = call.options("-E -F -i -v -q -c -o -w -x -n -s -h -r -a --color=never", "-e -m", rc=2)
-    wanted = _expressions(call, options)
-    pattern = "|".join(re.escape(e) if "-F" in options else _posix(e, options) for e in wanted)
+    options = call.parse_options(
+        "-E -F -i -v -q -c -o -w -x -n -s -h -r -a --color=never", "-e -m", rc=2
+    )
+    wanted = _pop_expressions(call, options)
+    pattern = "|".join(
+        re.escape(e) if "-F" in options else _translate_posix_regex(e, options) for e in wanted
+    )
     if "-x" in options:
         pattern = f"^(?:{pattern})$"
     if "-w" in options:
         pattern = rf"(?<!\w)(?:{pattern})(?!\w)"
     matcher = re.compile(pattern, re.IGNORECASE if "-i" in options else 0)
     matched = False
-    paths = options.rest
+    paths = options.positional
     if "-r" in options:
-        paths = [each for path in paths or ["."] for each in _below(call, path)] or ["/dev/null"]
-    reader = Call(call.shell, call.argv, replace(call.streams, err=bytearray()))
+        paths = [
+            each for path in paths or ["."] for each in _list_files_recursively(call, path)
+        ] or ["/dev/null"]
+    reader = Invocation(call.shell, call.argv, replace(call.streams, err=bytearray()))
     reader = reader if "-s" in options else call
-    for path, data in await inputs(reader, paths, 2):
-        prefix = f"{path}:" if (paths[1:] or paths != options.rest) and "-h" not in options else ""
-        lines = enumerate(_lines(data), 1)
+    for path, data in await read_inputs(reader, paths, 2):
+        prefix = (
+            f"{path}:" if (paths[1:] or paths != options.positional) and "-h" not in options else ""
+        )
+        lines = enumerate(_decode_lines(data), 1)
         hits = [(at, line) for at, line in lines if bool(matcher.search(line)) != ("-v" in options)]
         hits = hits[: int(options.get("-m") or len(hits))]
         matched = matched or bool(hits)
         if "-c" in options:
-            call.say(f"{prefix}{len(hits)}")
+            call.print_lines(f"{prefix}{len(hits)}")
         elif "-q" not in options:
             for at, line in hits:
                 parts = [each[0] for each in matcher.finditer(line)] if "-o" in options else [line]
-                call.say(*(prefix + (f"{at}:" if "-n" in options else "") + part for part in parts))
+                call.print_lines(
+                    *(prefix + (f"{at}:" if "-n" in options else "") + part for part in parts)
+                )
     return 0 if matched and "-q" in options else reader.rc or int(not matched)
 
 
-def _below(call: Call, path: str) -> list[str]:
+def _list_files_recursively(call: Invocation, path: str) -> list[str]:
     """The files of a folder and its folders, without links; what is closed stands for itself."""
-    entry = call.shell.entry(path)
-    if not entry or entry.kind is not Kind.FOLDER or not entry.allows(call.user, 5):
+    entry = call.shell.find_entry(path)
+    if not entry or entry.kind is not FileType.DIRECTORY or not entry.allows(call.user, 5):
         return [path]
-    real = call.files.resolve(call.path(path), call.user)[0]
-    inside = [posixpath.join(path, name) for name in call.files.children(real)]
-    plain = [p for p in inside if (e := call.shell.entry(p, follow=False)) and not e.target]
-    return [each for below in plain for each in _below(call, below)]
+    real = call.files.resolve(call.make_absolute(path), call.user)[0]
+    inside = [posixpath.join(path, name) for name in call.files.list_directory(real)]
+    plain = [p for p in inside if (e := call.shell.find_entry(p, follow=False)) and not e.target]
+    return [each for below in plain for each in _list_files_recursively(call, below)]
 
 
-async def sed(call: Call) -> None:
+async def sed(call: Invocation) -> None:
     """`sed [-n] [-E] SCRIPT FILES…`: d, p and s; at a line, a range or /a pattern/, or `!` not."""
-    options = call.options("-n -E|-r", "-e")
-    script = ";".join(_expressions(call, options))
-    if unknown := _EDIT.sub("", script):
+    options = call.parse_options("-n -E|-r", "-e")
+    script = ";".join(_pop_expressions(call, options))
+    if unknown := _SED_COMMAND_PATTERN.sub("", script):
         raise UsageError(f"sed: -e expression #1: unknown command: `{unknown}'")
-    edits = list(_EDIT.finditer(script))
-    for _, data in await inputs(call, options.rest, 2):
-        for at, line in enumerate(_lines(data, ends=True), 1):
-            _edit(call, options, edits, at, line)
+    edits = list(_SED_COMMAND_PATTERN.finditer(script))
+    for _, data in await read_inputs(call, options.positional, 2):
+        for at, line in enumerate(_decode_lines(data, keep_ends=True), 1):
+            _apply_sed_commands(call, options, edits, at, line)
 
 
-def _edit(call: Call, options: Options, edits: list[re.Match[str]], at: int, line: str) -> None:
+def _apply_sed_commands(
+    call: Invocation,
+    options: ParsedOptions,
+    edits: list[re.Match[str]],
+    line_number: int,
+    line: str,
+) -> None:
     line, end, _ = line.partition("\n")
     for edit in edits:
-        chosen = bool(re.search(_posix(edit["where"] or "", options), line))
+        chosen = bool(re.search(_translate_posix_regex(edit["where"] or "", options), line))
         if edit["first"]:
-            chosen = int(edit["first"]) <= at <= int(edit["last"] or edit["first"])
+            chosen = int(edit["first"]) <= line_number <= int(edit["last"] or edit["first"])
         if chosen == bool(edit["but"]):
             continue
         if edit["command"] == "d":
@@ -151,7 +171,7 @@ def _edit(call: Call, options: Options, edits: list[re.Match[str]], at: int, lin
             continue
         # A number among the flags is that match; with `g`, from that match on.
         first = int(edit["flags"].strip("gp") or 1)
-        matches = list(re.finditer(_posix(edit["old"], options), line))[first - 1 :]
+        matches = list(re.finditer(_translate_posix_regex(edit["old"], options), line))[first - 1 :]
         new = re.sub(r"(?<!\\)&", r"\\g<0>", edit["new"])
         for match in reversed(matches if "g" in edit["flags"] else matches[:1]):
             line = line[: match.start()] + match.expand(new) + line[match.end() :]
@@ -161,39 +181,39 @@ def _edit(call: Call, options: Options, edits: list[re.Match[str]], at: int, lin
         call.write(line + end)
 
 
-async def cut(call: Call) -> None:
+async def cut(call: Invocation) -> None:
     """`cut -d C -f LIST`."""
-    options = call.options(valued="-d -f")
+    options = call.parse_options(value_flags="-d -f")
     fields, delimiter = options.get("-f") or "", options.get("-d") or "\t"
     if not re.fullmatch(r"[\d,]+", fields):
         raise UsageError("cut: you must specify a list of bytes, characters, or fields")
-    for line in await _all_lines(call, options):
+    for line in await _read_input_lines(call, options):
         parts = line.split(delimiter)
         chosen = [part for at, part in enumerate(parts, 1) if str(at) in fields.split(",")]
-        call.say(delimiter.join(chosen) if len(parts) > 1 else line)
+        call.print_lines(delimiter.join(chosen) if len(parts) > 1 else line)
 
 
-async def sort(call: Call) -> None:
+async def sort(call: Invocation) -> None:
     """`sort [-u] [-r] [-n]`."""
-    options = call.options("-u -r -n", rc=2)
-    lines = await _all_lines(call, options)
+    options = call.parse_options("-u -r -n", rc=2)
+    lines = await _read_input_lines(call, options)
     lines = sorted(set(lines) if "-u" in options else lines)
     if "-n" in options:
         lines.sort(key=lambda line: int(match[0]) if (match := re.match(r"\s*-?\d+", line)) else 0)
-    call.say(*(lines[::-1] if "-r" in options else lines))
+    call.print_lines(*(lines[::-1] if "-r" in options else lines))
 
 
-async def uniq(call: Call) -> None:
+async def uniq(call: Invocation) -> None:
     """`uniq [-c]`."""
-    options = call.options("-c")
-    for line, same in groupby(await _all_lines(call, options)):
-        call.say(f"{len(list(same)):7} {line}" if "-c" in options else line)
+    options = call.parse_options("-c")
+    for line, same in groupby(await _read_input_lines(call, options)):
+        call.print_lines(f"{len(list(same)):7} {line}" if "-c" in options else line)
 
 
-async def tr(call: Call) -> None:
+async def tr(call: Invocation) -> None:
     """`tr -d SET` and `tr SET SET`, without ranges."""
-    options, data = call.options("-d"), await call.streams.stdin.read()
-    sets = [_unescaped(word).encode() for word in options.rest]
+    options, data = call.parse_options("-d"), await call.streams.stdin.read()
+    sets = [_expand_escapes(word).encode() for word in options.positional]
     if len(sets) != (1 if "-d" in options else 2) or re.search(rb"[-\[]", b"".join(sets)):
         raise UsageError("tr: missing operand")
     old, new = sets[0], sets[-1]

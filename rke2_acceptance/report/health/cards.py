@@ -4,58 +4,58 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.health.results import Finding, Level, get_findings
-from rke2_acceptance.applylog.visible import one_line
-from rke2_acceptance.inventory.text import first_of, several
+from rke2_acceptance.inventory.text import format_count, format_first_names
 from rke2_acceptance.report import advice
-from rke2_acceptance.report.cards import RED, Card
+from rke2_acceptance.report.cards import FAILING_VERDICTS, Card
 from rke2_acceptance.report.health.causes import Problem, group_by_cause
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-    from rke2_acceptance.applylog.counting.log import Log
     from rke2_acceptance.applylog.record import GateRecord
+    from rke2_acceptance.applylog.state.log_state import LogState
 
 _MAX_NAMED_CHECKS: Final = 8
 
 
-def has_cards(record: GateRecord) -> bool:
+def has_health_cards(record: GateRecord) -> bool:
     """Return whether the row's own findings explain its verdict.
 
     They do not in a row of an earlier release, or if the check was interrupted.
     """
     levels = {finding.level.value for finding in get_findings(record)}
-    return record.verdict.value in levels if record.verdict in RED else bool(levels)
+    return record.verdict.value in levels if record.verdict in FAILING_VERDICTS else bool(levels)
 
 
-def make_cards(records: Sequence[GateRecord], log: Log) -> list[Card]:
+def build_health_cards(records: Sequence[GateRecord], log: LogState) -> list[Card]:
     """Return a card for each cause, warnings included, most urgent first."""
-    by_check = {record.gate: record for record in records if has_cards(record)}
+    by_check = {record.gate: record for record in records if has_health_cards(record)}
     findings = [finding for record in by_check.values() for finding in get_findings(record)]
-    format_command = advice.typing_for(log)
+    format_command = advice.make_command_formatter(log)
     cards = []
     for problem in group_by_cause(findings):
         main = problem.main
         checks = _unique(finding.check for finding in (*problem.findings, *problem.symptoms))
         selection = [f"--check={','.join(checks)}"] if len(checks) <= _MAX_NAMED_CHECKS else []
-        rows = _make_rows(problem, checks)
+        rows = _build_rows(problem, checks)
         if main.level is not Level.WARN:
             rows["fix"] = rows["fix"] or [advice.REPAIR_FIRST]
             rows["re-run"] = [format_command("-m", "health", *selection)]
         cards.append(
             Card(
                 main.level.value,
-                one_line(main.check if main.level is Level.UNKNOWN else main.code),
-                one_line(main.headline),
-                {label: list(map(one_line, lines)) for label, lines in rows.items() if lines},
+                to_single_line(main.check if main.level is Level.UNKNOWN else main.code),
+                to_single_line(main.headline),
+                {label: list(map(to_single_line, lines)) for label, lines in rows.items() if lines},
                 records=[by_check[check] for check in checks if check in by_check],
             )
         )
     return cards
 
 
-def _make_rows(problem: Problem, checks: Sequence[str]) -> dict[str, list[str]]:
+def _build_rows(problem: Problem, checks: Sequence[str]) -> dict[str, list[str]]:
     main = problem.main
     everything = [*problem.findings, *problem.symptoms]
     others = [finding for finding in problem.findings[1:] if finding.level is not Level.UNKNOWN]
@@ -64,13 +64,13 @@ def _make_rows(problem: Problem, checks: Sequence[str]) -> dict[str, list[str]]:
     symptoms = [finding for finding in problem.symptoms if finding.level is not Level.UNKNOWN]
     unchecked = _unique(finding.check for finding in everything if finding.level is Level.UNKNOWN)
     if checks[1:] and unchecked:
-        names = first_of(unchecked, _MAX_NAMED_CHECKS)
-        incomplete = [f"{several(len(unchecked), 'check')} could not run completely: {names}"]
+        names = format_first_names(unchecked, _MAX_NAMED_CHECKS)
+        incomplete = [f"{format_count(len(unchecked), 'check')} could not run completely: {names}"]
     else:
         incomplete = []
     since = min(filter(None, (finding.since for finding in problem.findings)), default="")
     return {
-        "observed": [*main.details, *_summarize(others, beside=main)],
+        "observed": [*main.details, *_summarize(others, main_finding=main)],
         "effects": [*incomplete, *_summarize(symptoms)],
         "since": [f"{since[:16].replace('T', ' ')}Z"] if main.level is not Level.UNKNOWN else [],
         "diagnose": [] if main.waived else list(main.diagnose),
@@ -78,7 +78,7 @@ def _make_rows(problem: Problem, checks: Sequence[str]) -> dict[str, list[str]]:
     }
 
 
-def _summarize(findings: Iterable[Finding], beside: Finding | None = None) -> list[str]:
+def _summarize(findings: Iterable[Finding], main_finding: Finding | None = None) -> list[str]:
     """Return one line for each message, with all the subjects that have it."""
     groups: dict[tuple[str, str], list[Finding]] = {}
     for finding in findings:
@@ -86,10 +86,10 @@ def _summarize(findings: Iterable[Finding], beside: Finding | None = None) -> li
     lines = []
     for kind, group in groups.items():
         subjects = _unique(finding.subject for finding in group)
-        if beside and kind == _get_kind(beside):
-            lines.append(f"the same on {first_of(subjects, 5)}")
+        if main_finding and kind == _get_kind(main_finding):
+            lines.append(f"the same on {format_first_names(subjects, 5)}")
         else:
-            also = f" (also {first_of(subjects[1:], 3)})" if subjects[1:] else ""
+            also = f" (also {format_first_names(subjects[1:], 3)})" if subjects[1:] else ""
             lines.append(f"{group[0].headline}{also}")
     return lines
 

@@ -55,15 +55,15 @@ class Chart:
     end: datetime
 
 
-def make_charts(records: Sequence[GateRecord], history: HealthHistory) -> Iterator[Chart]:
+def build_charts(records: Sequence[GateRecord], history: HealthHistory) -> Iterator[Chart]:
     """Yield a chart for each measurement of these rows that has a trend."""
     for record in records:
         for group in values.group_measurements(record):
             if tracked := [measurement for measurement in group if measurement.trend]:
-                yield _make_chart(record, tracked, history.get(record.identity, record.gate))
+                yield _build_chart(record, tracked, history.get(record.identity, record.gate))
 
 
-def _make_chart(record: GateRecord, group: Sequence[Measurement], history: CheckHistory) -> Chart:
+def _build_chart(record: GateRecord, group: Sequence[Measurement], history: CheckHistory) -> Chart:
     drawn = group[:_MAX_SERIES]
     readings = [
         trend.points

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.health.results import Level, get_findings, get_measurements
-from rke2_acceptance.applylog.visible import one_line
 from rke2_acceptance.inventory.verdicts import Verdict
 
 if TYPE_CHECKING:
@@ -30,12 +30,12 @@ def format_number(value: float, unit: str) -> str:
     elif unit == "seconds" and 0 < abs(value) < 1:
         value, unit = value * 1000, "ms"
     number = f"{value:,.0f}" if abs(value) >= 100 else f"{round(value, 2) + 0:.3g}"
-    return one_line(f"{number} {_SYMBOLS.get(unit, unit)}".strip())
+    return to_single_line(f"{number} {_SYMBOLS.get(unit, unit)}".strip())
 
 
 def format_name(measurement: Measurement) -> str:
     """Return the name of a measurement as words."""
-    return one_line(measurement.name.replace("_", " "))
+    return to_single_line(measurement.name.replace("_", " "))
 
 
 def format_limit(measurement: Measurement) -> str:

@@ -4,19 +4,22 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.components.control_plane.health import check_control_plane_health
+from rke2_acceptance.components.restore.workloads_before_restore import (
+    ClusterWorkloads,
+    check_only_control_planes,
+)
 from rke2_acceptance.drills.health import HealthChecks
-from rke2_acceptance.subjects.control_plane.health import unhealthy
-from rke2_acceptance.subjects.restore.workloads_before_restore import Occupied, control_planes_only
 
 if TYPE_CHECKING:
-    from rke2_acceptance.asking.findings import Findings
-    from rke2_acceptance.asking.requests import Asker
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.queries.findings import Findings
+    from rke2_acceptance.queries.requests import Client
 
 
-def _occupied(cluster: Cluster, asker: Asker) -> Findings:
-    seen = Occupied(cluster, asker).seen_from.again(cluster.first_control_plane)
-    return control_planes_only(seen, cluster)
+def _check_only_control_planes(cluster: Cluster, client: Client) -> Findings:
+    seen = ClusterWorkloads(cluster, client).contents.refresh(cluster.first_control_plane)
+    return check_only_control_planes(seen, cluster)
 
 
-HEALTH = HealthChecks(unhealthy, _occupied)
+DRILL_HEALTH_CHECKS = HealthChecks(check_control_plane_health, _check_only_control_planes)

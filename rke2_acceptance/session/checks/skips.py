@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.reach.errors import CommandFailedError
-from rke2_acceptance.session.checks import running, wording
-from rke2_acceptance.session.marks import CHECK
-from rke2_acceptance.session.outcomes import Interrupted, SkippedError
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.session.checks import error_messages, execution
+from rke2_acceptance.session.marks import CUSTOM_CHECK
+from rke2_acceptance.session.outcomes import RunInterruptedError, SkippedError
 from rke2_acceptance.session.state import RUN
+from rke2_acceptance.transport.errors import CommandFailedError
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -27,7 +27,7 @@ def pytest_runtest_makereport(
     """
     report = yield
     run = item.config.stash.get(RUN, None)
-    if CHECK not in item.stash or run is None or run.current is None or run.current.not_run:
+    if CUSTOM_CHECK not in item.stash or run is None or run.current is None or run.current.not_run:
         return report
     xfail_reason = vars(report).pop("wasxfail", None)
     if call.excinfo is None:
@@ -37,31 +37,35 @@ def pytest_runtest_makereport(
     if not report.skipped:
         return report
     error = call.excinfo.value
-    if call.when == "teardown" or _could_not_check(error):
+    if call.when == "teardown" or _is_inconclusive(error):
         report.outcome = "failed"
-    elif unanswered := running.swallowed_error(item, run):
+    elif unanswered := execution.find_swallowed_error(item, run):
         report.outcome = "failed"
         _set_error(call, unanswered)
     else:
-        reason = _reason(error, xfail_reason)
-        allowed = item.config.option.rke2_allow_skips and item.stash[CHECK].deferrable
+        reason = _format_skip_reason(error, xfail_reason)
+        allowed = item.config.option.rke2_allow_skips and item.stash[CUSTOM_CHECK].deferrable
         _set_error(call, SkippedError(reason, allowed=allowed))
         report.longrepr = (str(item.path), 0, reason)
     return report
 
 
-def _could_not_check(error: BaseException) -> bool:
+def _is_inconclusive(error: BaseException) -> bool:
     """Return whether the check failed for another reason than the one that xfail expects."""
-    not_run = Undecided | Interrupted | pytest.FixtureLookupError
+    not_run = InconclusiveError | RunInterruptedError | pytest.FixtureLookupError
     return isinstance(error, not_run) and not isinstance(error, CommandFailedError)
 
 
-def _reason(error: BaseException, xfail_reason: str | None) -> str:
+def _format_skip_reason(error: BaseException, xfail_reason: str | None) -> str:
     if xfail_reason is None:
         return f"skipped: {error}".removesuffix(": ")
     if isinstance(error, pytest.xfail.Exception):
         return f"expected failure: {xfail_reason}".removesuffix(": ")
-    observed = str(error) if isinstance(error, Undecided) else wording.told(error)
+    observed = (
+        str(error)
+        if isinstance(error, InconclusiveError)
+        else error_messages.format_custom_check_error(error)
+    )
     return f"expected failure: {'; '.join(filter(None, [xfail_reason, observed]))}"
 
 

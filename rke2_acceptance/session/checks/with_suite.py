@@ -13,16 +13,16 @@ from typing import TYPE_CHECKING, Final
 import pytest
 
 from rke2_acceptance.gates import Phase
-from rke2_acceptance.inventory.installation import SUITE
-from rke2_acceptance.session.arguments import choice
-from rke2_acceptance.session.marks import gate_of
+from rke2_acceptance.inventory.installation import SUITE_DIR
+from rke2_acceptance.session.arguments import invocation
+from rke2_acceptance.session.marks import get_gate
 
 if TYPE_CHECKING:
     from collections.abc import Generator
     from pathlib import Path
 
-_TESTS: Final = SUITE / "tests"
-_SETTINGS: Final = SUITE / "pyproject.toml"
+_SUITE_TESTS_DIR: Final = SUITE_DIR / "tests"
+_SUITE_PYPROJECT: Final = SUITE_DIR / "pyproject.toml"
 _SUITE_ADDED: Final[pytest.StashKey[bool]] = pytest.StashKey()
 _STRICT_SETTINGS: Final = ("strict_markers", "strict_xfail", "strict_parametrization_ids")
 
@@ -32,7 +32,9 @@ class SuiteModule(pytest.Module):
 
     def _getobj(self) -> ModuleType:
         # Many of the suite's files share a base name, which pytest's default import mode refuses.
-        name = ".".join(["rke2_suite", *self.path.relative_to(_TESTS).with_suffix("").parts])
+        name = ".".join(
+            ["rke2_suite", *self.path.relative_to(_SUITE_TESTS_DIR).with_suffix("").parts]
+        )
         rewriter = self.config.pluginmanager.rewrite_hook
         loader = rewriter if hasattr(rewriter, "exec_module") else None
         spec = importlib.util.spec_from_file_location(name, self.path, loader=loader)  # type: ignore[arg-type]
@@ -46,13 +48,18 @@ class SuiteModule(pytest.Module):
 @pytest.hookimpl(tryfirst=True)
 def pytest_configure(config: pytest.Config) -> None:
     """Add the suite's tests if `-m` or `--gate` selects some and the paths name only others."""
-    own_settings, custom = config.inipath == _SETTINGS, choice.custom_paths(config)
+    own_settings, custom = config.inipath == _SUITE_PYPROJECT, invocation.list_custom_paths(config)
     if custom and own_settings:
         # The suite's strict settings would reject or fail tests that plain pytest accepts.
         config._inicache |= dict.fromkeys(_STRICT_SETTINGS, False)
-    selects_suite = config.option.gate or _suite_markers(config)
-    if selects_suite and custom and len(custom) == len(config.args) and choice.is_explicit(config):
-        config.args.insert(0, str(_TESTS))
+    selects_suite = config.option.gate or _list_selected_suite_markers(config)
+    if (
+        selects_suite
+        and custom
+        and len(custom) == len(config.args)
+        and invocation.is_explicit_suite_run(config)
+    ):
+        config.args.insert(0, str(_SUITE_TESTS_DIR))
         config.stash[_SUITE_ADDED] = True
 
 
@@ -60,35 +67,35 @@ def pytest_configure(config: pytest.Config) -> None:
 def pytest_sessionstart(session: pytest.Session) -> None:
     """Give the suite's tests what they need under another project's configuration."""
     config = session.config
-    if not choice.meant(config):
+    if not invocation.is_suite_run(config):
         return
     # The suite's conftest.py only loads plugins that are loaded by now, and pytest would refuse it
     # during collection. An empty plugin under its name keeps pytest from importing it.
-    conftest = str(SUITE / "conftest.py")
+    conftest = str(SUITE_DIR / "conftest.py")
     if not config.pluginmanager.hasplugin(conftest):
         config.pluginmanager.register(ModuleType("suite_conftest"), conftest)
-    if config.inipath == _SETTINGS:
+    if config.inipath == _SUITE_PYPROJECT:
         return
-    for marker in tomllib.loads(_SETTINGS.read_text("utf-8"))["tool"]["pytest"]["markers"]:
+    for marker in tomllib.loads(_SUITE_PYPROJECT.read_text("utf-8"))["tool"]["pytest"]["markers"]:
         if marker not in config.getini("markers"):
             config.addinivalue_line("markers", marker)
 
 
-def suite_module(path: Path, parent: pytest.Collector) -> pytest.Module | None:
+def create_suite_collector(path: Path, parent: pytest.Collector) -> pytest.Module | None:
     """Return the collector for a file of the suite, or None if pytest's own will do."""
-    if parent.config.inipath == _SETTINGS:
+    if parent.config.inipath == _SUITE_PYPROJECT:
         return None
-    return SuiteModule.from_parent(parent, path=path, nodeid=os.path.relpath(path, SUITE))
+    return SuiteModule.from_parent(parent, path=path, nodeid=os.path.relpath(path, SUITE_DIR))
 
 
-def custom_checks(config: pytest.Config, items: list[pytest.Item]) -> list[pytest.Item]:
+def list_custom_checks(config: pytest.Config, items: list[pytest.Item]) -> list[pytest.Item]:
     """Return the tests in the user's paths that run beside whichever gates are selected."""
-    paths = choice.custom_paths(config) if choice.is_explicit(config) else []
+    paths = invocation.list_custom_paths(config) if invocation.is_explicit_suite_run(config) else []
     return [
         item
         for item in items
         if any(map(item.path.resolve().is_relative_to, paths))
-        and not item.path.is_relative_to(_TESTS)
+        and not item.path.is_relative_to(_SUITE_TESTS_DIR)
         # An authorization for the selected gates must not reach a custom drill.
         and not any(map(item.get_closest_marker, ("gate", "health_check", "drill", "destructive")))
     ]
@@ -99,12 +106,14 @@ def pytest_collection_modifyitems(
     config: pytest.Config, items: list[pytest.Item]
 ) -> Generator[None]:
     """Keep custom checks when `-m` selects a phase or health; other markers apply as usual."""
-    suite = {item for item in items if item.path.is_relative_to(_TESTS)}
-    if _SUITE_ADDED in config.stash and any(gate_of(item) for item in items if item not in suite):
+    suite = {item for item in items if item.path.is_relative_to(_SUITE_TESTS_DIR)}
+    if _SUITE_ADDED in config.stash and any(get_gate(item) for item in items if item not in suite):
         # The paths define gates of their own, which are the ones that were meant.
         items[:] = [item for item in items if item not in suite]
-    marks = [getattr(pytest.mark, name).mark for name in _suite_markers(config) if suite]
-    checks = custom_checks(config, items) if marks else []
+    marks = [
+        getattr(pytest.mark, name).mark for name in _list_selected_suite_markers(config) if suite
+    ]
+    checks = list_custom_checks(config, items) if marks else []
     for item in checks:
         item.own_markers[:0] = marks
     try:
@@ -114,7 +123,7 @@ def pytest_collection_modifyitems(
             del item.own_markers[: len(marks)]
 
 
-def _suite_markers(config: pytest.Config) -> list[str]:
+def _list_selected_suite_markers(config: pytest.Config) -> list[str]:
     """Return the markers of phases and of health that `-m` selects, leaving out negated ones."""
     selected = re.sub(r"\bnot\s*(\(.*?\)|\s\w+)", "", config.option.markexpr)
     names = {"health", *(phase.marker for phase in Phase)}

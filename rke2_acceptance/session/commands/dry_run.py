@@ -8,180 +8,207 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NoReturn, cast
 
 from rke2_acceptance.applylog import anchors
-from rke2_acceptance.asking.not_asked import NotAsked
-from rke2_acceptance.asking.requests import HostCommand
 from rke2_acceptance.compat.renames import RENAMED_FIXTURES
-from rke2_acceptance.drills.dry_run import RUN, Paper, PaperLocks, PaperWatch
-from rke2_acceptance.drills.placeholders import EPOCH, word
-from rke2_acceptance.drills.plan import Asked, PaperAsker
-from rke2_acceptance.gates import barrier
-from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.reach.copying import Copy
-from rke2_acceptance.session.batch import questions_of, requests_of
-from rke2_acceptance.session.changes.health import HEALTH
+from rke2_acceptance.components.argocd.drift_edit import ConfigMap, ConfigMapEdit
+from rke2_acceptance.components.ceph.csi.volume_lifecycle import VolumeLifecycle
+from rke2_acceptance.components.ceph.csi.volumes import Volumes
+from rke2_acceptance.components.nodes.identity import build_identity_requests
+from rke2_acceptance.components.restore.snapshot.shared_state import RestoreBaseline, RestoreState
+from rke2_acceptance.components.restore.snapshot.take import (
+    DEFAULT_SNAPSHOT_DIR,
+    Snapshot,
+    get_bastion_snapshot_dir,
+)
+from rke2_acceptance.components.secrets.dry_run import DryRunCredentialCleanup
+from rke2_acceptance.components.secrets.probe_secret import ProbeSecret
+from rke2_acceptance.drills.dry_run import (
+    RUN_PLACEHOLDER,
+    DryRunContext,
+    DryRunLocks,
+    DryRunMonitor,
+)
+from rke2_acceptance.drills.placeholders import EPOCH_PLACEHOLDER, make_placeholder
+from rke2_acceptance.drills.plan import PlannedRequests, PlanningClient
+from rke2_acceptance.gates import list_phase_prerequisites
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.not_queried import NotQueried
+from rke2_acceptance.queries.requests import HostCommand
+from rke2_acceptance.sandbox.dry_run import DryRunSandbox
+from rke2_acceptance.session.batch import list_gate_queries, list_gate_requests
+from rke2_acceptance.session.changes.health import DRILL_HEALTH_CHECKS
 from rke2_acceptance.session.leftovers import unfinished_drills
-from rke2_acceptance.session.leftovers.changed_objects import undo_on_worker
-from rke2_acceptance.session.leftovers.objects import namespace_requests
-from rke2_acceptance.session.marks import gate_of, key_of, node_of
-from rke2_acceptance.session.observers import OBSERVERS, observer
-from rke2_acceptance.short_lived.dry_run import PaperTrial
-from rke2_acceptance.subjects.argocd.drift_edit import ConfigMap, Edit
-from rke2_acceptance.subjects.ceph.csi.volume_life import VolumeLife
-from rke2_acceptance.subjects.ceph.csi.volumes import Volumes
-from rke2_acceptance.subjects.nodes.identity import asked_first
-from rke2_acceptance.subjects.restore.snapshot.memory import Began, Memory
-from rke2_acceptance.subjects.restore.snapshot.take import SNAPSHOTS, Snapshot, folder_on_bastion
-from rke2_acceptance.subjects.secrets.dry_run import PaperCleanup
-from rke2_acceptance.subjects.secrets.own_secret import OwnSecret
+from rke2_acceptance.session.leftovers.changed_objects import undo_worker_drill
+from rke2_acceptance.session.leftovers.objects import list_namespace_requests
+from rke2_acceptance.session.marks import get_gate, get_gate_key, get_node
+from rke2_acceptance.session.observers import OBSERVERS, get_observer_class
+from rke2_acceptance.transport.copy_plan import FileCopy
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
     import pytest
 
-    from rke2_acceptance.asking.requests import Request
-    from rke2_acceptance.drills.plan import Entry
+    from rke2_acceptance.drills.plan import PlanEntry
     from rke2_acceptance.gates import Gate, Phase
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.queries.requests import Request
 
 
 @dataclass
-class Section:
+class PlanSection:
     """What one gate asks and changes, or what comes before or after the gates.
 
     Attributes:
         gate: None for what belongs to no gate.
         key: `C.3[rke-cp01]`, or in words what it is.
         batch: what is asked for it at once, together with all that its phase's gates ask first.
-        known: what it needs of what was asked for another gate.
+        reused: what it needs of what was asked for another gate.
         entries: what comes when its turn comes.
-        whole: False if what a drill does next depends on the answers.
+        is_complete: False if what a drill does next depends on the answers.
     """
 
     gate: Gate | None
     key: str
     batch: list[Request] = field(default_factory=list)
-    known: list[Request] = field(default_factory=list)
-    entries: list[Entry] = field(default_factory=list)
-    whole: bool = True
+    reused: list[Request] = field(default_factory=list)
+    entries: list[PlanEntry] = field(default_factory=list)
+    is_complete: bool = True
 
     @property
-    def changes(self) -> list[Asked]:
+    def changes(self) -> list[PlannedRequests]:
         """The entries that certainly change something."""
-        asked = (entry for entry in self.entries if isinstance(entry, Asked))
+        asked = (entry for entry in self.entries if isinstance(entry, PlannedRequests))
         return [entry for entry in asked if entry.change and not entry.only_if]
 
 
-def sections(cluster: Cluster, items: Sequence[pytest.Item]) -> Iterator[Section]:
+def build_plan_sections(cluster: Cluster, items: Sequence[pytest.Item]) -> Iterator[PlanSection]:
     """The plan of these gates, in the order in which they run. Nothing is contacted."""
-    return _Drafting(cluster).sections(items)
+    return _PlanBuilder(cluster).build_sections(items)
 
 
-class _Drafting:
+class _PlanBuilder:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
-        self._asker = PaperAsker(cluster)
-        self._flags = PaperLocks(cluster, self._asker, {"run": RUN})
-        self._memory = Memory()
-        self._volume = VolumeLife(PaperTrial(cluster, self._asker, "F2.volume"))
-        self._swept = False
+        self._client = PlanningClient(cluster)
+        self._locks = DryRunLocks(cluster, self._client, {"run": RUN_PLACEHOLDER})
+        self._memory = RestoreState()
+        self._volume = VolumeLifecycle(DryRunSandbox(cluster, self._client, "F2.volume"))
+        self._namespaces_swept = False
 
-    def sections(self, items: Sequence[pytest.Item]) -> Iterator[Section]:
-        gates = [(gate, item) for item in items if (gate := gate_of(item))]
+    def build_sections(self, items: Sequence[pytest.Item]) -> Iterator[PlanSection]:
+        gates = [(gate, item) for item in items if (gate := get_gate(item))]
         batches: dict[str, list[Request]] = {}
         phase: Phase | None = None
-        yield from self._anchored()
+        yield from self._plan_log_anchor()
         for gate, item in gates:
             if gate.phase is not phase:
                 phase = gate.phase
-                yield self._begun(phase)
-                batches |= self._batches([each for each in gates if each[0].phase is phase])
-            yield self._section(gate, item, batches[key_of(item)])
-        if self._volume.open:
+                yield self._plan_phase_start(phase)
+                batches |= self._plan_batches([each for each in gates if each[0].phase is phase])
+            yield self._plan_gate(gate, item, batches[get_gate_key(item)])
+        if self._volume.needs_cleanup:
             self._volume.close()
-            yield self._taken("what was made for a volume is removed")
-        if any(gate.authorized for gate, _ in gates):
-            self._flags.unlock()
-            yield self._taken("at the end: the lock is released")
+            yield self._flush_section("what was made for a volume is removed")
+        if any(gate.needs_authorization for gate, _ in gates):
+            self._locks.unlock()
+            yield self._flush_section("at the end: the lock is released")
         if gates:
-            yield self._aftermath()
+            yield self._plan_leftover_cleanup()
 
-    def _anchored(self) -> Iterator[Section]:
+    def _plan_log_anchor(self) -> Iterator[PlanSection]:
         """What the bastion of a real cluster is told of the log."""
         if self._cluster.rehearsal:
             return
         bastion, limit = self._cluster.bastion.name, self._cluster.limits.command
-        keeping = anchors.append_command(word("anchor"), self._cluster.name)
-        self._asker.announce("keep the log's head", keeping)
-        self._asker.ask([HostCommand(bastion, keeping, limit)])
-        yield self._taken("at the start, after an authorization, and at the end")
+        keeping = anchors.build_append_command(make_placeholder("anchor"), self._cluster.name)
+        self._client.announce_change("keep the log's head", keeping)
+        self._client.send([HostCommand(bastion, keeping, limit)])
+        yield self._flush_section("at the start, after an authorization, and at the end")
 
-    def _taken(self, title: str) -> Section:
-        return Section(None, title, entries=self._asker.taken())
+    def _flush_section(self, title: str) -> PlanSection:
+        return PlanSection(None, title, entries=self._client.pop_entries())
 
-    def _aftermath(self) -> Section:
+    def _plan_leftover_cleanup(self) -> PlanSection:
         """What a run asks first of all when an earlier one was killed in a drill."""
-        asker = PaperAsker(self._cluster)
-        with asker.only_if("a drill of an earlier run was not finished"):
+        client = PlanningClient(self._cluster)
+        with client.only_if("a drill of an earlier run was not finished"):
             for node in self._cluster.workers[:1]:
-                undo_on_worker(Paper(self._cluster, asker, "W-1"), node, drained=True)
-            Edit.of(ConfigMap.on_paper()).take_back(Paper(self._cluster, asker, "G.9"))
-            asker.forget()
-            unfinished_drills.look(self._cluster, asker, self._cluster.workers[:2])
-        with asker.only_if("a dead run of this log left its Secret (0.8)"):
-            asker.forget()
-            OwnSecret(self._cluster, asker, RUN, asker.log).remove_of(word("leftover"), RUN)
-        return Section(None, "before all of it: what is true now", entries=asker.taken())
+                undo_worker_drill(DryRunContext(self._cluster, client, "W-1"), node, drained=True)
+            ConfigMapEdit.from_config_map(ConfigMap.placeholder()).revert(
+                DryRunContext(self._cluster, client, "G.9")
+            )
+            client.clear_cache()
+            unfinished_drills.inspect_cluster_after_drill(
+                self._cluster, client, self._cluster.workers[:2]
+            )
+        with client.only_if("a dead run of this log left its Secret (0.8)"):
+            client.clear_cache()
+            ProbeSecret(self._cluster, client, RUN_PLACEHOLDER, client.log).remove_for_run(
+                make_placeholder("leftover"), RUN_PLACEHOLDER
+            )
+        return PlanSection(None, "before all of it: what is true now", entries=client.pop_entries())
 
-    def _begun(self, phase: Phase) -> Section:
+    def _plan_phase_start(self, phase: Phase) -> PlanSection:
         """Every phase begins with one batch: the cluster's identity, and what its gates declare.
 
         The first one from E on also tells what dead runs left.
         """
-        self._asker.forget()
-        sweeps = [] if self._swept else namespace_requests(phase, self._cluster)
-        self._asker.ask([*asked_first(self._cluster), *sweeps])
-        begun = Section(None, f"phase {phase.value} begins: which cluster it is", self._requests())
-        if needed := barrier(phase):
-            self._asker.remark(f"BLOCKED without {', '.join(each.id for each in needed)}")
+        self._client.clear_cache()
+        sweeps = [] if self._namespaces_swept else list_namespace_requests(phase, self._cluster)
+        self._client.send([*build_identity_requests(self._cluster), *sweeps])
+        begun = PlanSection(
+            None, f"phase {phase.value} begins: which cluster it is", self._flush_requests()
+        )
+        if needed := list_phase_prerequisites(phase):
+            self._client.add_note(f"BLOCKED without {', '.join(each.id for each in needed)}")
         if sweeps:
-            self._swept = True
-            with self._asker.only_if("a dead run of this log left its namespace"):
-                PaperTrial(self._cluster, self._asker, "").remove_any("leftover")
-            with self._asker.only_if("a dead run of this log claimed a volume"):
-                self._asker.ask(Volumes.listed.requests(self._cluster))
-        begun.entries = self._asker.taken()
+            self._namespaces_swept = True
+            with self._client.only_if("a dead run of this log left its namespace"):
+                DryRunSandbox(self._cluster, self._client, "").remove_placeholder_namespace(
+                    "leftover"
+                )
+            with self._client.only_if("a dead run of this log claimed a volume"):
+                self._client.send(Volumes.all_volumes.first_requests(self._cluster))
+        begun.entries = self._client.pop_entries()
         return begun
 
-    def _batches(self, gates: Sequence[tuple[Gate, pytest.Item]]) -> dict[str, list[Request]]:
+    def _plan_batches(self, gates: Sequence[tuple[Gate, pytest.Item]]) -> dict[str, list[Request]]:
         batches = {}
         for gate, item in gates:
-            self._asker.ask(requests_of(gate, node_of(item), self._cluster))
-            batches[key_of(item)] = self._requests()
+            self._client.send(list_gate_requests(gate, get_node(item), self._cluster))
+            batches[get_gate_key(item)] = self._flush_requests()
         return batches
 
-    def _section(self, gate: Gate, item: pytest.Item, batch: list[Request]) -> Section:
-        asks = requests_of(gate, node_of(item), self._cluster)
-        known = [each for each in asks if each in self._asker.known and each not in batch]
-        if gate.authorized:
-            self._flags.forbid_unless_clear()
-        whole = self._run(gate, cast("pytest.Function", item)) or not gate.authorized
+    def _plan_gate(self, gate: Gate, item: pytest.Item, batch: list[Request]) -> PlanSection:
+        asks = list_gate_requests(gate, get_node(item), self._cluster)
+        known = [
+            each for each in asks if each in self._client.cached_requests and each not in batch
+        ]
+        if gate.needs_authorization:
+            self._locks.require_no_latch_or_stop()
+        whole = (
+            self._dry_run_test(gate, cast("pytest.Function", item)) or not gate.needs_authorization
+        )
         # Blanks may have ended the test before it came to each of its questions.
-        for question, args in questions_of(gate, node_of(item), self._cluster):
-            getattr(question.owner(self._cluster, self._asker), question.name)(*args)
-        return Section(gate, key_of(item), batch, known, self._asker.taken(), whole)
+        for question, args in list_gate_queries(gate, get_node(item), self._cluster):
+            getattr(question.owner(self._cluster, self._client), question.name)(*args)
+        return PlanSection(
+            gate, get_gate_key(item), batch, known, self._client.pop_entries(), whole
+        )
 
-    def _requests(self) -> list[Request]:
-        asked = (entry for entry in self._asker.taken() if isinstance(entry, Asked))
+    def _flush_requests(self) -> list[Request]:
+        asked = (
+            entry for entry in self._client.pop_entries() if isinstance(entry, PlannedRequests)
+        )
         return [request for entry in asked for request in entry.requests]
 
-    def _run(self, gate: Gate, item: pytest.Function) -> bool:
+    def _dry_run_test(self, gate: Gate, item: pytest.Function) -> bool:
         """Run the gate's test on paper; whether it came to its end."""
         test: Callable[..., None] = inspect.unwrap(item.function)
-        stage = self._stage(gate)
+        stage = self._build_fake_fixtures(gate)
         wanted = inspect.signature(test).parameters
         if "node" in wanted:
-            stage["node"] = node_of(item)
+            stage["node"] = get_node(item)
         try:
             test(**{name: stage[RENAMED_FIXTURES.get(name, name)] for name in wanted})
         except Exception:
@@ -192,71 +219,71 @@ class _Drafting:
             stage["own_secret"].remove()
         return True
 
-    def _stage(self, gate: Gate) -> dict[str, Any]:
+    def _build_fake_fixtures(self, gate: Gate) -> dict[str, Any]:
         """What stands for the fixtures."""
-        cluster, asker = self._cluster, self._asker
-        began = Began(EPOCH, 0)
+        cluster, client = self._cluster, self._client
+        began = RestoreBaseline(EPOCH_PLACEHOLDER, 0)
         return {
-            **{name: observer(name)(cluster, asker) for name in OBSERVERS},
+            **{name: get_observer_class(name)(cluster, client) for name in OBSERVERS},
             "cluster": cluster,
             "record": lambda _name, _value: None,
-            "wait": self._wait,
+            "wait": self._plan_wait,
             "applied_before": frozenset(),
             "standing": {},
-            "statement": NotAsked,
-            "defer": _deferred,
+            "statement": NotQueried,
+            "defer": _reject_deferral,
             "held": lambda *_gates: [],
-            "trial": PaperTrial(cluster, asker, gate.id),
+            "trial": DryRunSandbox(cluster, client, gate.id),
             "volume": self._volume,
-            "own_secret": OwnSecret(cluster, asker, RUN, asker.log),
-            "cleanup": PaperCleanup(cluster, asker, gate.id),
-            "follow": lambda request, _line, **_: asker.refresh([request])[request],
-            "drill_context": Paper(cluster, asker, gate.id, HEALTH),
-            "watch": PaperWatch(cluster, asker),
+            "own_secret": ProbeSecret(cluster, client, RUN_PLACEHOLDER, client.log),
+            "cleanup": DryRunCredentialCleanup(cluster, client, gate.id),
+            "follow": lambda request, _line, **_: client.refresh([request])[request],
+            "drill_context": DryRunContext(cluster, client, gate.id, DRILL_HEALTH_CHECKS),
+            "watch": DryRunMonitor(cluster, client),
             "memory": self._memory,
-            "snapshot": self._memory.snapshot or _snapshot(self._cluster),
-            "copier": self._copy,
+            "snapshot": self._memory.snapshot or _build_placeholder_snapshot(self._cluster),
+            "copier": self._plan_copy,
             "restore_began": {node.name: began for node in cluster.control_planes},
         }
 
-    def _wait(
+    def _plan_wait(
         self,
         observe: Callable[[], Any],
         _until: Callable[[Any], bool],
         *,
         within: float,
         every: float,
-        what: str,
+        description: str,
         shared: str = "",
     ) -> Any:
         del shared
         with (
-            self._asker.only_if("the first answers say no"),
-            self._asker.repeating(what, within=within, every=every),
+            self._client.only_if("the first answers say no"),
+            self._client.polling(description, within=within, every=every),
         ):
-            asked = len(self._asker.entries)
+            asked = len(self._client.entries)
             seen = observe()
             # A first look that only took what the batch knows is no repetition.
-            return observe() if len(self._asker.entries) == asked else seen
+            return observe() if len(self._client.entries) == asked else seen
 
-    def _copy(self, **what: Any) -> None:
+    def _plan_copy(self, **copy_fields: Any) -> None:
         limits = self._cluster.limits
-        copy = Copy(**what, limit=limits.snapshot_copy, command_limit=limits.command)
-        for planned in copy.plan():
+        copy = FileCopy(**copy_fields, timeout=limits.snapshot_copy, command_timeout=limits.command)
+        for planned in copy.list_planned_commands():
             if planned.change:
-                self._asker.announce("copy the snapshot", planned.request.command)
+                self._client.announce_change("copy the snapshot", planned.request.command)
             only_if = planned.only_if
-            with self._asker.only_if(only_if) if only_if else nullcontext():
-                self._asker.refresh([planned.request])
+            with self._client.only_if(only_if) if only_if else nullcontext():
+                self._client.refresh([planned.request])
 
 
-def _deferred(_reason: str) -> NoReturn:
-    raise Undecided("on paper nothing is deferred")
+def _reject_deferral(_reason: str) -> NoReturn:
+    raise InconclusiveError("on paper nothing is deferred")
 
 
-def _snapshot(cluster: Cluster) -> Snapshot:
+def _build_placeholder_snapshot(cluster: Cluster) -> Snapshot:
     """What P2 would have left."""
-    name = word("snapshot")
-    blank = cast("Any", NotAsked())
-    copy = f"{folder_on_bastion(cluster)}/{name}"
-    return Snapshot(name, f"{SNAPSHOTS}/{name}", copy, blank, blank, "", blank)
+    name = make_placeholder("snapshot")
+    blank = cast("Any", NotQueried())
+    copy = f"{get_bastion_snapshot_dir(cluster)}/{name}"
+    return Snapshot(name, f"{DEFAULT_SNAPSHOT_DIR}/{name}", copy, blank, blank, "", blank)

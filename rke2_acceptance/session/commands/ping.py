@@ -4,27 +4,27 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.reach.ping import ping
-from rke2_acceptance.session.connect import connect
+from rke2_acceptance.session.connect import create_client
 from rke2_acceptance.session.output.live import LiveLine
-from rke2_acceptance.session.output.sanitize import sanitize
+from rke2_acceptance.session.output.sanitize import sanitize_output
 from rke2_acceptance.session.state import CLUSTER
+from rke2_acceptance.transport.ping import ping_hosts
 
 if TYPE_CHECKING:
     import pytest
 
 
-def do(config: pytest.Config) -> bool:
+def run_ping_command(config: pytest.Config) -> bool:
     """Print a line for each host; whether all were reached."""
     reporter = config.pluginmanager.getplugin("terminalreporter")
     cluster, live, reached = config.stash[CLUSTER], LiveLine(), True
-    asker = connect(cluster, live)
+    client = create_client(cluster, live)
     try:
-        for host in ping(cluster, asker):
+        for host in ping_hosts(cluster, client):
             live.clear()
             reached &= host.ok
-            reporter.write_line(sanitize(host.line), green=host.ok, red=not host.ok)
+            reporter.write_line(sanitize_output(host.line), green=host.ok, red=not host.ok)
     finally:
         live.clear()
-        asker.close()
+        client.close()
     return reached

@@ -5,13 +5,19 @@ from __future__ import annotations
 from itertools import groupby
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.asking.requests import KUBERNETES, ApiGet, HostCommand, TcpProbe, line_of
-from rke2_acceptance.drills.placeholders import shown
-from rke2_acceptance.drills.plan import Asked, Remark
-from rke2_acceptance.gates import COVERS, below
+from rke2_acceptance.drills.placeholders import render_placeholders
+from rke2_acceptance.drills.plan import PlannedRequests, PlanNote
+from rke2_acceptance.gates import COVERED_ROLES, get_transitive_prerequisites
 from rke2_acceptance.health.batch import collect_requests
-from rke2_acceptance.session.commands.dry_run import Section, sections
-from rke2_acceptance.session.marks import CHECK, gate_of, key_of
+from rke2_acceptance.queries.requests import (
+    KUBERNETES,
+    ApiGet,
+    HostCommand,
+    TcpProbe,
+    format_kube_request,
+)
+from rke2_acceptance.session.commands.dry_run import PlanSection, build_plan_sections
+from rke2_acceptance.session.marks import CUSTOM_CHECK, get_gate, get_gate_key
 from rke2_acceptance.session.state import CLUSTER
 
 if TYPE_CHECKING:
@@ -19,45 +25,47 @@ if TYPE_CHECKING:
 
     import pytest
 
-    from rke2_acceptance.asking.requests import Request
-    from rke2_acceptance.drills.plan import Entry
+    from rke2_acceptance.drills.plan import PlanEntry
+    from rke2_acceptance.queries.requests import Request
 
-_AT_ONCE: Final = "at once, when the phase begins"
-_OPEN: Final = "  "
-_NESTED: Final = "      "
+_BATCH_HEADING: Final = "at once, when the phase begins"
+_INDENT: Final = "  "
+_NESTED_INDENT: Final = "      "
 _LEGEND: Final = (
     "- looks, ! changes; what stands under one mark is sent at once.",
     "<…> is known only when it is run. What was asked already is not asked again before a change.",
 )
 
 
-def show(config: pytest.Config, items: list[pytest.Item]) -> None:
+def print_plan(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Print the plan of the selected gates."""
     reporter = config.pluginmanager.getplugin("terminalreporter")
-    for line in lines(config, items):
+    for line in format_plan(config, items):
         reporter.write_line(line)
 
 
-def lines(config: pytest.Config, items: Sequence[pytest.Item]) -> Iterator[str]:
+def format_plan(config: pytest.Config, items: Sequence[pytest.Item]) -> Iterator[str]:
     """The plan, gate by gate."""
     sent = 0
     yield ""
     yield from _LEGEND
     if config.option.adopt:
-        stated = [item for item in items if (gate := gate_of(item)) and gate.adoptable]
+        stated = [item for item in items if (gate := get_gate(item)) and gate.adoptable]
         items = [item for item in items if item not in stated]
-        yield f"stated, and not run: {', '.join(map(key_of, stated))}"
+        yield f"stated, and not run: {', '.join(map(get_gate_key, stated))}"
     health = [item for item in items if item.get_closest_marker("health_check")]
     batch = []
     if health:
-        requests = collect_requests(config.stash[CLUSTER], [key_of(item) for item in health])
-        batch.append(Section(None, "health", requests, whole=False))
-    for section in (*sections(config.stash[CLUSTER], items), *batch):
+        requests = collect_requests(config.stash[CLUSTER], [get_gate_key(item) for item in health])
+        batch.append(PlanSection(None, "health", requests, is_complete=False))
+    for section in (*build_plan_sections(config.stash[CLUSTER], items), *batch):
         yield ""
-        yield from _section(section)
-        asked = (entry for entry in section.entries if isinstance(entry, Asked))
+        yield from _format_section(section)
+        asked = (entry for entry in section.entries if isinstance(entry, PlannedRequests))
         sent += len(section.batch) + sum(len(entry.requests) for entry in asked)
-    if checks := [key_of(item) for item in items if CHECK in item.stash and item not in health]:
+    if checks := [
+        get_gate_key(item) for item in items if CUSTOM_CHECK in item.stash and item not in health
+    ]:
         yield ""
         yield "checks of your own: a plan does not run them, and cannot know what they will ask"
         yield from (f"  {key}" for key in checks)
@@ -65,60 +73,62 @@ def lines(config: pytest.Config, items: Sequence[pytest.Item]) -> Iterator[str]:
     yield f"{sent} requests; nothing was contacted, nothing was logged."
 
 
-def _section(section: Section) -> Iterator[str]:
+def _format_section(section: PlanSection) -> Iterator[str]:
     gate = section.gate
     yield f"{section.key}  {gate.title}" if gate else section.key
-    if gate and gate.authorized:
+    if gate and gate.needs_authorization:
         yield f"  only with --authorize=NAME (runbook: {gate.section})"
-        if again := [each for each in COVERS if each in below(gate.id)]:
+        if again := [
+            each for each in COVERED_ROLES if each in get_transitive_prerequisites(gate.id)
+        ]:
             yield f"  ({', '.join(again)}: asked again first, if nodes have joined since)"
     if section.batch:
         if gate:
-            yield f"  {_AT_ONCE}:"
-        yield from _block("-", section.batch, _NESTED if gate else _OPEN)
-    if section.known:
+            yield f"  {_BATCH_HEADING}:"
+        yield from _format_batch("-", section.batch, _NESTED_INDENT if gate else _INDENT)
+    if section.reused:
         yield "  already asked for another gate:"
-        yield from _block("-", section.known, _NESTED)
-    for how, entries in groupby(section.entries, key=_circumstances):
+        yield from _format_batch("-", section.reused, _NESTED_INDENT)
+    for how, entries in groupby(section.entries, key=_format_conditions):
         if how:
             yield f"  {how}:"
         for entry in entries:
-            yield from _entry(entry, _NESTED if how else _OPEN)
-    if not section.whole:
+            yield from _format_entry(entry, _NESTED_INDENT if how else _INDENT)
+    if not section.is_complete:
         yield "  what follows depends on the answers"
 
 
-def _circumstances(entry: Entry) -> str:
-    if isinstance(entry, Remark):
+def _format_conditions(entry: PlanEntry) -> str:
+    if isinstance(entry, PlanNote):
         return ""
     parts = [f"only if {entry.only_if}"] if entry.only_if else []
     if how := entry.repeat:
         parts.append(f"repeat until {how.until} (every {how.every:g} s, at most {how.within:g} s)")
-    return shown(", ".join(parts))
+    return render_placeholders(", ".join(parts))
 
 
-def _entry(entry: Entry, depth: str) -> Iterator[str]:
-    if isinstance(entry, Remark):
-        yield shown(f"{depth}({entry.text})")
+def _format_entry(entry: PlanEntry, indent: str) -> Iterator[str]:
+    if isinstance(entry, PlanNote):
+        yield render_placeholders(f"{indent}({entry.text})")
     elif entry.change:
-        yield from _block(f"! {entry.change}:", entry.requests, depth)
+        yield from _format_batch(f"! {entry.change}:", entry.requests, indent)
     else:
-        yield from _block("-", entry.requests, depth)
+        yield from _format_batch("-", entry.requests, indent)
 
 
-def _block(mark: str, requests: Sequence[Request], depth: str) -> Iterator[str]:
+def _format_batch(prefix: str, requests: Sequence[Request], indent: str) -> Iterator[str]:
     """What is sent at once, the same to several hosts on one line."""
     hosts: dict[str, list[str]] = {}
     for request in requests:
-        hosts.setdefault(_what(request), []).append(
+        hosts.setdefault(_format_request(request), []).append(
             request.host if isinstance(request, HostCommand) else "bastion"
         )
     for what, names in hosts.items():
-        yield shown(f"{depth}{mark} {', '.join(names)} {what}")
-        mark = " "
+        yield render_placeholders(f"{indent}{prefix} {', '.join(names)} {what}")
+        prefix = " "
 
 
-def _what(request: Request) -> str:
+def _format_request(request: Request) -> str:
     if isinstance(request, ApiGet):
         return (
             f"-> https://{request.address} GET {request.path} (with the administrator's "
@@ -128,4 +138,4 @@ def _what(request: Request) -> str:
         return f"-> TCP {request.address}:{request.port}"
     if isinstance(request, HostCommand):
         return f"$ {request.command}"
-    return f"-> {KUBERNETES} {line_of(request)}"
+    return f"-> {KUBERNETES} {format_kube_request(request)}"

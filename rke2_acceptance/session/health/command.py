@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Final
 
 from rke2_acceptance.inventory.health.catalog import CHECKS, find_check
-from rke2_acceptance.inventory.installation import PACKAGE, PROGRAM
+from rke2_acceptance.inventory.installation import COMMAND_NAME, PACKAGE_DIR
 from rke2_acceptance.session.arguments.options import HEALTH_OPTIONS, add_prefixes
-from rke2_acceptance.session.commands import anywhere
+from rke2_acceptance.session.commands import launcher
 
 _DESCRIPTION: Final = """\
 Check a running cluster without changing it. CHECK is the id or the name of a check (default: all).
@@ -23,7 +23,7 @@ PATH holds custom checks that are marked `health`. pytest's options, such as -v,
 Exit status: 0 healthy; 1 a check failed or could not run; 2 interrupted or past the deadline;
 3 the log cannot be written; 4 the run was refused."""
 _PRINTED_FILES: Final = {"--print-schema": "schema.json", "--print-alert-rules": "alerts.yaml"}
-_TAKE_A_VALUE: Final = {"--inventory", "--reports", "--scenario", "--operator", "-k"} | {
+_OPTIONS_WITH_VALUE: Final = {"--inventory", "--reports", "--scenario", "--operator", "-k"} | {
     name for name, settings in HEALTH_OPTIONS.items() if "metavar" in settings
 }
 
@@ -34,12 +34,14 @@ def main(arguments: list[str]) -> int:
         print(_format_help())
         return 0
     if len(arguments) == 1 and arguments[0] in _PRINTED_FILES:
-        print((PACKAGE / "monitoring" / _PRINTED_FILES[arguments[0]]).read_text("utf-8"), end="")
+        print(
+            (PACKAGE_DIR / "monitoring" / _PRINTED_FILES[arguments[0]]).read_text("utf-8"), end=""
+        )
         return 0
-    return anywhere.main(translate(arguments))
+    return launcher.main(to_pytest_arguments(arguments))
 
 
-def translate(arguments: list[str]) -> list[str]:
+def to_pytest_arguments(arguments: list[str]) -> list[str]:
     """Return the arguments for pytest, with `--check` in front of each word that names a check."""
     words = (
         f"--check={word}" if _is_check(word, previous) else word
@@ -48,15 +50,15 @@ def translate(arguments: list[str]) -> list[str]:
     return ["-m", "health", *add_prefixes(words)]
 
 
-def _is_check(word: str, previous: str) -> bool:
-    if previous in _TAKE_A_VALUE:
+def _is_check(argument: str, previous: str) -> bool:
+    if previous in _OPTIONS_WITH_VALUE:
         return False
-    if find_check(word.partition(",")[0]):
+    if find_check(argument.partition(",")[0]):
         return True
     # A misspelled name is passed on as a check too, so that the error can suggest the right one.
     may_be_a_value = previous.startswith("-") and "=" not in previous
     is_flag = previous in {"--lab", "--scheduled", "-v", "-q"}
-    is_name = re.fullmatch(r"\w[\w,-]{0,200}", word) and not Path(word).exists()
+    is_name = re.fullmatch(r"\w[\w,-]{0,200}", argument) and not Path(argument).exists()
     return bool(is_name) and (is_flag or not may_be_a_value)
 
 
@@ -64,7 +66,7 @@ def _format_help() -> str:
     cells = [f"{check.id:<4}{check.name:<27}" for check in CHECKS]
     rows = (cells[start : start + 3] for start in range(0, len(cells), 3))
     parser = argparse.ArgumentParser(
-        prog=f"{PROGRAM} health",
+        prog=f"{COMMAND_NAME} health",
         usage="%(prog)s [OPTIONS] [CHECK…] [PATH…]",
         description=_DESCRIPTION,
         epilog="\n".join(["checks:", *(f"  {''.join(row).rstrip()}" for row in rows)]),

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.session.arguments import choice
+from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.arguments.options import HEALTH_OPTIONS, add_prefixes
 from rke2_acceptance.session.health import settings
 
@@ -39,10 +39,12 @@ def pytest_cmdline_main(config: pytest.Config) -> Generator[None, int, int]:
     if given and not config.option.markexpr:
         config.option.markexpr = "health"
     notifies = settings.has_webhook(config) and settings.selects_health(config)
-    if hasattr(config, "workerinput") or not (given or (notifies and choice.meant(config))):
+    if hasattr(config, "workerinput") or not (
+        given or (notifies and invocation.is_suite_run(config))
+    ):
         return (yield)
     if not settings.runs_checks(config):
-        settings.validate(config)
+        settings.require_valid_health_options(config)
         return (yield)
     from rke2_acceptance.session.health.monitor import Monitor
 

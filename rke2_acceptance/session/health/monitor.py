@@ -19,25 +19,25 @@ import msgspec
 import pytest
 
 from rke2_acceptance.applylog.errors import LedgerError
-from rke2_acceptance.applylog.folder import write_all
+from rke2_acceptance.applylog.escaping import to_single_line
+from rke2_acceptance.applylog.private_directory import write_all
 from rke2_acceptance.applylog.redaction import environment_secrets
 from rke2_acceptance.applylog.redaction.redact import REDACTOR, redact
-from rke2_acceptance.applylog.visible import one_line
 from rke2_acceptance.monitoring import state
 from rke2_acceptance.monitoring.deadline import GRACE_SECONDS, Deadline
 from rke2_acceptance.monitoring.publish import Publisher
 from rke2_acceptance.monitoring.result import Result, build_result
-from rke2_acceptance.session.arguments import choice
+from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.arguments.options import Terminal
 from rke2_acceptance.session.health import settings
-from rke2_acceptance.session.output.ending import redacted
-from rke2_acceptance.session.state import CLUSTER, INTERRUPTIONS, REPORT_TROUBLE, RUN
+from rke2_acceptance.session.output.run_summary import redact_record
+from rke2_acceptance.session.state import CLUSTER, REPORT_ERRORS, RUN, SIGNAL_HANDLER
 
 if TYPE_CHECKING:
     from collections.abc import Generator
 
-_INTERRUPTED: Final = int(pytest.ExitCode.INTERRUPTED)
-_REFUSED: Final = int(pytest.ExitCode.USAGE_ERROR)
+_EXIT_INTERRUPTED: Final = int(pytest.ExitCode.INTERRUPTED)
+_EXIT_USAGE_ERROR: Final = int(pytest.ExitCode.USAGE_ERROR)
 
 
 class Monitor:
@@ -45,16 +45,16 @@ class Monitor:
 
     def __init__(self, config: pytest.Config) -> None:
         self._config, self._option, self._started = config, config.option, datetime.now(UTC)
-        self._stack, self._reporting = ExitStack(), threading.Lock()
+        self._stack, self._report_lock = ExitStack(), threading.Lock()
         self._stdout = self._stderr = -1
         self._console: IO[bytes] | None = None
         self._deadline: Deadline | None = None
         self._error: str | None = None
-        self._overlaps = False
+        self._overlaps_another_run = False
         reports, metrics = Path(self._option.reports).absolute(), self._option.rke2_prometheus
-        chosen = choice.inventory(config)
+        chosen = invocation.find_inventory(config)
         inventory = os.path.relpath(chosen[0], reports) if chosen else "lab" * self._option.lab
-        self._publisher = Publisher(reports, one_line(inventory))
+        self._publisher = Publisher(reports, to_single_line(inventory))
         self._publisher.metrics_file = Path(metrics).expanduser().absolute() if metrics else None
 
     def wrap_session(self) -> Generator[None, int, int]:
@@ -66,14 +66,14 @@ class Monitor:
                 status = yield
             except pytest.UsageError as error:
                 message = redact("\n".join(map(str, error.args)))
-                self._report(_REFUSED, message)
+                self._report(_EXIT_USAGE_ERROR, message)
                 raise pytest.UsageError(message) from None
             except Exception as error:
                 self._error = f"internal error: {error!r}"
                 self._report(int(pytest.ExitCode.TESTS_FAILED))
                 raise
             except KeyboardInterrupt:
-                status = _INTERRUPTED
+                status = _EXIT_INTERRUPTED
             return self._report(int(status))
 
     def _duplicate(self, descriptor: int) -> int:
@@ -83,10 +83,10 @@ class Monitor:
 
     def _begin(self) -> None:
         option = self._option
-        environment_secrets.learn(os.environ)
+        environment_secrets.register_environment_secrets(os.environ)
         for word in self._config.invocation_params.args:
             if word.startswith("--") and "webhook" in word and "://" in word:
-                REDACTOR.learn(word.partition("=")[2])
+                REDACTOR.add_secret(word.partition("=")[2])
         self._config.pluginmanager.register(self)
         previous = signal.signal(signal.SIGTERM, signal.default_int_handler)
         self._stack.callback(signal.signal, signal.SIGTERM, previous)
@@ -95,9 +95,9 @@ class Monitor:
         if seconds := settings.get_deadline(self._config):
             self._deadline = Deadline(seconds, self._abort)
         if option.rke2_scheduled or option.rke2_format == "json":
-            self._hold_console()
+            self._capture_console()
 
-    def _hold_console(self) -> None:
+    def _capture_console(self) -> None:
         """Send everything that is written to stdout to a file, whoever writes it."""
         # A full disk must not stop the run before it can report that the disk is full.
         with suppress(AttributeError, OSError):
@@ -107,7 +107,7 @@ class Monitor:
         capture = self._config.pluginmanager.getplugin("capturemanager")
         if capture:
             capture.stop_global_capturing()
-        for descriptor in (1, Terminal.out or 1):
+        for descriptor in (1, Terminal.stdout_fd or 1):
             os.dup2(self._console.fileno(), descriptor)
             self._stack.callback(os.dup2, self._stdout, descriptor)
         if capture:
@@ -115,19 +115,21 @@ class Monitor:
             capture.suspend_global_capture()
             self._stack.callback(capture.stop_global_capturing)
         if self._option.rke2_scheduled:
-            self._stack.callback(setattr, Terminal, "fd", Terminal.fd)
-            Terminal.fd = None
+            self._stack.callback(setattr, Terminal, "fd", Terminal.stderr_fd)
+            Terminal.stderr_fd = None
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_sessionstart(self) -> None:
         """Refuse wrong options, and refuse to start while another scheduled run is going on."""
-        settings.validate(self._config)
+        settings.require_valid_health_options(self._config)
         cluster = self._config.stash.get(CLUSTER, None)
         if cluster and self._option.rke2_scheduled:
             # Without a lock file the log cannot be written either, and that error is the clearer.
             with suppress(OSError, LedgerError):
-                self._overlaps = not state.lock(self._publisher.reports, cluster.name, self._stack)
-            if self._overlaps:
+                self._overlaps_another_run = not state.try_lock_scheduled_run(
+                    self._publisher.reports, cluster.name, self._stack
+                )
+            if self._overlaps_another_run:
                 raise pytest.UsageError(f"another scheduled run of {cluster.name} is still running")
 
     def pytest_keyboard_interrupt(self, excinfo: pytest.ExceptionInfo[BaseException]) -> None:
@@ -141,29 +143,29 @@ class Monitor:
     def _abort(self) -> None:
         """End the process from the deadline's thread, because the main thread is stuck."""
         try:
-            self._report(_INTERRUPTED)
+            self._report(_EXIT_INTERRUPTED)
         finally:
-            os._exit(_INTERRUPTED)
+            os._exit(_EXIT_INTERRUPTED)
 
-    def _report(self, status: int, refusal: str | None = None) -> int:
+    def _report(self, status: int, usage_error: str | None = None) -> int:
         """Publish and print the result, and return the exit status."""
         # The lock is never released: of the main thread and the deadline's, only one reports.
-        self._reporting.acquire()
+        self._report_lock.acquire()
         if self._deadline:
             self._deadline.cancel()
-        result = self._build_result(status, refusal)
+        result = self._build_result(status, usage_error)
         # The run that holds the lock reports for both.
-        problems = [] if self._overlaps else self._publisher.publish(result)
+        problems = [] if self._overlaps_another_run else self._publisher.publish(result)
         result.notes += problems
         run, is_json = self._config.stash.get(RUN, None), self._option.rke2_format == "json"
         is_news = result.status == "WARN" and run and not run.recorder.is_unchanged
         if self._console and (result.error if is_json else result.exit_code or is_news):
             self._console.seek(0)
             _write(self._stderr if is_json else self._stdout, self._console.read())
-        if result.error and not refusal and (self._console or self._deadline):
+        if result.error and not usage_error and (self._console or self._deadline):
             problems.insert(0, result.error)
         for problem in problems:
-            _write(self._stderr, f"ERROR: {one_line(problem)}\n".encode())
+            _write(self._stderr, f"ERROR: {to_single_line(problem)}\n".encode())
         if is_json:
             _write(self._stdout, f"{json.dumps(msgspec.to_builtins(result), indent=2)}\n".encode())
         if self._deadline and self._deadline.expired:
@@ -173,29 +175,29 @@ class Monitor:
             timer.start()
         return result.exit_code
 
-    def _build_result(self, status: int, refusal: str | None) -> Result:
+    def _build_result(self, status: int, usage_error: str | None) -> Result:
         stash = self._config.stash
         run, cluster = stash.get(RUN, None), stash.get(CLUSTER, None)
-        error = refusal or (run and run.broken_log) or self._error
-        if self._deadline and self._deadline.expired and not refusal:
+        error = usage_error or (run and run.log_error) or self._error
+        if self._deadline and self._deadline.expired and not usage_error:
             error = f"the run was stopped at its deadline of {self._deadline.seconds:g} s"
-            status = _INTERRUPTED
-        elif not error and INTERRUPTIONS in stash and stash[INTERRUPTIONS].seen:
-            error = f"interrupted by {stash[INTERRUPTIONS].seen}"
+            status = _EXIT_INTERRUPTED
+        elif not error and SIGNAL_HANDLER in stash and stash[SIGNAL_HANDLER].received_signal:
+            error = f"interrupted by {stash[SIGNAL_HANDLER].received_signal}"
         elif not error and run is None:
             error = "no health check was run"
-        records = {record.key: redacted(record) for record in run.records} if run else {}
-        notes = dict.fromkeys([*(run.notes if run else ()), *stash.get(REPORT_TROUBLE, ())])
+        records = {record.key: redact_record(record) for record in run.records} if run else {}
+        notes = dict.fromkeys([*(run.notes if run else ()), *stash.get(REPORT_ERRORS, ())])
         report = getattr(self._option, "htmlpath", None) if run else None
         return build_result(
             {key: records.get(key) for _, _, key in run.selected} if run else {},
             cluster=cluster.name if cluster else None,
             exit_code=status,
             started=self._started,
-            error=one_line(redact(error)) if error else None,
+            error=to_single_line(redact(error)) if error else None,
             run=run.ledger.run if run else None,
             report=report if report and Path(report).is_file() else None,
-            notes=[one_line(redact(note)) for note in notes],
+            notes=[to_single_line(redact(note)) for note in notes],
         )
 
 

@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.health import compact
-from rke2_acceptance.applylog.record import Kind
+from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.applylog.redaction.redact import REDACTOR, redact
-from rke2_acceptance.session.records import record_of
+from rke2_acceptance.session.records import build_gate_record
 
 if TYPE_CHECKING:
     from rke2_acceptance.applylog.record import GateRecord
-    from rke2_acceptance.session.outcomes import Attempt
+    from rke2_acceptance.session.outcomes import GateAttempt
     from rke2_acceptance.session.run import Run
 
 
@@ -27,20 +27,20 @@ class Recorder:
 
     run: Run
     is_unchanged: bool = False
-    _held: list[tuple[Attempt, GateRecord]] = field(default_factory=list)
+    _buffered: list[tuple[GateAttempt, GateRecord]] = field(default_factory=list)
 
-    def record(self, attempt: Attempt) -> GateRecord:
+    def record(self, attempt: GateAttempt) -> GateRecord:
         """Return the attempt's record, which is added to the run and is written or held back."""
         run = self.run
-        if self.is_unchanged and attempt.gate.own:
+        if self.is_unchanged and attempt.gate.is_custom:
             # Evidence is left out, so that no file is written for it.
-            brief = replace(attempt, answers=[])
-            record = record_of(brief, run.cluster, run.identity, run.ledger.folder)
+            brief = replace(attempt, results=[])
+            record = build_gate_record(brief, run.cluster, run.identity, run.ledger.folder)
             record = replace(
-                record, summary=redact(record.summary), facts=REDACTOR.fields(record.facts)
+                record, summary=redact(record.summary), facts=REDACTOR.redact_fields(record.facts)
             )
             if compact.is_unchanged(self._find_previous(record.key), record):
-                self._held.append((attempt, record))
+                self._buffered.append((attempt, record))
                 run.records.append(record)
                 return record
         self.flush()
@@ -48,41 +48,44 @@ class Recorder:
 
     def flush(self) -> None:
         """Write the held records in full, and every later one at once."""
-        held, self._held, self.is_unchanged = self._held, [], False
+        held, self._buffered, self.is_unchanged = self._buffered, [], False
         del self.run.records[len(self.run.records) - len(held) :]
         for attempt, record in held:
             self._write(attempt, record.identity)
 
     def flush_if_incomplete(self) -> None:
         """Record a run in full if it did not reach all of its checks."""
-        if len(self._held) < len(self.run.selected):
+        if len(self._buffered) < len(self.run.selected):
             self.flush()
 
     def write_end(self, **fields: Any) -> None:
         """Write the `run-end` line, which includes the held records."""
         if not self.is_unchanged:
-            self.run.write(Kind.RUN_END, **fields)
+            self.run.write_log(LineKind.RUN_END, **fields)
             return
-        records = [record for _, record in self._held]
+        records = [record for _, record in self._buffered]
         try:
             self.run.ledger.append_computed(
-                Kind.RUN_END,
-                lambda log: fields | {compact.UNCHANGED: compact.encode(records, log.checks)},
+                LineKind.RUN_END,
+                lambda log: (
+                    fields
+                    | {compact.UNCHANGED_FIELD: compact.encode_unchanged(records, log.checks)}
+                ),
             )
         except LedgerError as error:
-            self.run.broken_log = str(error)
+            self.run.log_error = str(error)
 
     def _find_previous(self, key: str) -> GateRecord | None:
         try:
             return self.run.ledger.read().checks.get(key)
         except LedgerError as error:
-            self.run.broken_log = str(error)
+            self.run.log_error = str(error)
             return None
 
-    def _write(self, attempt: Attempt, identity: str | None) -> GateRecord:
+    def _write(self, attempt: GateAttempt, identity: str | None) -> GateRecord:
         run = self.run
-        record = record_of(attempt, run.cluster, identity, run.ledger.folder)
+        record = build_gate_record(attempt, run.cluster, identity, run.ledger.folder)
         run.records.append(record)
-        kind = Kind.CHECK if attempt.gate.own else Kind.GATE
-        run.write(kind, identity=identity, **record.fields())
+        kind = LineKind.CHECK if attempt.gate.is_custom else LineKind.GATE
+        run.write_log(kind, identity=identity, **record.to_fields())
         return record

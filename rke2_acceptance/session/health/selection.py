@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rke2_acceptance.inventory.health.catalog import CHECKS, find_check
-from rke2_acceptance.inventory.installation import PROGRAM
-from rke2_acceptance.inventory.text import shown
+from rke2_acceptance.inventory.installation import COMMAND_NAME
+from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.session.health import settings
-from rke2_acceptance.session.marks import claim_of
-from rke2_acceptance.session.state import SELECTED
+from rke2_acceptance.session.marks import get_gate_or_check
+from rke2_acceptance.session.state import SELECTED_ITEMS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -26,24 +26,24 @@ def get_check_id(item: pytest.Item) -> str | None:
 
 def is_health_only(config: pytest.Config) -> bool:
     """Return whether this is a health run without a gate or a drill."""
-    if SELECTED not in config.stash or not settings.selects_health(config):
+    if SELECTED_ITEMS not in config.stash or not settings.selects_health(config):
         return False
-    claims = [claim_of(item) for item in config.stash[SELECTED]]
-    return all(claim and claim.own and not claim.authorized for claim in claims)
+    claims = [get_gate_or_check(item) for item in config.stash[SELECTED_ITEMS]]
+    return all(claim and claim.is_custom and not claim.needs_authorization for claim in claims)
 
 
 def resolve_checks(values: Iterable[str] | None) -> set[str]:
     """Return the ids of the checks in comma-separated lists of ids and names."""
-    return {_resolve(word.strip()) for value in values or () for word in value.split(",")}
+    return {_resolve_check(word.strip()) for value in values or () for word in value.split(",")}
 
 
-def _resolve(word: str) -> str:
-    if check := find_check(word):
+def _resolve_check(name: str) -> str:
+    if check := find_check(name):
         return check.id
-    similar = get_close_matches(word.lower()[:60], [check.name for check in CHECKS], n=1)
+    similar = get_close_matches(name.lower()[:60], [check.name for check in CHECKS], n=1)
     hint = f"Did you mean {similar[0]}? " if similar else ""
     raise pytest.UsageError(
-        f"there is no health check `{shown(word, 60)}`. {hint}`{PROGRAM} health --help` lists them"
+        f"there is no health check `{sanitize(name, 60)}`. {hint}`{COMMAND_NAME} health --help` lists them"
     )
 
 

@@ -8,7 +8,7 @@ from typing import Final
 
 import pytest
 
-from rke2_acceptance.session.arguments import choice
+from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.arguments.options import HEALTH_OPTIONS, add_prefixes
 
 UNKNOWN_OPTIONS: Final = pytest.StashKey[list[str]]()
@@ -31,7 +31,11 @@ def selects_health(config: pytest.Config) -> bool:
 
 def runs_checks(config: pytest.Config) -> bool:
     """Return whether tests will be run, as opposed to being listed or planned."""
-    return not (choice.only_lists(config) or config.option.plan or choice.commands(config))
+    return not (
+        invocation.is_listing_only(config)
+        or config.option.plan
+        or invocation.list_command_options(config)
+    )
 
 
 def has_webhook(config: pytest.Config) -> bool:
@@ -46,7 +50,7 @@ def get_deadline(config: pytest.Config) -> int | None:
     return int(match[1]) * _SECONDS_PER_UNIT[match[2]] if match else None
 
 
-def validate(config: pytest.Config) -> None:
+def require_valid_health_options(config: pytest.Config) -> None:
     """Raise a `UsageError` for the first option that is wrong."""
     option = config.option
     if unknown := config.stash.get(UNKNOWN_OPTIONS, None):

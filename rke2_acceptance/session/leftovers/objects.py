@@ -9,26 +9,31 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.applylog.alive import may_be_alive
-from rke2_acceptance.applylog.canonical import moment
-from rke2_acceptance.applylog.record import Kind, Line
-from rke2_acceptance.asking.answers import excerpt
-from rke2_acceptance.asking.kube.namespaces import Namespace, Namespaces
-from rke2_acceptance.asking.requests import KUBERNETES, Request
-from rke2_acceptance.asking.waits import eventually
-from rke2_acceptance.drills.notes import noted
-from rke2_acceptance.gates.gate import Phase
-from rke2_acceptance.inventory.verdicts import Undecided
-from rke2_acceptance.short_lived.removal import ADOPT, Adoption, Doomed
-from rke2_acceptance.short_lived.trial import Trial
-from rke2_acceptance.subjects.ceph.csi.volumes import (
-    CLAIMED,
+from rke2_acceptance.applylog.canonical_json import parse_timestamp
+from rke2_acceptance.applylog.liveness import may_run_be_alive
+from rke2_acceptance.applylog.record import LineKind, LogLine
+from rke2_acceptance.components.ceph.csi.volumes import (
+    CLAIM_STEP,
     Volumes,
-    left_behind,
-    left_in,
-    nothing_to_wait_for,
+    are_all_retained,
+    filter_volumes_by_namespace,
+    format_leftover_volumes,
 )
-from rke2_acceptance.subjects.secrets.own_secret import MAKE, REMOVE, SPACE, OwnSecret
+from rke2_acceptance.components.secrets.probe_secret import (
+    CREATE_SECRET_STEP_PREFIX,
+    PROBE_SECRET_NAMESPACE,
+    REMOVE_SECRET_STEP_PREFIX,
+    ProbeSecret,
+)
+from rke2_acceptance.drills.notes import format_notes
+from rke2_acceptance.gates.gate import Phase
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.kube.namespaces import Namespace, Namespaces
+from rke2_acceptance.queries.polling import poll_until
+from rke2_acceptance.queries.requests import KUBERNETES, Request
+from rke2_acceptance.queries.results import excerpt
+from rke2_acceptance.sandbox.removal import ADOPT_STEP_TITLE, NamespaceAdoption, NamespaceToRemove
+from rke2_acceptance.sandbox.sandbox import Sandbox
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -36,113 +41,136 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.session.run import Run
 
-SECRET: Final = MAKE, REMOVE
-NAMESPACE: Final = "make Namespace ", "remove Namespace "
-VOLUMES: Final = CLAIMED, CLAIMED
-TOOL: Final = ADOPT, ADOPT
+SECRET_STEPS: Final = CREATE_SECRET_STEP_PREFIX, REMOVE_SECRET_STEP_PREFIX
+NAMESPACE_STEPS: Final = "make Namespace ", "remove Namespace "
+VOLUME_STEPS: Final = CLAIM_STEP, CLAIM_STEP
+TOOL_NAMESPACE_STEPS: Final = ADOPT_STEP_TITLE, ADOPT_STEP_TITLE
 """Each kind of thing by its steps: the one that is `sending` first, the one that is `done` last."""
 
 
-def not_seen_gone(lines: Iterable[Line], own: str, kind: tuple[str, str]) -> dict[str, Line]:
+def find_unremoved_objects(
+    lines: Iterable[LogLine], current_run_id: str, step_titles: tuple[str, str]
+) -> dict[str, LogLine]:
     """What other runs may have made and nobody saw gone: its name, and the line announcing it."""
-    found: dict[str, Line] = {}
-    for line in (each for each in lines if each.kind is Kind.STEP):
+    found: dict[str, LogLine] = {}
+    for line in (each for each in lines if each.kind is LineKind.STEP):
         state = line.fields.get("state")
-        if state == "sending" and line.run != own and (name := _name(line, kind[0])):
+        if (
+            state == "sending"
+            and line.run != current_run_id
+            and (name := _get_object_name(line, step_titles[0]))
+        ):
             found[name] = line
         elif state == "done":
-            found.pop(_name(line, kind[1]), None)
+            found.pop(_get_object_name(line, step_titles[1]), None)
     return found
 
 
-def _name(line: Line, title: str) -> str:
+def _get_object_name(line: LogLine, title: str) -> str:
     """What a step of that title is about; empty for another step."""
     match line.fields:
-        case {"step": step, "space": str(space)} if step == title == CLAIMED:
+        case {"step": step, "space": str(space)} if step == title == CLAIM_STEP:
             return space
-        case {"step": step, "prefix": str(prefix)} if step == title == ADOPT and prefix:
+        case {"step": step, "prefix": str(prefix)} if step == title == ADOPT_STEP_TITLE and prefix:
             return f"{prefix}* of {line.run}"
-        case {"step": str(step)} if step.startswith(title) and title not in {CLAIMED, ADOPT}:
+        case {"step": str(step)} if step.startswith(title) and title not in {
+            CLAIM_STEP,
+            ADOPT_STEP_TITLE,
+        }:
             return step.removeprefix(title)
     return ""
 
 
-def may_live(run: Run, other: str) -> bool:
+def may_be_running(run: Run, other_run_id: str) -> bool:
     """Whether another run of the log is alive, for all that can be told."""
-    return may_be_alive(run.ledger.folder, other)
+    return may_run_be_alive(run.ledger.folder, other_run_id)
 
 
-def _trial(run: Run) -> Trial:
+def _create_cleanup_sandbox(run: Run) -> Sandbox:
     """A trial of no gate: it looks and removes as the dead run's own would have."""
-    wait = partial(eventually, on_wait=run.live.waiting)
-    return Trial(run.cluster, run.asker, run.ledger.run, "", run.asker.forget, run.step, wait)
+    wait = partial(poll_until, on_wait=run.live.show_wait)
+    return Sandbox(
+        run.cluster, run.client, run.ledger.run, "", run.client.clear_cache, run.log_step, wait
+    )
 
 
-def _remove(run: Run, what: str, remove: Callable[[], None], gone: str) -> None:
+def _remove_and_report(
+    run: Run, description: str, remove: Callable[[], None], success_message: str
+) -> None:
     try:
         remove()
-    except Undecided as undecided:
-        run.notes += noted(f"a dead run {what}, and it is NOT removed", undecided)
+    except InconclusiveError as undecided:
+        run.notes += format_notes(f"a dead run {description}, and it is NOT removed", undecided)
     else:
-        run.notes.append(f"a dead run {what}; it is {gone}")
+        run.notes.append(f"a dead run {description}; it is {success_message}")
     finally:
         run.live.clear()
 
 
-def sweep_secrets(run: Run) -> None:
+def remove_leftover_secrets(run: Run) -> None:
     """Remove the Secrets of gate 0.8. They may be there before phase E, so the log alone tells."""
-    for name, line in not_seen_gone(run.ledger.read().lines, run.ledger.run, SECRET).items():
-        told = f"Secret {SPACE}/{name} (run {line.run})"
-        if may_live(run, line.run):
+    for name, line in find_unremoved_objects(
+        run.ledger.read().lines, run.ledger.run, SECRET_STEPS
+    ).items():
+        told = f"Secret {PROBE_SECRET_NAMESPACE}/{name} (run {line.run})"
+        if may_be_running(run, line.run):
             run.notes.append(f"{told} is of a run that may be alive, and is left alone")
             continue
-        secret = OwnSecret(run.cluster, run.asker, run.ledger.run, run.step)
-        _remove(run, f"may have left {told}", partial(secret.remove_of, name, line.run), "gone")
-        run.asker.forget()
+        secret = ProbeSecret(run.cluster, run.client, run.ledger.run, run.log_step)
+        _remove_and_report(
+            run, f"may have left {told}", partial(secret.remove_for_run, name, line.run), "gone"
+        )
+        run.client.clear_cache()
 
 
-def namespace_requests(phase: Phase, cluster: Cluster) -> Sequence[Request]:
+def list_namespace_requests(phase: Phase, cluster: Cluster) -> Sequence[Request]:
     """What tells of namespaces; nothing before phase E, when there is no kubeconfig yet."""
-    return Namespaces.listed.requests(cluster) if phase.position >= Phase.E.position else ()
+    return (
+        Namespaces.all_namespaces.first_requests(cluster)
+        if phase.position >= Phase.E.position
+        else ()
+    )
 
 
-def sweep_namespaces(run: Run) -> bool:
+def remove_leftover_namespaces(run: Run) -> bool:
     """Remove namespaces, and see their volumes gone; whether the cluster was changed."""
-    lines, own, lives = run.ledger.read().lines, run.ledger.run, partial(may_live, run)
-    claimed = claimed_by_dead(lines, own, lives)
+    lines, own, lives = run.ledger.read().lines, run.ledger.run, partial(may_be_running, run)
+    claimed = find_dead_run_volume_claims(lines, own, lives)
     try:
-        there = Namespaces(run.cluster, run.asker).listed()
-    except Undecided as undecided:
-        if claimed or not_seen_gone(lines, own, NAMESPACE):
-            run.notes += noted("nobody knows whether earlier runs left namespaces", undecided)
+        there = Namespaces(run.cluster, run.client).all_namespaces()
+    except InconclusiveError as undecided:
+        if claimed or find_unremoved_objects(lines, own, NAMESPACE_STEPS):
+            run.notes += format_notes(
+                "nobody knows whether earlier runs left namespaces", undecided
+            )
         return False
     # The log is read again: a run that began meanwhile may have made one of them.
-    dead, notes = sort_out(
+    dead, notes = classify_namespaces(
         run.ledger.read().lines, there, own, lives, run.cluster.limits.clock_skew
     )
     run.notes += [line for note in notes.values() for line in note.splitlines()]
     if dead:
         names = ", ".join(f"{each.name} (run {each.run})" for each in dead)
-        remove = partial(_trial(run).removal().remove, dead)
-        _remove(run, f"had left {names}", remove, "removed, and gone")
+        remove = partial(_create_cleanup_sandbox(run).create_remover().remove, dead)
+        _remove_and_report(run, f"had left {names}", remove, "removed, and gone")
     if claimed:
         # The driver may still be at it only if the claims have just been removed.
-        _see_volumes_gone(run, claimed, run.cluster.limits.trial_removal if dead else 0.0)
+        _wait_for_volume_removal(run, claimed, run.cluster.limits.trial_removal if dead else 0.0)
     return bool(dead)
 
 
-def sort_out(
-    lines: Sequence[Line],
-    there: Sequence[Namespace],
-    own: str,
-    lives: Callable[[str], bool],
-    skew: float,
-) -> tuple[list[Doomed], dict[str, str]]:
+def classify_namespaces(
+    lines: Sequence[LogLine],
+    namespaces: Sequence[Namespace],
+    current_run_id: str,
+    is_running: Callable[[str], bool],
+    max_skew: float,
+) -> tuple[list[NamespaceToRemove], dict[str, str]]:
     """The namespaces of dead runs, and by name why those of other runs are left alone."""
     dead, notes, runs = {}, {}, {line.run for line in lines}
-    for each in there:
-        name, of = each.name, each.run
-        if of is None or of == own:
+    for each in namespaces:
+        name, of = each.name, each.run_id
+        if of is None or of == current_run_id:
             continue
         if of not in runs:
             notes[name] = (
@@ -150,55 +178,63 @@ def sort_out(
                 f"seen: run {excerpt(of)} made it, perhaps on another controller\n"
                 f"look: if that run is dead: `kubectl delete namespace {name}`"
             )
-        elif lives(of):
+        elif is_running(of):
             notes[name] = f"namespace {name} is of run {of}, which is running: it is left alone"
         else:
-            dead[name] = Doomed(name, of, each.uid)
-    for line in not_seen_gone(lines, own, TOOL).values():
-        if (made := _made_by_tool(line, there, skew)) and not lives(line.run):
+            dead[name] = NamespaceToRemove(name, of, each.uid)
+    for line in find_unremoved_objects(lines, current_run_id, TOOL_NAMESPACE_STEPS).values():
+        if (made := _find_tool_namespaces(line, namespaces, max_skew)) and not is_running(line.run):
             dead |= {each.name: each for each in made if each.name not in dead}
     return list(dead.values()), notes
 
 
-def _made_by_tool(line: Line, there: Sequence[Namespace], skew: float) -> list[Doomed]:
-    """Those without a label that came to be while it may have run, by a clock `skew` s off."""
+def _find_tool_namespaces(
+    line: LogLine, namespaces: Sequence[Namespace], max_skew: float
+) -> list[NamespaceToRemove]:
+    """Those without a label that came to be while it may have run, by a clock `max_skew` s off."""
     before, within = line.fields.get("before"), line.fields.get("within")
     if not isinstance(before, list):
         return []
-    began, lasts = moment(line.at), within if isinstance(within, int | float) else 0.0
+    began, lasts = parse_timestamp(line.at), within if isinstance(within, int | float) else 0.0
     meanwhile = (
         each
-        for each in there
-        if each.run is None and each.created
-        if -skew - 1 <= (each.created - began).total_seconds() <= lasts + skew
+        for each in namespaces
+        if each.run_id is None and each.created
+        if -max_skew - 1 <= (each.created - began).total_seconds() <= lasts + max_skew
     )
-    return Adoption(str(line.fields["prefix"]), frozenset(map(str, before))).of(meanwhile, line.run)
+    return NamespaceAdoption(
+        str(line.fields["prefix"]), frozenset(map(str, before))
+    ).select_namespaces(meanwhile, line.run)
 
 
-def claimed_by_dead(
-    lines: Iterable[Line], own: str, lives: Callable[[str], bool]
+def find_dead_run_volume_claims(
+    lines: Iterable[LogLine], current_run_id: str, is_running: Callable[[str], bool]
 ) -> dict[str, str]:
     """Namespace to dead run, where that claimed volumes which nobody has seen gone."""
-    claimed = not_seen_gone(lines, own, VOLUMES)
-    return {space: line.run for space, line in claimed.items() if not lives(line.run)}
+    claimed = find_unremoved_objects(lines, current_run_id, VOLUME_STEPS)
+    return {space: line.run for space, line in claimed.items() if not is_running(line.run)}
 
 
-def _see_volumes_gone(run: Run, spaces: dict[str, str], within: float) -> None:
-    names = " and ".join(spaces)
+def _wait_for_volume_removal(run: Run, run_by_namespace: dict[str, str], timeout: float) -> None:
+    names = " and ".join(run_by_namespace)
     try:
-        left = _trial(run).last(
-            lambda: left_in(Volumes(run.cluster, run.asker).listed.again(), spaces),
-            nothing_to_wait_for,
-            within=within,
-            what=f"no volume of {names} is left",
+        left = _create_cleanup_sandbox(run).poll_last_result(
+            lambda: filter_volumes_by_namespace(
+                Volumes(run.cluster, run.client).all_volumes.refresh(), run_by_namespace
+            ),
+            are_all_retained,
+            within=timeout,
+            description=f"no volume of {names} is left",
         )
-    except Undecided as undecided:
-        run.notes += noted(f"nobody knows whether volumes of {names} are left", undecided)
+    except InconclusiveError as undecided:
+        run.notes += format_notes(f"nobody knows whether volumes of {names} are left", undecided)
         return
     finally:
         run.live.clear()
-    for space, of in spaces.items():
-        its = left_in(left, {space})
-        run.step(CLAIMED, state="failed" if its else "done", host=KUBERNETES, space=space, of=of)
+    for space, of in run_by_namespace.items():
+        its = filter_volumes_by_namespace(left, {space})
+        run.log_step(
+            CLAIM_STEP, state="failed" if its else "done", host=KUBERNETES, space=space, of=of
+        )
         if its:
-            run.notes += noted(f"dead run {of} left a volume", left_behind(its))
+            run.notes += format_notes(f"dead run {of} left a volume", format_leftover_volumes(its))

@@ -5,12 +5,12 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.applylog.counting import history
-from rke2_acceptance.applylog.record import Kind, list_in
-from rke2_acceptance.applylog.running import RunningDrill, running_drills
-from rke2_acceptance.drills.locks import Locks
-from rke2_acceptance.inventory.verdicts import Undecided, Verdict
-from rke2_acceptance.session.leftovers.objects import may_live
+from rke2_acceptance.applylog.active_drills import RunningDrill, find_running_drills
+from rke2_acceptance.applylog.record import LineKind, list_or_empty
+from rke2_acceptance.applylog.state import history
+from rke2_acceptance.drills.locks import DrillLocks
+from rke2_acceptance.inventory.verdicts import InconclusiveError, Verdict
+from rke2_acceptance.session.leftovers.objects import may_be_running
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -24,16 +24,16 @@ def describe_local_runs(run: Run) -> Iterator[str]:
     A killed run is reported once, by the first run that starts after its last line.
     """
     lines = run.ledger.read().lines
-    last_start = max((line.seq for line in lines if line.kind is Kind.RUN_START), default=0)
-    for earlier in history.unfinished(lines):
-        if earlier.lines[-1].seq >= last_start and not may_live(run, earlier.id):
+    last_start = max((line.seq for line in lines if line.kind is LineKind.RUN_START), default=0)
+    for earlier in history.list_unfinished_runs(lines):
+        if earlier.lines[-1].seq >= last_start and not may_be_running(run, earlier.id):
             operator = earlier.start and earlier.start.fields.get("operator")
             yield f"run {earlier.id} of {operator} did not end: it was killed"
-    for drill in running_drills(run.ledger.folder, run.ledger.run):
+    for drill in find_running_drills(run.ledger.folder, run.ledger.run):
         yield f"{drill}: leave it alone, and expect the failures that it causes"
 
 
-def remote_drill(run: Run) -> RunningDrill | None:
+def find_remote_drill(run: Run) -> RunningDrill | None:
     """Return the drill of a run that writes to another log and holds the lock on the bastion.
 
     This costs one command on the bastion. The lock names every drill that its run is authorized
@@ -41,15 +41,17 @@ def remote_drill(run: Run) -> RunningDrill | None:
     older than two authorization windows: one to begin a drill in, and one to recover from it.
     """
     try:
-        owner = Locks(run.cluster, run.asker, {}).holder()
+        owner = DrillLocks(run.cluster, run.client, {}).read_lock_owner()
         age = datetime.now(UTC) - datetime.fromisoformat(str(owner.get("at")))
-    except (Undecided, ValueError, TypeError):
+    except (InconclusiveError, ValueError, TypeError):
         return None
     holder = str(owner.get("run"))
-    local = may_live(run, holder) or any(line.run == holder for line in run.ledger.read().lines)
+    local = may_be_running(run, holder) or any(
+        line.run == holder for line in run.ledger.read().lines
+    )
     if local or age.total_seconds() > 2 * run.cluster.limits.authorization_window:
         return None
-    gates = " or ".join(map(str, list_in(owner.get("gates"))))
+    gates = " or ".join(map(str, list_or_empty(owner.get("gates"))))
     return RunningDrill(gates, (), f"{owner.get('operator')} on {owner.get('host')}", holder)
 
 
@@ -57,5 +59,5 @@ def describe_remote_drill(run: Run) -> Iterator[str]:
     """Yield a note if a run on another workstation may be causing this run's failures."""
     failed = not {Verdict.FAIL, Verdict.UNKNOWN}.isdisjoint(run.verdicts.values())
     # Without an identity the bastion may be unreachable, and trying again would only time out.
-    if failed and run.identity and (drill := remote_drill(run)):
+    if failed and run.identity and (drill := find_remote_drill(run)):
         yield f"according to the lock on the bastion, {drill}: it may be causing these failures"

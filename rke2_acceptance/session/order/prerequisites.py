@@ -5,7 +5,13 @@ from __future__ import annotations
 from itertools import starmap
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.gates import Each, Phase, lookup, needs, passed_over
+from rke2_acceptance.gates import (
+    GateScope,
+    Phase,
+    get_gate,
+    list_bypassed_gates,
+    list_prerequisites,
+)
 from rke2_acceptance.inventory.cluster import Role
 
 if TYPE_CHECKING:
@@ -16,60 +22,61 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.verdicts import Verdict
 
 
-def nodes_of(gate: Gate, cluster: Cluster) -> tuple[Node, ...]:
+def get_gate_nodes(gate: Gate, cluster: Cluster) -> tuple[Node, ...]:
     """The nodes a per-node gate is decided for; none for a gate of the cluster."""
-    if gate.each is Each.CLUSTER:
+    if gate.scope is GateScope.CLUSTER:
         return ()
-    return cluster.workers if gate.each is Each.WORKER else cluster.control_planes
+    return cluster.workers if gate.scope is GateScope.WORKER else cluster.control_planes
 
 
-def gate_in(key: str) -> Gate:
+def lookup_gate_by_key(key: str) -> Gate:
     """C.3 of `C.3[rke-cp02]`."""
-    return lookup(key.partition("[")[0])
+    return get_gate(key.partition("[")[0])
 
 
-def names_needed(gate: Gate, node: Node | None, cluster: Cluster) -> list[str]:
+def list_prerequisite_keys(gate: Gate, node: Node | None, cluster: Cluster) -> list[str]:
     """The keys that must be satisfied before this gate: `B.1`, `C.3[rke-cp02]`.
 
     Between per-node gates the edge stays on the node; anything else needs every inventory node of
     the gate's role, whatever `-k` selected.
     """
     names: list[str] = []
-    for needed in needs(gate):
-        own = needed.each is gate.each is not Each.CLUSTER and needed.id in gate.after
-        names += [f"{needed.id}[{node.name}]"] if node and own else keys(needed, cluster)
+    for needed in list_prerequisites(gate):
+        own = needed.scope is gate.scope is not GateScope.CLUSTER and needed.id in gate.depends_on
+        names += [f"{needed.id}[{node.name}]"] if node and own else list_gate_keys(needed, cluster)
     return names
 
 
-def missing(
-    names: list[str], standing: Mapping[str, Verdict], restored: Container[str] = ()
+def describe_unsatisfied(
+    gate_keys: list[str], verdicts: Mapping[str, Verdict], voided_by_restore: Container[str] = ()
 ) -> list[str]:
     """The needed keys that are not satisfied, each with why; of some a restore voided a verdict."""
     unrun = {True: "not run since the restore", False: "not run yet"}
-    lacking = unsatisfied(names, standing)
-    return [f"{key} ({standing.get(key, unrun[key in restored])})" for key in lacking]
+    lacking = find_unsatisfied(gate_keys, verdicts)
+    return [f"{key} ({verdicts.get(key, unrun[key in voided_by_restore])})" for key in lacking]
 
 
-def unsatisfied(names: Iterable[str], standing: Mapping[str, Verdict]) -> list[str]:
-    """The keys without a verdict that can answer their gate; whether one does, `Counting` says."""
+def find_unsatisfied(gate_keys: Iterable[str], verdicts: Mapping[str, Verdict]) -> list[str]:
+    """The keys without a verdict that can answer their gate; whether one does, `StatusEvaluator` says."""
     return [
         key
-        for key in names
-        if key not in standing or not gate_in(key).satisfied_by(standing[key], adopted=True)
+        for key in gate_keys
+        if key not in verdicts
+        or not lookup_gate_by_key(key).is_satisfied_by(verdicts[key], adopted=True)
     ]
 
 
-def keys(gate: Gate, cluster: Cluster) -> list[str]:
+def list_gate_keys(gate: Gate, cluster: Cluster) -> list[str]:
     """The gate's own: one, or one of each node of its role."""
-    if gate.each is Each.CLUSTER:
+    if gate.scope is GateScope.CLUSTER:
         return [gate.id]
-    return [f"{gate.id}[{node.name}]" for node in nodes_of(gate, cluster)]
+    return [f"{gate.id}[{node.name}]" for node in get_gate_nodes(gate, cluster)]
 
 
-def in_short(absent: Iterable[str]) -> str:
-    """What `missing` found, each reason once; a gate that lacks it on many nodes, as one."""
+def summarize_unsatisfied(descriptions: Iterable[str]) -> str:
+    """What `describe_unsatisfied` found, each reason once; a gate that lacks it on many nodes, as one."""
     alike: dict[str, dict[str, list[str]]] = {}
-    for each in absent:
+    for each in descriptions:
         key, _, why = each.partition(" ")
         alike.setdefault(why, {}).setdefault(key.partition("[")[0], []).append(key)
 
@@ -79,13 +86,17 @@ def in_short(absent: Iterable[str]) -> str:
     return ", ".join(f"{', '.join(starmap(named, of.items()))} {why}" for why, of in alike.items())
 
 
-def by_role(cluster: Cluster) -> dict[str, list[str]]:
+def group_nodes_by_role(cluster: Cluster) -> dict[str, list[str]]:
     """The names of its nodes."""
     return {each.value: [node.name for node in cluster.nodes if node.role is each] for each in Role}
 
 
-def out_of_order(phase: Phase, cluster: Cluster, standing: Mapping[str, Verdict]) -> str:
+def describe_skipped_phases(phase: Phase, cluster: Cluster, verdicts: Mapping[str, Verdict]) -> str:
     """What is said of a phase that comes before an earlier one on which it does not stand."""
-    skipped = [gate for gate in passed_over(phase) if unsatisfied(keys(gate, cluster), standing)]
+    skipped = [
+        gate
+        for gate in list_bypassed_gates(phase)
+        if find_unsatisfied(list_gate_keys(gate, cluster), verdicts)
+    ]
     names = " and ".join(dict.fromkeys(gate.phase.value for gate in skipped))
     return names and f"phase {phase.value} is decided before {names}, out of the runbook's order"

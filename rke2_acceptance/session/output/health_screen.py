@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
+from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.health.results import Level
-from rke2_acceptance.applylog.visible import one_line
 from rke2_acceptance.inventory.health.catalog import CHECKS, find_check
 from rke2_acceptance.report import layout
 from rke2_acceptance.report.health import values
-from rke2_acceptance.report.health.cards import make_cards
-from rke2_acceptance.session.output import ending
+from rke2_acceptance.report.health.cards import build_health_cards
+from rke2_acceptance.session.output import run_summary
 from rke2_acceptance.session.output.screen import Screen
 
 if TYPE_CHECKING:
@@ -22,8 +22,8 @@ if TYPE_CHECKING:
 
 _STATUSES: Final = ("FAIL", "UNKNOWN", "WARN", "PASS")
 _NAME_WIDTH: Final = max(len(check.name) for check in CHECKS)
-_WARNING_LINES: Final = 20
-_WARNINGS_BESIDE_FAILURES: Final = 3
+_MAX_WARNING_LINES: Final = 20
+_MAX_WARNINGS_WITH_FAILURES: Final = 3
 
 
 class HealthScreen(Screen):
@@ -35,22 +35,31 @@ class HealthScreen(Screen):
         if self._verbose > 0:
             super().pytest_runtest_logreport(report)
 
-    def end(self) -> None:
+    def print_summary(self) -> None:
         """Print the values or the totals and the warnings, and then the answer."""
-        end = ending.of(self._config)
-        green = all(record.verdict.satisfies for record in end.records)
-        cards = make_cards(end.records, end.log)
-        warnings = [card for card in cards if card.word == Level.WARN and card not in end.cards]
+        end = run_summary.get_run_summary(self._config)
+        green = all(record.verdict.satisfies_dependents for record in end.records)
+        cards = build_health_cards(end.records, end.log)
+        warnings = [card for card in cards if card.status == Level.WARN and card not in end.cards]
         if self._verbose == 0 and end.records:
             self._write(map(_format_row, end.records) if green else _format_totals(end.records))
         if warnings and green:
             whole = self._verbose > 0
-            self._write(["", *layout.answer_lines(warnings, room=_WARNING_LINES, whole=whole), ""])
+            self._write(
+                [
+                    "",
+                    *layout.format_cards(warnings, max_lines=_MAX_WARNING_LINES, show_all=whole),
+                    "",
+                ]
+            )
         elif warnings:
-            lines = [f"  WARN  {card.about}  {card.headline}" for card in warnings]
-            shown = layout.first(lines, _WARNINGS_BESIDE_FAILURES)
-            self._write(layout.clipped(f"  {line.strip()}", layout.width()) for line in shown)
-        super().end()
+            lines = [f"  WARN  {card.gate_names}  {card.headline}" for card in warnings]
+            shown = layout.limit_rows(lines, _MAX_WARNINGS_WITH_FAILURES)
+            self._write(
+                layout.truncate_text(f"  {line.strip()}", layout.get_terminal_width())
+                for line in shown
+            )
+        super().print_summary()
 
 
 def _format_row(record: GateRecord) -> str:
@@ -59,10 +68,10 @@ def _format_row(record: GateRecord) -> str:
     name = check.name if check else ""
     margin = f"  {values.get_status(record)}  {record.gate:<4} {name:<{_NAME_WIDTH}}  "
     readings = [values.format_measurement(group[0]) for group in values.group_measurements(record)]
-    while readings[1:] and len(margin + ", ".join(readings)) > layout.width():
+    while readings[1:] and len(margin + ", ".join(readings)) > layout.get_terminal_width():
         readings.pop()
-    text = ", ".join(readings) or one_line(record.title or "").removesuffix(".")
-    return layout.clipped(margin + text, layout.width())
+    text = ", ".join(readings) or to_single_line(record.title or "").removesuffix(".")
+    return layout.truncate_text(margin + text, layout.get_terminal_width())
 
 
 def _format_totals(records: Sequence[GateRecord]) -> Iterator[str]:

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from rke2_acceptance.session.state import CLUSTER, REPORT_TROUBLE, RUN
-from rke2_acceptance.session.target import DEFAULT_REPORT, drop_report
+from rke2_acceptance.session.state import CLUSTER, REPORT_ERRORS, RUN
+from rke2_acceptance.session.target import DEFAULT_REPORT, disable_html_report
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -22,21 +22,21 @@ if TYPE_CHECKING:
 def pytest_sessionstart(session: pytest.Session) -> None:
     """Join in when gates are decided and pytest-html writes a report of it."""
     config = session.config
-    config.stash[REPORT_TROUBLE] = []
+    config.stash[REPORT_ERRORS] = []
     if CLUSTER in config.stash and getattr(config.option, "htmlpath", None):
-        from rke2_acceptance.session.output.html_rows import GateReport
+        from rke2_acceptance.session.output.html_rows import HtmlReportPlugin
 
-        _clean_environment(config)
-        config.pluginmanager.register(GateReport(config), "rke2-gate-report")
+        _sanitize_metadata(config)
+        config.pluginmanager.register(HtmlReportPlugin(config), "rke2-gate-report")
 
 
-def begin_late(session: pytest.Session) -> None:
+def start_report_after_collection(session: pytest.Session) -> None:
     """Start the report of a run that became ours only by what it selected."""
     from pytest_html.basereport import BaseReport
     from pytest_html.plugin import pytest_configure
 
     config = session.config
-    drop_report(config)
+    disable_html_report(config)
     pytest_sessionstart(session)
     pytest_configure(config)
     for plugin in config.pluginmanager.get_plugins():
@@ -50,20 +50,20 @@ def pytest_runtestloop(session: pytest.Session) -> None:
     run = session.config.stash.get(RUN, None)
     if run is None:
         return
-    from rke2_acceptance.applylog.counting import history
     from rke2_acceptance.applylog.errors import LedgerError
+    from rke2_acceptance.applylog.state import history
     from rke2_acceptance.report.pages import render
 
     # This opens every report, so a health run does it only for a run that was killed just before.
-    unfinished = history.unfinished(run.ledger.read().lines)
+    unfinished = history.list_unfinished_runs(run.ledger.read().lines)
     if all(r.id == run.ledger.run or r.lines[-1].seq <= run.ledger.resumed_at for r in unfinished):
         return
     try:
-        render.unreported(
-            run.ledger.folder, run.ledger.read(), datetime.now(UTC), running=run.ledger.run
+        render.write_missing_reports(
+            run.ledger.folder, run.ledger.read(), datetime.now(UTC), current_run=run.ledger.run
         )
     except LedgerError as error:
-        session.config.stash[REPORT_TROUBLE].append(str(error))
+        session.config.stash[REPORT_ERRORS].append(str(error))
 
 
 @pytest.hookimpl(wrapper=True, specname="pytest_runtestloop")
@@ -75,7 +75,7 @@ def pytest_runtestloop_drop_report(session: pytest.Session) -> Generator[None, o
         and config.stash[RUN].recorder.is_unchanged
         and DEFAULT_REPORT in config.stash
     ):
-        drop_report(config)
+        disable_html_report(config)
         config.option.htmlpath = None
     return outcome
 
@@ -87,31 +87,31 @@ def pytest_sessionfinish(session: pytest.Session) -> Generator[None]:
     run = session.config.stash.get(RUN, None)
     if run is None:
         return (yield)
-    trouble = session.config.stash[REPORT_TROUBLE]
+    trouble = session.config.stash[REPORT_ERRORS]
     try:
         yield
     except OSError as error:
         trouble.append(f"{error.filename or 'a report'} cannot be written: {error.strerror}")
-    _finish(session.config, run, trouble)
+    _write_reports(session.config, run, trouble)
 
 
-def _finish(config: pytest.Config, run: Run, trouble: list[str]) -> None:
+def _write_reports(config: pytest.Config, run: Run, errors: list[str]) -> None:
     from rke2_acceptance.applylog.errors import LedgerError
     from rke2_acceptance.report.pages import render
 
     path = getattr(config.option, "htmlpath", None)
     try:
         if path and (report := config.pluginmanager.getplugin("rke2-gate-report")):
-            report.rewrite(Path(os.path.expandvars(path)).expanduser(), run)
+            report.replace_page(Path(os.path.expandvars(path)).expanduser(), run)
         if not run.recorder.is_unchanged:
-            render.cumulative(run.ledger.folder, run.ledger.read(), datetime.now(UTC))
+            render.write_log_page(run.ledger.folder, run.ledger.read(), datetime.now(UTC))
     except LedgerError as error:
-        trouble.append(str(error))
+        errors.append(str(error))
     except OSError as error:
-        trouble.append(f"{error.filename or path} cannot be written: {error.strerror}")
+        errors.append(f"{error.filename or path} cannot be written: {error.strerror}")
 
 
-def _clean_environment(config: pytest.Config) -> None:
+def _sanitize_metadata(config: pytest.Config) -> None:
     """Redact and escape pytest-metadata's table, which pytest-html does not."""
     try:
         from pytest_metadata.plugin import (  # type: ignore[import-untyped]
@@ -120,12 +120,12 @@ def _clean_environment(config: pytest.Config) -> None:
     except ImportError:
         return
     from rke2_acceptance.applylog.redaction.redact import REDACTOR
-    from rke2_acceptance.report.pages.evidence import text
+    from rke2_acceptance.report.pages.evidence import escape_html
 
     table: dict[str, Any] = config.stash.get(metadata_key, {})
-    for name, value in REDACTOR.fields(table).items():
+    for name, value in REDACTOR.redact_fields(table).items():
         table[name] = (
-            {text(key): text(str(each)) for key, each in value.items()}
+            {escape_html(key): escape_html(str(each)) for key, each in value.items()}
             if isinstance(value, dict)
-            else text(str(value))
+            else escape_html(str(value))
         )

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.session.arguments import choice
-from rke2_acceptance.session.marks import gate_of
-from rke2_acceptance.session.state import TAKEN
+from rke2_acceptance.session.arguments import invocation
+from rke2_acceptance.session.marks import get_gate
+from rke2_acceptance.session.state import SUITE_ACTIVE
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -25,25 +25,27 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> Generator[None]:
     """Redact the ids of a custom check's parameters, and keep them distinct."""
     yield
     test = metafunc.definition
-    ours = TAKEN in test.config.stash or choice.asks_the_cluster(test)
-    if not (ours and metafunc._calls) or gate_of(test):
+    ours = SUITE_ACTIVE in test.config.stash or invocation.uses_cluster(test)
+    if not (ours and metafunc._calls) or get_gate(test):
         return
     from rke2_acceptance.applylog.redaction import environment_secrets
-    from rke2_acceptance.applylog.redaction.redact import REDACTOR, holds_secret
-    from rke2_acceptance.applylog.redaction.secret_names import MARK
+    from rke2_acceptance.applylog.redaction.redact import REDACTOR, is_secret_field
+    from rke2_acceptance.applylog.redaction.secret_names import REDACTED_MARKER
 
-    environment_secrets.learn(os.environ)
+    environment_secrets.register_environment_secrets(os.environ)
     for index, call in enumerate(metafunc._calls):
         ids = list(call._idlist)
         for name, value in call.params.items():
             text = value.decode("latin-1") if isinstance(value, bytes) else value
-            if not (text and isinstance(text, str) and holds_secret(name, text)):
+            if not (text and isinstance(text, str) and is_secret_field(name, text)):
                 continue
             if not _SECRET_OBJECT.fullmatch(f"{name}={text}"):
-                REDACTOR.learn(text)
+                REDACTOR.add_secret(text)
                 escaped = re.escape(text.encode("unicode_escape").decode("ascii"))
-                ids = [re.sub(rf"(?<![^-]){escaped}(?![^-])", MARK, part) for part in ids]
-        ids = [REDACTOR.text(part) for part in ids]
+                ids = [
+                    re.sub(rf"(?<![^-]){escaped}(?![^-])", REDACTED_MARKER, part) for part in ids
+                ]
+        ids = [REDACTOR.redact_text(part) for part in ids]
         if ids != list(call._idlist):
             # The number comes first, where it cannot be taken for the rest of a secret.
             metafunc._calls[index] = replace(call, _idlist=[str(index), *ids])

@@ -6,27 +6,27 @@ import re
 import threading
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.applylog.escaping import escape_invisible, escape_invisible_and_newlines
 from rke2_acceptance.applylog.redaction.redact import REDACTOR
-from rke2_acceptance.applylog.visible import visible, visible_line
 
 if TYPE_CHECKING:
     from typing import TextIO
 
-_LONGEST: Final = 256 * 1024
+_MAX_TEXT_LENGTH: Final = 256 * 1024
 # pytest colours its output and rewrites its progress line. Code 8 would make text invisible.
 _PYTEST_MARKUP: Final = re.compile(r"(\x1b\[(?:(?:0?[01457]|[349]\d|10\d);?){1,4}m|\r\n|\A\r)")
 
 
-def sanitize(text: str) -> str:
+def sanitize_output(text: str) -> str:
     """Return the text redacted, with control characters spelled out, and cut if it is very long."""
-    redacted, complete = REDACTOR.head(text, _LONGEST)
+    redacted, complete = REDACTOR.redact_prefix(text, _MAX_TEXT_LENGTH)
     rest = "" if complete else f"\n… the rest of {len(text):,} characters is left out\n"
-    return visible(redacted) + rest
+    return escape_invisible(redacted) + rest
 
 
-def sanitize_line(text: str) -> str:
-    """Return the text as `sanitize` does, with its line breaks spelled out too."""
-    return visible_line(sanitize(text))
+def sanitize_output_line(text: str) -> str:
+    """Return the text as `sanitize_output` does, with its line breaks spelled out too."""
+    return escape_invisible_and_newlines(sanitize_output(text))
 
 
 class RedactedStream:
@@ -68,5 +68,5 @@ class RedactedStream:
             return
         # Syntax highlighting puts markup between a name and its value.
         plain = _PYTEST_MARKUP.sub(lambda markup: "\n" if markup[0] == "\r\n" else "", text)
-        cleaned = sanitize(plain)
+        cleaned = sanitize_output(plain)
         self._write(text if cleaned == plain else cleaned)

@@ -4,11 +4,11 @@ from contextlib import suppress
 from dataclasses import replace
 from datetime import timedelta
 
-from rke2_acceptance.applylog.record import GateRecord, Kind
+from rke2_acceptance.applylog.record import GateRecord, LineKind
 from rke2_acceptance.health.context import HealthContext
-from rke2_acceptance.inventory.verdicts import DoesNotHold, Undecided, Verdict
+from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError, Verdict
 from selftests.applylog.story import AT, IDENTITY, Story
-from selftests.subjects.world import wetopi
+from selftests.components.world import wetopi
 
 
 class Runs:
@@ -16,7 +16,7 @@ class Runs:
 
     def __init__(self, **inventory):
         self.cluster = replace(wetopi(), **inventory)
-        self.story = Story().add(Kind.RUN_START, cluster="lab", mode="lab", operator="test")
+        self.story = Story().add(LineKind.RUN_START, cluster="lab", mode="lab", operator="test")
         self.log, self.running = self.story.log, []
 
     def check(self, check, body, *, hours=0.0, identity=IDENTITY):
@@ -25,15 +25,15 @@ class Runs:
         history, drills = self.log.health.get(identity, check), self.log.health.count_drills(check)
         ctx = HealthContext(self.cluster, None, check, now, {}, {}, history, drills, self.running)
         verdict = Verdict.UNKNOWN
-        with suppress(Undecided):
+        with suppress(InconclusiveError):
             try:
                 ctx.require(body(ctx) or ())
                 verdict = Verdict.PASS
-            except DoesNotHold:
+            except CheckFailedError:
                 verdict = Verdict.FAIL
         record = GateRecord(check, None, verdict, "", now, 0.1, facts=ctx.facts, title="A claim.")
-        self.story.add(Kind.CHECK, identity=identity, **record.fields())
-        self.log.take(self.story.lines[-1])
+        self.story.add(LineKind.CHECK, identity=identity, **record.to_fields())
+        self.log.add_line(self.story.lines[-1])
         return self.log.checks[check]
 
     def find(self, *findings, **options):

@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from rke2_acceptance.applylog.health.results import Finding, Level, Urgency, node_cause
-from rke2_acceptance.report import answer, layout
+from rke2_acceptance.report import layout, run_summary
 from rke2_acceptance.report.health.causes import group_by_cause
 from selftests.health.core.runs import Runs
 
@@ -18,7 +18,7 @@ FULL = Finding("H11.disk", "rke-cp02", "/ is 100 % full", urgency=Urgency.NODE_D
 def cards_of(*groups):
     runs = Runs()
     records = [runs.find(*group) for group in groups]
-    return answer.of_run(records, runs.log, selected=len(records))
+    return run_summary.build_run_cards(records, runs.log, selected_count=len(records))
 
 
 def symptom(code, subject, level=Level.FAIL):
@@ -31,11 +31,11 @@ def test_a_dead_node_is_one_card():
     (card,) = cards_of(daemon_sets, unreachable, [DOWN])
     assert card.headline == "rke-platform01: is NotReady"
     assert card.rows["re-run"][0].endswith("-m health --check=H16,H30,H11")
-    assert len(layout.answer_lines([card], room=25)) < 10
+    assert len(layout.format_cards([card], max_lines=25)) < 10
 
 
 def test_a_full_disk_ranks_above_an_expiring_certificate():
-    assert [card.about for card in cards_of([EXPIRING], [FULL])] == ["H11.disk", "H1.expiry"]
+    assert [card.gate_names for card in cards_of([EXPIRING], [FULL])] == ["H11.disk", "H1.expiry"]
 
 
 def test_the_same_problem_on_several_nodes_is_one_card():
@@ -55,12 +55,12 @@ def test_the_same_obstacle_on_several_nodes_is_one_card():
 
 def test_a_failure_does_not_disappear_into_a_warning():
     cards = cards_of([replace(DOWN, level=Level.WARN)], [symptom("H30.replicas", "a/b")])
-    assert [(card.word, card.about) for card in cards] == [("FAIL", "H30.replicas")]
+    assert [(card.status, card.gate_names) for card in cards] == [("FAIL", "H30.replicas")]
 
 
 def test_a_fix_is_never_cut_short_and_its_commands_stay_on_one_line():
     steps = tuple(f"on rke-cp01: sudo step {n}; then " + "--long " * 30 + "x" for n in range(20))
-    lines = layout.answer_lines(cards_of([replace(FULL, fix=steps)]), room=10)
+    lines = layout.format_cards(cards_of([replace(FULL, fix=steps)]), max_lines=10)
     assert [step for step in steps if not any(line.endswith(step) for line in lines)] == []
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from rke2_acceptance.applylog.health.results import Finding, Level, Measurement
-from rke2_acceptance.report import answer
+from rke2_acceptance.report import run_summary
 from rke2_acceptance.report.health.page import render_health_page
 from rke2_acceptance.report.health.values import format_number
 from selftests.applylog.story import AT
@@ -23,7 +23,7 @@ def render(subject):
 
         records = [runs.check("H11", disk, hours=24 * day)]
     records.append(runs.find(Finding("H1.expiry", subject, "expires soon", Level.WARN)))
-    cards = answer.of_run(records, runs.log, selected=2)
+    cards = run_summary.build_run_cards(records, runs.log, selected_count=2)
     head = runs.story.lines[-1].head
     return render_health_page("one", runs.log, records, cards, at=AT, head=head)
 

@@ -5,9 +5,9 @@ from datetime import date
 import pytest
 from msgspec.structs import replace
 
+from rke2_acceptance.applylog.active_drills import RunningDrill
 from rke2_acceptance.applylog.health.results import Finding, Level, get_findings
-from rke2_acceptance.applylog.running import RunningDrill
-from rke2_acceptance.inventory.cluster import Accepted
+from rke2_acceptance.inventory.cluster import Waiver
 from selftests.health.core.runs import Runs
 
 MEMORY = Finding("H11.memory", "rke-cp01", "4 % of the memory is available")
@@ -22,7 +22,7 @@ CRASH = Finding(
 
 
 def waiver(check, place, until=date(2099, 1, 1)):
-    return {"accepted": (Accepted(check, place, "the test", until),)}
+    return {"accepted": (Waiver(check, place, "the test", until),)}
 
 
 @pytest.mark.parametrize(

@@ -4,16 +4,16 @@ from argparse import Namespace
 
 import pytest
 
-from rke2_acceptance.session.arguments import adoption, wording
+from rke2_acceptance.session.arguments import adoption, parsing
 
 OPTIONS = ("operator", "authorize", "clear_latch", "release_lock")
 
 
 def read(option, text):
     if option == "adopt":
-        adoption.parsed([f"b,c={text}"], None)
+        adoption.parse_adopt_options([f"b,c={text}"], None)
     else:
-        wording.read_names(Namespace(**dict.fromkeys(OPTIONS) | {option: text}))
+        parsing.normalize_name_options(Namespace(**dict.fromkeys(OPTIONS) | {option: text}))
 
 
 @pytest.mark.parametrize("option", ["adopt", *OPTIONS])
@@ -41,4 +41,4 @@ def test_a_name_may_be_followed_by_a_reference(option, text):
 def test_an_empty_file_of_details_is_not_called_an_inventory(tmp_path, content):
     (tmp_path / "details.yaml").write_text(content)
     with pytest.raises(pytest.UsageError, match="expected details by gate"):
-        adoption.parsed(["b,c=Ada: the runbook"], str(tmp_path / "details.yaml"))
+        adoption.parse_adopt_options(["b,c=Ada: the runbook"], str(tmp_path / "details.yaml"))

@@ -3,7 +3,7 @@
 import pytest
 
 from rke2_acceptance.gates import Phase
-from rke2_acceptance.lab.child import Child
+from rke2_acceptance.lab.child_process import LabProcess
 from selftests.passed import pass_all_before
 from selftests.session.suite import WETOPI
 
@@ -50,7 +50,7 @@ def test_an_exported_inventory_counts_once_a_test_asks_the_cluster(folder):
     folder.write("def test_a(host, cluster): assert cluster.node(host.check_output('hostname'))")
     folder.write("def test_unit(): assert 1 == 2", "test_unit.py")
     folder.write("testinfra_hosts = ['ssh://rke-cp02']\ndef test_b(host): pass", "test_named.py")
-    lab = Child.start([f"--reports={folder.path / 'lab'}"])
+    lab = LabProcess.start([f"--reports={folder.path / 'lab'}"])
     try:
         ended = folder.run(RKE2_INVENTORY=str(lab.inventory))
     finally:

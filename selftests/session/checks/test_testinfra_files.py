@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from rke2_acceptance.inventory.file import load
-from rke2_acceptance.reach.hostspecs import HostResolver, UnknownHostError
+from rke2_acceptance.inventory.loader import load_inventory
+from rke2_acceptance.transport.hostspecs import HostResolver, UnknownHostError
 from selftests.session.suite import WETOPI, environment, log_lines
 
 SERVERS = ["rke-cp01", "rke-cp02", "rke-cp03"]
@@ -36,7 +36,7 @@ def test_xpasses(host): pass
 
 @pytest.fixture(scope="module")
 def resolver():
-    return HostResolver(load(Path(WETOPI)))
+    return HostResolver(load_inventory(Path(WETOPI)))
 
 
 @pytest.mark.parametrize(

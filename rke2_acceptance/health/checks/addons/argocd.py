@@ -9,28 +9,32 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from rke2_acceptance.applylog.health.results import API_CAUSE, Finding, Level, Measurement, Urgency
-from rke2_acceptance.asking.answers import excerpt
-from rke2_acceptance.asking.fields import time_if_any
-from rke2_acceptance.asking.kube import kubectl, objects
-from rke2_acceptance.asking.requests import Response
-from rke2_acceptance.health.causes import ETCD_NOSPACE_CAUSE
-from rke2_acceptance.subjects.argocd.application import (
-    controller_log,
+from rke2_acceptance.components.argocd.application import (
+    controller_logs_command,
     describe_sync,
     to_application,
 )
-from rke2_acceptance.subjects.argocd.argocd import CONTROLLER
-from rke2_acceptance.subjects.argocd.messages import argocd_hint, namespace_of, quote_error
+from rke2_acceptance.components.argocd.argocd import APPLICATION_CONTROLLER
+from rke2_acceptance.components.argocd.messages import (
+    format_argocd_hint,
+    get_argocd_namespace,
+    quote_error,
+)
+from rke2_acceptance.health.causes import ETCD_NOSPACE_CAUSE
+from rke2_acceptance.queries.fields import parse_optional_time
+from rke2_acceptance.queries.kube import kubectl, objects
+from rke2_acceptance.queries.requests import HttpResponse
+from rke2_acceptance.queries.results import excerpt
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from datetime import datetime
 
-    from rke2_acceptance.asking.fields import JsonObject
-    from rke2_acceptance.asking.requests import Request
+    from rke2_acceptance.components.argocd.application import Application
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.subjects.argocd.application import Application
+    from rke2_acceptance.queries.fields import JsonObject
+    from rke2_acceptance.queries.requests import Request
 
 _INSTALLED: Final = "argocd installed"
 """The fact that some run has found Argo CD in this cluster."""
@@ -40,7 +44,7 @@ _MAX_RESOURCES: Final = 5
 
 def list_requests(cluster: Cluster) -> list[Request]:
     """Return the request for the Applications of all namespaces."""
-    return [objects.listing(cluster, "/apis/argoproj.io/v1alpha1/applications")]
+    return [objects.build_list_request(cluster, "/apis/argoproj.io/v1alpha1/applications")]
 
 
 def check_applications(ctx: HealthContext) -> Iterator[Finding]:
@@ -51,11 +55,11 @@ def check_applications(ctx: HealthContext) -> Iterator[Finding]:
 
 
 def _check_applications(ctx: HealthContext) -> Iterator[Finding]:
-    (answer,) = ctx.asker.ask(list_requests(ctx.cluster)).values()
-    if isinstance(answer, Response) and answer.status == 404:
+    (answer,) = ctx.client.send(list_requests(ctx.cluster)).values()
+    if isinstance(answer, HttpResponse) and answer.status == 404:
         yield _describe_not_installed(ctx)
         return
-    items = objects.got(answer, kubectl.items)
+    items = objects.parse_response(answer, kubectl.parse_list_items)
     ctx.facts[_INSTALLED] = True
     ctx.record(Measurement("applications", len(items)))
     applications: list[Application] = []
@@ -69,9 +73,11 @@ def _check_applications(ctx: HealthContext) -> Iterator[Finding]:
         yield from ctx.isolate("argocd", check_item(item))
     if len(applications) == len(items):
         yield from _check_root(ctx, applications)
-    compared = [time_if_any(application.status.reconciled_at) for application in applications]
+    compared = [
+        parse_optional_time(application.status.reconciled_at) for application in applications
+    ]
     if oldest := min(filter(None, compared), default=None):
-        age, limit = max(0, round(_age(ctx, oldest))), ctx.limits.argocd_status_age
+        age, limit = max(0, round(_get_age_seconds(ctx, oldest))), ctx.limits.argocd_status_age
         ctx.record(Measurement("application_status_age", age, "seconds", maximum=limit))
 
 
@@ -79,7 +85,7 @@ def _describe_not_installed(ctx: HealthContext) -> Finding:
     """Return a warning, or a failure if an earlier run found it and the inventory expects it."""
     if ctx.facts.get(_INSTALLED) and _get_root(ctx.cluster):
         message = "Argo CD was installed, but its Application CRD is gone"
-        diagnose = (f"kubectl -n {namespace_of(ctx.cluster)} get pods",)
+        diagnose = (f"kubectl -n {get_argocd_namespace(ctx.cluster)} get pods",)
         return Finding("H27.not-installed", "argocd", message, diagnose=diagnose)
     return Finding("H27.not-installed", "argocd", "not installed", Level.WARN, Urgency.AT_RISK)
 
@@ -88,7 +94,7 @@ def _get_root(cluster: Cluster) -> str | None:
     """Return the root Application as `namespace/name`, or None if the inventory has none."""
     if not cluster.names.keys() & {"argocd_application", "infrastructure_repository"}:
         return None
-    return f"{namespace_of(cluster)}/{cluster.names.get('argocd_application', 'root')}"
+    return f"{get_argocd_namespace(cluster)}/{cluster.names.get('argocd_application', 'root')}"
 
 
 def _get_subject(application: Application) -> str:
@@ -136,8 +142,11 @@ def _check_application(ctx: HealthContext, application: Application) -> Iterator
 
 def _describe_stale_status(ctx: HealthContext, application: Application) -> Finding | None:
     """Return a finding if the controller has stopped comparing the Application with Git."""
-    compared, limit = time_if_any(application.status.reconciled_at), ctx.limits.argocd_status_age
-    if compared and _age(ctx, compared) > limit:
+    compared, limit = (
+        parse_optional_time(application.status.reconciled_at),
+        ctx.limits.argocd_status_age,
+    )
+    if compared and _get_age_seconds(ctx, compared) > limit:
         message = f"Argo CD last compared the Application at {compared:%Y-%m-%d %H:%M}Z"
     elif not compared and not application.status.sync.status:
         message = "Argo CD has never compared the Application"
@@ -148,8 +157,8 @@ def _describe_stale_status(ctx: HealthContext, application: Application) -> Find
         _get_subject(application),
         message,
         expected=f"expected within {limit / 60:g} minutes",
-        diagnose=(controller_log(ctx.cluster),),
-        cause=f"workload {namespace_of(ctx.cluster)}/{CONTROLLER}",
+        diagnose=(controller_logs_command(ctx.cluster),),
+        cause=f"workload {get_argocd_namespace(ctx.cluster)}/{APPLICATION_CONTROLLER}",
         symptom_of=(ETCD_NOSPACE_CAUSE,),
     )
 
@@ -172,7 +181,7 @@ def _check_conditions(ctx: HealthContext, application: Application) -> Iterator[
         finding = Finding("H27.error", subject, message, details=details)
         if condition.type == "ComparisonError":
             # When Git or the repo-server is down, every Application has this condition.
-            repo_server = f"workload {namespace_of(ctx.cluster)}/argocd-repo-server"
+            repo_server = f"workload {get_argocd_namespace(ctx.cluster)}/argocd-repo-server"
             cause = f"comparison with {application.spec.source.repo or subject}"
             finding = replace(finding, cause=cause, symptom_of=(repo_server,))
         yield finding
@@ -208,7 +217,7 @@ def _check_sync(ctx: HealthContext, application: Application) -> Iterator[Findin
         if not any(condition.type.endswith("Error") for condition in application.status.conditions):
             message = f"the Application's sync status is {excerpt(status)}"
             yield Finding("H27.out-of-sync", subject, message, expected="expected Synced")
-    elif sync and sync.failed and not application.requested:
+    elif sync and sync.failed and not application.sync_requested:
         message = "the Application is Synced, but its last sync failed"
         yield Finding("H27.sync-failed", subject, message, Level.WARN, details=details)
 
@@ -221,13 +230,13 @@ def _check_out_of_sync(
     lasted = ctx.measure_duration(f"{subject} OutOfSync at {status.sync.revision}").total_seconds()
     # The status is compared again shortly after a sync, and only then says Synced.
     finished = sync.finished if sync and not sync.failed else None
-    just_synced = finished is not None and _age(ctx, finished) < ctx.limits.argocd_sync
+    just_synced = finished is not None and _get_age_seconds(ctx, finished) < ctx.limits.argocd_sync
     deploying = just_synced or _is_syncing(ctx, application) or _is_rolling_out(ctx, application)
     if deploying and (lasted < ctx.limits.transition or (sync and sync.running)):
         return
     differing = [resource for resource in status.resources if resource.sync == "OutOfSync"]
     details += tuple(f"{excerpt(str(row))} differs from Git" for row in differing[:_MAX_RESOURCES])
-    diff = argocd_hint(ctx.cluster, "app", "diff", subject)
+    diff = format_argocd_hint(ctx.cluster, "app", "diff", subject)
     finding = partial(Finding, "H27.out-of-sync", subject, details=details, diagnose=(diff,))
     policy = application.spec.sync_policy.automated
     only_leftovers = bool(differing) and all(resource.requires_pruning for resource in differing)
@@ -250,13 +259,13 @@ def _is_syncing(ctx: HealthContext, application: Application) -> bool:
     sync, state = application.operation, f"{_get_subject(application)} syncing"
     if sync and sync.running:
         return _began_recently(ctx, sync.started, state)
-    return application.requested and _began_recently(ctx, None, state)
+    return application.sync_requested and _began_recently(ctx, None, state)
 
 
 def _is_rolling_out(ctx: HealthContext, application: Application) -> bool:
     """Return whether the Application is Progressing, and has not taken too long yet."""
     health, state = application.status.health, f"{_get_subject(application)} Progressing"
-    since = time_if_any(health.last_transition_time)
+    since = parse_optional_time(health.last_transition_time)
     return health.status == "Progressing" and _began_recently(ctx, since, state)
 
 
@@ -266,8 +275,8 @@ def _began_recently(ctx: HealthContext, since: datetime | None, state: str) -> b
 
 
 def _is_recent(ctx: HealthContext, moment: datetime | None) -> bool:
-    return moment is not None and _age(ctx, moment) < ctx.limits.transition
+    return moment is not None and _get_age_seconds(ctx, moment) < ctx.limits.transition
 
 
-def _age(ctx: HealthContext, moment: datetime) -> float:
+def _get_age_seconds(ctx: HealthContext, moment: datetime) -> float:
     return (ctx.now - moment).total_seconds()

@@ -13,28 +13,33 @@ from rke2_acceptance.applylog.health.results import (
     Urgency,
     node_cause,
 )
-from rke2_acceptance.asking.answers import Unknown, excerpt, known
-from rke2_acceptance.asking.kube.nodes import Nodes
-from rke2_acceptance.asking.rows import typed
-from rke2_acceptance.health.queries.cilium import AgentStatus, CiliumCluster, Endpoint, is_pod_of
-from rke2_acceptance.subjects.cilium import status as cli
-from rke2_acceptance.subjects.cilium.agents import SHOW_CONFIG, members
-from rke2_acceptance.subjects.cilium.status import AGENTS, CiliumStatus
-from rke2_acceptance.subjects.cilium.status_report import error_texts
+from rke2_acceptance.components.cilium import status as cli
+from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG, list_joined_nodes
+from rke2_acceptance.components.cilium.status import AGENT_DAEMONSET, CiliumStatus
+from rke2_acceptance.components.cilium.status_report import iter_error_messages
+from rke2_acceptance.health.queries.cilium import (
+    AgentStatus,
+    CiliumCluster,
+    Endpoint,
+    is_component_pod,
+)
+from rke2_acceptance.queries.json_models import convert_json
+from rke2_acceptance.queries.kube.nodes import Nodes
+from rke2_acceptance.queries.results import Unknown, excerpt, value_or_unknown
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
-    from rke2_acceptance.asking.findings import Finding as GateFinding
-    from rke2_acceptance.asking.kube.pod import Pod
-    from rke2_acceptance.asking.requests import Request
+    from rke2_acceptance.components.cilium.health import EndpointProbe
+    from rke2_acceptance.components.cilium.status_report import CiliumStatusReport, ReportedProblems
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.subjects.cilium.health import Probed
-    from rke2_acceptance.subjects.cilium.status_report import Status, Trouble
+    from rke2_acceptance.queries.findings import Finding as GateFinding
+    from rke2_acceptance.queries.kube.pod import Pod
+    from rke2_acceptance.queries.requests import Request
 
 _MAX_IDENTITIES: Final = 65_535
-_AGENTS_CAUSE: Final = f"workload kube-system/{AGENTS}"
+_AGENTS_CAUSE: Final = f"workload kube-system/{AGENT_DAEMONSET}"
 _EXPLAINED_BY: Final = (_AGENTS_CAUSE, API_CAUSE)
 _WAIVABLE_AS_CILIUM: Final = (("H25", "cilium"),)
 _NOT_A_TRANSITION: Final = re.compile(r"BackOff|Err|Invalid|OOMKilled")
@@ -44,11 +49,11 @@ _BROKEN_ENDPOINT_STATES: Final = frozenset({"not-ready", "invalid"})
 
 def list_requests(cluster: Cluster) -> Iterator[Request]:
     """Yield the first requests of both checks."""
-    yield from CiliumStatus.told.requests(cluster)
-    yield from Nodes.listed.requests(cluster)
-    yield from CiliumCluster.system_pods.requests(cluster)
-    yield from CiliumCluster.count_identities.requests(cluster)
-    yield from CiliumCluster.probes.requests(cluster)
+    yield from CiliumStatus.report.first_requests(cluster)
+    yield from Nodes.via_api.first_requests(cluster)
+    yield from CiliumCluster.system_pods.first_requests(cluster)
+    yield from CiliumCluster.count_identities.first_requests(cluster)
+    yield from CiliumCluster.probes.first_requests(cluster)
 
 
 def check_cilium(ctx: HealthContext) -> Iterator[Finding]:
@@ -66,69 +71,78 @@ def check_lost_events(ctx: HealthContext) -> Iterator[Finding]:
 
 
 def _check_status(ctx: HealthContext) -> Iterator[Finding]:
-    status, pods = ctx.query(CiliumStatus).told(), _get_pods(ctx)
+    status, pods = ctx.query(CiliumStatus).report(), _get_pods(ctx)
     if cli.is_uninstalled(status):
         finding = cli.describe_uninstalled(ctx.cluster)
-        yield _convert(ctx, "H25.missing", AGENTS, finding, urgency=Urgency.CLUSTER_DOWN)
+        yield _convert_gate_finding(
+            ctx, "H25.missing", AGENT_DAEMONSET, finding, urgency=Urgency.CLUSTER_DOWN
+        )
         return
-    for component, finding in cli.check_deployments(status):
-        yield _convert(ctx, "H25.missing", component, finding)
-    for component, name, trouble in status.troubles:
-        yield from _check_trouble(ctx, status, pods, (component, name, trouble))
-    for component, counts in status.counts:
+    for component, finding in cli.check_cilium_deployments(status):
+        yield _convert_gate_finding(ctx, "H25.missing", component, finding)
+    for component, name, trouble in status.problems:
+        yield from _check_error_entry(ctx, status, pods, (component, name, trouble))
+    for component, counts in status.pod_counts:
         ctx.record(Measurement("cilium_ready_pods", counts.ready, "", component, counts.desired))
     yield from _check_addresses(ctx, status, pods)
-    if not status.complete:
+    if not status.is_complete:
         yield _describe_unknown(ctx, "cilium", "`cilium status` could not collect everything")
         return
-    if cli.RELAY not in {*(status.pod_state or ()), *(status.errors or ())}:
-        yield _describe_unknown(ctx, "cilium", f"`cilium status` says nothing about {cli.RELAY}")
-    desired = dict(status.counts)[AGENTS].desired
-    if desired < (registered := len(members(ctx.query(Nodes).listed(), ctx.cluster))):
+    if cli.RELAY_DEPLOYMENT not in {*(status.pod_state or ()), *(status.errors or ())}:
+        yield _describe_unknown(
+            ctx, "cilium", f"`cilium status` says nothing about {cli.RELAY_DEPLOYMENT}"
+        )
+    desired = dict(status.pod_counts)[AGENT_DAEMONSET].desired
+    if desired < (registered := len(list_joined_nodes(ctx.query(Nodes).via_api(), ctx.cluster))):
         yield Finding(
             "H25.missing",
-            f"kube-system/{AGENTS}",
+            f"kube-system/{AGENT_DAEMONSET}",
             f"the DaemonSet schedules agents on only {desired} of {registered} nodes",
-            diagnose=(f"kubectl -n kube-system describe daemonset {AGENTS}",),
+            diagnose=(f"kubectl -n kube-system describe daemonset {AGENT_DAEMONSET}",),
             cause=_AGENTS_CAUSE,
             waivable_as=_WAIVABLE_AS_CILIUM,
         )
 
 
-def _check_trouble(
-    ctx: HealthContext, status: Status, pods: Mapping[str, Pod], entry: tuple[str, str, Trouble]
+def _check_error_entry(
+    ctx: HealthContext,
+    status: CiliumStatusReport,
+    pods: Mapping[str, Pod],
+    entry: tuple[str, str, ReportedProblems],
 ) -> Iterator[Finding]:
     """Yield a finding for one entry of the report's `errors`, unless it is a normal transition."""
     component, name, trouble = entry
     if not trouble.errors and all(_is_harmless(status, name, w) for w in trouble.warnings or ()):
         return
     # The entry is about the whole component, or about a pod that has been replaced meanwhile.
-    unready = [pod for pod in pods.values() if is_pod_of(component, pod) and not pod.healthy]
+    unready = [pod for pod in pods.values() if is_component_pod(component, pod) and not pod.healthy]
     affected = [pods[name]] if name in pods else unready
-    crashing = any("CrashLoopBackOff" in text for text in error_texts(trouble.errors or ()))
+    crashing = any("CrashLoopBackOff" in text for text in iter_error_messages(trouble.errors or ()))
     if affected and not crashing and all(_is_in_transition(ctx, pod) for pod in affected):
         return
-    finding = cli.describe_trouble(status, component, name, trouble, ctx.cluster)
-    fields: dict[str, Any] = {"symptom_of": _node_causes(affected)}
-    if component == AGENTS and name in pods and pods[name].node:
+    finding = cli.describe_problems(status, component, name, trouble, ctx.cluster)
+    fields: dict[str, Any] = {"symptom_of": _list_node_causes(affected)}
+    if component == AGENT_DAEMONSET and name in pods and pods[name].node:
         fields |= {"subject": pods[name].node, "urgency": Urgency.NODE_DOWN}
     if trouble.errors:
-        yield _convert(ctx, "H25.error", component, finding, **fields)
+        yield _convert_gate_finding(ctx, "H25.error", component, finding, **fields)
     else:
-        yield _convert(ctx, "H25.warning", component, finding, level=Level.WARN, **fields)
+        yield _convert_gate_finding(
+            ctx, "H25.warning", component, finding, level=Level.WARN, **fields
+        )
 
 
-def _is_harmless(status: Status, agent: str, warning: object) -> bool:
+def _is_harmless(status: CiliumStatusReport, agent: str, warning: object) -> bool:
     """Return whether the warning is only about endpoints that are starting or regenerating."""
     if not _ENDPOINTS_NOT_READY.fullmatch(str(warning)):
         return False
-    endpoints = typed((status.cilium_endpoints or {}).get(agent) or [], list[Endpoint])
+    endpoints = convert_json((status.cilium_endpoints or {}).get(agent) or [], list[Endpoint])
     return not any(endpoint.status.state in _BROKEN_ENDPOINT_STATES for endpoint in endpoints)
 
 
 def _is_in_transition(ctx: HealthContext, pod: Pod) -> bool:
     """Return whether the pod is starting or terminating, and has not taken too long yet."""
-    ready = pod.condition("Ready")
+    ready = pod.get_condition("Ready")
     if pod.deleting or ready is None:
         since = pod.since
     else:
@@ -138,7 +152,7 @@ def _is_in_transition(ctx: HealthContext, pod: Pod) -> bool:
 
 
 def _check_addresses(
-    ctx: HealthContext, status: Status, pods: Mapping[str, Pod]
+    ctx: HealthContext, status: CiliumStatusReport, pods: Mapping[str, Pod]
 ) -> Iterator[Finding]:
     limit = ctx.limits.pod_addresses_used_percent
     for name, subject, agent in _list_agents(ctx, status, pods):
@@ -185,25 +199,27 @@ def _check_pod_network(ctx: HealthContext) -> Iterator[Finding]:
     health = ctx.query(CiliumCluster).probes()
     if health is None or not any(probe.address for probe in health.nodes.values()):
         message = "Cilium's health checking is disabled, so the pod network is not tested"
-        diagnose = (f"{SHOW_CONFIG} | grep health-checking",)
+        diagnose = (f"{SHOW_CILIUM_CONFIG} | grep health-checking",)
         yield Finding("H25.probes-disabled", "cilium", message, Level.WARN, diagnose=diagnose)
         return
-    agents = {pod.node: pod for pod in _get_pods(ctx).values() if is_pod_of(AGENTS, pod)}
+    agents = {
+        pod.node: pod for pod in _get_pods(ctx).values() if is_component_pod(AGENT_DAEMONSET, pod)
+    }
     peers = {
         node: probe
         for node, probe in health.nodes.items()
-        if node != health.local and probe.address and _was_serving(agents.get(node), probe)
+        if node != health.local_node and probe.address and _was_serving(agents.get(node), probe)
     }
     failed = {node: probe for node, probe in peers.items() if probe.failed}
     ctx.record(Measurement("pod_network_unreachable_nodes", len(failed), maximum=0))
     # An agent that reaches nobody is more likely cut off itself than all the others are.
     isolated = len(failed) == len(peers) > 1
     for node, probe in failed.items():
-        subject = health.local if isolated else node
+        subject = health.local_node if isolated else node
         yield Finding(
             "H25.pod-network",
             subject,
-            f"the pod network is down between {health.local} and "
+            f"the pod network is down between {health.local_node} and "
             + ("every other node" if isolated else node),
             urgency=Urgency.NODE_DOWN,
             details=tuple(f"{way} to {node}: {excerpt(error)}" for way, error in probe.failed),
@@ -215,15 +231,15 @@ def _check_pod_network(ctx: HealthContext) -> Iterator[Finding]:
         )
 
 
-def _was_serving(agent: Pod | None, probe: Probed) -> bool:
+def _was_serving(agent: Pod | None, probe: EndpointProbe) -> bool:
     """Return whether the node's agent was Ready when it was probed. If not, that is the cause."""
     if agent is None:
         return True
-    return agent.healthy and not (probe.at and agent.since and probe.at < agent.since)
+    return agent.healthy and not (probe.probed_at and agent.since and probe.probed_at < agent.since)
 
 
 def _check_lost_events(ctx: HealthContext) -> Iterator[Finding]:
-    status, total = ctx.query(CiliumStatus).told(), 0
+    status, total = ctx.query(CiliumStatus).report(), 0
     for name, subject, agent in _list_agents(ctx, status, _get_pods(ctx)):
         if isinstance(agent, Finding):
             yield agent
@@ -235,7 +251,7 @@ def _check_lost_events(ctx: HealthContext) -> Iterator[Finding]:
 
 
 def _list_agents(
-    ctx: HealthContext, status: Status, pods: Mapping[str, Pod]
+    ctx: HealthContext, status: CiliumStatusReport, pods: Mapping[str, Pod]
 ) -> Iterator[tuple[str, str, AgentStatus | Finding]]:
     """Yield each agent's pod name, its node, and its status or an UNKNOWN finding.
 
@@ -243,12 +259,14 @@ def _list_agents(
     """
     if not status.cilium_status:
         yield "", "cilium", _describe_unknown(ctx, "cilium", "`cilium status` reached no agent")
-    rolling_out = any(is_pod_of(AGENTS, p) and _is_in_transition(ctx, p) for p in pods.values())
+    rolling_out = any(
+        is_component_pod(AGENT_DAEMONSET, p) and _is_in_transition(ctx, p) for p in pods.values()
+    )
     for name, report in (status.cilium_status or {}).items():
         pod = pods.get(name)
-        subject = pod.node if pod else f"kube-system/{AGENTS}"
+        subject = pod.node if pod else f"kube-system/{AGENT_DAEMONSET}"
         if report:
-            yield name, subject, typed(report, AgentStatus)
+            yield name, subject, convert_json(report, AgentStatus)
         elif not (_is_in_transition(ctx, pod) if pod else rolling_out):
             message = f"`cilium status` could not reach the agent {excerpt(name)}"
             yield name, subject, _describe_unknown(ctx, subject, message, [pod] if pod else [])
@@ -256,23 +274,26 @@ def _list_agents(
 
 def _get_pods(ctx: HealthContext) -> Mapping[str, Pod]:
     """Return the pods of kube-system. Without them, no error can be excused as a transition."""
-    pods = known(ctx.query(CiliumCluster).system_pods)
+    pods = value_or_unknown(ctx.query(CiliumCluster).system_pods)
     return {} if isinstance(pods, Unknown) else pods
 
 
-def _node_causes(pods: Iterable[Pod]) -> tuple[str, ...]:
+def _list_node_causes(pods: Iterable[Pod]) -> tuple[str, ...]:
     return tuple(node_cause(pod.node) for pod in pods if pod.node)
 
 
 def _describe_unknown(
     ctx: HealthContext, subject: str, message: str, pods: Iterable[Pod] = ()
 ) -> Finding:
-    causes, diagnose = (*_node_causes(pods), *_EXPLAINED_BY), (cli.by_hand(ctx.cluster),)
+    causes, diagnose = (
+        (*_list_node_causes(pods), *_EXPLAINED_BY),
+        (cli.format_cilium_status_hint(ctx.cluster),),
+    )
     code = f"{ctx.check}.unknown"
     return Finding(code, subject, message, Level.UNKNOWN, diagnose=diagnose, symptom_of=causes)
 
 
-def _convert(
+def _convert_gate_finding(
     ctx: HealthContext, code: str, component: str, finding: GateFinding, **fields: Any
 ) -> Finding:
     """Return a gate's finding about a component. Waivers name `cilium`, or a node in its text."""
@@ -280,10 +301,10 @@ def _convert(
     return Finding(
         code,
         fields.pop("subject", f"kube-system/{component}"),
-        finding.seen,
-        expected=finding.right,
-        details=finding.rows,
-        diagnose=(finding.look,),
+        finding.observed,
+        expected=finding.expected,
+        details=finding.details,
+        diagnose=(finding.hint,),
         cause=f"workload kube-system/{component}",
         waivable_as=(*_WAIVABLE_AS_CILIUM, *named),
         **fields,

@@ -6,8 +6,10 @@ a subject, listed in `plays`. A container whose image is not listed has nothing 
 
 from dataclasses import dataclass, field
 
-_COMMON = "cat date echo env false grep head hostname id ls printf sleep sync tail test true wc"
-_SHELL = {"/bin/sh": "dash"} | {f"/bin/{name}": name for name in _COMMON.split()}
+_COMMON_PROGRAMS = (
+    "cat date echo env false grep head hostname id ls printf sleep sync tail test true wc"
+)
+_SHELL_PROGRAMS = {"/bin/sh": "dash"} | {f"/bin/{name}": name for name in _COMMON_PROGRAMS.split()}
 
 
 @dataclass(frozen=True, slots=True)
@@ -17,33 +19,39 @@ class Image:
     # Path to the program of the lab's hosts that plays it as well.
     programs: dict[str, str] = field(default_factory=dict)
     # Name of a program, and the function that plays it: `subject.file.function`.
-    plays: dict[str, str] = field(default_factory=dict)
+    container_programs: dict[str, str] = field(default_factory=dict)
     # What it runs when the pod names nothing; nothing is a server that runs for ever.
-    argv: tuple[str, ...] = ()
+    default_command: tuple[str, ...] = ()
     # TCP ports that this server listens on, and what it answers to a GET.
-    serves: dict[int, bytes] = field(default_factory=dict)
+    content_by_port: dict[int, bytes] = field(default_factory=dict)
 
 
-_WELCOME = b"<!DOCTYPE html>\n<html>\n<head>\n<title>Welcome to nginx!</title>\n</head>\n</html>\n"
+_NGINX_WELCOME_PAGE = (
+    b"<!DOCTYPE html>\n<html>\n<head>\n<title>Welcome to nginx!</title>\n</head>\n</html>\n"
+)
 # By the last part of the repository, so that a mirror's image is the same one.
 IMAGES = {
-    "alpine-curl": Image(_SHELL),
+    "alpine-curl": Image(_SHELL_PROGRAMS),
     "busybox": Image(
-        _SHELL,
-        plays={"nslookup": "pods.nslookup.busybox", "wget": "pods.wget.busybox"},
-        argv=("sh",),
+        _SHELL_PROGRAMS,
+        container_programs={"nslookup": "pods.nslookup.busybox", "wget": "pods.wget.busybox"},
+        default_command=("sh",),
     ),
-    "cilium": Image(plays={"cilium-health": "cilium.health.in_pod"}),
-    "json-mock": Image(_SHELL),
-    "jessie-dnsutils": Image(_SHELL, plays={"nslookup": "pods.nslookup.bind"}, argv=("sh",)),
-    "nginx": Image(_SHELL, serves={80: _WELCOME}),
+    "cilium": Image(container_programs={"cilium-health": "cilium.health.in_pod"}),
+    "json-mock": Image(_SHELL_PROGRAMS),
+    "jessie-dnsutils": Image(
+        _SHELL_PROGRAMS,
+        container_programs={"nslookup": "pods.nslookup.bind"},
+        default_command=("sh",),
+    ),
+    "nginx": Image(_SHELL_PROGRAMS, content_by_port={80: _NGINX_WELCOME_PAGE}),
     # The etcd image has etcd and etcdctl and no shell, env or ls (handbook 3.2).
-    "hardened-etcd": Image(plays={"etcdctl": "etcd.etcdctl.in_pod"}),
+    "hardened-etcd": Image(container_programs={"etcdctl": "etcd.etcdctl.in_pod"}),
     "pause": Image(),
 }
 
 
-def image_of(reference: str) -> Image | None:
+def find_image(reference: str) -> Image | None:
     """The image of that reference; None if the lab has none of that name."""
     name = reference.partition("@")[0].rpartition("/")[2].partition(":")[0]
     return IMAGES.get(name)

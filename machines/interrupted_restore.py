@@ -1,0 +1,103 @@
+"""A restore that loses its runner, or the bastion, before its reset: real systemd, real etcd."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from machines import commands, lab, network, suite, topology
+from machines.container import Container
+from machines.expectations import AUTHORIZE_OPTION
+from machines.suite import UnexpectedResultError
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+_UNDO_TIMER_SECONDS: Final = 25
+_SEAL_SCRIPT_PATH: Final = "/var/lib/rancher/rke2-acceptance/seal/seal.sh"
+_BLOCK_BASTION_ROUTE: Final = f"prohibit {topology.WAN_BASTION.ip}/32"
+
+
+@dataclass(frozen=True, slots=True)
+class InterruptionCase:
+    """At which line of the log, `step: state: host`, and whether the runner dies or the link."""
+
+    log_line: str
+    kills_runner: bool
+
+    def __str__(self) -> str:
+        return f"F6-3, {'SIGKILL' if self.kills_runner else 'bastion lost'} at `{self.log_line}`"
+
+
+CASES: Final = tuple(
+    InterruptionCase(line, killed)
+    for line in (
+        "reset: sending: rke-cp01",
+        "seal the old database: done: rke-cp02",
+        "end its containers: done: rke-cp02",
+        "stop rke2-server: done: rke-cp01",
+        "arm the undo: done: rke-cp02",
+        "open the run: done: rke-cp01",
+    )
+    for killed in (True, False)
+)
+
+
+def verify_interrupted_restore(case: InterruptionCase, reports: Path) -> None:
+    """Strike, let the timers work, and let the next run clear up.
+
+    Raises:
+        UnexpectedError, LabError: something was not as the protocol promises.
+    """
+    suite.attest_unsupported_gates(reports, ("C.5", "C.6", "F6-2"))
+    dead = _run_and_interrupt(case, reports).log_lines[0]["run"]
+    first, peer, _ = map(Container, topology.CONTROL_PLANES)
+    if case.kills_runner and case.log_line.startswith("reset"):
+        _require_command_fails(peer, "systemctl", "start", "rke2-server")
+    lab.wait_until_healthy(_UNDO_TIMER_SECONDS + 120)
+    steps = ("--gate=0.7", "--release-lock=Machines Lab: dead", "--clear-latch=Machines Lab: whole")
+    for number, option in enumerate(steps):
+        ended = suite.run_suite([option], reports=reports, output=reports / f"{number}.txt")
+        if ended.exit_code or (not number and "no reset began: every server" not in ended.output):
+            raise UnexpectedResultError(ended.output)
+    # What was still on its way.
+    _require_command_fails(first, "sh", _SEAL_SCRIPT_PATH, "commit", dead)
+    _require_command_fails(
+        peer, "sh", _SEAL_SCRIPT_PATH, "do", dead, "9", "systemctl", "stop", "rke2-server"
+    )
+    lab.wait_until_healthy()
+
+
+def _run_and_interrupt(case: InterruptionCase, reports: Path) -> suite.SuiteRun:
+    inventory = lab.get_inventory_path().with_name("short-timers.yaml")
+    text = lab.get_inventory_path().read_text()
+    inventory.write_text(
+        re.sub(r"undo_outage: \d+", f"undo_outage: {_UNDO_TIMER_SECONDS}, connect: 3", text)
+    )
+    selection = (f"--inventory={inventory}", "--gate=F6-1,P1,P2,P3,P4,F6-3", AUTHORIZE_OPTION)
+    try:
+        ended = suite.run_suite(
+            ("-p", "selftests.drills.killing", *selection),
+            reports=reports,
+            output=reports / "struck.txt",
+            KILL_GATE="F6-3",
+            KILL_AT=case.log_line,
+            KILL_NOTE=str(reports / "struck"),
+            KILL_WITH="SIGKILL" if case.kills_runner else f"ip route add {_BLOCK_BASTION_ROUTE}",
+        )
+    finally:
+        removal = ("ip", "route", "del", *_BLOCK_BASTION_ROUTE.split())
+        commands.run_command(
+            [*network.build_nsenter_prefix(network.WORKSTATION_NAMESPACE), *removal], check=False
+        )
+    if not (reports / "struck").exists():
+        raise UnexpectedResultError(
+            f"the drill did not come so far:\n{commands.format_tail(ended.output, 40)}"
+        )
+    return ended
+
+
+def _require_command_fails(machine: Container, *argv: str) -> None:
+    if machine.run(argv).returncode == 0:
+        raise UnexpectedResultError(f"`{' '.join(argv)}` was not refused")

@@ -1,0 +1,56 @@
+"""Secret values that the lab planted, looked for in what the suite wrote and printed."""
+
+from __future__ import annotations
+
+import base64
+import re
+from typing import TYPE_CHECKING, Final
+
+from machines import ceph_secret, cluster, dirs, tofu, topology, workstation
+from machines.container import Container
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+    from pathlib import Path
+
+_ENCRYPTION_KEY_PATTERN: Final = re.compile(r'"secret": *"([^"]+)"')
+
+
+def collect_planted_secrets() -> dict[str, str]:
+    """What a value is → the value, of the running lab.
+
+    Raises:
+        LabError: it is not up.
+    """
+    configuration = Container(topology.CONTROL_PLANES[0]).read_file(cluster.ENCRYPTION_CONFIG_PATH)
+    keys = {
+        f"encryption key {number}": key
+        for number, key in enumerate(_ENCRYPTION_KEY_PATTERN.findall(configuration))
+    }
+    return {
+        "the join token": (dirs.get_state_dir() / workstation.NODE_TOKEN_PATH).read_text().strip(),
+        "the hypervisor's password": tofu.HYPERVISOR_PASSWORD,
+        "the Ceph user's key": ceph_secret.CEPH_USER_KEY,
+        **keys,
+    }
+
+
+def check_no_secrets_leaked(folder: Path, secret_values: Mapping[str, str]) -> list[str]:
+    """Where in a folder's files one of the values stands, as it is or in base64.
+
+    Args:
+        folder: reports, and what pytest printed.
+        secret_values: what a value is → the value.
+    """
+    sought = {
+        text: what
+        for what, value in secret_values.items()
+        for text in (value.encode(), base64.b64encode(value.encode()).rstrip(b"="))
+    }
+    return [
+        f"{what} is in {path}"
+        for path in sorted(folder.rglob("*"))
+        if path.is_file()
+        for text, what in sought.items()
+        if text in path.read_bytes()
+    ]

@@ -1,0 +1,56 @@
+"""What each machine has before it boots: its name, its keys, its interfaces, its firewall."""
+
+from __future__ import annotations
+
+import shutil
+from typing import TYPE_CHECKING
+
+from machines import dirs, gateway, render, ssh_keys, topology
+
+if TYPE_CHECKING:
+    from machines.container import Container
+    from machines.ssh_keys import SshKey
+
+
+def write_ssh_keys() -> dict[str, SshKey]:
+    """Make the operator's key and every machine's host key, and what knows them; the latter."""
+    keys = dirs.make_private_dir(dirs.get_state_dir() / "keys")
+    client = ssh_keys.generate_ssh_key()
+    dirs.write_private_file(keys / "id_ed25519", client.private)
+    dirs.write_private_file(keys / "id_ed25519.pub", f"{client.public}\n")
+    every = topology.list_running_machines(topology.Phase.F)
+    hosts = {machine.name: ssh_keys.generate_ssh_key() for machine in every}
+    addresses = {machine.name: [str(machine.address)] for machine in every}
+    addresses[topology.BASTION.name].insert(0, str(topology.WAN_BASTION.ip))
+    dirs.write_private_file(
+        dirs.get_state_dir() / "known_hosts", ssh_keys.render_known_hosts(hosts, addresses)
+    )
+    return hosts
+
+
+def write_boot_files(container: Container, host_key: SshKey) -> None:
+    """Write what a machine boots with, before it does for the first time."""
+    machine = container.machine
+    client = (dirs.get_state_dir() / "keys/id_ed25519.pub").read_text()
+    container.write_file("/etc/hostname", f"{machine.name}\n")
+    container.write_file("/etc/hosts", render.render_hosts_file(machine))
+    container.write_file("/etc/machines-lab/interfaces", render.render_interfaces(machine))
+    container.write_file("/etc/ssh/ssh_host_ed25519_key", host_key.private, mode=0o600)
+    container.write_file("/etc/ssh/ssh_host_ed25519_key.pub", f"{host_key.public}\n")
+    container.write_file(
+        f"/home/{topology.SSH_USER}/.ssh/authorized_keys", client, mode=0o600, owner=1000
+    )
+    home = container.upper_dir / "home" / topology.SSH_USER
+    for folder, mode in ((home, 0o750), (home / ".ssh", 0o700)):
+        folder.chmod(mode)
+        shutil.chown(folder, 1000, 1000)
+    if machine == topology.BASTION:
+        container.write_file(
+            gateway.NFTABLES_CONF_PATH, render.render_bastion_firewall(), mode=0o755
+        )
+    if machine == topology.GATEWAY:
+        gateway.write_gateway_boot_files()
+    if machine in topology.WAN_ADDRESSES:
+        wants = container.upper_dir / "etc/systemd/system/sysinit.target.wants/nftables.service"
+        wants.parent.mkdir(parents=True, exist_ok=True)
+        wants.symlink_to("/lib/systemd/system/nftables.service")

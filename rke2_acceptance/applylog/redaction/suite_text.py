@@ -1,0 +1,96 @@
+"""The suite's own fixed text, which is public and which redaction therefore never removes.
+
+The text is read from the compiled modules, so a new message is covered as soon as it is written.
+It is loaded only when something is about to be redacted, which most runs never need.
+"""
+
+from __future__ import annotations
+
+import re
+from functools import cache, lru_cache
+from importlib.machinery import SourceFileLoader
+from types import CodeType
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.inventory.installation import PACKAGE_DIR, SUITE_DIR
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+_EXCLUDED_DIRECTORIES: Final = (
+    PACKAGE_DIR / "lab",
+    PACKAGE_DIR / "suite",
+    PACKAGE_DIR / "applylog" / "redaction",
+)
+"""The lab's passwords must count as secrets, and so must the examples in this package."""
+
+_MAX_PHRASE_LENGTH: Final = 4096
+
+
+def list_source_files() -> list[Path]:
+    """Return the modules whose text can reach the console, the log or a report."""
+    package = (
+        path
+        for path in PACKAGE_DIR.rglob("*.py")
+        if set(_EXCLUDED_DIRECTORIES).isdisjoint(path.parents)
+    )
+    return [*package, *(SUITE_DIR / "tests").rglob("*.py"), *(SUITE_DIR / "fixtures").rglob("*.py")]
+
+
+def is_suite_text(text: str) -> bool:
+    """Return whether the text is part of one of the suite's string literals."""
+    return len(text) <= _MAX_PHRASE_LENGTH and _occurs_in_literals(text, whole_words=False)
+
+
+def is_suite_phrase(text: str) -> bool:
+    """Return whether one of the suite's string literals has the text, up to the end of a word."""
+    return len(text) <= _MAX_PHRASE_LENGTH and _occurs_in_literals(text, whole_words=True)
+
+
+def is_suite_word(word: str) -> bool:
+    """Return whether the suite's string literals have this word, in upper or lower case."""
+    return word.lower() in _load_vocabulary()
+
+
+@lru_cache(maxsize=4096)
+def _occurs_in_literals(text: str, *, whole_words: bool) -> bool:
+    # The set rules out almost every real secret without a search through all the literals.
+    words = re.findall(r"[A-Za-z]+", text)
+    if not all(map(is_suite_word, words[1:] if whole_words else words[1:-1])):
+        return False
+    literals, start = _load_literals(), -1
+    while (start := literals.find(text, start + 1)) >= 0:
+        end = start + len(text)
+        if not (whole_words and literals[end - 1 : end + 1].isalnum()):
+            return True
+    return False
+
+
+@cache
+def _load_vocabulary() -> frozenset[str]:
+    return frozenset(word.lower() for word in re.findall(r"[A-Za-z]+", _load_literals()))
+
+
+@cache
+def _load_literals() -> str:
+    strings: set[str] = set()
+    for path in list_source_files():
+        try:
+            strings.update(
+                _extract_strings(SourceFileLoader(path.stem, str(path)).get_code(path.stem))
+            )
+        except (OSError, SyntaxError, ValueError):
+            # A broken file only means that more is redacted. pytest reports the file itself.
+            continue
+    return "\0".join(strings) + "\0"
+
+
+def _extract_strings(constant: object) -> Iterator[str]:
+    if isinstance(constant, str):
+        yield constant
+    elif isinstance(constant, CodeType):
+        yield from _extract_strings(constant.co_consts)
+    elif isinstance(constant, tuple | frozenset):
+        for item in constant:
+            yield from _extract_strings(item)

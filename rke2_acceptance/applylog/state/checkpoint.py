@@ -1,0 +1,79 @@
+"""The checkpoint: what reading the log up to some line has produced, so that it can be resumed.
+
+It is only a cache. It is ignored unless its digest is right, the same code wrote it, and the log
+has the line that it ends with at the same offset. No verdict of a gate or a drill depends on
+it, and `verify` does not use it.
+"""
+
+import hashlib
+import io
+import pickle
+from contextlib import suppress
+from functools import cache
+from pathlib import Path
+from typing import Any, Final
+
+from rke2_acceptance.applylog.chain import ChainVerifier
+from rke2_acceptance.applylog.errors import LedgerError
+from rke2_acceptance.applylog.private_directory import PrivateDirectory
+from rke2_acceptance.inventory.installation import PACKAGE_DIR
+
+CHECKPOINT_FILE: Final = "apply-log.checkpoint"
+_MAX_BYTES: Final = 256 << 20
+_SOURCE_PATTERNS: Final = (
+    "applylog/**/*.py",
+    "gates/*.py",
+    "queries/milestones.py",
+    "inventory/verdicts.py",
+)
+_DATA_MODULES: Final = tuple(
+    f"{PACKAGE_DIR.name}.applylog.{name}" for name in ("counting.", "health.", "reading", "record")
+)
+_DATA_CLASSES: Final = {
+    ("collections", "deque"),
+    *(("datetime", name) for name in ("datetime", "timedelta", "timezone")),
+    (f"{PACKAGE_DIR.name}.inventory.verdicts", "Verdict"),
+}
+
+
+class _DataUnpickler(pickle.Unpickler):
+    """Builds the log's own data classes only, so that a checkpoint cannot name code to run."""
+
+    def find_class(self, module: str, name: str) -> Any:
+        if (module, name) in _DATA_CLASSES:
+            return super().find_class(module, name)
+        if module.startswith(_DATA_MODULES) and name.isidentifier() and module != __name__:
+            found = super().find_class(module, name)
+            if isinstance(found, type) and found.__module__ == module:
+                return found
+        raise pickle.UnpicklingError(f"{module}.{name} does not belong in a checkpoint")
+
+
+def save_checkpoint(folder: Path, chain: ChainVerifier, state: object) -> None:
+    """Store the state that was reached at the end of the chain. A failure only costs time."""
+    with suppress(OSError, LedgerError):
+        payload = pickle.dumps((chain, state))
+        PrivateDirectory(folder).replace(CHECKPOINT_FILE, _compute_digest(payload) + payload)
+
+
+def load_checkpoint(folder: Path) -> tuple[ChainVerifier, Any] | None:
+    """Return the chain and the state of a checkpoint that is valid for this log, or else None."""
+    # Unpickling can raise almost anything, and the answer is always to read the whole log.
+    with suppress(Exception), PrivateDirectory(folder).open_reader(CHECKPOINT_FILE) as file:
+        digest, payload = file.read(hashlib.sha256().digest_size), file.read(_MAX_BYTES)
+        if digest == _compute_digest(payload):
+            chain, state = _DataUnpickler(io.BytesIO(payload)).load()
+            if chain.matches_log(folder):
+                return chain, state
+    return None
+
+
+def _compute_digest(payload: bytes) -> bytes:
+    return hashlib.sha256(_hash_sources() + payload).digest()
+
+
+@cache
+def _hash_sources() -> bytes:
+    """Return a hash of the code that interprets the log. Other code may read it differently."""
+    paths = sorted(path for pattern in _SOURCE_PATTERNS for path in PACKAGE_DIR.glob(pattern))
+    return hashlib.sha256(b"".join(path.read_bytes() for path in paths)).digest()

@@ -1,0 +1,92 @@
+"""The lines of a log that a run holds in memory: the newest, and older ones that still matter."""
+
+import sys
+from collections import deque
+from dataclasses import dataclass, field
+from operator import attrgetter
+
+from rke2_acceptance.applylog.health.compact import is_compact
+from rke2_acceptance.applylog.record import LineKind, LogLine
+from rke2_acceptance.applylog.state.drill_history import SUCCESS_OUTCOMES, parse_steps
+
+MAX_RECENT_LINES = 4_000  # lines: ten times the whole runbook
+_FULL_HISTORY_GATES = ("F2.enc-i", "G.3")  # gates that are judged by all their earlier records
+_RunLines = tuple[list[LogLine], list[LogLine]]  # its start and end, and other lines
+
+
+@dataclass(slots=True)
+class LogExcerpt:
+    """Evidence is left out; that of what counts now is in the books.
+
+    Of older lines stay: the first, every latch, each gate's last of each verdict, the last restore,
+    and the steps of a run that was killed, had trouble, or cleared up after another one.
+    Of the scheduled runs in which nothing changed, only the latest stays.
+    """
+
+    max_recent_lines: int | None = MAX_RECENT_LINES  # how many of the newest stay; None is all
+    current_run: str | None = None  # the run of which every line stays
+    pinned_run: str | None = None  # a run that stays even if nothing changed in it
+    truncated: bool = False  # whether lines were left out
+    _recent: deque[LogLine] = field(default_factory=deque)
+    _unchanged: list[LogLine] = field(default_factory=list)
+    _unsettled_runs: dict[str, _RunLines] = field(default_factory=dict)
+    _retained: dict[object, _RunLines] = field(default_factory=dict)
+
+    def add_line(self, line: LogLine) -> None:
+        """Take the next line in."""
+        fields = {sys.intern(key): each for key, each in line.fields.items() if key != "evidence"}
+        if line.kind is LineKind.CHECK:
+            fields.pop("facts", None)
+        self._recent.append(LogLine(line.seq, line.at, line.run, line.kind, "", line.hash, fields))
+        if is_compact(line) and line.run != self.pinned_run:
+            self._replace_unchanged_run(line.run)
+        # The checks that a compact line stands for are about to be set aside with it.
+        if line.kind is LineKind.CHECK:
+            return
+        while (
+            self.max_recent_lines
+            and len(self._recent) > self.max_recent_lines
+            and self._recent[0].run != self.current_run
+        ):
+            self.truncated = True
+            self._archive_line(self._recent.popleft())
+
+    @property
+    def lines(self) -> list[LogLine]:
+        """Oldest first."""
+        parts = [*self._retained.values(), *self._unsettled_runs.values()]
+        older = {line.seq: line for ends, rest in parts for line in (*ends, *rest)}
+        lines = [*older.values(), *self._recent, *self._unchanged]
+        return sorted(lines, key=attrgetter("seq"))
+
+    def _replace_unchanged_run(self, run: str) -> None:
+        """Make this the one unchanged run that stays, so that such runs displace no others."""
+        tail: list[LogLine] = []
+        while self._recent and not (
+            tail and (tail[-1].run, tail[-1].kind) == (run, LineKind.RUN_START)
+        ):
+            tail.append(self._recent.pop())
+        self._unchanged = [line for line in reversed(tail) if line.run == run]
+        self._recent.extend(line for line in reversed(tail) if line.run != run)
+        self._unsettled_runs.pop(run, None)
+
+    def _archive_line(self, line: LogLine) -> None:
+        (ends, steps), said = self._unsettled_runs.setdefault(line.run, ([], [])), line.fields.get
+        in_order = line.kind is LineKind.GATE and said("gate") in _FULL_HISTORY_GATES
+        if line.seq == 1 or line.kind is LineKind.LATCH or in_order:
+            self._retained[line.seq] = ends, [line]
+        elif line.kind in {LineKind.GATE, LineKind.CHECK, LineKind.DEVIATION}:
+            self._retained[f"{said('gate')} {said('node')} {said('verdict')}"] = ends, [line]
+        if line.kind is LineKind.STEP:
+            steps.append(line)
+            if "clocks" in line.fields:
+                self._retained["restore"] = ends, steps
+        elif line.kind in {LineKind.RUN_START, LineKind.RUN_END}:
+            ends.append(line)
+            if line.kind is LineKind.RUN_END and _ended_cleanly(steps):
+                del self._unsettled_runs[line.run]
+
+
+def _ended_cleanly(steps: list[LogLine]) -> bool:
+    own = all(line.fields.get("of", line.run) == line.run for line in steps)
+    return own and all(step.outcome in SUCCESS_OUTCOMES for step in parse_steps(steps))

@@ -1,0 +1,194 @@
+"""Argo CD's Application as the API writes it. What is empty is left out there, never `null`.
+
+Times are read leniently: one that cannot be read is not told, and the judges say so.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated, Any, Literal
+
+from msgspec import UNSET, Meta, UnsetType, field
+
+from rke2_acceptance.queries import fields
+from rke2_acceptance.queries.json_models import JsonModel
+
+if TYPE_CHECKING:
+    from datetime import datetime
+
+Name = Annotated[str, Meta(min_length=1)]
+
+
+class Metadata(JsonModel, frozen=True):
+    """Of any object."""
+
+    name: Name
+    namespace: str = ""
+    creation_timestamp: Any = None
+    deletion_timestamp: Any = None
+
+
+class ManagedResource(JsonModel, frozen=True):
+    """One object that the Application manages; the core's `group` is empty."""
+
+    group: str = ""
+    version: str = ""
+    kind: str = ""
+    namespace: str = ""
+    name: str = ""
+    sync: str = field(name="status", default="")
+    hook: bool = False
+    requires_pruning: bool = False
+    # These are set only in the result of a sync.
+    message: str = ""
+    hook_phase: str = ""
+    sync_phase: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.kind} {self.namespace}/{self.name}"
+
+
+class _RepoPath(JsonModel, frozen=True):
+    repo: str = field(name="repoURL", default="")
+    path: str = ""
+
+
+class _Source(_RepoPath, frozen=True):
+    target_revision: str = ""
+
+
+class _Automated(JsonModel, frozen=True):
+    enabled: bool = True
+    prune: bool = False
+    self_heal: bool = False
+
+
+class _SyncPolicy(JsonModel, frozen=True):
+    # `automated: {}` turns it on, and leaving it out means manual sync.
+    automated: _Automated = _Automated(enabled=False)
+
+
+class _Destination(JsonModel, frozen=True):
+    namespace: str = ""
+    server: str = ""
+    name: str = ""
+
+
+class IgnoredDifference(JsonModel, frozen=True):
+    """One entry of `ignoreDifferences`: fields in which Argo CD never reports drift."""
+
+    group: str = ""
+    kind: str = ""
+    namespace: str = ""
+    name: str = ""
+    json_pointers: tuple[str, ...] = ()
+    jq_path_expressions: tuple[str, ...] = ()
+
+
+class ApplicationSpec(JsonModel, frozen=True):
+    """What it is to be."""
+
+    project: str = ""
+    source: _Source = _Source()
+    sources: tuple[JsonModel, ...] = ()
+    destination: _Destination = _Destination()
+    sync_policy: _SyncPolicy = _SyncPolicy()
+    ignore_differences: tuple[IgnoredDifference, ...] = ()
+
+
+class _Initiator(JsonModel, frozen=True):
+    automated: bool = False
+
+
+class _SyncRequest(JsonModel, frozen=True):
+    dry_run: bool = False
+    resources: tuple[ManagedResource, ...] = ()
+
+
+class _OperationRequest(JsonModel, frozen=True):
+    initiated_by: _Initiator = _Initiator()
+    sync: _SyncRequest = _SyncRequest()
+
+
+class _SyncResult(JsonModel, frozen=True):
+    revision: str = ""
+    source: _RepoPath = _RepoPath()
+    resources: tuple[ManagedResource, ...] = ()
+
+
+class Operation(JsonModel, frozen=True):
+    """The last sync; its phase is `Running`, `Terminating`, `Failed`, `Error` or `Succeeded`."""
+
+    phase: str = ""
+    message: str = ""
+    started_at: Any = None
+    finished_at: Any = None
+    retry_count: int = 0
+    order: _OperationRequest = field(name="operation", default=_OperationRequest())
+    result: _SyncResult = field(name="syncResult", default=_SyncResult())
+
+    @property
+    def started(self) -> datetime | None:
+        """None if it does not tell."""
+        return fields.parse_optional_time(self.started_at)
+
+    @property
+    def finished(self) -> datetime | None:
+        """When it ended. A running sync has this time too, once an attempt has failed."""
+        return fields.parse_optional_time(self.finished_at)
+
+    @property
+    def running(self) -> bool:
+        """Whether it is in progress, which includes waiting for a retry."""
+        return self.phase in {"Running", "Terminating"}
+
+    @property
+    def failed(self) -> bool:
+        """Whether it ended unsuccessfully."""
+        return self.phase in {"Failed", "Error"}
+
+    @property
+    def resources(self) -> tuple[ManagedResource, ...]:
+        """The objects that it applied or would prune."""
+        return self.result.resources or self.order.sync.resources
+
+
+class _ComparedTo(JsonModel, frozen=True):
+    source: _Source = _Source()
+
+
+class _SyncStatus(JsonModel, frozen=True):
+    status: str = ""
+    revision: str = ""
+    compared_to: _ComparedTo | UnsetType = UNSET
+
+
+class _HealthStatus(JsonModel, frozen=True):
+    status: str = ""
+    last_transition_time: Any = None
+
+
+class _Condition(JsonModel, frozen=True):
+    type: str = ""
+    message: str = ""
+
+
+class ApplicationStatus(JsonModel, frozen=True):
+    """What its controller last wrote of it; empty before it was first compared."""
+
+    sync: _SyncStatus = _SyncStatus()
+    health: _HealthStatus = _HealthStatus()
+    conditions: tuple[_Condition, ...] = ()
+    resources: tuple[ManagedResource, ...] = ()
+    history: tuple[JsonModel, ...] = ()
+    reconciled_at: Any = None
+    operation_state: Operation | UnsetType = UNSET
+
+
+class ApplicationObject(JsonModel, frozen=True):
+    """The whole object; it has an `operation` from the request for a sync to its end."""
+
+    kind: Literal["Application"]
+    metadata: Metadata
+    spec: ApplicationSpec = ApplicationSpec()
+    status: ApplicationStatus = ApplicationStatus()
+    operation: Any = UNSET

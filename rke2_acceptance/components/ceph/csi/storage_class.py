@@ -1,0 +1,95 @@
+"""The StorageClass of the RBD driver is the runbook's (F2.class)."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Literal
+
+from msgspec import field
+
+from rke2_acceptance.components.ceph.csi.volumes import RBD_DRIVER, Metadata, Name
+from rke2_acceptance.components.ceph.inventory_keys import require_ceph
+from rke2_acceptance.components.ceph.problems import Problems, collect_findings
+from rke2_acceptance.components.secrets.at_rest import get_ceph_secret_ref
+from rke2_acceptance.queries.findings import Finding, Findings
+from rke2_acceptance.queries.json_models import JsonModel, as_json
+from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.query import Observer, Query, query
+from rke2_acceptance.queries.requests import KubeGet
+from rke2_acceptance.queries.results import excerpt
+
+if TYPE_CHECKING:
+    from rke2_acceptance.inventory.cluster import Cluster
+
+
+class StorageClass(JsonModel, frozen=True):
+    """A StorageClass; what is absent is as the API fills it in."""
+
+    kind: Literal["StorageClass"]
+    metadata: Metadata
+    provisioner: Name
+    expands: bool = field(name="allowVolumeExpansion", default=False)
+    reclaim: str = field(name="reclaimPolicy", default="Delete")
+    binding: str = field(name="volumeBindingMode", default="Immediate")
+    parameters: dict[str, str] = field(default_factory=dict)
+
+    def get_parameter(self, key: str) -> str:
+        """One of the driver's; empty if it has none."""
+        return self.parameters.get(key, "")
+
+
+parse_storage_class = as_json(StorageClass)
+
+
+class StorageClasses(Observer):
+    """The StorageClass."""
+
+    @query
+    def rbd_class(self) -> Query[StorageClass | None]:
+        """The inventory's StorageClass; None if the API answers that there is none."""
+        path = f"/apis/storage.k8s.io/v1/storageclasses/{require_ceph(self.cluster).storage_class}"
+        answer = yield KubeGet(path, self.cluster.limits.kubectl)
+        return objects.parse_response_or_none(answer, parse_storage_class)
+
+
+def check_rbd_storage_class(storage_class: StorageClass | None, cluster: Cluster) -> Findings:
+    """It makes RBD images in the inventory's pool, which can grow and go with their claims."""
+    name = f"StorageClass {require_ceph(cluster).storage_class}"
+    if storage_class is None:
+        return (Finding(f"there is no {name}", hint="run the playbook ceph-csi.yml"),)
+    look = "correct kubernetes/ceph-csi/storageclass.yaml by a reviewed pull request"
+    return collect_findings(_check_class_settings(storage_class, cluster), where=name, hint=look)
+
+
+def _check_class_settings(storage_class: StorageClass, cluster: Cluster) -> Problems:
+    if storage_class.provisioner != RBD_DRIVER:
+        yield Finding(
+            f"provisioner is {excerpt(storage_class.provisioner)}", expected=f"must be {RBD_DRIVER}"
+        )
+    if not storage_class.expands:
+        yield "allowVolumeExpansion is not true"
+    if storage_class.reclaim != "Delete":
+        yield f"reclaimPolicy is {excerpt(storage_class.reclaim)}: images stay when their claims are deleted"
+    if (pool := storage_class.get_parameter("pool")) != require_ceph(cluster).pool:
+        yield Finding(f"pool is {excerpt(pool)}", expected=f"must be {require_ceph(cluster).pool}")
+    if not (fsid := storage_class.get_parameter("clusterID")) or fsid.startswith("<"):
+        yield Finding(f"clusterID is {excerpt(fsid)}", expected="must be Ceph's fsid")
+    secret = get_ceph_secret_ref(cluster)
+    for step in ("provisioner", "node-stage"):
+        key = f"csi.storage.k8s.io/{step}-secret"
+        used = f"{storage_class.get_parameter(f'{key}-namespace')}/{storage_class.get_parameter(f'{key}-name')}"
+        if used != f"{secret.namespace}/{secret.name}":
+            yield Finding(f"its {step} Secret is {excerpt(used)}", expected=f"must be {secret}")
+
+
+def summarize_storage_class(storage_class: StorageClass | None) -> dict[str, Any]:
+    """For the record."""
+    if storage_class is None:
+        return {}
+    return {
+        "provisioner": storage_class.provisioner,
+        "allowVolumeExpansion": storage_class.expands,
+        "reclaimPolicy": storage_class.reclaim,
+        "volumeBindingMode": storage_class.binding,
+        "clusterID": storage_class.get_parameter("clusterID"),
+        "pool": storage_class.get_parameter("pool"),
+    }

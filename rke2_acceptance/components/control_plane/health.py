@@ -1,0 +1,32 @@
+"""What must be true of the control planes before a drill, and again after it."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.components.etcd.etcd import Etcd, check_etcd_voter_on_every_server
+from rke2_acceptance.components.nodes.api import Api, check_api_ready
+from rke2_acceptance.components.nodes.units import check_unit_running
+from rke2_acceptance.components.vip.vip import Vip, check_vip_on_preferred_server
+from rke2_acceptance.queries.findings import check_all
+from rke2_acceptance.queries.host.units import Units
+
+if TYPE_CHECKING:
+    from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.queries.findings import Findings
+    from rke2_acceptance.queries.requests import Client
+
+
+def check_control_plane_health(cluster: Cluster, client: Client) -> Findings:
+    """What speaks against quorum, one right holder, keepalived everywhere and a ready API."""
+    units = Units(cluster, client)
+
+    def keepalived(node: Node) -> Findings:
+        return check_unit_running(units.keepalived(node), node.name)
+
+    return check_all(
+        lambda: check_etcd_voter_on_every_server(Etcd(cluster, client).membership(), cluster),
+        lambda: check_vip_on_preferred_server(Vip(cluster, client).status(), cluster),
+        *((lambda node=node: keepalived(node)) for node in cluster.control_planes),
+        lambda: check_api_ready(Api(cluster, client).readyz_through_vip()),
+    )

@@ -1,0 +1,142 @@
+"""What speaks for the life of a node: its Node object, its Lease, and the clock that wrote both.
+
+Lease and Ready condition carry times of the node's own clock, so that clock is asked, not ours and
+not the API's: no difference between clocks can make a living node look dead, or a dead one alive.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+from rke2_acceptance.queries import fields
+from rke2_acceptance.queries.host import clocks
+from rke2_acceptance.queries.json_models import as_json
+from rke2_acceptance.queries.kube import kubectl as kube
+from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.nodes import (
+    RegisteredNode,
+    build_node_list_request,
+    build_node_request,
+    parse_node,
+    parse_nodes,
+)
+from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
+from rke2_acceptance.queries.requests import KubeGet
+from rke2_acceptance.queries.results import (
+    ParseError,
+    ReadInterval,
+    Unknown,
+    get_read_interval,
+    require_unique,
+)
+
+if TYPE_CHECKING:
+    from datetime import datetime
+
+    from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.queries.clock import Skew
+
+_NODE_LEASES_PATH = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
+
+
+@dataclass(frozen=True, slots=True)
+class Heartbeat:
+    """One node of the inventory, and when the API had its object and its Lease so."""
+
+    name: str
+    node: RegisteredNode | None  # None if it is not registered
+    node_read_interval: ReadInterval
+    lease_renewed_at: datetime | None  # None if its kubelet has no Lease, or never renewed it
+    lease_read_interval: ReadInterval
+    clock: Skew | Unknown
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterHeartbeats:
+    """Every node of the inventory; and the names the API has, those of foreign nodes too."""
+
+    heartbeats: tuple[Heartbeat, ...]
+    registered_names: frozenset[str]
+
+
+class NodeHeartbeat(Observer):
+    """The signs of life of the nodes, asked through the VIP and on the nodes."""
+
+    @query
+    def for_node(self, node: Node) -> Query[Heartbeat]:
+        """Those of one node."""
+        get_lease = KubeGet(f"{_NODE_LEASES_PATH}/{node.name}", self.cluster.limits.kubectl)
+        item, lease, clock = yield (
+            build_node_request(self.cluster, node),
+            get_lease,
+            or_unknown(self._query_clock_skew(node)),
+        )
+        found = objects.parse_response_or_none(item, parse_node)
+        renewed = objects.parse_response_or_none(lease, parse_lease_renew_time)
+        return Heartbeat(
+            node.name, found, get_read_interval(item), renewed, get_read_interval(lease), clock
+        )
+
+    @query
+    def for_all_nodes(self) -> Query[ClusterHeartbeats]:
+        """Those of every node."""
+        items, leases, skews = yield (
+            build_node_list_request(self.cluster),
+            objects.build_list_request(self.cluster, _NODE_LEASES_PATH),
+            {node.name: or_unknown(self._query_clock_skew(node)) for node in self.cluster.nodes},
+        )
+        nodes, renewed = (
+            objects.parse_response(items, parse_nodes),
+            objects.parse_response(leases, parse_lease_renew_times),
+        )
+        signs = (
+            Heartbeat(
+                name,
+                nodes.find_node(name),
+                get_read_interval(items),
+                renewed.get(name),
+                get_read_interval(leases),
+                clock,
+            )
+            for name, clock in skews.items()
+        )
+        return ClusterHeartbeats(tuple(signs), nodes.names)
+
+    def _query_clock_skew(self, node: Node) -> Query[Skew]:
+        return clocks.read_clock_skew((yield clocks.build_clock_request(self.cluster, node.name)))
+
+
+def parse_lease_renew_times(text: str) -> dict[str, datetime | None]:
+    """When each Lease of a list was renewed, by its node's name."""
+    return dict(
+        map(
+            _parse_lease_item,
+            require_unique(kube.parse_list_items(text), "a Lease", kube.get_object_name),
+        )
+    )
+
+
+def parse_lease_renew_time(text: str) -> datetime | None:
+    """When one Lease was renewed."""
+    if (item := as_json(dict[str, Any])(text)).get("kind") != "Lease":
+        raise ParseError("it is no Lease")
+    return _parse_lease_item(item)[1]
+
+
+def _parse_lease_item(item: dict[str, Any]) -> tuple[str, datetime | None]:
+    renewed = kube.get_object_field(item, "spec").get("renewTime")
+    return kube.get_object_name(item), None if renewed is None else fields.require_time(
+        renewed, "renewTime"
+    )
+
+
+def compute_elapsed_bounds(
+    since: datetime, read_interval: ReadInterval, skew: Skew
+) -> tuple[float, float]:
+    """Seconds from a moment, of that clock, until something was so: at least, and at most."""
+    at = since.timestamp()
+    return (
+        read_interval.begin.timestamp() + skew.ahead - skew.within - at,
+        read_interval.end.timestamp() + skew.ahead + skew.within - at,
+    )

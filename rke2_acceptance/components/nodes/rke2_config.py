@@ -1,0 +1,75 @@
+"""RKE2's configuration files: `config.yaml`, then `config.yaml.d`, merged key by key."""
+
+from __future__ import annotations
+
+import posixpath
+from typing import TYPE_CHECKING, Any, TypeAlias
+
+import yaml
+
+from rke2_acceptance.queries.commands import RKE2_CONFIG
+from rke2_acceptance.queries.results import ParseError
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
+ConfigValues: TypeAlias = "Mapping[str, tuple[str, ...]]"
+"""Each key's values as strings, commas of list flags split."""
+
+_MAX_CONFIG_LENGTH = 256 * 1024
+
+RETAINED_CONFIG_KEYS = frozenset(
+    {"cni", "cluster-cidr", "service-cidr", "tls-san", "server", "etcd-s3"}
+)
+"""The keys that are read; whatever else stands there, secrets included, is dropped at once."""
+
+
+def list_config_files_in_load_order(paths: Iterable[str]) -> tuple[str, ...]:
+    """Those of the found files that RKE2 reads, in its order: the main file, then by name."""
+    main, folder = f"{RKE2_CONFIG}/config.yaml", f"{RKE2_CONFIG}/config.yaml.d"
+    paths = tuple(paths)
+    drop_ins = sorted(
+        path
+        for path in paths
+        if posixpath.dirname(path) == folder and path.lower().endswith((".yaml", ".yml"))
+    )
+    return (*(path for path in paths if path == main), *drop_ins)
+
+
+def parse_rke2_config(text: str) -> ConfigValues:
+    """One file; keys keep their `+`."""
+    if len(text) > _MAX_CONFIG_LENGTH:
+        raise ParseError("too long to be a configuration")
+    try:
+        document: Any = yaml.safe_load(text)
+    except (yaml.YAMLError, ValueError, OverflowError, RecursionError, TypeError, AttributeError):
+        raise ParseError("not YAML") from None
+    if document is None:
+        return {}
+    if not isinstance(document, dict):
+        raise ParseError("not a mapping")
+    return {
+        key: _parse_string_list(value, key)
+        for key, value in document.items()
+        if isinstance(key, str) and key.removesuffix("+") in RETAINED_CONFIG_KEYS
+    }
+
+
+def _parse_string_list(value: object, key: str) -> tuple[str, ...]:
+    rows = value if isinstance(value, list) else [] if value is None else [value]
+    if not all(isinstance(row, (str, int, float)) for row in rows):
+        raise ParseError(f"{key} is neither a scalar nor a list of scalars")
+    texts = [str(row).strip() for row in rows]
+    if key == "server":
+        return tuple(texts)
+    return tuple(part.strip() for text in texts for part in text.split(",") if part.strip())
+
+
+def merge_rke2_configs(configs: Iterable[ConfigValues]) -> ConfigValues:
+    """All files together: a later file's key wins, `key+` appends to what came before."""
+    values: dict[str, tuple[str, ...]] = {}
+    for part in configs:
+        for key, value in part.items():
+            name = key.removesuffix("+")
+            values[name] = (*values.get(name, ()), *value) if key.endswith("+") else value
+    return values

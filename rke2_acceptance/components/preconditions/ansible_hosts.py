@@ -1,0 +1,201 @@
+"""Whether the rendered Ansible inventory is private and reaches what it must (gate 0.5)."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.components.preconditions.ansible_inventory import (
+    AnsibleHost,
+    parse_ansible_hosts,
+    parse_hostvars,
+)
+from rke2_acceptance.components.preconditions.finding_helpers import build_missing_setting_finding
+from rke2_acceptance.components.preconditions.ssh_jump import (
+    JumpHostError,
+    parse_jump_host,
+    query_effective_ssh_arguments,
+)
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.findings import Finding, Findings, combine_findings
+from rke2_acceptance.queries.host import files
+from rke2_acceptance.queries.host.files import FileStat, quote_path
+from rke2_acceptance.queries.query import Observer, Query, query
+from rke2_acceptance.queries.requests import WORKSTATION, HostCommand, Result
+from rke2_acceptance.queries.results import excerpt, parse_stdout, require_executed, require_success
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from rke2_acceptance.inventory.cluster import Cluster
+
+LOCALHOST: Final = "localhost"
+_SSH_CONNECTION_TYPES: Final = frozenset({"", "smart", "ssh", "ansible.builtin.ssh"})
+# What decides how the controller itself is reached.
+_LOCALHOST_VARIABLES: Final = frozenset({"ansible_connection", "ansible_become"})
+
+
+@dataclass(frozen=True, slots=True)
+class RenderedInventory:
+    """The file and what it says; no facts if there is none."""
+
+    path: str
+    facts: FileStat | None
+    hosts: tuple[AnsibleHost, ...] = ()
+
+
+class AnsibleHosts(Observer):
+    """The rendered Ansible inventory on the controller."""
+
+    @query
+    def rendered_inventory(self) -> Query[RenderedInventory]:
+        """The file that `controller.hosts_json` names, as Ansible and OpenSSH take it."""
+        cluster = self.cluster
+        if (file := cluster.controller.get("hosts_json")) is None:
+            keys = "`controller: {hosts_json: PATH}`"
+            raise InconclusiveError(
+                build_missing_setting_finding(self.cluster, "where Ansible's hosts.json is", keys)
+            )
+        path = str(file)
+        answers = yield (
+            self.command_on(WORKSTATION, files.build_local_stat_command(path)),
+            # It may hold passwords of machines.
+            HostCommand(
+                WORKSTATION, f"cat {quote_path(path)}", cluster.limits.command, secret=True
+            ),
+            self._build_inventory_list_command(file),
+        )
+        on_paper = RenderedInventory(path, None, (AnsibleHost("host", "address"),))
+        seen = self.or_placeholder(lambda: _read_rendered_inventory(path, *answers), on_paper)
+        remote = [host for host in seen.hosts if host.address and not host.templated_variables]
+        ways = yield {
+            host: query_effective_ssh_arguments(cluster, host.ssh, host.address) for host in remote
+        }
+        return replace(seen, hosts=tuple(replace(e, ssh=ways.get(e, e.ssh)) for e in seen.hosts))
+
+    def _build_inventory_list_command(self, file: Path) -> HostCommand:
+        """`ansible-inventory`, if there are variables beside the file; they may hold passwords."""
+        playbook, limits = self.cluster.controller.get("ansible_playbook"), self.cluster.limits
+        program = str(playbook.with_name("ansible-inventory") if playbook else "ansible-inventory")
+        folders = map(file.with_name, ("group_vars", "host_vars"))
+        beside = " || ".join(f"[ -e {quote_path(str(each))} ]" for each in folders)
+        command = f"if {beside}; then {quote_path(program)} -i {quote_path(str(file))} --list; fi"
+        return HostCommand(WORKSTATION, command, limits.connect + limits.command, secret=True)
+
+
+def _read_rendered_inventory(
+    path: str, stat_result: Result, cat_result: Result, list_result: Result
+) -> RenderedInventory:
+    if (facts := files.read_file_stat(stat_result)) is None:
+        return RenderedInventory(path, None)
+    content, listed = require_success(cat_result), require_executed(list_result)
+    if listed.rc:
+        seen = f"ansible-inventory ends with rc {listed.rc}"
+        look = f"ansible-inventory -i {quote_path(path)} --list"
+        rows = ["a vault needs ANSIBLE_VAULT_PASSWORD_FILE"]
+        raise InconclusiveError(Finding(seen, where=WORKSTATION, hint=look, details=rows))
+    resolved = parse_stdout(listed, parse_hostvars, quote=False) if listed.stdout else None
+    hosts = parse_stdout(content, lambda text: parse_ansible_hosts(text, resolved), quote=False)
+    return RenderedInventory(path, facts, hosts)
+
+
+def check_ansible_inventory(inventory: RenderedInventory, cluster: Cluster) -> Findings:
+    """Mode 600; an ungrouped, local, unprivileged localhost; our VMs through our bastion."""
+    look = (
+        f"render {Path(inventory.path).name} anew, and compare: scripts/render-ansible-inventory.sh"
+    )
+    unknown = (
+        Finding(f"{key} of {host.name} is made of other variables", hint=look)
+        for host in inventory.hosts
+        for key in host.templated_variables
+        if (key in _LOCALHOST_VARIABLES if host.name == LOCALHOST else host.name in cluster.vms)
+    )
+    return combine_findings(
+        (Finding(each, hint=look) for each in _check_file_and_hosts(inventory, cluster)), unknown
+    )
+
+
+def _check_file_and_hosts(inventory: RenderedInventory, cluster: Cluster) -> Iterator[str]:
+    if inventory.facts is None:
+        yield "Ansible's inventory is not there"
+        return
+    if inventory.facts.mode != 0o600 or inventory.facts.kind != "regular file":
+        yield Finding(
+            f"Ansible's inventory is {inventory.facts}", expected="must be a file of mode 0600"
+        )
+    hosts, ours = {host.name: host for host in inventory.hosts}, _get_expected_addresses(cluster)
+    for name in (LOCALHOST, *ours):
+        if (host := hosts.get(name)) is None:
+            yield f"{name} is missing in Ansible's inventory"
+            continue
+        if name == LOCALHOST:
+            yield from _check_localhost(host)
+        if name in ours and not host.templated_variables:
+            yield from (
+                Finding(each, where=name) for each in _check_vm_host(host, ours[name], cluster)
+            )
+        # Where a play names a host, a group of that name comes first, even an empty one.
+        if host.same_name_group_hosts not in {None, (name,)}:
+            members = ", ".join(map(excerpt, host.same_name_group_hosts or ())) or "nothing"
+            yield f"a play for {name} runs on {members}: a group has that name, too"
+    for name, host in hosts.items():
+        if name not in ours and name != LOCALHOST and host.connection != "local":
+            yield f"Ansible's host {excerpt(name)} is no VM of this cluster"
+
+
+def _check_localhost(host: AnsibleHost) -> Iterator[str]:
+    """The roles check the token on it."""
+    if groups := ", ".join(map(excerpt, host.groups)):
+        yield Finding(f"{LOCALHOST} is in {groups}", expected="must be in no group")
+    if _LOCALHOST_VARIABLES.isdisjoint(host.templated_variables):
+        if host.connection != "local":
+            yield _build_host_finding(
+                host, f"ansible_connection {excerpt(host.connection)}", "local"
+            )
+        if host.become is not False:
+            yield _build_host_finding(host, f"ansible_become {host.become}", "false")
+
+
+def _check_vm_host(
+    host: AnsibleHost, addresses: tuple[str, ...], cluster: Cluster
+) -> Iterator[str]:
+    bastion = cluster.bastion
+    port = str(bastion.port) if host.name == bastion.name else "22"
+    if host.address not in addresses:
+        yield _build_host_finding(host, f"address {excerpt(host.address)}", " or ".join(addresses))
+    if host.port not in {"", "22", port}:
+        yield _build_host_finding(host, f"port {excerpt(host.port)}", port)
+    if host.connection not in _SSH_CONNECTION_TYPES:
+        yield _build_host_finding(host, f"ansible_connection {excerpt(host.connection)}", "ssh")
+    if host.name != bastion.name and (why := _describe_jump_problem(host.ssh, cluster)):
+        right = f"they must say ProxyJump={bastion.user}@{bastion.address}"
+        yield Finding(f"{host.name} is not reached through {bastion.name}", details=[why, right])
+
+
+def _build_host_finding(host: AnsibleHost, observed: str, expected: str) -> Finding:
+    return Finding(f"Ansible's {host.name} has {observed}", expected=f"must be {expected}")
+
+
+def _get_expected_addresses(cluster: Cluster) -> dict[str, tuple[str, ...]]:
+    bastion = cluster.bastion
+    vms: dict[str, tuple[str, ...]] = {bastion.name: (bastion.address, str(bastion.lan_address))}
+    vms |= {node.name: (str(node.address),) for node in cluster.nodes}
+    if cluster.gateway:
+        vms[cluster.gateway.name] = (str(cluster.gateway.address),)
+    return vms
+
+
+def _describe_jump_problem(ssh_arguments: str, cluster: Cluster) -> str:
+    """Why these arguments do not jump through the bastion as the operator's user; empty if they do.
+
+    They may hold a password, so nothing but the jump's own user and host is told.
+    """
+    bastion = cluster.bastion
+    try:
+        hop = parse_jump_host(ssh_arguments)
+    except JumpHostError as why:
+        return f"its SSH arguments {why}"
+    if (hop.user, hop.host) == (bastion.user, bastion.address) and hop.port in {None, bastion.port}:
+        return ""
+    return f"its SSH arguments jump through {excerpt(f'{hop.user}@{hop.host}:{hop.port or 22}')}"

@@ -1,0 +1,109 @@
+"""When rke2-server started for the first time on the first control plane.
+
+No journal reaches back far enough for ever. The server makes its folder when it starts for the
+first time, and the file system remembers when. A machine that was made anew and took an old cluster
+in has a young folder: the cluster's own first namespace tells.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any
+
+from rke2_acceptance.components.nodes import identity
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries import fields
+from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.host import clocks, units
+from rke2_acceptance.queries.host.files import is_file_missing
+from rke2_acceptance.queries.host.partial_results import parse_or_unknown
+from rke2_acceptance.queries.json_models import JsonModel, as_json
+from rke2_acceptance.queries.results import (
+    ParseError,
+    Unknown,
+    parse_stdout,
+    require_executed,
+    require_success,
+    value_or_unknown,
+)
+
+if TYPE_CHECKING:
+    from rke2_acceptance.queries.clock import Skew
+    from rke2_acceptance.queries.query import Observer, Query
+    from rke2_acceptance.queries.requests import Result
+
+SERVER_DATA_DIRECTORY = "/var/lib/rancher/rke2/server"
+_BIRTH_TIME_LINE = re.compile(r"(?P<seconds>[1-9]\d{8,10}) directory\n?")
+
+
+@dataclass(frozen=True, slots=True)
+class FirstStart:
+    """What is left of it, on that host's own clock.
+
+    Attributes:
+        node: where.
+        directory_created: when the server's folder was made; None if rke2-server has not started yet.
+        cluster_created: when namespace kube-system was made.
+        clock: how far the host's clock is ahead of this machine's.
+    """
+
+    node: str
+    directory_created: datetime | Unknown | None
+    cluster_created: datetime | Unknown
+    clock: Skew | Unknown
+
+
+class _Namespace(JsonModel, frozen=True):
+    metadata: dict[str, Any]
+
+
+def query_first_server_start(observer: Observer) -> Query[FirstStart]:
+    """Ask the first control plane."""
+    cluster, node = observer.cluster, observer.cluster.first_control_plane
+    folder, unit, namespace, clock = yield (
+        observer.command_on(node.name, f"sudo -n stat -c '%W %F' {SERVER_DATA_DIRECTORY}"),
+        units.build_systemctl_show(
+            cluster, node.name, units.SERVICE_PROPERTIES, "rke2-server.service"
+        ),
+        identity.build_kube_system_command(cluster, node),
+        clocks.build_clock_request(cluster, node.name),
+    )
+    return FirstStart(
+        node.name,
+        value_or_unknown(lambda: _read_directory_birth_time(node.name, folder, unit)),
+        parse_or_unknown(namespace, parse_namespace_creation_time),
+        value_or_unknown(lambda: clocks.read_clock_skew(clock)),
+    )
+
+
+def parse_directory_birth_time(text: str) -> datetime:
+    """`stat -c '%W %F'` of a folder."""
+    if (match := _BIRTH_TIME_LINE.fullmatch(text)) is None:
+        raise ParseError("no folder with the time of its making")
+    return datetime.fromtimestamp(int(match["seconds"]), UTC)
+
+
+def parse_namespace_creation_time(text: str) -> datetime:
+    """When namespace kube-system was made."""
+    identity.parse_kube_system_uid(text)
+    made = as_json(_Namespace)(text).metadata.get("creationTimestamp")
+    return fields.require_time(made, "creationTimestamp")
+
+
+def _read_directory_birth_time(
+    host: str, stat_result: Result, unit_result: Result
+) -> datetime | None:
+    """When the folder was made; None if it is not there, and the unit never ran."""
+    if not is_file_missing(require_executed(stat_result)):
+        return parse_stdout(require_success(stat_result), parse_directory_birth_time)
+    server = units.read_unit(unit_result)
+    if server.started or server.active not in {"inactive", "failed"}:
+        seen = f"rke2-server has run (now {server.active}), but its folder is not there"
+        raise InconclusiveError(
+            Finding(
+                seen, where=host, details=[SERVER_DATA_DIRECTORY], hint="find out who removed it"
+            )
+        )
+    return None

@@ -1,0 +1,70 @@
+"""The controller: Ansible in its venv, and its way to cp01 (gate 0.9)."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.components.preconditions.bastion.tools import (
+    ToolVersion,
+    check_tool_version,
+    query_tool_version,
+)
+from rke2_acceptance.components.preconditions.finding_helpers import build_missing_setting_finding
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.findings import Findings, check_all, combine_findings
+from rke2_acceptance.queries.host.files import quote_path
+from rke2_acceptance.queries.host.partial_results import list_unknown_reasons
+from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
+from rke2_acceptance.queries.requests import WORKSTATION
+from rke2_acceptance.queries.results import Unknown, require_success
+
+if TYPE_CHECKING:
+    from rke2_acceptance.inventory.cluster import Cluster
+
+ANSIBLE_PACKAGE: Final = "ansible-core"
+
+
+@dataclass(frozen=True, slots=True)
+class WorkstationState:
+    """Its Ansible, and the host on which SSH opens a shell that may use sudo, or why not."""
+
+    ansible: ToolVersion
+    reachable_server: str | Unknown
+
+
+class Workstation(Observer):
+    """The machine that this process runs on."""
+
+    @query
+    def state(self) -> Query[WorkstationState]:
+        """Ansible and the way to the first control plane."""
+        cluster, path = self.cluster, self.cluster.controller.get("ansible_playbook")
+        version = query_tool_version(
+            cluster, WORKSTATION, ANSIBLE_PACKAGE, f"{quote_path(str(path))} --version"
+        )
+        way, ansible = yield or_unknown(self._query_sudo_access()), version if path else None
+        if ansible is None:
+            keys = "`controller: {ansible_playbook: PATH}`"
+            raise InconclusiveError(
+                build_missing_setting_finding(cluster, "where ansible-playbook is", keys)
+            )
+        return WorkstationState(ansible, way)
+
+    def _query_sudo_access(self) -> Query[str]:
+        first = self.cluster.first_control_plane.name
+        require_success((yield self.command_on(first, "sudo -n true")))
+        return first
+
+
+def check_workstation_ready(state: WorkstationState, cluster: Cluster) -> Findings:
+    """Ansible is the pinned one, and the first control plane opens a shell that may use sudo."""
+    unknown = list_unknown_reasons(state.reachable_server)
+    if ANSIBLE_PACKAGE not in cluster.versions:
+        keys = f"`versions: {{{ANSIBLE_PACKAGE}: VERSION}}`"
+        unknown.append(
+            build_missing_setting_finding(cluster, f"which {ANSIBLE_PACKAGE} it must be", keys)
+        )
+    return check_all(
+        lambda: check_tool_version(state.ansible, cluster), lambda: combine_findings((), unknown)
+    )

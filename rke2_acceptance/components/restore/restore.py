@@ -1,0 +1,293 @@
+"""F6-3: the real restore. Undone only before its reset; afterwards every trouble means FREEZE."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.components.control_plane.health import check_control_plane_health
+from rke2_acceptance.components.control_plane.outage import build_server_stop_steps
+from rke2_acceptance.components.control_plane.ports import Ports, check_server_ports_closed
+from rke2_acceptance.components.etcd.etcd import Etcd
+from rke2_acceptance.components.nodes.api import Api, check_api_ready
+from rke2_acceptance.components.nodes.identity import Identity
+from rke2_acceptance.components.nodes.journal import build_timestamp_command, parse_epoch_timestamp
+from rke2_acceptance.components.restore import verification
+from rke2_acceptance.components.restore.freeze import FreezeOnError
+from rke2_acceptance.components.restore.preflight import require_restore_preconditions
+from rke2_acceptance.components.restore.reset_step import ResetStep
+from rke2_acceptance.components.restore.runtime import ContainerRuntime, check_runtime_matches_api
+from rke2_acceptance.components.restore.seal import ServerSeal, format_manual_unseal_hint
+from rke2_acceptance.components.restore.snapshot.markers import Markers
+from rke2_acceptance.components.restore.snapshot.take import verify_snapshot_copies
+from rke2_acceptance.components.vip.vip import Vip, check_vip_on_preferred_server
+from rke2_acceptance.drills.health import require_healthy
+from rke2_acceptance.drills.placeholders import EPOCH_PLACEHOLDER
+from rke2_acceptance.drills.recovery import Recovery
+from rke2_acceptance.drills.run_drill import prove_fault
+from rke2_acceptance.drills.step import build_display_fields
+from rke2_acceptance.queries.findings import Finding, check_all
+from rke2_acceptance.queries.host.machine import Machines
+from rke2_acceptance.queries.kube.pods import Pods
+from rke2_acceptance.queries.milestones import RESTORED
+from rke2_acceptance.queries.results import parse_stdout, require_success
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from rke2_acceptance.components.restore.snapshot.take import Snapshot
+    from rke2_acceptance.drills.context import DrillContext
+    from rke2_acceptance.drills.units import ServerServices
+    from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.queries.findings import Findings
+    from rke2_acceptance.queries.host.machine import MachineIdentity
+
+BEGIN_RESTORE_STEP = "begin the restore"
+"""The step whose line tells each node's clock and restarts before the first stop."""
+
+
+class RestoreDrill:
+    """The runbook's restore procedure, step by step, on a cluster of control planes only."""
+
+    def __init__(self, context: DrillContext, snapshot: Snapshot) -> None:
+        self.context = context
+        self.snapshot = snapshot
+        self.cluster, client = context.cluster, context.client
+        self.etcd, self.hosts = Etcd(self.cluster, client), Machines(self.cluster, client)
+        self.vip, self.api = Vip(self.cluster, client), Api(self.cluster, client)
+        self.first_server, *self.peers = context.cluster.control_planes
+        self.services: dict[str, ServerServices] = {}
+        self.machines: dict[str, MachineIdentity] = {}
+        self.old_member_names: frozenset[str] = frozenset()
+        self.seal = ServerSeal(context)
+        self.guarded_nodes: list[Node] = []
+
+    def run(self) -> None:
+        """Restore, and see the restored cluster whole.
+
+        Raises:
+            CheckFailedError: something of it does not hold.
+            InconclusiveError: something of it is not known.
+            DrillRefusedError: another run has the lock; nothing was changed.
+            UndoFailedError: there was no reset, and the cluster is not back as it was.
+        """
+        self.context.lock()
+        self._run_preflight()
+        self._record_initial_state()
+        freezing = FreezeOnError(self.context, self.first_server)
+        reset = ResetStep(self.context, self.first_server, self.snapshot.path)
+        undo = partial(self._undo_before_reset, freezing)
+        with self.context.undo_on_error(undo, "anything fails before the reset"):
+            self._stop_servers()
+            freezing.latch()
+            reset.announce()
+        with freezing:
+            freezing.remaining_steps = "the reset on cp01, its start, both peers one by one"
+            refused = reset.run()
+        if refused:
+            undo(refused)
+            raise refused
+        with freezing:
+            freezing.remaining_steps = f"start {self.first_server.name}, then both peers one by one"
+            self._start_first_server()
+            for number, peer in enumerate(self.peers, start=1):
+                freezing.remaining_steps = (
+                    f"rejoin {', '.join(n.name for n in self.peers[number - 1 :])}"
+                )
+                self._rejoin_peer(peer, number)
+            freezing.remaining_steps = "check membership, pods, VIP and units"
+            self._wait_for(self._check_cluster_recovered, "the restored cluster is whole")
+        self.context.log("health after", state="done")
+        with self.context.recovering(self.cluster.limits.undo_outage, "the guard's removal"):
+            self.seal.remove_guards(Recovery(self.context), self.guarded_nodes)
+        freezing.unlatch()
+        whole = f"{len(self.guarded_nodes)} control planes serve the snapshot, safety net removed"
+        self.context.log(RESTORED, state="done", whole=whole)
+
+    def _run_preflight(self) -> None:
+        """P1 just now, everything else that a restore needs, and both copies equal now."""
+        require_healthy(self.context, self._check_health, "before", "the restore")
+        require_restore_preconditions(self.context, self.snapshot)
+        verify_snapshot_copies(self.context, self.snapshot)
+
+    def _check_health(self) -> Findings:
+        return check_control_plane_health(self.cluster, self.context.client)
+
+    def _record_initial_state(self) -> None:
+        """Record what must be found again: units, machines, member names."""
+        for node in self.cluster.control_planes:
+            self.services[node.name] = self.context.units.services.refresh(node)
+            self.machines[node.name] = self.hosts.identity.refresh(node)
+        membership = self.etcd.membership()
+        self.old_member_names = frozenset(
+            member.name
+            for view in membership.views
+            for member in getattr(view.member_list, "members", ())
+        )
+        clocks = {node.name: self._read_clock(node) for node in self.cluster.control_planes}
+        self.context.log(
+            BEGIN_RESTORE_STEP,
+            state="ready",
+            clocks=clocks,
+            restarts={name: each.server.restarts or 0 for name, each in self.services.items()},
+            members=sorted(self.old_member_names),
+            machines={name: each.machine_id for name, each in self.machines.items()},
+            authorization=self.context.authorization.name,
+            expected=self._describe_expected_impact(),
+            **build_display_fields(
+                f"{len(clocks)} control planes healthy, both copies of the snapshot sound"
+            ),
+        )
+
+    def _describe_expected_impact(self) -> list[str]:
+        until = f"{self.first_server.name} serves the snapshot"
+        limit = self.cluster.limits.cluster_reset
+        return [
+            f"no API from the first stop until {until}; the reset may take {limit:g} s",
+            "from the reset on nothing is undone: trouble means FREEZE",
+        ]
+
+    def _read_clock(self, node: Node) -> int:
+        """The node's own clock: its journal is read from here on."""
+        request = build_timestamp_command(self.cluster, node.name)
+        answers = self.context.client.refresh([request])
+        return self.context.or_placeholder(
+            lambda: int(parse_stdout(require_success(answers[request]), parse_epoch_timestamp)),
+            EPOCH_PLACEHOLDER,
+        )
+
+    def _stop_servers(self) -> None:
+        """Stop all three, see them closed, seal the peers; timers undo it if we cannot."""
+        for node in self.cluster.control_planes:
+            self.seal.install_script(node)
+            self.guarded_nodes.append(node)
+            self.seal.arm_restart_timer(node)
+        said = f"rke2-server on {', '.join(node.name for node in self.guarded_nodes)}"
+        for node in self.cluster.control_planes:
+            for step in build_server_stop_steps(node, self.cluster):
+                self.context.change(replace(self.seal.fence_step(step), display_text=said))
+                said = ""
+        prove_fault(self.context, self._wait_for_closed_ports, claimed=False)
+        for peer in self.peers:
+            self.context.require(partial(self._check_peer_can_be_sealed, peer))
+            self.seal.seal_peer(peer)
+
+    def _wait_for_closed_ports(self) -> str:
+        ports, nodes = Ports(self.cluster, self.context.client), self.cluster.control_planes
+        self.context.wait_until_passes(
+            lambda: check_all(
+                *((lambda n=n: check_server_ports_closed(ports.for_node(n))) for n in nodes)
+            ),
+            "all three APIs and etcd are closed",
+            within=self.cluster.limits.server_stop,
+        )
+        return "2379 and 6443 of all three refuse, and nothing listens there"
+
+    def _check_peer_can_be_sealed(self, peer: Node) -> Findings:
+        now, services = self.hosts.identity.refresh(peer), self.context.units.services.refresh(peer)
+        remains = self.hosts.etcd_remnants.refresh(peer)
+        return verification.check_safe_to_move_database(
+            peer, self.machines[peer.name], now, services, remains
+        )
+
+    def _undo_before_reset(self, freeze: FreezeOnError, failure: BaseException | None) -> None:
+        """The undo before the reset: the databases are untouched.
+
+        Raises:
+            UndoFailedError: something of it failed.
+        """
+        context, limit = self.context, self.cluster.limits.undo_outage
+        names = ", ".join(node.name for node in self.guarded_nodes)
+        owed = Finding(
+            f"rke2-server may be stopped on {names or 'no node'}; there was no reset",
+            where=names,
+            hint=format_manual_unseal_hint(self.cluster, context.run),
+        )
+        recovery = Recovery(context, failure_message=owed)
+        with context.recovering(limit):
+            self.seal.start_all_on_old_databases(recovery, self.guarded_nodes)
+            if not recovery.errors:
+                end = partial(self.seal.remove_guards, recovery, self.guarded_nodes)
+                recovery.attempt(self._wait_until_healthy, end, freeze.unlatch)
+            count = len(self.cluster.control_planes)
+            runs = f"rke2-server runs on {count} of {count}"
+            recovery.finish(failure, f"{runs}, the databases untouched, safety net removed")
+
+    def _wait_until_healthy(self) -> None:
+        self._wait_for(self._check_health, "all three control planes are back", is_first_start=True)
+        self.context.log("health after", state="done")
+
+    def _start_first_server(self) -> None:
+        """The restored node alone: the snapshot's objects, one new member, the VIP."""
+        self.seal.start_after_reset(self.first_server)
+        self._wait_for(
+            self._check_first_server_restored,
+            f"{self.first_server.name} serves the snapshot",
+            is_first_start=True,
+        )
+
+    def _check_first_server_restored(self) -> Findings:
+        client, run = self.context.client, self.context.run
+        markers = Markers(self.cluster, client)
+        return check_all(
+            lambda: verification.check_markers_restored(
+                self.snapshot.marker_before,
+                markers.marker(self.first_server, run, 1),
+                markers.marker(self.first_server, run, 2),
+            ),
+            lambda: verification.check_single_new_member(
+                self.etcd.membership(), self.first_server, self.old_member_names
+            ),
+            lambda: verification.check_same_cluster_identity(
+                self.snapshot.cluster_identity,
+                Identity(self.cluster, client).cluster_id(self.first_server),
+            ),
+            lambda: check_vip_on_preferred_server(self.vip.status(), self.cluster),
+            lambda: check_api_ready(self.api.readyz_through_vip()),
+        )
+
+    def _rejoin_peer(self, peer: Node, number: int) -> None:
+        """Start the peer without a database, and see it vote before the next."""
+        verify_snapshot_copies(self.context, self.snapshot)
+        self.seal.start_after_reset(peer)
+        voters = [self.first_server, *self.peers[:number]]
+        self._wait_for(
+            lambda: verification.check_voting_members(
+                self.etcd.membership(), self.first_server, voters
+            ),
+            f"{peer.name} votes",
+        )
+
+    def _check_cluster_recovered(self) -> Findings:
+        """Three new voters in one cluster, pods as the nodes run them, VIP and units as before."""
+        client = self.context.client
+
+        def unit(node: Node) -> Findings:
+            return verification.check_services_unchanged(
+                node.name, self.services[node.name], self.context.units.services(node)
+            )
+
+        def pods(node: Node) -> Findings:
+            running = ContainerRuntime(self.cluster, client).pod_sandboxes(node)
+            return check_runtime_matches_api(
+                node.name, running, Pods(self.cluster, client).via_kubectl()
+            )
+
+        nodes = self.cluster.control_planes
+        return check_all(
+            lambda: verification.check_members_rejoined(
+                self.etcd.membership(), self.old_member_names, self.cluster
+            ),
+            lambda: check_vip_on_preferred_server(self.vip.status(), self.cluster),
+            lambda: check_api_ready(self.api.readyz_through_vip()),
+            *(partial(unit, node) for node in nodes),
+            *(partial(pods, node) for node in nodes),
+        )
+
+    def _wait_for(
+        self, check: Callable[[], Findings], description: str, *, is_first_start: bool = False
+    ) -> None:
+        limits = self.cluster.limits
+        within = limits.api_port_open if is_first_start else limits.peer_rejoin
+        self.context.wait_and_report(check, description, within=within)

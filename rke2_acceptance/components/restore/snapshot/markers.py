@@ -1,0 +1,127 @@
+"""Objects made before and after a snapshot: the only positive proof that a restore did anything."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Literal
+
+from msgspec import field
+
+from rke2_acceptance.queries.commands import KUBECTL
+from rke2_acceptance.queries.json_models import JsonModel, as_json
+from rke2_acceptance.queries.kube import kubectl as kube
+from rke2_acceptance.queries.query import Observer, Query, query
+from rke2_acceptance.queries.requests import HostCommand
+from rke2_acceptance.queries.results import (
+    ParseError,
+    parse_stdout,
+    require_executed,
+    require_success,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.queries.requests import Request, Result
+
+_MARKER_NAME = re.compile(r"rke2-acceptance-marker-[12]-[a-z0-9-]+")
+_RUN_ID = re.compile(r"[A-Za-z0-9-]{1,100}")
+_KUBECTL = f"{KUBECTL} -n default"
+
+
+@dataclass(frozen=True, slots=True)
+class Marker:
+    """A run's ConfigMap in namespace default; `created` is by its control plane's clock."""
+
+    name: str
+    uid: str
+    created: datetime
+    run: str
+
+
+class _Metadata(JsonModel, frozen=True):
+    name: str
+    uid: str
+    creation_timestamp: str
+
+
+class _ConfigMap(JsonModel, frozen=True):
+    kind: Literal["ConfigMap"]
+    metadata: _Metadata
+    data: dict[str, str] = field(default_factory=dict)
+
+
+def get_marker_name(run: str, number: Literal[1, 2]) -> str:
+    """The marker's name; object names are lower case."""
+    if not _RUN_ID.fullmatch(run):
+        raise ValueError(f"not a run id: {run!r}")
+    return f"rke2-acceptance-marker-{number}-{run}".lower().rstrip("-")
+
+
+def build_create_marker_command(
+    cluster: Cluster, node: Node, run: str, number: Literal[1, 2]
+) -> HostCommand:
+    """The command that makes a marker; read its answer with `parse_created_marker`."""
+    name = get_marker_name(run, number)
+    return _build_kubectl_command(
+        cluster, node, f"create configmap {name} --from-literal=run={run} -o json"
+    )
+
+
+def build_delete_marker_command(
+    cluster: Cluster, node: Node, run: str, number: Literal[1, 2]
+) -> HostCommand:
+    """The command that removes a marker; rc 0 also if it is not there."""
+    return _build_kubectl_command(
+        cluster, node, f"delete configmap {get_marker_name(run, number)} --ignore-not-found"
+    )
+
+
+def parse_created_marker(results: Mapping[Request, Result], request: HostCommand) -> Marker:
+    """Read the answer to `build_create_marker_command`."""
+    return parse_stdout(require_success(results[request]), parse_marker)
+
+
+def parse_marker(text: str) -> Marker:
+    """One ConfigMap as JSON."""
+    item = as_json(_ConfigMap)(text)
+    meta = item.metadata
+    if not _MARKER_NAME.fullmatch(meta.name) or not meta.uid:
+        raise ParseError("it is no marker, or has no UID")
+    return Marker(
+        meta.name, meta.uid, _parse_timestamp(meta.creation_timestamp), item.data.get("run", "")
+    )
+
+
+def _parse_timestamp(text: str) -> datetime:
+    try:
+        return datetime.strptime(text, "%Y-%m-%dT%H:%M:%SZ").replace(tzinfo=UTC)
+    except ValueError:
+        raise ParseError("creationTimestamp is no UTC time") from None
+
+
+def _build_kubectl_command(cluster: Cluster, node: Node, arguments: str) -> HostCommand:
+    return HostCommand(node.name, f"{_KUBECTL} {arguments}", cluster.limits.kubectl)
+
+
+class Markers(Observer):
+    """The markers of a run."""
+
+    @query
+    def marker(self, node: Node, run: str, number: Literal[1, 2]) -> Query[Marker | None]:
+        """The marker as that control plane's API has it; None if it answers that there is none."""
+        name = get_marker_name(run, number)
+        output = require_executed(
+            (yield _build_kubectl_command(self.cluster, node, f"get configmap {name} -o json"))
+        )
+        absent = f'Error from server (NotFound): configmaps "{name}" not found'
+        if (
+            output.rc == 1
+            and not output.stdout.strip()
+            and kube.filter_kubectl_stderr(output) == (absent,)
+        ):
+            return None
+        return parse_stdout(require_success(output), parse_marker)

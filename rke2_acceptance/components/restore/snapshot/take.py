@@ -1,0 +1,256 @@
+"""P2 and P3: a snapshot between two markers, and its copy outside cp01's failure domain."""
+
+from __future__ import annotations
+
+import re
+import time
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from functools import partial
+from typing import TYPE_CHECKING, Literal, Protocol
+
+from rke2_acceptance.components.nodes.identity import Identity
+from rke2_acceptance.components.restore.snapshot import files, markers, snapshots
+from rke2_acceptance.components.restore.snapshot.files import SnapshotFiles
+from rke2_acceptance.components.restore.snapshot.markers import Marker, Markers
+from rke2_acceptance.components.restore.snapshot.snapshots import SnapshotName, Snapshots
+from rke2_acceptance.components.secrets.encryption import Encryption
+from rke2_acceptance.drills.placeholders import make_placeholder
+from rke2_acceptance.drills.read_only_context import INTERRUPT_WITHOUT_UNDO
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.findings import Finding, format_findings, require_no_findings
+
+if TYPE_CHECKING:
+    from rke2_acceptance.components.secrets.encryption import ClusterEncryption
+    from rke2_acceptance.drills.context import DrillContext
+    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.queries.findings import Findings
+    from rke2_acceptance.queries.requests import HostCommand
+
+_SAFE_PATH = re.compile(r"(?:~/|/)[A-Za-z0-9._/-]*[A-Za-z0-9._-]")
+DEFAULT_SNAPSHOT_DIR = f"{snapshots.RKE2_DATA_DIR}/server/db/snapshots"
+"""Where a control plane keeps its own, unless its configuration says otherwise."""
+
+
+def get_bastion_snapshot_dir(cluster: Cluster) -> str:
+    """Where the bastion keeps its copy: `operations: snapshots` of the inventory."""
+    folder = cluster.operations.get("snapshots", "~/rke2-snapshots")
+    if not _SAFE_PATH.fullmatch(folder):
+        seen = f"operations.snapshots is {folder!r}"
+        look = f"in {cluster.source.name}, write one such as ~/rke2-snapshots or /srv/snapshots"
+        raise InconclusiveError(Finding(seen, expected="must be a plain path", hint=look))
+    return folder
+
+
+class Copier(Protocol):
+    """Copies a file from one host to another, through us."""
+
+    def __call__(
+        self, *, source: str, path: str, size: int, target: str, folder: str, name: str
+    ) -> None:
+        """Copy it; goes on where a cut link left off."""
+        ...
+
+
+@dataclass
+class Snapshot:
+    """The snapshot of this run: never taken from another run's log.
+
+    Attributes:
+        name: of the file, on both hosts.
+        path: on the first control plane.
+        copy_path: its path on the bastion.
+        marker_before: the marker made before it.
+        marker_after: the marker made after it.
+        cluster_identity: the cluster's identity when it was made.
+        encryption: how Secrets were encrypted then.
+        verified_at: monotonic time at which both digests were last seen equal; None before.
+    """
+
+    name: str
+    path: str
+    copy_path: str
+    marker_before: Marker
+    marker_after: Marker
+    cluster_identity: str
+    encryption: ClusterEncryption
+    verified_at: float | None = None
+
+    def summarize(self) -> dict[str, str]:
+        """What the report shows of it."""
+        return {
+            "name": self.name,
+            "path": self.path,
+            "copy": self.copy_path,
+            "marker 1": f"{self.marker_before.name} {self.marker_before.uid}",
+            "marker 2": f"{self.marker_after.name} {self.marker_after.uid}",
+        }
+
+
+def take_snapshot(context: DrillContext, copier: Copier) -> Snapshot:
+    """Make marker 1, save, copy off the control plane, make marker 2."""
+    cluster = context.cluster
+    context.interrupt_message = INTERRUPT_WITHOUT_UNDO
+    source = cluster.first_control_plane
+    folder = get_bastion_snapshot_dir(cluster)
+    require_no_findings(files.check_bastion_is_not_server(cluster))
+    if remark := files.get_colocation_warning(cluster):
+        context.record_deviation(remark)
+        context.add_note(f"{context.gate}: {remark}")
+    first = _create_marker(context, 1)
+    saved, path, size = _save_snapshot(context, first)
+    _require_space_on_bastion(context, size)
+    context.require_change_allowed()
+    copier(
+        source=source.name,
+        path=path,
+        size=size,
+        target=cluster.bastion.name,
+        folder=folder,
+        name=saved,
+    )
+    disks = SnapshotFiles(cluster, context.client)
+    context.require(
+        lambda: files.check_copy_is_private(
+            disks.permissions.refresh(cluster.bastion.name, folder, saved)
+        ),
+        lambda: files.check_no_snapshot_in_tmp(
+            disks.leftovers_in_tmp(source, snapshots.get_snapshot_base_name(cluster)), source.name
+        ),
+    )
+    second = _create_marker(context, 2)
+    identity = Identity(cluster, context.client).cluster_id(source)
+    if identity is None:
+        raise InconclusiveError(
+            Finding("the cluster has no identity, so no restore can be proved", where=source.name)
+        )
+    encrypted = Encryption(cluster, context.client).cluster_status()
+    copy = f"{folder}/{saved}"
+    return Snapshot(saved, path, copy, first, second, identity, encrypted)
+
+
+def verify_snapshot_copies(context: DrillContext, snapshot: Snapshot) -> None:
+    """Each host computes digest and trailer by itself; both are sound, and equal."""
+    cluster = context.cluster
+    disks = SnapshotFiles(cluster, context.client)
+    source, target = cluster.first_control_plane.name, cluster.bastion.name
+    original = disks.file_details.refresh(source, snapshot.path)
+    copy = disks.file_details.refresh(target, snapshot.copy_path)
+    context.require(
+        lambda: files.check_snapshot_intact(original, source, snapshot.path),
+        lambda: files.check_snapshot_intact(copy, target, snapshot.copy_path),
+        lambda: files.check_copy_matches(original, copy) if original and copy else (),
+    )
+    snapshot.verified_at = time.monotonic()
+
+
+def reverify_copies_if_stale(context: DrillContext, snapshot: Snapshot) -> None:
+    """Prove it again when the last proof is too old to stop a server on."""
+    context.reverify_if_stale(
+        "both copies of the snapshot (P3)",
+        lambda: verify_snapshot_copies(context, snapshot),
+        last_verified=snapshot.verified_at,
+        max_age=context.cluster.limits.p3_max_age,
+    )
+
+
+def _save_snapshot(context: DrillContext, marker: Marker) -> tuple[str, str, int]:
+    """Name, path and size of the snapshot that this save wrote."""
+    request = snapshots.build_save_command(context.cluster)
+    _announce_change(context, "save the snapshot", request)
+    on_paper = SnapshotName(make_placeholder("snapshot"), "", request.host, 0, compressed=False)
+    saved = context.or_placeholder(lambda: _run_save(context, request), on_paper)
+    context.log("save the snapshot", state="done", host=request.host, snapshot=saved.name)
+    path = context.or_placeholder(
+        lambda: _find_snapshot_path(context, saved, marker), f"{DEFAULT_SNAPSHOT_DIR}/{saved.name}"
+    )
+    return saved.name, path, context.or_placeholder(lambda: _verify_and_get_size(context, path), 0)
+
+
+def _run_save(context: DrillContext, request: HostCommand) -> SnapshotName:
+    save = snapshots.get_save_result(context.cluster, context.client.send([request]))
+    require_no_findings(snapshots.check_snapshot_saved(save))
+    assert save.snapshot is not None
+    return save.snapshot
+
+
+def _find_snapshot_path(context: DrillContext, snapshot: SnapshotName, marker: Marker) -> str:
+    rows = Snapshots(context.cluster, context.client).on_node.refresh(
+        context.cluster.first_control_plane
+    )
+    require_no_findings(
+        snapshots.check_snapshot_listed(rows, snapshot)
+        + snapshots.check_taken_after_marker(snapshot, marker)
+    )
+    return next(row.path for row in rows if row.name == snapshot.name and row.path)
+
+
+def _verify_and_get_size(context: DrillContext, path: str) -> int:
+    host = context.cluster.first_control_plane.name
+    measured = SnapshotFiles(context.cluster, context.client).file_details.refresh(host, path)
+    require_no_findings(files.check_snapshot_intact(measured, host, path))
+    assert measured is not None
+    return measured.size
+
+
+def _require_space_on_bastion(context: DrillContext, size_bytes: int) -> None:
+    bastion = context.cluster.bastion.name
+    disks = SnapshotFiles(context.cluster, context.client)
+    # The folder itself may yet have to be made.
+    beside = f"{get_bastion_snapshot_dir(context.cluster).rpartition('/')[0]}/"
+    context.require(
+        lambda: files.check_enough_space(
+            disks.free_bytes.refresh(bastion, beside), size_bytes, bastion, beside
+        )
+    )
+
+
+def _create_marker(context: DrillContext, number: Literal[1, 2]) -> Marker:
+    cluster = context.cluster
+    node = cluster.first_control_plane
+    request = markers.build_create_marker_command(cluster, node, context.run, number)
+    _announce_change(context, f"make marker {number}", request)
+    on_paper = Marker(
+        markers.get_marker_name(context.run, number), "", datetime.now(UTC), context.run
+    )
+    made = context.or_placeholder(
+        lambda: markers.parse_created_marker(context.client.send([request]), request), on_paper
+    )
+    context.clear_cache()
+    seen = Markers(cluster, context.client).marker(node, context.run, number)
+    if seen != made:
+        raise InconclusiveError(
+            Finding(f"marker {made.name} cannot be read back as it was made", where=node.name)
+        )
+    context.log(f"make marker {number}", state="done", host=node.name, uid=made.uid)
+    return made
+
+
+def remove_markers(context: DrillContext) -> None:
+    """Remove both markers; they are this run's own."""
+    numbers: tuple[Literal[1, 2], ...] = (1, 2)
+    for number in numbers:
+        node = context.cluster.first_control_plane
+        request = markers.build_delete_marker_command(context.cluster, node, context.run, number)
+        context.log(
+            f"remove marker {number}", state="sending", host=node.name, command=request.command
+        )
+        context.client.send([request])
+        context.clear_cache()
+        if findings := context.evaluate(partial(_check_marker_removed, context, number)):
+            raise InconclusiveError(format_findings(findings))
+        context.log(f"remove marker {number}", state="done", host=node.name)
+
+
+def _check_marker_removed(context: DrillContext, number: Literal[1, 2]) -> Findings:
+    node = context.cluster.first_control_plane
+    if Markers(context.cluster, context.client).marker(node, context.run, number) is None:
+        return ()
+    name = markers.get_marker_name(context.run, number)
+    return (Finding(f"configmap {name} in namespace default is still there", where=node.name),)
+
+
+def _announce_change(context: DrillContext, title: str, request: HostCommand) -> None:
+    """Look once more whether it may be done, and record it, before it is sent."""
+    context.require_change_allowed()
+    context.announce(title, request.host, command=request.command)

@@ -1,0 +1,157 @@
+"""C.5: keepalived stops on the owner, and the VIP moves to the best healthy peer and back."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.components.nodes.api import Api, check_api_ready
+from rke2_acceptance.components.nodes.network import Network, check_no_packet_loss
+from rke2_acceptance.components.vip.vip import Vip, format_vip_locations
+from rke2_acceptance.drills.availability.allowance import AllowedGap
+from rke2_acceptance.drills.placeholders import make_placeholder_node
+from rke2_acceptance.drills.run_drill import Drill, DrillMessages
+from rke2_acceptance.drills.step import Step
+from rke2_acceptance.drills.units import KEEPALIVED_UNIT
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.findings import Finding, check_all
+from rke2_acceptance.queries.host.units import Units
+from rke2_acceptance.queries.results import Unknown
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from rke2_acceptance.components.vip.vip import VipStatus
+    from rke2_acceptance.drills.context import DrillContext
+    from rke2_acceptance.drills.undo import Undo
+    from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.queries.findings import Findings
+
+
+class VipFailover(Drill):
+    """Runbook, gate C: stop keepalived on the current owner; expect the highest-priority healthy
+    peer to take the VIP within about 10 s; start it again; the owner reclaims it.
+    """  # noqa: D205
+
+    def __init__(self, context: DrillContext) -> None:
+        super().__init__(context)
+        cluster, client = context.cluster, context.client
+        self.vip, self.units = Vip(cluster, client), Units(cluster, client)
+        self.api, self.network = Api(cluster, client), Network(cluster, client)
+        self.owner: Node
+        self.successor: Node
+
+    def prepare(self) -> Node:
+        """The owner, once one healthy holder with a healthy heir is seen."""
+        on_paper = make_placeholder_node("vip-owner"), make_placeholder_node("heir")
+        self.owner, self.successor = self.context.or_placeholder(
+            self._find_owner_and_successor, on_paper
+        )
+        self.messages = DrillMessages(
+            ready=f"VIP on {self.owner.name}",
+            survived=f"VIP moved to {self.successor.name}",
+            undo_failed=f"{self.owner.name} is not seen back with keepalived and the VIP",
+        )
+        return self.owner
+
+    def _find_owner_and_successor(self) -> tuple[Node, Node]:
+        holding = self.vip.status()
+        if not holding.holders:
+            raise InconclusiveError("no control plane is known to hold the VIP")
+        owner = self.context.cluster.node(holding.holders[0])
+        able = {
+            each.node
+            for each in holding.nodes
+            if not isinstance(each.readyz, Unknown) and each.readyz.ready
+        }
+        nodes = self.context.cluster.control_planes
+        heirs = [node for node in nodes if node.name in able and node is not owner]
+        if not heirs:
+            raise InconclusiveError(f"no control plane besides {owner.name} could take the VIP")
+        return owner, max(heirs, key=lambda node: node.vip_priority or 0)
+
+    def undo(self) -> Undo:
+        """Starts keepalived again on the owner."""
+        after = self.context.cluster.limits.undo_failover
+        return self.undo_by_starting(KEEPALIVED_UNIT, self.owner, after)
+
+    def fault_steps(self) -> Sequence[Step]:
+        """Keepalived stops on the owner."""
+        return [self._build_keepalived_step("stop")]
+
+    def recovery_steps(self) -> Sequence[Step]:
+        """Keepalived starts on the owner."""
+        return [self._build_keepalived_step("start")]
+
+    def _build_keepalived_step(self, verb: str) -> Step:
+        limit = self.context.cluster.limits.command
+        return Step(f"{verb} keepalived", self.owner, f"systemctl {verb} {KEEPALIVED_UNIT}", limit)
+
+    def confirm_fault(self) -> str:
+        """Keepalived is stopped and the owner has lost the address."""
+        self._wait_until_passes(
+            lambda: check_all(self._check_keepalived_stopped, self._check_vip_released),
+            f"{self.owner.name} gives the VIP up",
+        )
+        vip = self.context.cluster.network.vip
+        return f"keepalived is stopped and {vip} is gone from {self.owner.name}"
+
+    def _check_keepalived_stopped(self) -> Findings:
+        unit = self.units.keepalived(self.owner)
+        runs = Finding(f"keepalived is {unit.active} after its stop", where=self.owner.name)
+        return () if unit.active in {"inactive", "failed"} else (runs,)
+
+    def _check_vip_released(self) -> Findings:
+        holding = self.vip.status()
+        if self.owner.name not in holding.holders:
+            return ()
+        return (_build_misplaced_vip_finding(holding, "must leave", self.owner),)
+
+    def check_during_fault(self) -> Findings:
+        """The heir alone takes the VIP in time; the API and ping go through it."""
+        self._wait_until_passes(
+            self._check_vip_on_successor, f"{self.successor.name} alone holds the VIP"
+        )
+        self.context.clear_cache()
+        return check_all(
+            lambda: check_api_ready(self.api.readyz_through_vip()),
+            lambda: check_no_packet_loss(self.network.ping_vip()),
+        )
+
+    def _check_vip_on_successor(self) -> Findings:
+        holding = self.vip.status()
+        if holding.holders == (self.successor.name,):
+            return ()
+        return (_build_misplaced_vip_finding(holding, "must be only on", self.successor),)
+
+    def allowances(self, fault: float, recovery: float) -> Sequence[AllowedGap]:
+        """One gap while the VIP moves, one while it comes back."""
+        limits = self.context.cluster.limits
+        return [
+            AllowedGap(cause, at, limits.outage_window, limits.outage_longest)
+            for cause, at in (
+                (f"the stop of keepalived on {self.owner.name}", fault),
+                (f"its start on {self.owner.name}", recovery),
+            )
+        ]
+
+    def wait_for_recovery(self) -> None:
+        """Keepalived runs on the owner again, and the VIP is where it belongs."""
+        self._wait_until_passes(self.check_health, "the VIP is back and every keepalived runs")
+        count, holders = len(self.context.cluster.control_planes), self.vip.status().holders
+        self.messages.undone = f"keepalived runs on {count} of {count}, VIP on {', '.join(holders)}"
+
+    def _wait_until_passes(self, check: Callable[[], Findings], description: str) -> None:
+        self.context.wait_until_passes(
+            check, description, within=self.context.cluster.limits.vip_failover
+        )
+
+
+def _build_misplaced_vip_finding(status: VipStatus, expectation: str, node: Node) -> Finding:
+    holders = ", ".join(status.holders)
+    return Finding(
+        f"the VIP is on {holders or 'no node'}",
+        where=holders,
+        expected=f"{expectation} {node.name}",
+        details=format_vip_locations(status),
+        hint=f"on {node.name}: sudo journalctl -u keepalived -n 50",
+    )

@@ -1,0 +1,231 @@
+"""Keepalived as each control plane has it: configuration, check script, and what it says now."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+import shlex
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.components.nodes.api import (
+    Readyz,
+    build_local_readyz_command,
+    read_local_readyz,
+)
+from rke2_acceptance.components.nodes.rke2 import AppliedServers, Rke2
+from rke2_acceptance.components.vip.keepalived_config import (
+    KeepalivedConfig,
+    parse_keepalived_config,
+)
+from rke2_acceptance.components.vip.keepalived_syntax import (
+    list_include_patterns,
+    parse_config_statements,
+)
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.commands import KEEPALIVED_CONF
+from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.host import files
+from rke2_acceptance.queries.host.partial_results import unexpected_result_error
+from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
+from rke2_acceptance.queries.requests import CommandResult, HostCommand, Result
+from rke2_acceptance.queries.results import (
+    ParseError,
+    Unknown,
+    require_executed,
+    require_success,
+    value_or_unknown,
+)
+
+if TYPE_CHECKING:
+    from rke2_acceptance.inventory.cluster import Cluster
+
+_DEFAULT_USER = "keepalived_script"
+_GLOB_CHARACTERS = set("*?[{")
+_MAX_INCLUDED_FILES = 64
+# `keepalived -t` ends so for harmless remarks as well (a long auth_pass): its words decide.
+_CONFIG_PROBLEM_EXIT_CODES = {4, 5, 6}
+_IGNORED_CONFIG_PATTERN = re.compile(
+    r"ignoring|disabling|insecure|unsafe|not found|doesn't exist|invalid|missing|skipping",
+    re.IGNORECASE,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class InstalledCheckScript:
+    """The check script on the host; `file` and `text` are None if it is not there."""
+
+    user: str | Unknown  # whom keepalived runs it as
+    file: files.FileStat | Unknown | None
+    text: str | Unknown | None
+    run: CommandResult | Unknown | None  # None where it was not safe to run
+
+
+@dataclass(frozen=True, slots=True)
+class KeepalivedNodeConfig:
+    """One control plane's keepalived, and its own API to compare the script's answer with."""
+
+    node: str
+    config: KeepalivedConfig | Unknown | None  # None if there is no file
+    script: (
+        InstalledCheckScript | None
+    )  # None where the configuration does not name the designed one
+    readyz: Readyz | Unknown
+    config_errors: tuple[str, ...] | Unknown
+
+
+@dataclass(frozen=True, slots=True)
+class KeepalivedClusterConfig:
+    """The settings of every control plane that RKE2 is applied to, in inventory order."""
+
+    settings: tuple[KeepalivedNodeConfig, ...]
+    applied: AppliedServers
+
+
+def build_keepalived_commands(cluster: Cluster, host: str) -> list[HostCommand]:
+    """What is asked of each applied control plane at once."""
+    script, limit = cluster.keepalived.script, cluster.limits.command
+    return [
+        files.build_cat_request(cluster, host, KEEPALIVED_CONF),
+        build_local_readyz_command(cluster, host),
+        HostCommand(host, f"sudo -n stat -L -c '%a %U %G %F' {shlex.quote(script)}", limit),
+        files.build_cat_request(cluster, host, script),
+        HostCommand(host, f"getent passwd {_DEFAULT_USER}", limit),
+        HostCommand(host, f"sudo -n keepalived -t -f {KEEPALIVED_CONF}", limit),
+    ]
+
+
+class Keepalived(Observer):
+    """Keepalived on the control planes."""
+
+    @query
+    def configuration(self) -> Query[KeepalivedClusterConfig]:
+        """Configuration and check script wherever RKE2 is applied."""
+        return KeepalivedClusterConfig(
+            *(yield self.observer_for(Rke2).query_applied_servers(self._query_node_config))
+        )
+
+    def _query_node_config(self, node: str) -> Query[KeepalivedNodeConfig]:
+        conf, api, stat, text, getent, tested = yield build_keepalived_commands(self.cluster, node)
+        config = yield or_unknown(self._load_config(node, conf))
+        scripts = config.scripts if isinstance(config, KeepalivedConfig) else ()
+        script = next((e for e in scripts if e.path == self.cluster.keepalived.script), None)
+        user = (
+            script.user
+            if script and script.user
+            else value_or_unknown(lambda: _read_default_script_user(require_executed(getent)))
+        )
+        file, content = (
+            value_or_unknown(lambda: files.read_file_stat(stat)),
+            value_or_unknown(lambda: files.read_file_content(text)),
+        )
+        # To run, as root, what others can write is the very danger that keepalived guards against.
+        safe = script and isinstance(file, files.FileStat) and is_safe_to_run_as_root(file)
+        runner = self.or_placeholder(lambda: user if safe and isinstance(user, str) else "", "root")
+        run = yield or_unknown(self._run_check_script(node, runner)) if runner else None
+        installed = InstalledCheckScript(user, file, content, run) if script else None
+        readyz = value_or_unknown(lambda: read_local_readyz(api))
+        return KeepalivedNodeConfig(
+            node,
+            config,
+            installed,
+            readyz,
+            value_or_unknown(lambda: _read_config_errors(require_executed(tested))),
+        )
+
+    def _run_check_script(self, node: str, user: str) -> Query[CommandResult]:
+        """As keepalived runs it; a tool that the script misses is the script's failure."""
+        script = shlex.quote(self.cluster.keepalived.script)
+        as_user = "" if user == "root" else f"-u {shlex.quote(user)} "
+        answer = yield self.command_on(node, f"sudo -n {as_user}{script}")
+        return (
+            answer
+            if isinstance(answer, CommandResult) and answer.rc in {126, 127}
+            else require_executed(answer)
+        )
+
+    def _load_config(self, node: str, result: Result) -> Query[KeepalivedConfig | None]:
+        if (content := files.read_file_content(result)) is None:
+            return None
+        texts, matches = {KEEPALIVED_CONF: content}, dict[tuple[str, str], tuple[str, ...]]()
+        try:
+            waiting = [(KEEPALIVED_CONF, each) for each in list_include_patterns(content)]
+            while waiting:
+                including, pattern = waiting.pop()
+                whole = posixpath.join(posixpath.dirname(including), pattern)
+                matches[including, pattern] = yield from self._read_included_files(
+                    node, whole, texts
+                )
+                for path in matches[including, pattern]:
+                    waiting += [
+                        (path, e)
+                        for e in list_include_patterns(texts[path])
+                        if (path, e) not in matches
+                    ]
+            return parse_keepalived_config(
+                parse_config_statements(KEEPALIVED_CONF, texts, matches, node)
+            )
+        except ParseError as misread:
+            seen = "keepalived.conf cannot be read with certainty"
+            look = f"compare with the runbook, on {node}: sudo cat {KEEPALIVED_CONF}"
+            raise InconclusiveError(
+                Finding(seen, where=node, details=[str(misread)], hint=look)
+            ) from None
+
+    def _read_included_files(
+        self, node: str, pattern: str, texts: dict[str, str]
+    ) -> Query[tuple[str, ...]]:
+        """The files a pattern names, read into `texts`; keepalived skips an absent one too."""
+        paths = (
+            (yield from self._expand_glob(node, pattern))
+            if _GLOB_CHARACTERS & set(pattern)
+            else [pattern]
+        )
+        read = yield {
+            e: files.build_cat_request(self.cluster, node, e) for e in paths if e not in texts
+        }
+        for path, answer in read.items():
+            if (content := files.read_file_content(answer)) is not None:
+                texts[path] = content
+        if len(texts) > _MAX_INCLUDED_FILES:
+            raise ParseError(f"it includes more than {_MAX_INCLUDED_FILES} files")
+        return tuple(path for path in paths if path in texts)
+
+    def _expand_glob(self, node: str, pattern: str) -> Query[list[str]]:
+        folder, name = posixpath.split(pattern)
+        if _GLOB_CHARACTERS & set(folder) or "{" in name:
+            raise ParseError("an include with wildcards in the folder, or braces, is not followed")
+        command = f"sudo -n find {shlex.quote(folder)} -maxdepth 1 -name {shlex.quote(name)}"
+        paths, hidden = (
+            files.read_found_paths((yield self.command_on(node, command))),
+            name.startswith("."),
+        )
+        return [e for e in paths if e != folder and posixpath.basename(e).startswith(".") == hidden]
+
+
+def _read_config_errors(result: CommandResult) -> tuple[str, ...]:
+    """What keepalived itself says it will not do of its file."""
+    if result.rc not in _CONFIG_PROBLEM_EXIT_CODES or not result.stderr_lines:
+        require_success(result)
+    return tuple(line for line in result.stderr_lines if _IGNORED_CONFIG_PATTERN.search(line))
+
+
+def _read_default_script_user(getent_result: CommandResult) -> str:
+    if getent_result.rc == 0 and getent_result.text.startswith(f"{_DEFAULT_USER}:"):
+        return _DEFAULT_USER
+    if getent_result.rc == 2 and not getent_result.stdout.strip():
+        return "root"
+    raise unexpected_result_error(
+        getent_result, "getent does not tell whom the check script runs as"
+    )
+
+
+def is_safe_to_run_as_root(file: files.FileStat) -> bool:
+    """A regular executable of root that nobody else can write."""
+    writable_by_others = file.mode & 0o002 or (file.mode & 0o020 and file.group != "root")
+    return (
+        file.kind == "regular file"
+        and file.user == "root"
+        and not writable_by_others
+        and bool(file.mode & 0o111)
+    )

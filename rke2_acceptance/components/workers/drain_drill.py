@@ -1,0 +1,241 @@
+"""W-1: one worker is drained, what was evicted comes back elsewhere, and it is uncordoned."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from functools import partial
+from math import ceil
+from typing import TYPE_CHECKING, Any, ClassVar
+
+from rke2_acceptance.components.nodes.readiness import check_nodes_ready
+from rke2_acceptance.components.pods.budgets import Budgets
+from rke2_acceptance.components.pods.controllers import Controllers
+from rke2_acceptance.components.workers.cordon import (
+    UNSCHEDULABLE_TAINT,
+    check_node_cordoned,
+    check_node_schedulable,
+)
+from rke2_acceptance.components.workers.drain import DrainRun, Drains, check_drain_succeeded
+from rke2_acceptance.components.workers.evicted_pods import (
+    check_node_emptied,
+    check_pods_have_controllers,
+    check_replicas_rescheduled,
+    describe_pods_with_emptydir,
+    list_evictable_pods,
+    require_all_replicas_ready,
+)
+from rke2_acceptance.components.workers.worker_drill import WorkerDrill
+from rke2_acceptance.drills.run_drill import DrillMessages
+from rke2_acceptance.drills.step import Step, StepMode, format_step_unit_glob
+from rke2_acceptance.drills.undo import Undo
+from rke2_acceptance.drills.units import UnitProgress
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.commands import UNIT_KUBECTL
+from rke2_acceptance.queries.findings import Finding, Findings, check_all, format_findings
+from rke2_acceptance.queries.milestones import DRAINING
+from rke2_acceptance.queries.polling import Deadline
+from rke2_acceptance.queries.results import excerpt
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from rke2_acceptance.drills.context import DrillContext
+    from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.queries.kube.pod import Pod
+
+_MAX_LOGGED_LINES = 400
+_IN_PROGRESS_STATES = frozenset({UnitProgress.WAITING, UnitProgress.RUNNING})
+
+
+def build_uncordon_step(node: Node, cluster: Cluster) -> Step:
+    """The change that lets a node take pods again; it may be made twice."""
+    argv = f"{UNIT_KUBECTL} uncordon {node.name}"
+    return Step(f"uncordon {node.name}", cluster.first_control_plane, argv, cluster.limits.kubectl)
+
+
+def build_uncordon_undo(node: Node, cluster: Cluster, run: str, gate: str) -> Undo:
+    """The timer on the first control plane that uncordons a node, and tries until it has.
+
+    A drain that it had to stop would be left as a failed unit.
+    """
+    limits, steps = cluster.limits, format_step_unit_glob(run, gate)
+    return Undo(
+        cluster.first_control_plane,
+        f'{UNIT_KUBECTL} uncordon {node.name} && systemctl reset-failed "{steps}"',
+        f"uncordons {node.name}",
+        limits.undo_drain,
+        run,
+        gate,
+        limits.command,
+        retry_interval=limits.command,
+    )
+
+
+class WorkerDrain(WorkerDrill):
+    """Runbook W-1: `kubectl drain` in time, pods rescheduled; uncordoned, it is Ready again."""
+
+    worker_index = 0
+    # Every pod that an aborted drain still evicts is one too many.
+    step_timeout: ClassVar[float | None] = 0.0
+
+    def __init__(self, context: DrillContext, record: Callable[[str, Any], None]) -> None:
+        super().__init__(context, record)
+        cluster, client = context.cluster, context.client
+        self.drains, self.budgets = Drains(cluster, client), Budgets(cluster, client)
+        self.controllers = Controllers(cluster, client)
+        self.first_server = cluster.first_control_plane
+        self.pods_to_evict: tuple[Pod, ...] = ()
+        self.drain_step: Step
+        self.deadline: Deadline
+
+    def prepare(self) -> Node:
+        """The target, once others can take its pods and each pod would be made again."""
+        context, target = self.context, self.target
+        self.require_preconditions(
+            self._check_other_workers_available,
+            lambda: check_node_schedulable(self.nodes.node_object(target), target),
+            lambda: check_pods_have_controllers(self.pods.on_node(target), target),
+            lambda: require_all_replicas_ready(
+                self.pods.on_node(target), self.controllers.all_controllers()
+            ),
+        )
+        self.pods_to_evict = list_evictable_pods(
+            context.or_placeholder(lambda: self.pods.on_node(target), self.pods_to_evict)
+        )
+        pods, lost = (
+            sorted(map(str, self.pods_to_evict)),
+            describe_pods_with_emptydir(self.pods_to_evict),
+        )
+        self.record("evicted", pods)
+        self.record("emptyDir", lost)
+        context.log("pods to be evicted", host=target.name, state="ready", pods=pods, emptydir=lost)
+        if not pods:
+            context.add_note(
+                f"{context.gate}: {target.name} has no pod that a drain evicts: trivial"
+            )
+        self.messages = DrillMessages(
+            ready=f"pods to evict from {target.name}: {len(pods)}",
+            undone=f"{target.name} takes pods again, every node is healthy",
+            undo_failed=f"{target.name} is not seen to take pods again",
+        )
+        return target
+
+    def _check_other_workers_available(self) -> Findings:
+        signs = self.heartbeats.for_all_nodes().heartbeats
+        others = {n.name: n for n in self.context.cluster.workers if n is not self.target}
+        if not others:
+            raise InconclusiveError(
+                Finding("the inventory has no other worker that could take the pods")
+            )
+        seen = {sign.name: sign.node for sign in signs}
+        return check_all(
+            lambda: check_nodes_ready(
+                [sign for sign in signs if sign.name in others], self._limits
+            ),
+            *(
+                partial(check_node_schedulable, seen.get(name), node)
+                for name, node in others.items()
+            ),
+        )
+
+    def undo(self) -> Undo:
+        """Uncordons the target."""
+        return build_uncordon_undo(
+            self.target, self.context.cluster, self.context.run, self.context.gate
+        )
+
+    def fault_steps(self) -> Sequence[Step]:
+        """The drain begins on the first control plane, with a time limit."""
+        options = f"--ignore-daemonsets --delete-emptydir-data --timeout={self._limits.drain:g}s"
+        argv = f"{UNIT_KUBECTL} drain {self.target.name} {options}"
+        self.deadline = Deadline.after(self._limits.drain)
+        said = f"the drain of {self.target.name}"
+        self.drain_step = Step(
+            DRAINING, self.first_server, argv, self._limits.command, StepMode.BACKGROUND, said
+        )
+        return [self.drain_step]
+
+    def _get_drain_run(self) -> DrainRun:
+        return self.drains.for_unit(self.first_server, self.context.get_step_unit(self.drain_step))
+
+    def confirm_fault(self) -> str:
+        """The API has the target unschedulable, and tainted so."""
+        name, limit = self.target.name, self._limits.kubectl
+        self.context.wait_until_passes(self._check_cordoned, f"{name} is cordoned", within=limit)
+        return f"{name} is cordoned and tainted {UNSCHEDULABLE_TAINT}"
+
+    def _check_cordoned(self) -> Findings:
+        run, findings = (
+            self._get_drain_run(),
+            check_node_cordoned(self.nodes.node_object(self.target), self.target),
+        )
+        if findings and run.unit.progress is UnitProgress.FAILED:
+            said = f"kubectl drain has ended and said {excerpt(''.join(run.lines[-1:]))}"
+            return tuple(Finding(each, details=[said]) for each in findings)
+        return findings
+
+    def check_during_fault(self) -> Findings:
+        """The drain ends in time, every evicted pod is gone, and its controller made it again."""
+        context, limits, node = self.context, self._limits, self.target
+        # One that does not end is judged by what it has said.
+        with suppress(AssertionError):
+            context.wait_until_passes(
+                lambda: (
+                    ("kubectl drain is at work",)
+                    if self._get_drain_run().unit.progress in _IN_PROGRESS_STATES
+                    else ()
+                ),
+                f"the drain of {node.name} ends",
+                within=limits.drain + limits.kubectl,
+            )
+        context.clear_cache()
+        if findings := context.evaluate(self._check_and_log_drain):
+            return findings
+        context.release_step_unit(self.drain_step)
+        context.wait_and_report(
+            lambda: check_node_emptied(self.pods.on_node(node), self.pods_to_evict, node),
+            f"every evicted pod is gone from {node.name}",
+            within=ceil(self.deadline.remaining),
+        )
+        context.wait_and_report(
+            lambda: check_replicas_rescheduled(
+                self.pods_to_evict,
+                self.controllers.all_controllers(),
+                self.pods.via_api().pods,
+                node,
+            ),
+            f"every controller that lost a pod on {node.name} has its replicas again",
+            within=limits.replicas_back,
+        )
+        if lost := check_node_cordoned(self.nodes.node_object(node), node):
+            raise InconclusiveError(
+                format_findings(lost, "somebody uncordoned it, so the drill proves nothing")
+            )
+        return ()
+
+    def _check_and_log_drain(self) -> Findings:
+        run, uids = self._get_drain_run(), {pod.uid for pod in self.pods_to_evict}
+        left = [pod for pod in self.pods.on_node(self.target) if pod.uid in uids]
+        found = check_drain_succeeded(run, self.target, left, self.budgets.all_budgets())
+        state, said = "failed" if found else "done", list(run.lines[-_MAX_LOGGED_LINES:])
+        host = self.first_server.name
+        self.context.log("drain", host=host, state=state, why=format_findings(found), output=said)
+        return found
+
+    def recovery_steps(self) -> Sequence[Step]:
+        """The target is uncordoned."""
+        return [build_uncordon_step(self.target, self.context.cluster)]
+
+    def wait_for_recovery(self) -> None:
+        """The target takes pods again, and is Ready."""
+        node, limits = self.target, self._limits
+
+        def not_back() -> Findings:
+            sign = self.heartbeats.for_node(node)
+            return check_all(
+                lambda: check_node_schedulable(sign.node, node),
+                lambda: check_nodes_ready([sign], limits),
+            )
+
+        what = f"{node.name} is schedulable and Ready"
+        self.context.wait_until_passes(not_back, what, within=limits.kubectl)

@@ -1,0 +1,197 @@
+"""W-2: one worker is rebooted, and comes back Ready with its label and its Cilium agent."""
+
+from __future__ import annotations
+
+import time
+from contextlib import suppress
+from dataclasses import replace
+from math import ceil
+from typing import TYPE_CHECKING, Any, ClassVar
+
+from rke2_acceptance.components.nodes.readiness import check_nodes_ready
+from rke2_acceptance.components.nodes.units import check_unit_running
+from rke2_acceptance.components.pods.system_components import (
+    CILIUM_AGENT,
+    check_one_ready_pod_per_node,
+)
+from rke2_acceptance.components.workers import reboot
+from rke2_acceptance.components.workers.agents import build_node_finding, check_worker_label
+from rke2_acceptance.components.workers.worker_drill import WorkerDrill
+from rke2_acceptance.drills.step import Step, StepMode
+from rke2_acceptance.drills.undo import NoUndo
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.findings import Findings, check_all
+from rke2_acceptance.queries.host.machine import Machines
+from rke2_acceptance.queries.polling import Deadline
+from rke2_acceptance.queries.results import Unknown, value_or_unknown
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+    from datetime import datetime
+
+    from rke2_acceptance.drills.context import DrillContext
+    from rke2_acceptance.inventory.cluster import Node
+
+
+class WorkerReboot(WorkerDrill):
+    """Runbook W-2: Ready within 10 min of a reboot, with label and agent; no residue after 5."""
+
+    worker_index = 1
+    claims_fault: ClassVar[bool] = True
+
+    def __init__(self, context: DrillContext, record: Callable[[str, Any], None]) -> None:
+        super().__init__(context, record)
+        cluster, client = context.cluster, context.client
+        self.machines, self.reboots = Machines(cluster, client), reboot.Reboots(cluster, client)
+        self.previous_boot = reboot.BootIdentity("", "", "")
+        self.reboot_step: Step | None = None
+        self.deadline = Deadline.after(cluster.limits.reboot)
+        self._ready_period: tuple[float, datetime | None] | None = None
+
+    def prepare(self) -> Node:
+        """The target, once its agent starts at boot and the API knows its present boot."""
+        target = self.target
+        self.require_preconditions(
+            lambda: check_unit_running(self.units.rke2(target), target.name),
+            lambda: reboot.check_unit_enabled_at_boot(self.units.rke2(target), target),
+            lambda: reboot.check_node_reports_boot_id(
+                self.nodes.node_object(target), self.machines.boot_id(target), target
+            ),
+            lambda: check_worker_label(
+                self.nodes.node_object(target), target, self.context.cluster
+            ),
+        )
+        self.previous_boot = self.context.or_placeholder(
+            self._read_boot_identity, self.previous_boot
+        )
+        self.record("boot id before", self.previous_boot.id)
+        return target
+
+    def _read_boot_identity(self) -> reboot.BootIdentity:
+        seen, machine = self.nodes.node_object(self.target), self.machines.identity(self.target)
+        if seen is None:
+            raise InconclusiveError(build_node_finding(self.target, "is not registered any more"))
+        return reboot.BootIdentity(self.machines.boot_id(self.target), machine.machine_id, seen.uid)
+
+    def undo(self) -> NoUndo:
+        """There is none."""
+        why = "a reboot cannot be taken back, the machine comes up by itself"
+        return NoUndo(why, self._limits.reboot)
+
+    def fault_steps(self) -> Sequence[Step]:
+        """The machine reboots; what its command says decides nothing."""
+        self.deadline, limit = Deadline.after(self._limits.reboot), self._limits.command
+        self.reboot_step = Step(
+            "reboot", self.target, "systemctl reboot", limit, StepMode.DISCONNECTING
+        )
+        return [self.reboot_step]
+
+    def _get_reboot_run(self) -> reboot.RebootRun:
+        assert self.reboot_step is not None
+        return self.reboots.for_unit(self.target, self.context.get_step_unit(self.reboot_step))
+
+    def confirm_fault(self) -> str:
+        """Machine and API tell of another boot; that it is Ready says nothing."""
+        context, name = self.context, self.target.name
+        # Only then need nothing be waited for; one that is silent may have been told.
+        run = value_or_unknown(lambda: context.retry_once(self._get_reboot_run))
+        if not isinstance(run, Unknown) and reboot.was_reboot_never_requested(
+            run, self.previous_boot
+        ):
+            raise InconclusiveError(build_node_finding(self.target, "was never told to reboot"))
+        what = f"{name} is up again, in another boot"
+        context.wait_until_passes(
+            lambda: self._check_rebooted(self._get_reboot_run), what, within=self._limits.reboot
+        )
+        boot = context.or_placeholder(lambda: self.machines.boot_id(self.target), "another")
+        self.record("boot id after", boot)
+        return f"{name} is up again: node and API have a new boot id"
+
+    def _check_rebooted(self, get_run: Callable[[], reboot.RebootRun]) -> Findings:
+        return check_all(
+            lambda: reboot.check_machine_rebooted(get_run(), self.previous_boot, self.target),
+            lambda: reboot.check_node_reports_new_boot(
+                self.nodes.node_object(self.target), self.previous_boot, self.target
+            ),
+        )
+
+    def _check_cilium_agent_ready(self) -> Findings:
+        return check_one_ready_pod_per_node(self.pods.via_api(), CILIUM_AGENT, [self.target])
+
+    def check_during_fault(self) -> Findings:
+        """It is Ready in time and stays so, with label, identity and agent, and without residue."""
+        context, limits, node = self.context, self._limits, self.target
+        context.wait_and_report(
+            self._check_ready_long_enough,
+            f"{node.name} is Ready again and stays so",
+            within=ceil(self.deadline.remaining) + limits.ready_holds,
+        )
+        context.wait_and_report(
+            lambda: check_all(
+                lambda: reboot.check_no_not_ready_taints(self.nodes.node_object(node), node),
+                self._check_cilium_agent_ready,
+            ),
+            f"{node.name} has no NotReady residue and its Cilium agent is Ready",
+            within=limits.reboot_residue,
+        )
+        context.clear_cache()
+        sign, machine = self.heartbeats.for_node(node), self.machines.identity(node)
+        return check_all(
+            lambda: check_nodes_ready([sign], limits),
+            lambda: reboot.check_node_identity_preserved(
+                sign.node, machine, self.previous_boot, node, context.cluster
+            ),
+        )
+
+    def _check_ready_long_enough(self) -> Findings:
+        """Not Ready, or not for as long as it must stay so; a spell ends where it was not seen.
+
+        Taints may last longer than that, and are looked at afterwards.
+        """
+        before, self._ready_period = self._ready_period, None
+        sign, limits = self.heartbeats.for_node(self.target), self.context.cluster.limits
+        if sign.node:
+            sign = replace(sign, node=replace(sign.node, taints=()))
+        if findings := check_nodes_ready([sign], limits):
+            return findings
+        condition = sign.node.get_condition("Ready") if sign.node else None
+        since, now = condition.since if condition else None, time.monotonic()
+        self._ready_period = before if before and before[1] == since else (now, since)
+        lasted = now - self._ready_period[0]
+        if lasted >= limits.ready_holds:
+            return ()
+        right = f"must stay so for {limits.ready_holds:g} s"
+        return (build_node_finding(self.target, f"is Ready for {lasted:.0f} s", right),)
+
+    def recovery_steps(self) -> Sequence[Step]:
+        """None: what cannot be undone is only waited for."""
+        return ()
+
+    def wait_for_recovery(self) -> None:
+        """A reboot that is under way has ended, and the target is Ready with its agent."""
+        context, node = self.context, self.target
+        # Just after it was told to, a machine looks as if nothing were to happen, and the API has
+        # it as Ready for longer. One that never reboots is judged as that, not as one that is lost.
+        with suppress(AssertionError):
+            what = f"a reboot of {node.name} that is under way has ended"
+            context.wait_until_passes(
+                self._check_no_reboot_in_progress, what, within=ceil(self.deadline.remaining)
+            )
+        context.wait_until_passes(
+            lambda: check_all(
+                lambda: check_nodes_ready([self.heartbeats.for_node(node)], self._limits),
+                self._check_cilium_agent_ready,
+            ),
+            f"{node.name} and its Cilium agent are Ready",
+            within=ceil(self.deadline.remaining),
+        )
+
+    def _check_no_reboot_in_progress(self) -> Findings:
+        if self.reboot_step is None or not self.context.was_attempted(self.reboot_step):
+            return ()
+        run = self._get_reboot_run()
+        return (
+            ()
+            if reboot.was_reboot_never_requested(run, self.previous_boot)
+            else self._check_rebooted(lambda: run)
+        )

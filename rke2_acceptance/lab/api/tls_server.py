@@ -1,0 +1,200 @@
+"""The TLS front of the control planes' APIs: certificates of the design, HTTP by aiohttp."""
+
+import asyncio
+import contextlib
+import socket
+import ssl
+import tempfile
+from collections.abc import Callable
+from importlib import import_module
+from pathlib import Path
+
+from aiohttp import web
+
+from rke2_acceptance.lab.api import lists, paths, websocket
+from rke2_acceptance.lab.api import server as apiserver
+from rke2_acceptance.lab.api.paths import RequestTarget
+from rke2_acceptance.lab.api.responses import ApiResponse, StatusError
+from rke2_acceptance.lab.api.rules import ApiFaultRule, build_forbidden_response
+from rke2_acceptance.lab.model import layout
+from rke2_acceptance.lab.model.host import Host
+from rke2_acceptance.lab.model.pki import ClientIdentity, parse_client_identity
+from rke2_acceptance.lab.shell.commands import CommandLog
+from rke2_acceptance.lab.shell.interpreter import Shell
+from rke2_acceptance.lab.ssh.servers import WorldProvider
+from rke2_acceptance.lab.tools.curl import list_default_certificate_names
+
+# X509_V_FLAG_NO_CHECK_TIME. kube-apiserver takes any client certificate in the handshake and
+# answers 401 to an expired one; OpenSSL would break the handshake off.
+_NO_CHECK_TIME = 0x200000
+_RETRY_AFTER_STATUSES = (429, 503)
+
+
+class ApiTlsServer:
+    """Speaks TLS and HTTP on sockets that lead to a control plane's port 6443."""
+
+    def __init__(self, world_provider: WorldProvider, log: CommandLog, key_directory: Path) -> None:
+        self._world_provider = world_provider
+        self._log = log
+        self._key_directory = key_directory  # for the moment in which `ssl` reads a key from a file
+        self._contexts: dict[tuple[str, tuple[str, ...], bool], ssl.SSLContext] = {}
+        self._servers: dict[str, Callable[[], asyncio.Protocol]] = {}
+
+    def preload_aiohttp(self) -> None:
+        """Import what the first request would otherwise wait for."""
+        import_module("aiohttp.web")
+
+    async def serve(self, host_name: str, sock: socket.socket) -> None:
+        """Serve one connection to that control plane's API."""
+        keep = asyncio.create_task(self._handshake(host_name, sock))
+        keep.add_done_callback(lambda task: task.exception())
+
+    async def _handshake(self, host_name: str, sock: socket.socket) -> None:
+        with contextlib.suppress(OSError, ssl.SSLError):
+            await asyncio.get_running_loop().connect_accepted_socket(
+                self._get_http_server(host_name), sock, ssl=self._get_tls_context(host_name)
+            )
+
+    def _get_http_server(self, host_name: str) -> Callable[[], asyncio.Protocol]:
+        if host_name not in self._servers:
+            # Imported when the first connection comes: it takes as long as the whole lab's start.
+            from aiohttp import web  # noqa: PLC0415
+
+            async def handle(request: web.BaseRequest) -> web.StreamResponse:
+                try:
+                    return await self._handle_request(host_name, request)
+                except ConnectionError:
+                    # The client is gone; nobody sees this.
+                    return web.Response()
+
+            # What a client has given up waiting for is given up here, too.
+            self._servers[host_name] = web.Server(
+                handle, access_log=None, handler_cancellation=True
+            )
+        return self._servers[host_name]
+
+    async def _handle_request(self, host_name: str, request: web.BaseRequest) -> web.StreamResponse:
+        body, method, path = await request.read(), request.method, request.path_qs
+        line = f"{method} {path}"
+        rules = [
+            rule for rule in self._world_provider.world.api_rules if rule.consume_if_matches(line)
+        ]
+        if delay := sum(rule.after for rule in rules):
+            await asyncio.sleep(delay)
+        world = self._world_provider.world
+        host, client, target = (
+            world.hosts[host_name],
+            _get_client_identity(request),
+            paths.parse_request_target(path),
+        )
+        if any(rule.compacts for rule in rules):
+            lists.expire_continue_tokens(world.get_host_store(host))
+        answer = _find_injected_response(rules, method, target, client)
+        runs = (
+            not answer and target and (target.resource.kind, target.subresource) == ("Pod", "exec")
+        )
+        runs = runs and "Impersonate-User" not in request.headers
+        if target and runs and client and client.is_valid and world.is_etcd_available(host):
+            try:
+                return await self._handle_exec(host, request, target, rules)
+            except StatusError as error:
+                answer = error.response
+        answer = answer or apiserver.handle_api_request(
+            world, host, method, path, client, body=body, headers=request.headers.items()
+        )
+        self._log.write(
+            host_name, line, answer.status, [] if answer.is_modelled else [f"API {path}"]
+        )
+        return await self._send_response(request, answer, rules)
+
+    async def _handle_exec(
+        self, host: Host, request: web.BaseRequest, target: RequestTarget, rules: list[ApiFaultRule]
+    ) -> web.StreamResponse:
+        from aiohttp import web  # noqa: PLC0415
+
+        shell = Shell.login(self._world_provider.world, host, layout.SSH_USER)
+        pod = websocket.require_exec_pod(
+            shell.world, host, target, request.headers.get("Upgrade", "")
+        )
+        socket = web.WebSocketResponse(protocols=websocket.EXEC_SUBPROTOCOLS)
+        await socket.prepare(request)
+        rc, cut = None, any(rule.cuts for rule in rules)
+        try:
+            rc = await websocket.serve_exec_session(socket, shell, pod, target, send_status=not cut)
+        finally:
+            where = f"{target.namespace}/{target.name} -c {target.get_parameter('container')}"
+            line = f"exec {where} -- {' '.join(target.query['command'])}"
+            self._log.write(host.name, line, rc, shell.session.unsupported)
+        if cut and request.transport is not None:
+            request.transport.close()
+        else:
+            await socket.close()
+        return socket
+
+    async def _send_response(
+        self, request: web.BaseRequest, api_response: ApiResponse, rules: list[ApiFaultRule]
+    ) -> web.StreamResponse:
+        from aiohttp import web  # noqa: PLC0415
+
+        body = api_response.body.encode()
+        headers = {
+            "Audit-Id": self._world_provider.world.seed.derive_uuid("audit", request.path_qs),
+            "Content-Type": api_response.content_type,
+            "Content-Length": str(len(body)),
+        }
+        if api_response.status in _RETRY_AFTER_STATUSES:
+            headers["Retry-After"] = "1"
+        response = web.StreamResponse(status=api_response.status, headers=headers)
+        await response.prepare(request)
+        if any(rule.cuts for rule in rules) and request.transport is not None:
+            await response.write(body[: len(body) // 2])
+            request.transport.close()
+            return response
+        drip = max((rule.drip for rule in rules), default=0.0)
+        for piece in [bytes([byte]) for byte in body] if drip else [body]:
+            await response.write(piece)
+            await asyncio.sleep(drip)
+        await response.write_eof()
+        return response
+
+    def _get_tls_context(self, host_name: str) -> ssl.SSLContext:
+        world = self._world_provider.world
+        host = world.hosts[host_name]
+        names = host.certificate_names or list_default_certificate_names(host)
+        key = (host_name, names, host.has_foreign_certificate)
+        if key not in self._contexts:
+            issued = world.pki.issue_serving_certificate(
+                host_name, names, use_foreign_ca=host.has_foreign_certificate
+            )
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.verify_mode = ssl.CERT_OPTIONAL
+            context.verify_flags = ssl.VerifyFlags(_NO_CHECK_TIME)
+            context.load_verify_locations(cadata=world.pki.client_ca.certificate.decode())
+            with tempfile.NamedTemporaryFile(dir=self._key_directory) as file:
+                file.write(issued.certificate + issued.key)
+                file.flush()
+                context.load_cert_chain(file.name)
+            self._contexts[key] = context
+        return self._contexts[key]
+
+
+def _get_client_identity(request: web.BaseRequest) -> ClientIdentity | None:
+    transport = request.transport
+    connection = transport.get_extra_info("ssl_object") if transport else None
+    der = connection.getpeercert(binary_form=True) if connection else None
+    return parse_client_identity(ssl.DER_cert_to_PEM_cert(der).encode()) if der else None
+
+
+def _find_injected_response(
+    rules: list[ApiFaultRule],
+    method: str,
+    target: RequestTarget | None,
+    client: ClientIdentity | None,
+) -> ApiResponse | None:
+    """What a rule makes of the request, whatever the model says."""
+    for rule in rules:
+        if rule.forbids and target and client:
+            return build_forbidden_response(target, method, client)
+        if rule.response:
+            return rule.response
+    return None

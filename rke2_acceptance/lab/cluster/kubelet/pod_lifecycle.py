@@ -1,0 +1,269 @@
+"""The kubelets: a pod that is bound to a node runs there, ends, and goes when it is deleted."""
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+from ipaddress import IPv4Network
+
+from rke2_acceptance.lab.api import writes
+from rke2_acceptance.lab.api.admission import DELETION_BLOCKERS
+from rke2_acceptance.lab.api.builders import format_timestamp
+from rke2_acceptance.lab.api.objects import (
+    KubeObject,
+    ObjectStore,
+    apply_merge_patch,
+    get_object_key,
+    is_terminating,
+)
+from rke2_acceptance.lab.api.selectors import get_nested_field
+from rke2_acceptance.lab.cluster import events
+from rke2_acceptance.lab.cluster.kubelet import containers, pod_status
+from rke2_acceptance.lab.cluster.kubelet.images import find_image
+from rke2_acceptance.lab.components.ceph import volumes
+from rke2_acceptance.lab.components.cilium import custom_resources
+from rke2_acceptance.lab.components.pods.in_container import ExecStartError, run_in_pod
+from rke2_acceptance.lab.components.pods.objects import MIRROR_ANNOTATION
+from rke2_acceptance.lab.model.phase import Phase
+from rke2_acceptance.lab.model.world import World
+from rke2_acceptance.lab.shell.interpreter import Shell
+from rke2_acceptance.lab.shell.streams import ShellSession, Stdin, Streams
+
+_DEFAULT_GRACE_SECONDS = 30
+_CNI_UNAVAILABLE_MESSAGE = (
+    "Failed to create pod sandbox: rpc error: code = Unknown desc = failed to setup network for "
+    'sandbox: plugin type="cilium-cni" failed (add): unable to connect to Cilium agent'
+)
+
+
+def handle_bound_pod_change(world: World, pod: KubeObject) -> None:
+    """Act on a pod of a node that was made, bound, changed or deleted."""
+    status, pace = pod.get("status", {}), world.delays
+    if is_terminating(pod):
+        grace = pod["metadata"].get("deletionGracePeriodSeconds", _DEFAULT_GRACE_SECONDS)
+        stubborn = any(
+            containers.get_container_command(pod, each["name"])
+            for each in pod["spec"]["containers"]
+        )
+        _schedule_pod_step(
+            world,
+            pod,
+            pace.forced_termination * grace / _DEFAULT_GRACE_SECONDS
+            if stubborn
+            else pace.graceful_termination,
+            _terminate_pod,
+        )
+    elif status.get("phase", "Pending") == "Pending" and "containerStatuses" not in status:
+        _schedule_pod_step(world, pod, 0.0, _accept_pod)
+
+
+def handle_pod_removal(world: World, pod: KubeObject) -> None:
+    """The pod's object is gone; a static pod that still runs gets a new one."""
+
+    def mirror() -> None:
+        host = world.hosts.get(pod["spec"].get("nodeName", ""))
+        if (
+            host
+            and host.is_kubelet_reporting
+            and pod["spec"]["containers"][0]["name"] in host.processes
+        ):
+            fresh: KubeObject = {"deletionTimestamp": None, "deletionGracePeriodSeconds": None}
+            fresh["uid"] = world.seed.derive_uuid("mirror", world.next_serial())
+            fresh["creationTimestamp"] = format_timestamp(world.now())
+            world.objects.put(apply_merge_patch(pod, {"metadata": fresh}))
+
+    world.containers.remove_pod(pod["metadata"]["uid"])
+    if MIRROR_ANNOTATION in pod["metadata"].get("annotations", {}):
+        world.cluster.work_queue.schedule(
+            world, world.delays.pod_replacement, ("mirror", *get_object_key(pod)), mirror
+        )
+
+
+def resume_pods_awaiting_network(world: World, node: str) -> None:
+    """The node has its pod network: what could not start without it may."""
+    for pod in world.cluster.pod_index.list_pods(node):
+        if {
+            get_nested_field(each, "state.waiting.reason")
+            for each in pod_status.get_container_statuses(pod)
+        } == {pod_status.CONTAINER_CREATING}:
+            _schedule_pod_step(world, pod, 0.0, _pull_images)
+
+
+def launch_pod(world: World, pod: KubeObject) -> None:
+    """Run its containers in a sandbox with an address of its own, if the node has a network."""
+    node = pod["spec"]["nodeName"]
+    if not pod["spec"].get("hostNetwork"):
+        if not (cidr := _get_pod_cidr(world, node)):
+            return
+        pod_status.set_pod_address(pod, _find_free_pod_address(world, node, IPv4Network(cidr)))
+    pod_status.mark_pod_running(pod, world.now())
+    world.objects.put(pod)
+    if custom_resources.is_on_pod_network(pod) and world.phase.has_reached(Phase.E):
+        address = world.hosts[node].machine.address
+        world.objects.put(
+            custom_resources.build_cilium_endpoint(world.seed, pod, address, world.now())
+        )
+    for status in pod_status.get_container_statuses(pod):
+        if containers.get_container_command(pod, status["name"]):
+            _start_container(world, pod, status["name"])
+
+
+def _get_pod_cidr(world: World, node: str) -> str:
+    cidrs = get_nested_field(world.objects.peek("CiliumNode", "", node), "spec.ipam.podCIDRs")
+    return str(cidrs[0]) if cidrs and world.phase.has_reached(Phase.E) else ""
+
+
+def _find_free_pod_address(world: World, node: str, network: IPv4Network) -> str:
+    taken = {pod["status"].get("podIP") for pod in world.cluster.pod_index.list_pods(node)}
+    # The agent's own ones are below; addresses are not used again at once.
+    size = network.num_addresses - 130
+    for step in range(size):
+        if (address := str(network[128 + (world.objects.version + step) % size])) not in taken:
+            return address
+    raise ValueError(f"no address left in {network}")
+
+
+def _schedule_pod_step(
+    world: World, pod: KubeObject, delay: float, step: Callable[..., None], *arguments: str
+) -> None:
+    """Do the step after a while, if the pod is still the same, once its kubelet can talk."""
+
+    def fire() -> None:
+        found = world.objects.get_current(pod)
+        host = world.hosts.get(found["spec"]["nodeName"]) if found else None
+        if host and host.is_kubelet_reporting:
+            step(world, found, *arguments)
+        elif host:
+            world.cluster.deferred_kubelet_steps[host.name].append(
+                partial(_schedule_pod_step, world, pod, 0.0, step, *arguments)
+            )
+
+    world.cluster.work_queue.schedule(
+        world, delay, (step, pod["metadata"]["uid"], *arguments), fire
+    )
+
+
+def _record_kubelet_event(world: World, pod: KubeObject, reason: str, message: str) -> None:
+    source = f"kubelet, {pod['spec']['nodeName']}"
+    events.record_event(world, world.objects, pod, reason, message, source=source)
+
+
+def _accept_pod(world: World, pod: KubeObject) -> None:
+    pod_status.mark_pod_accepted(
+        pod, world.hosts[pod["spec"]["nodeName"]].machine.address, world.now()
+    )
+    world.objects.put(pod)
+    _schedule_pod_step(world, pod, world.delays.image_pull, _pull_images)
+
+
+def _pull_images(world: World, pod: KubeObject) -> None:
+    for image in (each["image"] for each in pod["spec"]["containers"]):
+        known = image in world.cluster.pullable_images or find_image(image)
+        if not known or any(part in image for part in world.faults.unpullable_images):
+            _report_pull_failure(world, pod, image)
+            return
+    if pod["spec"].get("hostNetwork") or _get_pod_cidr(world, pod["spec"]["nodeName"]):
+        _schedule_pod_step(world, pod, world.delays.container_start, _launch_when_mounted)
+    else:
+        _record_kubelet_event(world, pod, "FailedCreatePodSandBox", _CNI_UNAVAILABLE_MESSAGE)
+
+
+def _report_pull_failure(world: World, pod: KubeObject, image: str) -> None:
+    if (
+        get_nested_field(pod_status.get_container_statuses(pod)[0], "state.waiting.reason")
+        == pod_status.CONTAINER_CREATING
+    ):
+        why = (
+            f'rpc error: code = NotFound desc = failed to pull and unpack image "{image}": '
+            f'failed to resolve reference "{image}": {image}: not found'
+        )
+        pod_status.mark_containers_waiting(pod, "ErrImagePull", why, world.now())
+        _record_kubelet_event(world, pod, "Failed", f'Failed to pull image "{image}": {why}')
+        _schedule_pod_step(world, pod, world.delays.restart_backoff, _pull_images)
+    else:
+        why = f'Back-off pulling image "{image}"'
+        pod_status.mark_containers_waiting(pod, "ImagePullBackOff", why, world.now())
+        _record_kubelet_event(world, pod, "BackOff", why)
+    world.objects.put(pod)
+
+
+def _launch_when_mounted(world: World, pod: KubeObject) -> None:
+    if pod["status"].get("phase") != "Pending":
+        return  # The machine has restarted meanwhile, and all its pods with it.
+    if world.faults.should_crash(pod):
+        pod_status.mark_pod_crash_looping(pod, world.now())
+        world.objects.put(pod)
+        return
+    reason, why = volumes.get_mount_failure(world, world.objects, pod)
+    if why and reason:
+        _record_kubelet_event(world, pod, reason, why)
+    if why:
+        _schedule_pod_step(world, pod, world.delays.restart_backoff, _launch_when_mounted)
+    else:
+        launch_pod(world, pod)
+
+
+def _start_container(world: World, pod: KubeObject, name: str) -> None:
+    """Run the container's own process in the background."""
+
+    def ended(task: asyncio.Task[int]) -> None:
+        if not task.cancelled() and (found := world.objects.get_current(pod)):
+            status = pod_status.mark_container_exited(found, name, task.result(), world.now())
+            if "waiting" in status["state"]:
+                wait = world.delays.restart_backoff * 2 ** min(status["restartCount"], 5)
+                _schedule_pod_step(world, found, wait, _restart_container, name)
+            world.objects.put(found)
+
+    container = world.containers.get_or_create(world, pod, name)
+    volumes.mount_volumes(world, world.objects, pod, container)
+    container.previous_log, container.log = container.log, bytearray()
+    container.task = world.timeline.start_task(
+        _run_container_process(world, pod, name, container.log)
+    )
+    container.task.add_done_callback(ended)
+
+
+async def _run_container_process(world: World, pod: KubeObject, name: str, log: bytearray) -> int:
+    node, argv = (
+        world.hosts[pod["spec"]["nodeName"]],
+        list(containers.get_container_command(pod, name)),
+    )
+    shell = Shell(world, node, "root", {}, ShellSession())
+    try:
+        rc = await run_in_pod(shell, Streams(Stdin(), log, log), pod, name, argv)
+    except ExecStartError as error:
+        log += f"{error}\n".encode()
+        rc = pod_status.START_ERROR_EXIT_CODE
+    if shell.session.unsupported and world.log is not None:
+        line = f"container {pod['metadata']['name']}: {' '.join(argv)}"
+        world.log.write(node.name, line, rc, shell.session.unsupported)
+    return rc
+
+
+def _restart_container(world: World, pod: KubeObject, name: str) -> None:
+    pod_status.mark_container_restarted(pod, name, world.now())
+    world.objects.put(pod)
+    _start_container(world, pod, name)
+
+
+def _terminate_pod(world: World, pod: KubeObject) -> None:
+    if any(pods.matches(pod) for pods in world.faults.stuck_terminating_pods):
+        return
+    volumes.unmount_volumes(world, world.objects, pod)
+    world.containers.remove_pod(pod["metadata"]["uid"])
+    if pod["metadata"].get("finalizers"):
+        world.cluster.terminated_pod_uids.add(pod["metadata"]["uid"])
+    else:
+        writes.finalize_deletion(world, world.objects, pod)
+
+
+def _awaits_kubelet_termination(world: World, _store: ObjectStore, pod: KubeObject) -> bool:
+    """Its kubelet has to end it first, unless it has none or nobody wants to wait."""
+    metadata = pod["metadata"]
+    done = (
+        metadata["uid"] in world.cluster.terminated_pod_uids
+        or metadata.get("deletionGracePeriodSeconds") == 0
+    )
+    return world.timeline.is_running and not done and pod["spec"].get("nodeName") in world.hosts
+
+
+DELETION_BLOCKERS["Pod"] = _awaits_kubelet_termination

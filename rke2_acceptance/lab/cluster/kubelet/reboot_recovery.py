@@ -1,0 +1,62 @@
+"""A node whose machine has booted: its kubelet says so, starts its pods again, and is Ready."""
+
+from rke2_acceptance.lab.api.objects import KubeObject, get_object_key, is_terminating
+from rke2_acceptance.lab.cluster import nodes
+from rke2_acceptance.lab.cluster.kubelet import pod_lifecycle, pod_status
+from rke2_acceptance.lab.cluster.pod_index import is_pod_finished
+from rke2_acceptance.lab.cluster.work_queue import schedule_action
+from rke2_acceptance.lab.model.host import Host
+from rke2_acceptance.lab.model.injected_faults import RebootOutcome
+from rke2_acceptance.lab.model.phase import Phase
+from rke2_acceptance.lab.model.world import World
+
+
+def start_reboot_recovery(world: World, host: Host) -> None:
+    """Say that the machine has booted, if it has; without a CNI nothing comes back."""
+    store, name = world.objects, host.name
+    node, trouble = store.get("Node", "", name), world.faults.reboot_outcomes.get(name)
+    if node is None or node["status"]["nodeInfo"]["bootID"] == host.boot_id:
+        return
+    node["status"]["nodeInfo"]["bootID"] = host.boot_id
+    if trouble is RebootOutcome.LABEL_LOST:
+        node["metadata"]["labels"].pop("wetopi.io/role", None)
+    store.put(node)
+    if not world.phase.has_reached(Phase.E):
+        return
+    if trouble is not RebootOutcome.UNNOTICED:
+        world.controllers.rebooted_hosts.add(name)
+        nodes.mark_node_awaiting_cilium(world, name)
+    for pod in _list_active_pods(world, name):
+        pod_status.mark_pod_lost_in_reboot(pod, world.now())
+        store.put(pod)
+    schedule_action(world, world.delays.cni_start, _finish_reboot_recovery, name)
+
+
+def _list_active_pods(world: World, node_name: str) -> list[KubeObject]:
+    pods = world.objects.select("Pod", node_name=node_name)
+    return [
+        pod
+        for pod in pods
+        if pod_status.get_container_statuses(pod)
+        and not is_pod_finished(pod)
+        and not is_terminating(pod)
+    ]
+
+
+def _finish_reboot_recovery(world: World, node_name: str) -> None:
+    world.controllers.rebooted_hosts.discard(node_name)
+    trouble, flap = world.faults.reboot_outcomes.get(node_name), world.delays.flap_interval
+    if not world.hosts[node_name].is_kubelet_reporting or trouble is RebootOutcome.NOT_READY:
+        return
+    if trouble is RebootOutcome.TAINT_STAYS:
+        world.faults.stuck_taint_nodes.add(node_name)
+    if trouble is RebootOutcome.AGENT_DOWN:
+        nodes.mark_node_ready(world, world.objects, node_name)
+    else:
+        nodes.start_cilium_and_mark_ready(world, node_name)
+    agents = set(map(get_object_key, nodes.list_cilium_agent_pods(world.objects, node_name)))
+    for pod in _list_active_pods(world, node_name):
+        if get_object_key(pod) not in agents and not world.faults.should_crash(pod):
+            pod_lifecycle.launch_pod(world, pod)
+    if trouble is RebootOutcome.FLAPS and node_name not in world.faults.flapping_nodes:
+        schedule_action(world, flap, nodes.flap_node_readiness, node_name, flap, flap)

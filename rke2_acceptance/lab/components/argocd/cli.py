@@ -1,0 +1,129 @@
+"""argocd, the command line v3.4.8 on the bastion (facts, section Argo CD)."""
+
+import json
+from datetime import timedelta
+
+from rke2_acceptance.lab.api.builders import format_timestamp
+from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore
+from rke2_acceptance.lab.components.argocd import gitops
+from rke2_acceptance.lab.components.ceph.storage import create_pending_secret
+from rke2_acceptance.lab.components.cilium.cli.command import connect_to_object_store
+from rke2_acceptance.lab.components.program_helpers import format_compact_json
+from rke2_acceptance.lab.components.secrets.kube_secret import decode_secret_value
+from rke2_acceptance.lab.tools.call import Invocation, ParsedOptions, UsageError
+
+_FATAL_EXIT_CODE = 20
+_BUILD_COMMIT = "1a2b3c4"
+_SESSION_EXPIRED_ERROR = (
+    "rpc error: code = Unauthenticated desc = invalid session: token has invalid claims: "
+    "token is expired"
+)
+_BROKEN_PIPE_ERROR = (
+    "error copying from remote stream to local connection: readfrom tcp4 "
+    "127.0.0.1:44271->127.0.0.1:49390: write tcp4 127.0.0.1:44271->127.0.0.1:49390: "
+    "write: broken pipe"
+)
+_REPO_SERVER_DOWN_ERROR = (
+    "Unable to connect to repository: rpc error: code = Unavailable desc = connection error: "
+    'desc = "transport: Error while dialing: dial tcp 10.68.0.81:8081: connect: connection refused"'
+)
+_SERVER_LABELS = {"app.kubernetes.io/name": "argocd-server"}
+_REPO_SERVER_LABELS = {"app.kubernetes.io/name": "argocd-repo-server"}
+
+
+async def argocd(call: Invocation) -> int:
+    """`argocd version [--short|--client]`, `argocd repo list [--refresh hard] [-o json]`."""
+    flags, refuse = "--short --client --port-forward --insecure", "unknown flag: {flag}"
+    options = call.parse_options(
+        flags, "--port-forward-namespace -o|--output --refresh", refuse, _FATAL_EXIT_CODE
+    )
+    words, state = " ".join(options.positional), call.world.gitops
+    if words == "version":
+        if "--short" not in options:
+            call.record_unsupported("argocd version in full")
+        call.print_lines(f"argocd: {state.client_version}+{_BUILD_COMMIT}")
+        if "--client" in options:
+            return 0
+    elif words != "repo list":
+        raise UsageError(f'Error: unknown command "{words}" for "argocd"', _FATAL_EXIT_CODE)
+    store = await _connect_to_server(call, options)
+    if isinstance(store, str):
+        return _log_fatal(call, store, rc=1)
+    if words == "repo list":
+        # The CLI's port-forward often logs this when it closes, also if the call succeeds.
+        _log_json(
+            call,
+            error=_BROKEN_PIPE_ERROR,
+            level="error",
+            logger="UnhandledError",
+            msg="Unhandled Error",
+        )
+        if not state.logged_in:
+            return _log_fatal(call, _SESSION_EXPIRED_ERROR, rc=_FATAL_EXIT_CODE)
+    if words == "version":
+        call.print_lines(f"argocd-server: {state.server_version}+{_BUILD_COMMIT}")
+        return 0
+    create_pending_secret(call.world, store, gitops.NAMESPACE, gitops.REPOSITORY_SECRET)
+    if options.get("-o") != "json":
+        call.record_unsupported("argocd repo list as a table")
+    secrets = store.select("Secret", gitops.NAMESPACE, gitops.REPOSITORY_SECRET_LABELS)
+    rows = [
+        _build_repository_row(call, item, hard_refresh=options.get("--refresh") == "hard")
+        for item in secrets
+    ]
+    call.print_lines(json.dumps(rows, indent=2))
+    return 0
+
+
+def _log_json(call: Invocation, **fields: str) -> None:
+    call.print_error(
+        format_compact_json(fields | {"time": format_timestamp(call.world.now(call.host))})
+    )
+
+
+def _log_fatal(call: Invocation, message: str, *, rc: int) -> int:
+    _log_json(call, level="fatal", msg=message)
+    return rc
+
+
+def _build_repository_row(
+    call: Invocation, secret: KubeObject, *, hard_refresh: bool
+) -> KubeObject:
+    state = call.world.gitops
+    status, message = state.connection_state
+    if not _has_running_pod(call.world.objects, gitops.NAMESPACE, _REPO_SERVER_LABELS):
+        status, message = "Failed", _REPO_SERVER_DOWN_ERROR
+    tried = gitops.get_pod_time(call.world, "argocd-server-")
+    if state.connection_cached or not hard_refresh:
+        status, message, tried = "Successful", "", tried - timedelta(minutes=50)
+    known: KubeObject = {
+        "status": status,
+        "message": message,
+        "attemptedAt": format_timestamp(tried),
+    }
+    if state.omits_attempt_time:
+        del known["attemptedAt"]
+    return {
+        "repo": decode_secret_value(secret, "url"),
+        "connectionState": known,
+        "type": decode_secret_value(secret, "type"),
+    }
+
+
+def _has_running_pod(store: ObjectStore, namespace: str, labels: dict[str, str]) -> bool:
+    pods = store.select("Pod", namespace, labels)
+    return any(pod["status"].get("phase") == "Running" for pod in pods)
+
+
+async def _connect_to_server(call: Invocation, options: ParsedOptions) -> ObjectStore | str:
+    """The API's objects, if Argo CD's server can be reached; else why not."""
+    if "--port-forward" not in options and "--port-forward-namespace" not in options:
+        return "Argo CD server address unspecified"
+    namespace = options.get("--port-forward-namespace") or "default"
+    store = await connect_to_object_store(call, f"/api/v1/namespaces/{namespace}/pods")
+    if isinstance(store, str):
+        return store
+    if not _has_running_pod(store, namespace, _SERVER_LABELS):
+        selector = ",".join(f"{key}={value}" for key, value in _SERVER_LABELS.items())
+        return f"cannot find ready pod with selector: [{selector}] - use the --port-forward flags"
+    return store

@@ -1,0 +1,307 @@
+"""Argo CD in the lab: the root Application, what registers its repository, and self-heal."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from datetime import timedelta
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.lab.api.builders import build_object, format_timestamp
+from rke2_acceptance.lab.api.objects import KubeObject, apply_merge_patch, copy_json, get_object_key
+from rke2_acceptance.lab.cluster.work_queue import schedule_action
+from rke2_acceptance.lab.components.argocd.manifest import (
+    ARGOCD_MANIFEST_PATH,
+    build_argocd_manifest,
+    get_manifest_sha256,
+)
+from rke2_acceptance.lab.components.preconditions.bastion import CHECKOUT_DIR
+from rke2_acceptance.lab.components.preconditions.checkouts import build_infrastructure_history
+from rke2_acceptance.lab.components.secrets.kube_secret import build_secret, encode_base64
+from rke2_acceptance.lab.model import layout
+from rke2_acceptance.lab.model.phase import Phase
+
+if TYPE_CHECKING:
+    from datetime import datetime
+
+    from rke2_acceptance.lab.model.world import World
+
+NAMESPACE: Final = "argocd"
+ROOT_APPLICATION: Final = "root"
+TARGET_NAMESPACE: Final = "platform"
+REPOSITORY_SECRET_LABELS: Final = {"argocd.argoproj.io/secret-type": "repository"}
+REPOSITORY_URL: Final = "https://github.com/wetopi-platform/infrastructure.git"
+REPOSITORY_SECRET: Final = "repo-infra-https"  # noqa: S105 a name
+ADMIN_SECRET: Final = "argocd-initial-admin-secret"
+VERSION: Final = "v3.4.8"
+INVENTORY_VALUES: Final = {
+    "infrastructure_repository": REPOSITORY_URL,
+    "argocd_namespace": NAMESPACE,
+    "argocd_repository_secret": REPOSITORY_SECRET,
+    "argocd_application": ROOT_APPLICATION,
+    "argocd_project": "platform",
+    "argocd_path": "kubernetes/platform",
+    "argocd_revision": "main",
+    "argocd_target_namespace": TARGET_NAMESPACE,
+    "argocd_manifest_sha256": get_manifest_sha256(),
+}
+"""As the inventory calls them."""
+
+_CONTROLLER_POD: Final = "argocd-application-controller-0"
+_APPLICATION_SOURCE: Final = {
+    "path": "kubernetes/platform",
+    "repoURL": REPOSITORY_URL,
+    "targetRevision": "main",
+}
+_CONFIGMAP_KEY: Final = ("ConfigMap", TARGET_NAMESPACE, "settings")
+_CONFIGMAP_RESOURCE: Final = {
+    "kind": "ConfigMap",
+    "name": "settings",
+    "namespace": TARGET_NAMESPACE,
+    "version": "v1",
+}
+_SYNC_RESULT_DEFAULTS: Final = {
+    "group": "",
+    "hookPhase": "Running",
+    "status": "Synced",
+    "version": "v1",
+}
+_CONFIGMAP_SYNC_RESULT: Final = (
+    _SYNC_RESULT_DEFAULTS
+    | _CONFIGMAP_RESOURCE
+    | {"message": "configmap/settings configured", "syncPhase": "Sync"}
+)
+_NAMESPACE_SYNC_RESULT: Final = _SYNC_RESULT_DEFAULTS | {
+    "kind": "Namespace",
+    "message": f"namespace/{TARGET_NAMESPACE} created",
+    "name": TARGET_NAMESPACE,
+    "namespace": "",
+    "syncPhase": "PreSync",
+}
+
+
+@dataclass(slots=True)
+class ArgoCdState:
+    """What Argo CD does, and what goes wrong with it."""
+
+    # What Git says of the ConfigMap, if it manages it.
+    tracked_configmap: KubeObject = field(default_factory=dict)
+    client_version: str = VERSION  # versions, without their build
+    server_version: str = VERSION
+    logged_in: bool = True  # the operator has a session that counts
+    # What the server says of the repository: state and message.
+    connection_state: tuple[str, str] = ("Successful", "")
+    connection_cached: bool = False  # it says so without having tried, as of long ago
+    omits_attempt_time: bool = False  # it does not say when it tried
+    reconciles: bool = True  # the controller compares cluster and Git
+    detects_drift: bool = True  # it sees what differs
+    self_heals: bool = True  # what drifts is brought back
+    records_sync: bool = True  # of what it brought back, by a sync of its own
+    has_new_commit: bool = (
+        False  # Git has moved on since the last sync, so a self-heal is a full sync
+    )
+
+
+def set_up_argocd(world: World) -> None:
+    """What there is of it at the world's phase."""
+    if world.phase.has_reached(Phase.E):
+        # The checkout is cloned then, and has the manifest since long.
+        world.bastion.files.add_file(
+            f"{CHECKOUT_DIR}/{ARGOCD_MANIFEST_PATH}",
+            build_argocd_manifest().encode(),
+            owner=layout.SSH_USER,
+        )
+    if not world.phase.has_reached(Phase.G):
+        return
+    world.bastion.files.add_binary("/usr/local/bin/argocd", "argocd")
+    store = world.objects
+    store.put(
+        build_secret(world, NAMESPACE, ADMIN_SECRET, {"password": "bGFiLW9ubHktbm8tcGFzc3dvcmQ="})
+    )
+    login = {
+        "username": encode_base64("box-daxter"),
+        "password": encode_base64("lab-only-no-token-at-all"),
+    }
+    data = {"type": encode_base64("git"), "url": encode_base64(REPOSITORY_URL), **login}
+    credential = build_secret(world, NAMESPACE, REPOSITORY_SECRET, data)
+    credential["metadata"]["labels"] = dict(REPOSITORY_SECRET_LABELS)
+    world.storage.pending_secrets[NAMESPACE, REPOSITORY_SECRET] = credential
+    store.put(_build_application(world))
+    store.read_hooks["Application"] = partial(_refresh_application_status, world)
+
+
+def add_tracked_configmap(world: World) -> None:
+    """Git manages a ConfigMap from now on."""
+    item = build_object(
+        *_CONFIGMAP_KEY,
+        world.seed.created_at,
+        world.seed.derive_uuid("configmap", TARGET_NAMESPACE, "settings"),
+    )
+    item["metadata"] |= {
+        "annotations": {
+            "argocd.argoproj.io/tracking-id": f"{ROOT_APPLICATION}:/ConfigMap:{TARGET_NAMESPACE}/settings"
+        },
+        "labels": {"app.kubernetes.io/part-of": "platform"},
+    }
+    item["data"] = {"region": "gra", "tier": "platform"}
+    world.gitops.tracked_configmap = copy_json(item)
+    world.objects.put(item)
+    _patch_application_status(world, resources=[_CONFIGMAP_RESOURCE | {"status": "Synced"}])
+
+
+def _build_resource_statuses(world: World, status: str) -> list[KubeObject]:
+    """Return the Application's resources, with this status for the tracked ConfigMap."""
+    application = world.objects.peek("Application", NAMESPACE, ROOT_APPLICATION) or {}
+    rows = application.get("status", {}).get("resources", [])
+    return [
+        row | {"status": status} if _CONFIGMAP_RESOURCE.items() <= row.items() else row
+        for row in rows
+    ]
+
+
+def start_drift_detection(world: World) -> None:
+    """Compare from now on."""
+    world.objects.watch(partial(_on_object_changed, world))
+
+
+def _on_object_changed(world: World, before: KubeObject | None, after: KubeObject | None) -> None:
+    item, state = after or before, world.gitops
+    watches = state.tracked_configmap and state.reconciles and state.detects_drift
+    if watches and item and get_object_key(item) == _CONFIGMAP_KEY and _has_drifted(world):
+        schedule_action(world, world.delays.argocd_drift_detection, _reconcile)
+
+
+def _has_drifted(world: World) -> bool:
+    there = world.objects.peek(*_CONFIGMAP_KEY)
+    return there is None or there != _build_desired_configmap(world, there)
+
+
+def _build_desired_configmap(world: World, live: KubeObject) -> KubeObject:
+    """Git's content and labels; the other metadata are the cluster's."""
+    wanted: KubeObject = copy_json(world.gitops.tracked_configmap)
+    return wanted | {"metadata": live["metadata"] | {"labels": wanted["metadata"]["labels"]}}
+
+
+def _reconcile(world: World) -> None:
+    if not _has_drifted(world):
+        return
+    _patch_application_status(
+        world, resources=_build_resource_statuses(world, "OutOfSync"), sync={"status": "OutOfSync"}
+    )
+    if world.gitops.self_heals:
+        if world.gitops.records_sync:
+            _start_sync(world)
+        schedule_action(world, world.delays.argocd_self_heal, _self_heal)
+
+
+def _start_sync(world: World) -> None:
+    """Argo CD keeps `operation` on the Application until the sync has ended."""
+    running = {"phase": "Running", "finishedAt": None, "message": None, "syncResult": None}
+    state = _build_operation_state(world, is_self_heal=True) | running
+    _patch_application(world, {"status": {"operationState": None}})
+    _patch_application(
+        world, {"operation": state["operation"], "status": {"operationState": state}}
+    )
+
+
+def _self_heal(world: World) -> None:
+    if (there := world.objects.peek(*_CONFIGMAP_KEY)) is None:
+        uid = world.seed.derive_uuid("ConfigMap", "settings", world.next_serial())
+        there = apply_merge_patch(world.gitops.tracked_configmap, {"metadata": {"uid": uid}})
+    world.objects.put(_build_desired_configmap(world, there))
+    if world.gitops.records_sync:
+        _patch_application(
+            world,
+            {
+                "operation": None,
+                "status": {"operationState": _build_operation_state(world, is_self_heal=True)},
+            },
+        )
+        world.gitops.has_new_commit = False
+    _patch_application_status(
+        world, resources=_build_resource_statuses(world, "Synced"), sync={"status": "Synced"}
+    )
+
+
+def _patch_application_status(world: World, **status: object) -> None:
+    _patch_application(world, {"status": status})
+
+
+def _patch_application(world: World, patch: KubeObject) -> None:
+    if world.objects.peek("Application", NAMESPACE, ROOT_APPLICATION) is not None:
+        world.objects.merge("Application", NAMESPACE, ROOT_APPLICATION, patch)
+        world.timeline.notify_watchers()
+
+
+def _refresh_application_status(world: World, application: KubeObject) -> None:
+    """A controller that lives compares all the time, with what the Application says now."""
+    pod = world.objects.peek("Pod", NAMESPACE, _CONTROLLER_POD)
+    lives = pod is not None and pod["status"].get("phase") == "Running"
+    if (
+        application["metadata"]["name"] == ROOT_APPLICATION
+        and "status" in application
+        and world.gitops.reconciles
+        and lives
+    ):
+        application["status"]["reconciledAt"] = format_timestamp(
+            get_pod_time(world, _CONTROLLER_POD)
+        )
+        source = application.get("spec", {}).get("source")
+        if source and "sync" in application["status"]:
+            application["status"]["sync"]["comparedTo"] = {"source": copy_json(source)}
+
+
+def get_pod_time(world: World, name_prefix: str) -> datetime:
+    """The time on the node on which pods of that name run: what they write has that time."""
+    for pod in world.objects.iterate("Pod", NAMESPACE):
+        if pod["metadata"]["name"].startswith(name_prefix):
+            return world.now(world.hosts.get(pod["spec"].get("nodeName", "")))
+    return world.now()
+
+
+def _build_application(world: World) -> KubeObject:
+    born, uid = world.seed.created_at, world.seed.derive_uuid("application", ROOT_APPLICATION)
+    revision = {"revision": build_infrastructure_history().commits[-1]}
+    first = {"deployedAt": format_timestamp(born), "id": 0, "initiatedBy": {"automated": True}}
+    automated = {"prune": True, "selfHeal": True}
+    return build_object("Application", NAMESPACE, ROOT_APPLICATION, born, uid, generation=1) | {
+        "spec": {
+            "destination": {
+                "namespace": TARGET_NAMESPACE,
+                "server": "https://kubernetes.default.svc",
+            },
+            "project": "platform",
+            "source": dict(_APPLICATION_SOURCE),
+            "syncPolicy": {"automated": automated, "syncOptions": ["CreateNamespace=true"]},
+        },
+        "status": {
+            "controllerNamespace": NAMESPACE,
+            "health": {"status": "Healthy"},
+            "history": [first | revision],
+            "operationState": _build_operation_state(world, is_self_heal=False),
+            "reconciledAt": format_timestamp(born),
+            "sourceType": "Directory",
+            "sync": revision | {"status": "Synced"},
+        },
+    }
+
+
+def _build_operation_state(world: World, *, is_self_heal: bool) -> KubeObject:
+    now, revision = get_pod_time(world, _CONTROLLER_POD), build_infrastructure_history().commits[-1]
+    now -= timedelta(minutes=0 if is_self_heal else 5)
+    sync: KubeObject = {"prune": True, "revision": revision}
+    result: KubeObject = {"revision": revision, "source": dict(_APPLICATION_SOURCE)}
+    result["resources"] = [_CONFIGMAP_SYNC_RESULT if is_self_heal else _NAMESPACE_SYNC_RESULT]
+    if is_self_heal and not world.gitops.has_new_commit:
+        sync["resources"] = [
+            {"kind": _CONFIGMAP_RESOURCE["kind"], "name": _CONFIGMAP_RESOURCE["name"]}
+        ]
+    by = {"automated": True} if is_self_heal else {"username": "admin"}
+    return {
+        "finishedAt": format_timestamp(now),
+        "message": f"successfully synced ({'all tasks run' if is_self_heal else 'no more tasks'})",
+        "operation": {"initiatedBy": by, "retry": {"limit": 5}, "sync": sync},
+        "phase": "Succeeded",
+        "startedAt": format_timestamp(now - timedelta(seconds=1)),
+        "syncResult": result,
+    }

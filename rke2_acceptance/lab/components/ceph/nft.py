@@ -1,0 +1,93 @@
+"""nft on the gateway: its ruleset as JSON (captures: nft.out)."""
+
+import json
+
+from rke2_acceptance.lab.api.objects import KubeObject
+from rke2_acceptance.lab.components.ceph.network import (
+    CEPH_INTERFACE,
+    CEPH_NETWORK,
+    WAN_INTERFACE,
+    CephLan,
+    is_gateway,
+)
+from rke2_acceptance.lab.model import layout
+from rke2_acceptance.lab.tools.call import Invocation, UsageError
+
+_METAINFO = {"version": "1.0.9", "release_name": "Old Doc Yak #3", "json_schema_version": 1}
+
+
+async def nft(call: Invocation) -> int:
+    """`nft -j list ruleset`."""
+    if call.arguments != ("-j", "list", "ruleset"):
+        raise UsageError(f"nft: the lab knows `-j list ruleset` only, not {call.arguments}")
+    if call.user != "root":
+        call.print_error("Operation not permitted (you must be root)")
+        return call.fail("netlink: Error: cache initialization failed: Operation not permitted")
+    entries = build_gateway_ruleset(call.world.ceph_lan) if is_gateway(call.host) else []
+    call.print_lines(json.dumps({"nftables": [{"metainfo": _METAINFO}, *entries]}))
+    return 0
+
+
+def build_gateway_ruleset(lan: CephLan) -> list[KubeObject]:
+    """The gateway's tables, as the role nat_gateway renders them."""
+    nodes, wan = (
+        _build_match("saddr", _build_prefix(layout.NODE_LAN_CIDR)),
+        _build_match("oifname", WAN_INTERFACE),
+    )
+    state = {"op": "in", "left": {"ct": {"key": "state"}}, "right": ["established", "related"]}
+    accepted: list[list[KubeObject]] = [
+        [{"match": state}],
+        [_build_match("iifname", "eth0"), wan, nodes],
+    ]
+    if lan.has_interface and lan.forward_out:
+        accepted.append([nodes, _build_match("daddr", _build_prefix(str(CEPH_NETWORK)))])
+    if lan.has_interface and lan.forward_back:
+        back = (
+            _build_match("iifname", CEPH_INTERFACE),
+            _build_match("oifname", "eth0"),
+            _build_match("saddr", "@ceph_net"),
+        )
+        accepted.append([*back, {"counter": {"packets": 0, "bytes": 0}}])
+    masqueraded = [[nodes, wan], [nodes]] if lan.nat_everywhere else [[nodes, wan]]
+    inet, nat = (
+        {"family": "inet", "table": "wetopi_filter"},
+        {"family": "ip", "table": "wetopi_nat"},
+    )
+    named = {"family": "inet", "name": "ceph_net", **inet, "type": "ipv4_addr", "handle": 2}
+    return [
+        {"table": {"family": "inet", "name": "wetopi_filter", "handle": 1}},
+        _build_chain(inet, "forward", "filter", prio=0, policy="drop"),
+        {
+            "set": named
+            | {
+                "flags": ["interval"],
+                "elem": [_build_prefix(each) for each in lan.nft_set_elements],
+            }
+        },
+        *(_build_rule(inet, "forward", matches, "accept") for matches in accepted),
+        {"table": {"family": "ip", "name": "wetopi_nat", "handle": 2}},
+        _build_chain(nat, "postrouting", "nat", prio=100, policy="accept"),
+        *(_build_rule(nat, "postrouting", matches, "masquerade") for matches in masqueraded),
+    ]
+
+
+def _build_chain(table: KubeObject, hook: str, kind: str, **extra_fields: object) -> KubeObject:
+    return {
+        "chain": {**table, "name": hook, "handle": 1, "type": kind, "hook": hook, **extra_fields}
+    }
+
+
+def _build_rule(
+    table: KubeObject, chain: str, matches: list[KubeObject], verdict: str
+) -> KubeObject:
+    return {"rule": {**table, "chain": chain, "handle": 4, "expr": [*matches, {verdict: None}]}}
+
+
+def _build_match(key: str, value: object) -> KubeObject:
+    ip, meta = {"payload": {"protocol": "ip", "field": key}}, {"meta": {"key": key}}
+    return {"match": {"op": "==", "left": ip if key.endswith("addr") else meta, "right": value}}
+
+
+def _build_prefix(network: str) -> KubeObject:
+    address, _, length = network.partition("/")
+    return {"prefix": {"addr": address, "len": int(length)}}

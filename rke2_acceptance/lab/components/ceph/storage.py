@@ -1,0 +1,127 @@
+"""The storage beyond the nodes, what the operator makes for it, and how etcd keeps Secrets."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from datetime import timedelta
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.lab.api.builders import format_timestamp
+from rke2_acceptance.lab.components.program_helpers import build_metadata
+from rke2_acceptance.lab.components.secrets.kube_secret import build_secret
+from rke2_acceptance.lab.model.phase import Phase
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore
+    from rke2_acceptance.lab.model.filesystem import FileSystem
+    from rke2_acceptance.lab.model.world import World
+
+
+CEPH_POOL = "kubernetes"
+CEPH_FSID = "6c4f1d3e-8a07-4b5c-9d21-0f5e7a9b3c64"
+STORAGE_CLASS = "ceph-rbd"
+CSI_DRIVER = "rbd.csi.ceph.com"
+CSI_SECRET = ("kube-system", "csi-rbd-secret")
+
+
+@dataclass(slots=True)
+class StorageState:
+    """What the pool holds, and what goes wrong with it: `faults.py` says what each switch does."""
+
+    images: list[str] = field(default_factory=list)
+    trash: list[str] = field(default_factory=list)
+    images_being_removed: list[str] = field(
+        default_factory=list
+    )  # in the trash, listed with `--all` only
+    volume_contents: dict[str, FileSystem] = field(
+        default_factory=dict
+    )  # of unmounted volumes, by handle
+    # Secrets that the operator makes as soon as somebody looks for them, by namespace and name.
+    pending_secrets: dict[tuple[str, str], KubeObject] = field(default_factory=dict)
+    on_secret_created: Callable[[str, str, str], None] = lambda *_: (
+        None
+    )  # told of each: namespace, name, time
+    # How etcd keeps a Secret by decree, by namespace and name; empty ones stand for all others.
+    secret_format_overrides: dict[tuple[str, str], str] = field(default_factory=dict)
+    device: str = "/dev/rbd0"  # what a pod has mounted for a volume
+    can_provision: bool = True
+    can_mount: bool = True
+    retains_images: bool = False
+    moves_images_to_trash: bool = False
+    interrupts_image_removal: bool = False
+    retains_volumes: bool = False
+    loses_data: bool = False
+    rbd_fails: bool = False
+    logs_transient_errors: bool = False
+    cleanup_fails: bool = False
+    logging_disabled: bool = False
+    driver_restarts: bool = False
+
+
+def set_up_storage(world: World) -> None:
+    """What there is of it at the world's phase."""
+    if not world.phase.has_reached(Phase.F):
+        return
+    # Of other claims: that there is no image of one's own says nothing of these.
+    world.storage.images = ["csi-vol-0b1c2d3e-4f50-4617-8293-a4b5c6d7e8f9"]
+    world.bastion.files.add_binary("/usr/bin/rbd", "rbd")
+    user, key = "a3ViZXJuZXRlcy1jc2k=", "QVFEX2xhYl9vbmx5X25vdF9hX2tleV9hdF9hbGxfPT0="
+    world.storage.pending_secrets[CSI_SECRET] = build_secret(
+        world, *CSI_SECRET, {"userID": user, "userKey": key}
+    )
+    world.objects.put(_build_storage_class(world))
+
+
+def create_pending_secret(world: World, store: ObjectStore, namespace: str, name: str) -> None:
+    """Somebody looks for a Secret that is yet to be made: the operator just makes it.
+
+    The runbook's order, check (i) and then the Secret, takes an operator more than a second; the
+    time stamp says so although nobody waits here.
+    """
+    awaited = world.storage.pending_secrets.pop((namespace, name), None)
+    if awaited is not None:
+        made = format_timestamp(world.now() + timedelta(seconds=1))
+        awaited["metadata"]["creationTimestamp"] = made
+        store.put(awaited)
+        world.storage.on_secret_created(namespace, name, made)
+
+
+def encode_secret_for_etcd(world: World, secret: KubeObject) -> bytes:
+    """The value that etcd has for a Secret (captures: k3s-encrypt.out)."""
+    metadata = secret["metadata"]
+    decreed = world.storage.secret_format_overrides
+    form = decreed.get((metadata["namespace"], metadata["name"]), decreed.get(("", ""), ""))
+    known = world.first_control_plane.encryption
+    if form == "empty":
+        return b""
+    if form == "json":
+        return b'{"kind":"Secret","apiVersion":"v1","data":{}}'
+    if form == "plaintext" or (not form and not known.enabled):
+        body = repr(secret.get("data", {})).encode()
+        return b"k8s\0\n\x0c\n\x02v1\x12\x06Secret\x12" + bytes([len(body) & 0x7F]) + body
+    kind = form or "aescbc"
+    hidden = world.seed.derive_hex("at rest", metadata["uid"], kind, digits=600)
+    return f"k8s:enc:{kind}:v1:{known.key}:".encode() + bytes.fromhex(hidden)
+
+
+def _build_storage_class(world: World) -> KubeObject:
+    parameters = {"clusterID": CEPH_FSID, "pool": CEPH_POOL, "imageFeatures": "layering"}
+    for step in ("provisioner", "controller-expand", "node-stage"):
+        key = f"csi.storage.k8s.io/{step}-secret"
+        parameters |= {f"{key}-name": CSI_SECRET[1], f"{key}-namespace": CSI_SECRET[0]}
+    return {
+        "allowVolumeExpansion": True,
+        "apiVersion": "storage.k8s.io/v1",
+        "kind": "StorageClass",
+        "metadata": build_metadata(
+            STORAGE_CLASS,
+            world.seed.derive_uuid("storageclass", STORAGE_CLASS),
+            world.seed.created_at,
+        ),
+        "parameters": parameters,
+        "provisioner": CSI_DRIVER,
+        "reclaimPolicy": "Delete",
+        "volumeBindingMode": "Immediate",
+    }

@@ -1,0 +1,214 @@
+"""Ceph's CSI driver: claims get volumes, pods mount them, what is deleted leaves the pool."""
+
+from collections.abc import Iterator
+from functools import partial
+
+from rke2_acceptance.lab.api import writes as apiwrites
+from rke2_acceptance.lab.api.admission import admission_hook
+from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore
+from rke2_acceptance.lab.cluster import events
+from rke2_acceptance.lab.cluster.kubelet.containers import Container
+from rke2_acceptance.lab.cluster.work_queue import WorkQueue, find_ready_api_server
+from rke2_acceptance.lab.components.ceph.storage import CEPH_FSID, CEPH_POOL, CSI_DRIVER
+from rke2_acceptance.lab.components.program_helpers import build_metadata
+from rke2_acceptance.lab.model.filesystem import FileSystem
+from rke2_acceptance.lab.model.world import World
+
+_CLAIM_KIND = "PersistentVolumeClaim"
+_VOLUME_KIND = "PersistentVolume"
+_DRIVER_CONTAINER = "csi-rbdplugin"
+_PROVISIONER_LABELS = {"app": "ceph-csi-rbd", "component": "provisioner"}
+_EVENT_SOURCE = f"{CSI_DRIVER}_ceph-csi-rbd-provisioner"
+
+
+@admission_hook(_CLAIM_KIND)
+def admit_claim(world: World, store: ObjectStore, item: KubeObject) -> None:
+    """It is Pending at birth."""
+    del world, store
+    item["spec"] = {"volumeMode": "Filesystem"} | dict(item.get("spec") or {})
+    item["status"] = {"phase": "Pending"}
+
+
+def start_csi_driver(world: World, store: ObjectStore, work: WorkQueue) -> None:
+    """Act on claims from now on."""
+
+    def notice(before: KubeObject | None, after: KubeObject | None) -> None:
+        if before and not after and before["kind"] == _CLAIM_KIND:
+            _release_volume(world, store, before)
+        elif after and after["kind"] == _CLAIM_KIND and "volumeName" not in after["spec"]:
+            place = after["metadata"]["namespace"], after["metadata"]["name"]
+            act = partial(_provision_volume, world, store, *place)
+            work.schedule(world, world.delays.volume_provisioning, ("provision", *place), act)
+
+    store.watch(notice)
+
+
+def _provision_volume(world: World, store: ObjectStore, namespace: str, name: str) -> None:
+    item = store.get(_CLAIM_KIND, namespace, name)
+    if item is None or "volumeName" in item["spec"]:
+        return
+    of_class = store.peek("StorageClass", "", item["spec"].get("storageClassName", ""))
+    if of_class is None or of_class["provisioner"] != CSI_DRIVER:
+        return
+    storage, metadata = world.storage, item["metadata"]
+    volume = f"pvc-{metadata['uid']}"
+    if not storage.can_provision:
+        why = (
+            f'failed to provision volume with StorageClass "{of_class["metadata"]["name"]}": rpc '
+            "error: code = DeadlineExceeded desc = context deadline exceeded"
+        )
+        events.record_event(world, store, item, "ProvisioningFailed", why, source=_EVENT_SOURCE)
+        _write_provisioner_log(world, store, "csi-provisioner", "E", f"{name}: {why}")
+        return
+    ident = world.seed.derive_uuid("image", metadata["uid"])
+    image, handle = f"csi-vol-{ident}", f"0001-0024-{CEPH_FSID}-0000000000000002-{ident}"
+    storage.images.append(image)
+    call = f"ID: 27 Req-ID: {volume} GRPC "
+    if storage.logs_transient_errors:
+        why = f"an operation with the given Volume ID {volume} already exists"
+        _write_provisioner_log(
+            world,
+            store,
+            _DRIVER_CONTAINER,
+            "E",
+            f"{call}error: rpc error: code = Aborted desc = {why}",
+        )
+    _write_provisioner_log(world, store, _DRIVER_CONTAINER, "I", f"{call}call: CreateVolume")
+    _write_provisioner_log(
+        world, store, _DRIVER_CONTAINER, "I", f"{call}response: volume_id {handle}"
+    )
+    text = f"successfully created PV {volume} for PVC {name} and csi volume name {handle}"
+    _write_provisioner_log(world, store, "csi-provisioner", "I", text)
+    store.put(_build_volume(world, item, of_class, image, handle))
+    item["spec"]["volumeName"] = volume
+    item["status"] = {"phase": "Bound", "accessModes": item["spec"].get("accessModes", [])}
+    store.put(item)
+
+
+def _build_volume(
+    world: World, claim: KubeObject, storage_class: KubeObject, image: str, handle: str
+) -> KubeObject:
+    reference = {key: claim["metadata"][key] for key in ("name", "namespace", "uid")}
+    uid = world.seed.derive_uuid("volume", reference["uid"])
+    by = {"pv.kubernetes.io/provisioned-by": CSI_DRIVER}
+    attributes = {"clusterID": CEPH_FSID, "imageName": image, "pool": CEPH_POOL}
+    return {
+        "apiVersion": "v1",
+        "kind": _VOLUME_KIND,
+        "metadata": build_metadata(f"pvc-{reference['uid']}", uid, world.now(), annotations=by),
+        "spec": {
+            "accessModes": claim["spec"].get("accessModes", []),
+            "claimRef": {"apiVersion": "v1", "kind": _CLAIM_KIND, **reference},
+            "csi": {"driver": CSI_DRIVER, "volumeAttributes": attributes, "volumeHandle": handle},
+            "persistentVolumeReclaimPolicy": storage_class.get("reclaimPolicy", "Delete"),
+            "storageClassName": storage_class["metadata"]["name"],
+            "volumeMode": "Filesystem",
+        },
+        "status": {"phase": "Bound"},
+    }
+
+
+def _release_volume(world: World, store: ObjectStore, claim: KubeObject) -> None:
+    """The claim is gone: its volume is released, and deleted unless it is to be retained."""
+    if not (volume := store.get(_VOLUME_KIND, "", claim["spec"].get("volumeName", ""))):
+        return
+    retained = (
+        volume["spec"]["persistentVolumeReclaimPolicy"] != "Delete" or world.storage.retains_images
+    )
+    if not retained:
+        _remove_image(world, store, volume["metadata"]["name"], volume["spec"]["csi"])
+    if retained or world.storage.retains_volumes:
+        volume["status"]["phase"] = "Released"
+        store.put(volume)
+    elif find_ready_api_server(world) is not None:
+        apiwrites.finalize_deletion(world, store, volume)
+
+
+def _remove_image(world: World, store: ObjectStore, name: str, csi: KubeObject) -> None:
+    storage, image = world.storage, csi["volumeAttributes"]["imageName"]
+    storage.images.remove(image)
+    storage.trash += [image] if storage.moves_images_to_trash else []
+    storage.images_being_removed += [image] if storage.interrupts_image_removal else []
+    storage.volume_contents.pop(csi["volumeHandle"], None)
+    if storage.cleanup_fails:
+        text = f"ID: 31 Req-ID: {name} failed to delete omap of image {image}: rados: ret=-110"
+        _write_provisioner_log(world, store, _DRIVER_CONTAINER, "E", text)
+    else:
+        text = f"persistent volume {name} with image {image} deleted"
+        _write_provisioner_log(world, store, "csi-provisioner", "I", text)
+    for pod in (
+        store.select("Pod", labels=_PROVISIONER_LABELS)[:1] if storage.driver_restarts else ()
+    ):
+        for status in pod["status"]["containerStatuses"]:
+            if status["name"] == _DRIVER_CONTAINER:
+                container = world.containers.get_or_create(world, pod, _DRIVER_CONTAINER)
+                container.previous_log = bytearray(container.log)
+                container.log.clear()
+                container.log_timestamps.clear()
+                status["restartCount"] = status.get("restartCount", 0) + 1
+                store.put(pod)
+
+
+def get_mount_failure(world: World, store: ObjectStore, pod: KubeObject) -> tuple[str, str]:
+    """Reason and message of the event that tells so; an unbound claim is waited for without one."""
+    for _, volume in _iterate_claim_mounts(store, pod):
+        if volume is None:
+            return "", "waits for its claim"
+        if not world.storage.can_mount:
+            return "FailedMount", (
+                f'MountVolume.MountDevice failed for volume "{volume["metadata"]["name"]}" : rpc '
+                "error: code = Internal desc = rbd: map failed with error an error (exit status "
+                "110) occurred while running rbd args"
+            )
+    return "", ""
+
+
+def mount_volumes(world: World, store: ObjectStore, pod: KubeObject, container: Container) -> None:
+    """Let the container see what is on its pod's volumes."""
+    mounts = b"overlay / overlay rw,relatime 0 0\nproc /proc proc rw,nosuid 0 0\n"
+    for path, volume in _iterate_claim_mounts(store, pod):
+        if volume is not None:
+            handle = volume["spec"]["csi"]["volumeHandle"]
+            container.host.files.add_directory(path)
+            container.host.files.copy_missing_from(
+                world.storage.volume_contents.get(handle, FileSystem()), path
+            )
+            device = world.storage.device
+            mounts += f"{device} {path} ext4 rw,relatime,stripe=16 0 0\n".encode()
+    container.host.files.add_file("/proc/mounts", mounts, 0o444)
+
+
+def unmount_volumes(world: World, store: ObjectStore, pod: KubeObject) -> None:
+    """What is on its volumes stays there."""
+    for path, volume in _iterate_claim_mounts(store, pod):
+        if volume is None or world.storage.loses_data:
+            continue
+        name = pod["spec"]["containers"][0]["name"]
+        kept = FileSystem()
+        kept.copy_missing_from(world.containers.get_or_create(world, pod, name).host.files, path)
+        world.storage.volume_contents[volume["spec"]["csi"]["volumeHandle"]] = kept
+
+
+def _iterate_claim_mounts(
+    store: ObjectStore, pod: KubeObject
+) -> Iterator[tuple[str, KubeObject | None]]:
+    """Where the pod's first container mounts claims, and their volumes."""
+    mounts = pod["spec"]["containers"][0].get("volumeMounts", ())
+    paths = {each["name"]: each["mountPath"] for each in mounts}
+    for each in pod["spec"].get("volumes", ()):
+        if "persistentVolumeClaim" in each and each["name"] in paths:
+            name = each["persistentVolumeClaim"]["claimName"]
+            found = store.peek(_CLAIM_KIND, pod["metadata"]["namespace"], name)
+            volume = found and found["spec"].get("volumeName")
+            yield paths[each["name"]], store.get(_VOLUME_KIND, "", volume) if volume else None
+
+
+def _write_provisioner_log(
+    world: World, store: ObjectStore, container: str, level: str, text: str
+) -> None:
+    """A klog line of the first provisioner."""
+    pods = store.select("Pod", labels=_PROVISIONER_LABELS)
+    if pods and not world.storage.logging_disabled:
+        now = world.now()
+        line = f"{level}{now:%m%d %H:%M:%S.%f}       1 utils.go:240] {text}"
+        world.containers.get_or_create(world, pods[0], container).append_log_line(line, now)

@@ -1,0 +1,240 @@
+"""`cilium status`: what the CLI collects from the API and from each agent (cilium-cli v0.19.1)."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import time
+from collections import Counter, defaultdict
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.lab.components.cilium.cilium import (
+    SYSTEM_NAMESPACE,
+    is_pod_ready,
+    is_pod_running,
+    iterate_cilium_pods,
+)
+from rke2_acceptance.lab.components.cilium.cli.command import connect_to_object_store
+from rke2_acceptance.lab.components.cilium.custom_resources import is_on_pod_network
+from rke2_acceptance.lab.components.pods.in_container import find_pod_host
+from rke2_acceptance.lab.components.program_helpers import parse_go_flags
+from rke2_acceptance.lab.model import layout
+from rke2_acceptance.lab.tools.clocks import parse_time_interval
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from rke2_acceptance.lab.api.objects import KubeObject
+    from rke2_acceptance.lab.model.world import World
+    from rke2_acceptance.lab.tools.call import Invocation
+
+
+_RETRY_INTERVAL_SECONDS = 2.0
+_DEPLOYMENTS = ("cilium-operator", "hubble-relay", "hubble-ui", "clustermesh-apiserver")
+_COMPONENT_KINDS = {"cilium": "DaemonSet", "cilium-envoy": "DaemonSet"} | dict.fromkeys(
+    _DEPLOYMENTS, "Deployment"
+)
+_RED, _GREEN, _YELLOW, _BLUE, _MAGENTA, _CYAN = (f"\x1b[{code}m" for code in range(31, 37))
+_RESET = "\x1b[0m"
+_LOGO_ROWS = (
+    (f"{_YELLOW}    /¯¯\\\n{_CYAN} /¯¯{_YELLOW}\\__/{_GREEN}¯¯\\", "Cilium:", "cilium"),
+    (f"{_CYAN} \\__{_RED}/¯¯\\{_GREEN}__/", "Operator:", "cilium-operator"),
+    (f"{_GREEN} /¯¯{_RED}\\__/{_MAGENTA}¯¯\\", "Envoy DaemonSet:", "cilium-envoy"),
+    (f"{_GREEN} \\__{_BLUE}/¯¯\\{_MAGENTA}__/", "Hubble Relay:", "hubble-relay"),
+    (f"{_BLUE}    \\__/", "ClusterMesh:", "clustermesh-apiserver"),
+)
+
+
+async def run(call: Invocation, arguments: Sequence[str]) -> int:
+    """`cilium status [-o json|summary] [--wait] [--wait-duration T] [--interactive=BOOL]`."""
+    options = parse_go_flags(
+        "cilium", arguments, "--wait", "-o|--output --wait-duration --interactive"
+    )
+    limit = parse_time_interval("cilium", options.get("--wait-duration") or "300s")
+    until = time.monotonic() + limit
+    while (found := await _CiliumStatus().collect(call)).problems and "--wait" in options:
+        if time.monotonic() > until:
+            call.print_error("\n".join(found.format_summary()))
+            why = "timeout while waiting for status to become successful: context deadline exceeded"
+            return call.fail(f"\nError: Unable to determine status:  {why}")
+        await asyncio.sleep(min(_RETRY_INTERVAL_SECONDS, limit))
+    as_json = options.get("-o") == "json"
+    call.print_lines(
+        json.dumps(found.build_json_report(), indent=1)
+        if as_json
+        else "\n".join(found.format_summary())
+    )
+    failed = ", ".join(found.collection_errors)
+    return call.fail(f"status check failed: [{failed}]") if failed else 0
+
+
+def _build_error_entry(*, disabled: bool = False) -> KubeObject:
+    return {"Errors": [], "Warnings": [], "Disabled": disabled}
+
+
+def _serialize_go_error(text: str) -> KubeObject:
+    """Return an error as Go serializes it: only those of the API have exported fields."""
+    if not text.endswith("not found"):
+        return {}
+    status = {"metadata": {}, "status": "Failure", "message": text}
+    return {"ErrStatus": status | {"reason": "NotFound", "code": 404}}
+
+
+class _CiliumStatus:
+    """What is collected at one moment."""
+
+    def __init__(self) -> None:
+        self.problems: list[tuple[str, str, str, str]] = []  # level, component, pod, text
+        self.collection_errors: list[str] = []  # what could not be collected
+        self.disabled_components: list[str] = []  # components without a controller
+        self.pod_states: KubeObject = {}
+        self.agent_statuses: KubeObject = {}
+        self.endpoints: KubeObject = {}
+        self.image_counts = defaultdict[str, Counter[str]](Counter)
+        self.phase_counts = defaultdict[str, Counter[str]](Counter)
+        self.pod_count, self.managed_pod_count, self.chart_version = 0, 0, ""
+
+    async def collect(self, call: Invocation) -> _CiliumStatus:
+        for name, kind in _COMPONENT_KINDS.items():
+            store = await connect_to_object_store(
+                call, f"/apis/apps/v1/namespaces/{SYSTEM_NAMESPACE}/{kind.lower()}s/{name}"
+            )
+            if not isinstance(store, str) and (
+                controller := store.peek(kind, SYSTEM_NAMESPACE, name)
+            ):
+                self._count_component_pods(
+                    name, controller["status"], list(iterate_cilium_pods(store, name))
+                )
+            elif isinstance(store, str) or name == "cilium":
+                why = store if isinstance(store, str) else 'daemonsets.apps "cilium" not found'
+                self.collection_errors.append(why)
+                self.problems.append(("Errors", name, name, why))
+            else:
+                self.disabled_components.append(name)
+        if not isinstance(store := await connect_to_object_store(call, "/api/v1/pods"), str):
+            for pod in filter(is_pod_running, iterate_cilium_pods(store, "cilium")):
+                self._collect_agent_status(call.world, pod)
+            pods = [pod for pod in store.iterate("Pod") if not pod["spec"].get("hostNetwork")]
+            self.pod_count = sum(
+                pod["status"].get("phase") in ("Running", "Pending") for pod in pods
+            )
+            self.managed_pod_count = sum(map(is_on_pod_network, pods))
+        charts = (each.chart for each in call.world.operations.releases if each.name == "cilium")
+        self.chart_version = next(charts, "").removeprefix("cilium-")
+        return self
+
+    def _count_component_pods(self, name: str, status: KubeObject, pods: list[KubeObject]) -> None:
+        kind, ready = _COMPONENT_KINDS[name], sum(map(is_pod_ready, pods))
+        desired = status["desiredNumberScheduled" if kind == "DaemonSet" else "replicas"]
+        self.pod_states[name] = {
+            "Type": kind,
+            "Desired": desired,
+            "Ready": ready,
+            "Available": ready,
+        }
+        self.pod_states[name]["Unavailable"] = max(0, desired - ready)
+        if desired > ready:
+            text = f"{desired - ready} pods of {kind} {name} are not ready"
+            self.problems.append(("Errors", name, name, text))
+        for pod in pods:
+            phase = pod["status"].get("phase", "Pending")
+            self.phase_counts[name][phase] += 1
+            self.image_counts[name].update(each["image"] for each in pod["spec"]["containers"])
+            if phase == "Pending":
+                self.problems.append(("Warnings", name, pod["metadata"]["name"], "pod is pending"))
+
+    def _collect_agent_status(self, world: World, pod: KubeObject) -> None:
+        """The CLI runs `cilium-dbg status` in each agent; this is a part of its answer."""
+        name, host = pod["metadata"]["name"], find_pod_host(world, pod)
+        if host is None or not host.is_kubelet_reporting or not is_pod_ready(pod):
+            crashing = "CrashLoopBackOff" in json.dumps(pod["status"].get("containerStatuses"))
+            state = "is in CrashLoopBackOff, exited with code 1" if crashing else "is not running"
+            text = (
+                f"unable to retrieve cilium status: container cilium-agent {state}: "
+                f"try 'kubectl -n kube-system logs -c cilium-agent {name}'"
+            )
+            self.problems.append(("Errors", "cilium", name, text))
+            self.agent_statuses[name] = self.endpoints[name] = None
+            return
+        self.endpoints[name] = [{"id": 1, "status": {"state": "ready"}}]
+        said = self.agent_statuses[name] = {
+            "cilium": {
+                "state": "Ok",
+                "msg": f"{layout.CILIUM_VERSION} (v{layout.CILIUM_VERSION}-5c4bd2f1)",
+            },
+            "cluster": {"ciliumHealth": {"state": "Ok"}, "self": f"default/{host.name}"},
+            "controllers": [],
+            "hubble": {"state": "Ok"},
+            "ipam": {"status": "IPv4: 5/254 allocated from 10.42.0.0/24, "},
+            "kubernetes": {"state": "Ok", "msg": "1.36 (v1.36.3+rke2r1) [linux/amd64]"},
+            "kvstore": {"state": "Disabled"},
+            "nodeMonitor": {"cpus": 4, "npages": 64, "pagesize": 4096},
+        }
+        if host.name not in world.cilium.agent_problems:
+            return
+        part, state, text = world.cilium.agent_problems[host.name]
+        if part == "controller":
+            failing = {"consecutive-failure-count": 7, "last-failure-msg": text}
+            said["controllers"] = [{"name": "sync-to-k8s-ciliumendpoint", "status": failing}]
+            level, who = (
+                "Errors",
+                "controller sync-to-k8s-ciliumendpoint is failing since 3m2s (7x)",
+            )
+        else:
+            said[part] = {"state": state, "msg": text}
+            level, who = "Warnings" if state == "Warning" else "Errors", part.capitalize()
+        self.problems.append((level, "cilium", name, f"{who}: {text}"))
+
+    def build_json_report(self) -> KubeObject:
+        """Return the JSON report, which leaves out what is empty."""
+        listed = (
+            name
+            for name in _COMPONENT_KINDS
+            if name in _DEPLOYMENTS or name in self.disabled_components
+        )
+        errors = {
+            name: {name: _build_error_entry(disabled=name in self.disabled_components)}
+            for name in listed
+        }
+        for level, name, pod, text in self.problems:
+            errors.setdefault(name, {}).setdefault(pod, _build_error_entry())[level].append(text)
+        document = {
+            "image_count": self.image_counts,
+            "phase_count": self.phase_counts,
+            "pod_state": self.pod_states,
+            "pods_count": {"all": self.pod_count, "by_cilium": self.managed_pod_count},
+            "cilium_status": self.agent_statuses,
+            "cilium_endpoints": self.endpoints,
+            "errors": errors,
+            "collection_errors": [_serialize_go_error(text) for text in self.collection_errors],
+            "helm_chart_version": self.chart_version,
+        }
+        return {key: value for key, value in document.items() if value}
+
+    def format_summary(self) -> Iterator[str]:
+        """The lines of its text: colours and drawing, in a pipe too."""
+        counted = Counter(row[:2] for row in self.problems)
+        for drawn, title, name in _LOGO_ROWS:
+            words = [
+                f"{colour}{counted[level, name]} {level.lower()}{_RESET}"
+                for level, colour in (("Errors", _RED), ("Warnings", _YELLOW))
+                if counted[level, name]
+            ]
+            quiet = (
+                f"{_CYAN}disabled{_RESET}"
+                if name in self.disabled_components
+                else f"{_GREEN}OK{_RESET}"
+            )
+            yield f"{drawn}{_RESET}    {title:<18} {', '.join(words) or quiet}"
+        yield ""
+        for name, counts in self.pod_states.items():
+            told = [f"Desired: {counts['Desired']}"] if counts["Desired"] else []
+            for word in filter(counts.get, ("Ready", "Available", "Unavailable")):
+                told += [f"{word}: {_GREEN}{counts[word]}/{counts['Desired']}{_RESET}"]
+            yield f"{counts['Type']:<22} {name:<24} {', '.join(told)}"
+        yield f"{'Cluster Pods:':<22} {self.managed_pod_count}/{self.pod_count} managed by Cilium"
+        yield f"{'Helm chart version:':<22} {self.chart_version}"
+        for level in ("Errors", "Warnings"):
+            rows = (row[1:] for row in self.problems if row[0] == level)
+            for number, (name, pod, text) in enumerate(rows):
+                yield f"{'' if number else level + ':':<22} {name:<16} {pod:<24} {text}"

@@ -1,0 +1,67 @@
+"""The suite of `cilium connectivity test`, shortened, and what goes wrong with it by decree.
+
+Names of tests and scenarios are those of cilium-cli v0.19 (cilium/cilium, cilium-cli/connectivity).
+"""
+
+from dataclasses import dataclass, field
+
+_IN_CLUSTER_SCENARIOS = ("pod-to-pod", "client-to-client", "pod-to-service")
+_HOST_AND_WORLD_SCENARIOS = (
+    "pod-to-hostport",
+    "pod-to-world",
+    "pod-to-host",
+    "host-to-pod",
+    "pod-to-cidr",
+)
+# Tests in their order, with their scenarios; none where a cluster like this has no use for them.
+CONNECTIVITY_TESTS: dict[str, tuple[str, ...]] = {
+    "no-unexpected-packet-drops": ("no-unexpected-packet-drops",),
+    "no-policies": (*_IN_CLUSTER_SCENARIOS, *_HOST_AND_WORLD_SCENARIOS),
+    "no-policies-from-outside": (),
+    "no-policies-extra": ("pod-to-remote-nodeport", "pod-to-local-nodeport"),
+    "allow-all-except-world": (*_IN_CLUSTER_SCENARIOS, "pod-to-host"),
+    "client-ingress": ("client-to-client",),
+    "client-ingress-knp": ("client-to-client",),
+    "all-ingress-deny": ("pod-to-pod", "pod-to-cidr"),
+    "all-egress-deny": ("pod-to-pod", "pod-to-cidr"),
+    "cluster-entity": ("pod-to-pod",),
+    "cluster-entity-multi-cluster": (),
+    "host-entity-egress": ("pod-to-host",),
+    **dict.fromkeys(("echo-ingress", "echo-ingress-knp", "client-egress"), ("pod-to-pod",)),
+    "to-entities-world": ("pod-to-world",),
+    "to-cidr-external": ("pod-to-cidr",),
+    "echo-ingress-from-other-client-deny": ("pod-to-pod", "client-to-client"),
+    "client-egress-to-echo-deny": ("pod-to-pod", "client-to-client"),
+    "health": ("cilium-health",),
+    **dict.fromkeys(("north-south-loadbalancing", "pod-to-pod-encryption", "egress-gateway"), ()),
+    "echo-ingress-l7": ("pod-to-pod-with-endpoints",),
+    "client-egress-l7": ("pod-to-pod", "pod-to-world"),
+    "dns-only": ("pod-to-pod", "pod-to-world"),
+    "to-fqdns": ("pod-to-world", "pod-to-world-2"),
+    "bgp-control-plane": (),
+    "host-firewall-ingress": (),
+    "check-log-errors": ("no-errors-in-logs",),
+}
+
+
+@dataclass(slots=True)
+class ConnectivityFaults:
+    """What the faults `connectivity-*` decree for the next tests."""
+
+    failing_tests: set[str] = field(default_factory=set)
+    skipped_tests: set[str] = field(default_factory=set)
+    skipped_scenarios: set[str] = field(default_factory=set)  # scenarios, in every test
+    filtered_tests: set[str] = field(default_factory=set)  # `*` is all
+    is_single_node: bool = False
+    hanging_test: str = ""  # the test in which it hangs
+    killed_in_test: str = ""  # the test in which it is killed
+    ignores_verbose: bool = False  # as without --verbose
+    uses_old_report_format: bool = False  # its report has the form of a release of long ago
+    retries_one_action: bool = False  # a step fails at first, and passes when it is tried again
+
+    def get_skip_reason(self, test: str, *, is_single_node: bool) -> str:
+        """Why the test is left out; empty if it is not."""
+        if self.filtered_tests & {"*", test}:
+            return "skipped by user"
+        useless = not CONNECTIVITY_TESTS[test] or (is_single_node and test == "no-policies-extra")
+        return "skipped by condition" if useless or test in self.skipped_tests else ""

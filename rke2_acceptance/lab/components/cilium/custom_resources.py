@@ -1,0 +1,95 @@
+"""What Cilium registers for a node and for a pod: CiliumNode and CiliumEndpoint."""
+
+from datetime import datetime
+from ipaddress import IPv4Network
+
+from rke2_acceptance.lab.api.objects import KubeObject
+from rke2_acceptance.lab.components.cilium.cilium import is_pod_running
+from rke2_acceptance.lab.components.pods.objects import build_owner_references
+from rke2_acceptance.lab.components.pods.owners import CONTROLLER_ADDED_LABELS
+from rke2_acceptance.lab.components.program_helpers import build_metadata
+from rke2_acceptance.lab.model.host import Host
+from rke2_acceptance.lab.model.seed import Seed
+
+
+def build_cilium_node(seed: Seed, host: Host, pod_cidr: str, created: datetime) -> KubeObject:
+    """What Cilium's agent registers for its node."""
+    network, name = IPv4Network(pod_cidr), host.name
+    owner = build_owner_references("Node", name, seed.derive_uuid("node", name))
+    more = {"generation": 2, "labels": {"kubernetes.io/hostname": name}, "ownerReferences": owner}
+    addresses = {"InternalIP": host.machine.address, "CiliumInternalIP": str(network[117])}
+    return {
+        "apiVersion": "cilium.io/v2",
+        "kind": "CiliumNode",
+        "metadata": build_metadata(name, seed.derive_uuid("ciliumnode", name), created, **more),
+        "spec": {
+            "addresses": [{"ip": address, "type": kind} for kind, address in addresses.items()],
+            "encryption": {},
+            "health": {"ipv4": str(network[118])},
+            "ipam": {"podCIDRs": [pod_cidr], "pools": {}},
+        },
+        "status": {"ipam": {"operator-status": {}}},
+    }
+
+
+def build_cilium_endpoint(
+    seed: Seed, pod: KubeObject, node_address: str, created: datetime
+) -> KubeObject:
+    """What Cilium's agent registers for a pod on the pod network."""
+    space, name, uid = (pod["metadata"][key] for key in ("namespace", "name", "uid"))
+    labels, address = dict(pod["metadata"].get("labels", {})), pod["status"]["podIP"]
+    own = {key: value for key, value in labels.items() if key not in CONTROLLER_ADDED_LABELS}
+    more = {
+        "labels": labels,
+        "namespace": space,
+        "ownerReferences": build_owner_references("Pod", name, uid),
+    }
+    metadata = build_metadata(
+        name, seed.derive_uuid("ciliumendpoint", uid), created, generation=1, **more
+    )
+    sandbox = seed.derive_hex("sandbox", uid, address, digits=64)
+    of_sandbox = {"cni-attachment-id": f"{sandbox}:eth0", "container-id": sandbox}
+    of_pod = {"k8s-namespace": space, "k8s-pod-name": name, "pod-name": f"{space}/{name}"}
+    status = {
+        "encryption": {},
+        "external-identifiers": of_sandbox | of_pod,
+        "id": get_endpoint_id(seed, pod),
+        "identity": {
+            "id": get_security_identity(seed, space, own),
+            "labels": format_cilium_labels(space, own),
+        },
+        "networking": {"addressing": [{"ipv4": address}], "node": node_address},
+        "state": "ready",
+    }
+    kind = {"apiVersion": "cilium.io/v2", "kind": "CiliumEndpoint"}
+    return {**kind, "metadata": metadata, "status": status}
+
+
+def get_endpoint_id(seed: Seed, pod: KubeObject) -> int:
+    """The number under which its agent knows the pod."""
+    return 1 + seed.derive_integer("endpoint", pod["metadata"]["uid"]) % 4095
+
+
+def get_security_identity(seed: Seed, namespace: str, labels: dict[str, str]) -> int:
+    """The number of pods with these labels: 256 to 65535, those below are reserved."""
+    named = [
+        f"{key}={value}"
+        for key, value in sorted(labels.items())
+        if key not in CONTROLLER_ADDED_LABELS
+    ]
+    return 256 + seed.derive_integer("identity", namespace, *named) % (65_536 - 256)
+
+
+def format_cilium_labels(namespace: str, labels: dict[str, str]) -> list[str]:
+    """A pod's labels as Cilium writes them."""
+    pairs = [*sorted(labels.items()), ("io.kubernetes.pod.namespace", namespace)]
+    return [f"k8s:{key}={value}" for key, value in pairs]
+
+
+def is_on_pod_network(pod: KubeObject) -> bool:
+    """Whether the pod has an address of its own and runs: Cilium has an endpoint for it."""
+    return (
+        is_pod_running(pod)
+        and not pod["spec"].get("hostNetwork")
+        and bool(pod["status"].get("podIP"))
+    )

@@ -1,0 +1,66 @@
+"""cilium-health in an agent's container: what it finds of the other nodes."""
+
+import json
+from datetime import timedelta
+
+from rke2_acceptance.lab.api.builders import format_timestamp
+from rke2_acceptance.lab.api.objects import KubeObject
+from rke2_acceptance.lab.components.cilium.cilium import is_agent_serving
+from rke2_acceptance.lab.model.host import LinkState
+from rke2_acceptance.lab.tools.call import Invocation, UsageError
+
+
+async def run_cilium_health(call: Invocation, _pod: KubeObject) -> int:
+    """`cilium-health status -o json`."""
+    if call.arguments != ("status", "-o", "json"):
+        raise UsageError("cilium-health: the lab knows `status -o json` only")
+    world, host = call.world, call.host
+    if host.name in world.cilium.hosts_without_health_check:
+        why = "dial unix /var/run/cilium/health.sock: connect: no such file or directory\n"
+        return call.fail(f'Error: Cannot get status: Get "http://localhost/v1beta/status": {why}')
+    items = world.objects.iterate("CiliumNode")
+    nodes = [
+        _build_node_health(call, item) for item in items if item["metadata"]["name"] in world.hosts
+    ]
+    document = {"local": {"name": host.name}, "nodes": nodes, "probeInterval": "1m36.566274746s"}
+    call.print_lines(
+        json.dumps({**document, "timestamp": format_timestamp(world.now(host))}, indent=2)
+    )
+    return 0
+
+
+def _build_node_health(call: Invocation, cilium_node: KubeObject) -> KubeObject:
+    cilium, source, target = (
+        call.world.cilium,
+        call.host,
+        call.world.hosts[cilium_node["metadata"]["name"]],
+    )
+    alive = target is source or (
+        target.link is LinkState.UP and is_agent_serving(call.world, target)
+    )
+    row = {
+        "host": _build_probe_result(call, target.machine.address, reachable=alive),
+        "name": target.name,
+    }
+    address = cilium_node["spec"].get("health", {}).get("ipv4")
+    if cilium.endpoint_health_disabled or not address:
+        return row
+    tunnel = source.link is LinkState.UP and not cilium.hosts_without_tunnel & {
+        source.name,
+        target.name,
+    }
+    endpoint = _build_probe_result(call, address, reachable=target is source or (alive and tunnel))
+    return {"endpoint": endpoint["primary-address"], "health-endpoint": endpoint, **row}
+
+
+def _build_probe_result(call: Invocation, address: str, *, reachable: bool) -> KubeObject:
+    at: KubeObject = {
+        "lastProbed": format_timestamp(call.world.now(call.host) - timedelta(seconds=len(address)))
+    }
+    http, icmp = at | {"latency": 511_428}, at | {"latency": 203_847}
+    if not reachable:
+        why = "context deadline exceeded (Client.Timeout exceeded while awaiting headers)"
+        http = at | {"status": f'Get "http://{address}:4240/hello": {why}'}
+        icmp = at | {"status": "Connection timed out"}
+    path = {"http": http, "icmp": icmp, "ip": address}
+    return {"primary-address": path, "secondary-addresses": []}

@@ -1,0 +1,221 @@
+"""hubble v0.13.6 on the bastion, and what the relay answers it: protojson with proto names."""
+
+from collections.abc import Iterator
+from datetime import UTC, datetime, timedelta
+from itertools import cycle
+
+from rke2_acceptance.lab.api.objects import KubeObject
+from rke2_acceptance.lab.cluster.pod_index import is_pod_ready
+from rke2_acceptance.lab.components.cilium.cilium import (
+    HUBBLE_PORT,
+    is_pod_running,
+    iterate_cilium_pods,
+)
+from rke2_acceptance.lab.components.cilium.custom_resources import (
+    format_cilium_labels,
+    get_endpoint_id,
+    get_security_identity,
+    is_on_pod_network,
+)
+from rke2_acceptance.lab.components.cilium.flows import FLOW_BUFFER_CAPACITY, FlowEvent
+from rke2_acceptance.lab.components.program_helpers import format_compact_json, parse_go_flags
+from rke2_acceptance.lab.model import layout
+from rke2_acceptance.lab.model.host import LinkState
+from rke2_acceptance.lab.model.world import World
+from rke2_acceptance.lab.tools.call import Invocation, ParsedOptions, UsageError
+from rke2_acceptance.lab.tools.clocks import parse_time_interval
+
+# Every agent sees the kubelet's probes all the time, for longer than any ring buffer remembers.
+_FLOWS_PER_SECOND = 4
+_INITIAL_UPTIME = timedelta(hours=3)
+_DROP_EVENT, _TRACE_EVENT, _POLICY_DENIED = 1, 4, 133
+
+
+async def hubble(call: Invocation) -> int:
+    """`hubble version`, `status [-o json]`, `observe -o jsonpb [--since T] [-n NS] …`."""
+    valued = "--server -o|--output --since --last -n|--namespace --verdict"
+    options = parse_go_flags("hubble", call.arguments, "--all", valued)
+    world, as_json = call.world, options.get("-o") in ("json", "jsonpb")
+    if options.positional == ["version"]:
+        version = world.operations.versions["hubble-cli"]
+        call.print_lines(f"hubble {version}@HEAD-3e5d4a1 compiled with go1.22.5 on linux/amd64")
+        return 0
+    if options.positional not in (["status"], ["observe"]):
+        raise UsageError(f'unknown command "{" ".join(options.positional)}" for "hubble"')
+    server = options.get("--server") or "localhost:4245"
+    if why := _get_connection_error(world, server.replace("localhost", "127.0.0.1")):
+        return call.fail(f"failed to connect to '{server}': connection error: desc = \"{why}\"")
+    if not as_json and ("-o" in options or options.positional == ["observe"]):
+        raise UsageError("hubble: the lab prints JSON only, and the plain `status`")
+    if options.positional == ["observe"]:
+        _print_flows(call, options)
+    else:
+        _print_status(call, server, as_json=as_json)
+    return 0
+
+
+def _get_connection_error(world: World, server: str) -> str:
+    """Why there is no connection to the relay; empty if there is one."""
+    if server not in (f"127.0.0.1:{port}" for port in world.flows.forwarded_ports):
+        return f"transport: error while dialing: dial tcp {server}: connect: connection refused"
+    return (
+        ""
+        if _find_nodes_with_ready_pod(world, "hubble-relay")
+        else "error reading server preface: EOF"
+    )
+
+
+def _find_nodes_with_ready_pod(world: World, component: str) -> set[str]:
+    pods = iterate_cilium_pods(world.objects, component)
+    return {
+        pod["spec"].get("nodeName") for pod in pods if is_pod_running(pod) and is_pod_ready(pod)
+    }
+
+
+def _split_peers_by_availability(world: World) -> tuple[list[str], list[str]]:
+    """Return the nodes whose agent the relay can query, and the others' full names."""
+    known = [item["metadata"]["name"] for item in world.objects.iterate("CiliumNode")]
+    up = {name for name, host in world.hosts.items() if host.link is LinkState.UP}
+    dropped = {name for name, port in world.cilium.dropped_ports if port == HUBBLE_PORT}
+    asked = (
+        (up & _find_nodes_with_ready_pod(world, "cilium")) - world.flows.unavailable_nodes - dropped
+    )
+    missing = [f"default/{name}" for name in known if name not in asked]
+    return [name for name in known if name in asked], missing
+
+
+def _print_status(call: Invocation, server: str, *, as_json: bool) -> None:
+    flows, (asked, missing) = call.world.flows, _split_peers_by_availability(call.world)
+    uptime = (
+        (flows.frozen_since or datetime.now(UTC)) - call.world.seed.created_at + _INITIAL_UPTIME
+    ).total_seconds()
+    seen = int(uptime * _FLOWS_PER_SECOND * len(asked + missing)) + len(flows.events)
+    most, rate = (FLOW_BUFFER_CAPACITY + 1) * len(asked), float(_FLOWS_PER_SECOND * len(asked))
+    held = min(seen, most)
+    if as_json:
+        # 64-bit numbers are strings, and zeros and empty lists are left out.
+        long = {"num_flows": held, "max_flows": most, "seen_flows": seen, "uptime_ns": uptime * 1e9}
+        answer: KubeObject = {key: str(int(number)) for key, number in long.items() if number}
+        answer |= {"num_connected_nodes": len(asked), "num_unavailable_nodes": len(missing)}
+        answer |= {"unavailable_nodes": missing} if missing else {}
+        answer |= {"version": f"hubble-relay v{layout.CILIUM_VERSION}+gb9b8ea0"}
+        answer |= {"flows_rate": rate} if rate else {}
+        call.print_lines(format_compact_json(answer))
+        return
+    call.print_lines(f"Healthcheck (via {server}): Ok")
+    call.print_lines(f"Current/Max Flows: {held:,}/{most:,} ({100 * held / (most or 1):.2f}%)")
+    call.print_lines(f"Flows/s: {rate:.2f}\nConnected Nodes: {len(asked)}/{len(asked + missing)}")
+    if missing:
+        call.print_lines("\n  - ".join([f"Unavailable Nodes: {len(missing)}", *missing]))
+
+
+def _print_flows(call: Invocation, options: ParsedOptions) -> None:
+    world, now, (asked, missing) = (
+        call.world,
+        datetime.now(UTC),
+        _split_peers_by_availability(call.world),
+    )
+    since, space = options.get("--since"), options.get("-n")
+    begin = world.seed.created_at - _INITIAL_UPTIME
+    if since:
+        begin = max(begin, now - timedelta(seconds=parse_time_interval("hubble", since)))
+    last = (
+        int(options.get("--last") or (0 if since or "--all" in options else 20))
+        or FLOW_BUFFER_CAPACITY
+    )
+    end, found = world.flows.frozen_since or now, []
+    ticks = min(int((end - begin).total_seconds() * _FLOWS_PER_SECOND), last)
+    for node in () if world.flows.empty else asked:
+        # Ingress policy is enforced where the destination is.
+        own = [
+            e
+            for e in world.flows.events
+            if e.timestamp >= begin and _get_node_name(e.destination) == node
+        ]
+        events = sorted(
+            [*_generate_probe_events(world, node, end, ticks), *own],
+            key=lambda event: event.timestamp,
+        )
+        events = [event for event in events if options.get("--verdict") in (None, event.verdict)]
+        found += [event for event in events if space is None or _involves_namespace(event, space)][
+            -last:
+        ]
+    for event in sorted(found, key=lambda event: event.timestamp):
+        flow = _build_flow(world, event)
+        call.print_lines(
+            format_compact_json(
+                {"flow": flow, "node_name": flow["node_name"], "time": flow["time"]}
+            )
+        )
+    if missing:
+        state = {"node_status": {"state_change": "NODE_UNAVAILABLE", "node_names": missing}}
+        call.print_error(format_compact_json({**state, "time": _format_timestamp(now)}))
+
+
+def _generate_probe_events(
+    world: World, node: str, end: datetime, count: int
+) -> Iterator[FlowEvent]:
+    pods = (
+        pod
+        for pod in world.objects.iterate("Pod")
+        if _get_node_name(pod) == node and is_on_pod_network(pod)
+    )
+    for tick, pod in zip(range(1, count + 1), cycle(pods)):
+        yield FlowEvent(
+            end - timedelta(seconds=tick / _FLOWS_PER_SECOND), None, pod, "FORWARDED", "", 8080
+        )
+
+
+def _get_node_name(pod: KubeObject) -> str:
+    return str(pod["spec"].get("nodeName", ""))
+
+
+def _involves_namespace(event: FlowEvent, namespace: str) -> bool:
+    return any(
+        p and p["metadata"]["namespace"] == namespace for p in (event.source, event.destination)
+    )
+
+
+def _build_flow_endpoint(world: World, pod: KubeObject | None) -> KubeObject:
+    if pod is None:
+        return {"identity": 1, "labels": ["reserved:host"]}
+    space, labels = pod["metadata"]["namespace"], pod["metadata"].get("labels", {})
+    return {
+        "ID": get_endpoint_id(world.seed, pod),
+        "identity": get_security_identity(world.seed, space, labels),
+        "namespace": space,
+        "labels": format_cilium_labels(space, labels),
+        "pod_name": pod["metadata"]["name"],
+    }
+
+
+def _build_flow(world: World, event: FlowEvent) -> KubeObject:
+    time, reason, node = (
+        _format_timestamp(event.timestamp),
+        event.reason,
+        _get_node_name(event.destination),
+    )
+    ports = {
+        "source_port": 32_768 + event.timestamp.microsecond % 28_000,
+        "destination_port": event.port,
+    }
+    dropped = {"type": _DROP_EVENT, "sub_type": _POLICY_DENIED}
+    return {
+        "time": time,
+        "uuid": world.seed.derive_uuid("flow", time, node, event.destination["metadata"]["name"]),
+        "verdict": event.verdict,
+        **({"drop_reason": _POLICY_DENIED} if reason else {}),
+        "l4": {"TCP": {**ports, "flags": {"SYN": True}}},
+        "source": _build_flow_endpoint(world, event.source),
+        "destination": _build_flow_endpoint(world, event.destination),
+        "Type": "L3_L4",
+        "node_name": f"default/{node}",
+        "event_type": dropped if reason else {"type": _TRACE_EVENT},
+        "traffic_direction": "INGRESS",
+        **({"drop_reason_desc": reason} if reason else {"trace_observation_point": "TO_ENDPOINT"}),
+        "Summary": "TCP Flags: SYN",
+    }
+
+
+def _format_timestamp(timestamp: datetime) -> str:
+    return f"{timestamp:%Y-%m-%dT%H:%M:%S.%f}137Z"

@@ -1,0 +1,235 @@
+"""etcdctl 3.6.14, as it runs inside the etcd pod (captures: etcd-3.6.14.out)."""
+
+import re
+
+from rke2_acceptance.lab.api.objects import KubeObject
+from rke2_acceptance.lab.components.ceph.storage import encode_secret_for_etcd
+from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster, EtcdMember
+from rke2_acceptance.lab.components.pods.in_container import container_not_found_error
+from rke2_acceptance.lab.components.program_helpers import format_compact_json, parse_go_flags
+from rke2_acceptance.lab.tools.call import Invocation, ParsedOptions, UsageError
+
+_TLS_DIR = "/var/lib/rancher/rke2/server/tls/etcd"
+# What RKE2's static pod mounts; client.crt is on the host but not in the container (handbook 3.2).
+_MOUNTED_FILE_PATTERN = re.compile(
+    rf"{_TLS_DIR}/((server|peer)-ca\.crt|(peer-)?server-client\.(crt|key))"
+)
+_VALUE_OPTIONS = "--endpoints --cacert --cert --key -w|--write-out --command-timeout --dial-timeout"
+_DEADLINE_EXCEEDED = "context deadline exceeded"
+_QUOTA_BYTES = 2**31
+
+
+async def run_etcdctl_in_pod(call: Invocation, _pod: KubeObject) -> int:
+    """The same in the etcd pod of the host, if that runs."""
+    if "etcd" not in call.host.processes:
+        raise container_not_found_error("etcd")
+    return await etcdctl(call)
+
+
+async def etcdctl(call: Invocation) -> int:
+    """`member list`, `endpoint health`, `endpoint status`, `get` of a Secret."""
+    flags = "--cluster --print-value-only --hex"
+    options = parse_go_flags("etcdctl", call.arguments, flags, f"{_VALUE_OPTIONS} --consistency")
+    for path in map(options.get, ("--cert", "--key", "--cacert")):
+        if path is not None and not _MOUNTED_FILE_PATTERN.fullmatch(path):
+            return call.fail(f"Error: open {path}: no such file or directory", 128)
+    form = options.get("-w") or "simple"
+    if form not in ("simple", "json"):
+        raise UsageError(f"Error: unknown output format: {form}", 4)
+    endpoint = options.get("--endpoints") or "127.0.0.1:2379"
+    cluster = call.world.get_etcd_cluster(call.host)
+    if "etcd" not in call.host.processes or cluster is None:
+        why = (
+            'latest balancer error: connection error: desc = "transport: Error while dialing: '
+            f'dial tcp {endpoint.rpartition("//")[2]}: connect: connection refused"'
+        )
+        return _fail_with_timeout(call, "Cluster/MemberList", why)
+    return _run_subcommand(call, options, cluster, endpoint, form)
+
+
+def _run_subcommand(
+    call: Invocation,
+    options: ParsedOptions,
+    cluster: EtcdCluster,
+    endpoint: str,
+    output_format: str,
+) -> int:
+    own = cluster.list_members_on(call.host.name)[0]
+    # Members that never started have no client URL and are silently left out.
+    everyone = [(member.client_url, member) for member in cluster.members if member.started]
+    asked = everyone if "--cluster" in options else [(endpoint, own)]
+    reads = cluster.has_quorum or options.get("--consistency") == "s"
+    match options.positional:
+        case ["member", "list"]:
+            if not reads:
+                return _fail_with_timeout(call, "Cluster/MemberList")
+            return _print_member_list(
+                call, cluster, own, output_format, hexadecimal="--hex" in options
+            )
+        case _ if "--hex" in options:
+            raise UsageError("etcdctl: the lab knows --hex for `member list` only")
+        case ["endpoint", "health"] if "--cluster" in options and not cluster.has_quorum:
+            _log_retry_warning(call, "Cluster/MemberList")
+            text = "failed to fetch endpoints from etcd cluster member list"
+            return call.fail(f"Error: {text}: {_DEADLINE_EXCEEDED}")
+        case ["endpoint", "health"]:
+            return _print_endpoint_health(call, cluster, asked, output_format)
+        case ["endpoint", "status"]:
+            return _print_endpoint_status(call, cluster, asked, output_format)
+        case ["get", key] if output_format == "simple":
+            return (
+                _print_secret_value(call, cluster, key, options)
+                if reads
+                else _fail_with_timeout(call, "KV/Range")
+            )
+    said = f'Error: unknown command "{" ".join(options.positional)}" for "etcdctl"'
+    raise UsageError(f"{said}\nRun 'etcdctl --help' for usage.")
+
+
+def _log_retry_warning(call: Invocation, method: str, error: str = _DEADLINE_EXCEEDED) -> None:
+    line = {
+        "level": "warn",
+        "ts": f"{call.world.now(call.host):%Y-%m-%dT%H:%M:%S.%fZ}",
+        "logger": "etcd-client",
+        "caller": "v3@v3.6.14/retry_interceptor.go:68",
+        "msg": "retrying of unary invoker failed",
+        "target": "etcd-endpoints://0x9aad2170780/127.0.0.1:2379",
+        "method": f"/etcdserverpb.{method}",
+        "attempt": 0,
+        "error": f"rpc error: code = DeadlineExceeded desc = {error}",
+    }
+    call.print_error(format_compact_json(line))
+
+
+def _fail_with_timeout(call: Invocation, method: str, error: str = _DEADLINE_EXCEEDED) -> int:
+    _log_retry_warning(call, method, error)
+    return call.fail(f"Error: {_DEADLINE_EXCEEDED}")
+
+
+def _omit_empty(**fields: object) -> KubeObject:
+    """Go leaves out the fields that are empty."""
+    return {key: value for key, value in fields.items() if value}
+
+
+def _print_member_list(
+    call: Invocation,
+    cluster: EtcdCluster,
+    local_member: EtcdMember,
+    output_format: str,
+    *,
+    hexadecimal: bool,
+) -> int:
+    def shown(number: int) -> int | str:
+        return f"{number:x}" if hexadecimal else number
+
+    rows = []
+    for each in cluster.members:
+        name, url = (each.name, each.client_url) if each.started else ("", "")
+        urls = {"peerURLs": [each.peer_url], "clientURLs": url and [url]}
+        flagged = each.learner and not hexadecimal  # 3.6's hexadecimal printer leaves it out.
+        rows.append(_omit_empty(ID=shown(each.id), name=name, **urls, isLearner=flagged))
+        if output_format == "simple":
+            state, learner = (
+                "started" if each.started else "unstarted",
+                format_compact_json(each.learner),
+            )
+            call.print_lines(f"{each.id:x}, {state}, {name}, {each.peer_url}, {url}, {learner}")
+    if output_format == "json":
+        ids = {"cluster_id": shown(cluster.id), "member_id": shown(local_member.id)}
+        call.print_lines(
+            format_compact_json({"header": ids | {"raft_term": cluster.term}, "members": rows})
+        )
+    return 0
+
+
+def _print_endpoint_health(
+    call: Invocation,
+    cluster: EtcdCluster,
+    endpoints: list[tuple[str, EtcdMember]],
+    output_format: str,
+) -> int:
+    rows: list[KubeObject] = []
+    for endpoint, member in endpoints:
+        error = cluster.alarm and f"Active Alarm(s): {cluster.alarm} "
+        if member.node not in cluster.alive_nodes or not cluster.has_quorum:
+            error = _DEADLINE_EXCEEDED
+            _log_retry_warning(call, "KV/Range")
+        elif member.learner:
+            error = "rpc error: code = Unavailable desc = etcdserver: rpc not supported for learner"
+        took = "5.000758050s" if error else f"{2.1 + member.id % 900 / 1000:.6f}ms"
+        rows.append(
+            {"endpoint": endpoint, "health": not error} | _omit_empty(took=took, error=error)
+        )
+    if output_format == "json":
+        call.print_lines(format_compact_json(rows))
+    for row in rows if output_format == "simple" else ():
+        who = row["endpoint"]
+        if row["health"]:
+            call.print_lines(
+                f"{who} is healthy: successfully committed proposal: took = {row['took']}"
+            )
+        else:
+            call.print_error(f"{who} is unhealthy: failed to commit proposal: {row['error']}")
+    return 0 if all(row["health"] for row in rows) else call.fail("Error: unhealthy cluster")
+
+
+def _print_endpoint_status(
+    call: Invocation,
+    cluster: EtcdCluster,
+    endpoints: list[tuple[str, EtcdMember]],
+    output_format: str,
+) -> int:
+    rows = []
+    leader, index, size = (
+        cluster.leader,
+        cluster.revision + 220,
+        _QUOTA_BYTES * cluster.quota_used_percent // 100,
+    )
+    for endpoint, member in endpoints:
+        if member.node not in cluster.alive_nodes:
+            _log_retry_warning(call, "Maintenance/Status")
+            call.print_error(
+                f"Failed to get the status of endpoint {endpoint} ({_DEADLINE_EXCEEDED})"
+            )
+            continue
+        ids = {"cluster_id": cluster.id, "member_id": member.id}
+        status = _omit_empty(
+            header=ids | {"revision": cluster.revision, "raft_term": cluster.term},
+            version="3.6.14",
+            dbSize=size or 4718624,
+            leader=leader and leader.id,
+            raftIndex=index,
+            raftTerm=cluster.term,
+            raftAppliedIndex=index,
+            errors=([] if leader else ["etcdserver: no leader"])
+            + ([f"memberID:{member.id} alarm:{cluster.alarm} "] if cluster.alarm else []),
+            dbSizeInUse=size or 2310144,
+            storageVersion="3.6.0",
+            dbSizeQuota=_QUOTA_BYTES,
+            isLearner=member.learner,
+        )
+        rows.append({"Endpoint": endpoint, "Status": status | {"downgradeInfo": {}}})
+        if output_format == "simple":
+            call.print_lines(
+                f"{endpoint}, {member.id:x}, 3.6.14, 3.6.0, 4.7 MB, 2.3 MB, 52%, 2.1 GB, "
+                f"{format_compact_json(member is leader)}, {format_compact_json(member.learner)}, "
+                f"{cluster.term}, {index}, {index}, , , false"
+            )
+    if output_format == "json":
+        call.print_lines(format_compact_json(rows or None))
+    return int(len(rows) < len(endpoints))
+
+
+def _print_secret_value(
+    call: Invocation, cluster: EtcdCluster, key: str, options: ParsedOptions
+) -> int:
+    """A missing key is no error, and prints nothing."""
+    place = re.fullmatch(r"/registry/secrets/([^/]+)/([^/]+)", key)
+    if place is None:
+        raise UsageError(f"etcdctl: the lab has the values of Secrets only, not {key}")
+    secret = call.world.get_cluster_store(cluster).peek("Secret", place[1], place[2])
+    if secret and (value := encode_secret_for_etcd(call.world, secret)):
+        if "--print-value-only" not in options:
+            call.print_lines(key)
+        call.write(value + b"\n")
+    return 0

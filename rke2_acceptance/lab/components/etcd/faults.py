@@ -1,0 +1,98 @@
+"""Faults of etcd."""
+
+from rke2_acceptance.lab.components.etcd.etcd import EtcdMember, build_etcd_cluster
+from rke2_acceptance.lab.faults.registry import FaultError, fault, require_host
+from rke2_acceptance.lab.model import actions
+from rke2_acceptance.lab.model.world import World
+
+
+@fault("etcd-member-down", "etcd is dead on the node; its member still prints `started`")
+def inject_etcd_member_down(world: World, node: str) -> None:
+    """The static pod's object stays Running."""
+    actions.stop_processes(require_host(world, node), "etcd")
+
+
+@fault("etcd-quorum-lost", "etcd is dead on these nodes, two of three")
+def inject_etcd_quorum_lost(world: World, nodes: list[str] | None = None) -> None:
+    """Lists and writes time out."""
+    for name in nodes or [machine.name for machine in world.layout.control_planes[1:]]:
+        actions.stop_processes(require_host(world, name), "etcd")
+
+
+@fault("etcd-learner", "the node's member is a learner; without a node, a fourth member is one")
+def inject_etcd_learner(world: World, node: str | None = None) -> None:
+    """A member without a vote."""
+    for member in _find_or_add_member(world, node):
+        member.learner = True
+
+
+@fault("etcd-unstarted", "a member was added and never started")
+def inject_etcd_unstarted(world: World, node: str | None = None) -> None:
+    """Empty name; missing in `endpoint health --cluster`."""
+    for member in _find_or_add_member(world, node):
+        member.started = False
+
+
+@fault("etcd-extra-member", "a fourth voting member that is dead")
+def inject_etcd_extra_member(world: World) -> None:
+    """A node that left without being removed."""
+    _find_or_add_member(world, None)
+
+
+@fault("etcd-member-missing", "the node's member was removed; its process goes on alone")
+def inject_etcd_member_missing(world: World, node: str) -> None:
+    """The others count one less."""
+    _move_to_new_cluster(world, [node], "left alone")
+
+
+@fault(
+    "etcd-two-clusters",
+    "these nodes form a second cluster; every side lists only its own members as started",
+)
+def inject_etcd_two_clusters(world: World, nodes: list[str]) -> None:
+    """Two cluster ids, all healthy (rke2#2858)."""
+    if world.etcd:
+        _move_to_new_cluster(world, nodes, "second")
+
+
+@fault(
+    "etcd-split-brain",
+    "these nodes run on their old database: they list all three members, under another cluster id",
+)
+def inject_etcd_split_brain(world: World, nodes: list[str]) -> None:
+    """All three readyz say ok; only the cluster id differs (measured: real-run 13)."""
+    if world.etcd:
+        _move_to_new_cluster(world, nodes, "old")
+        old = world.etcd[-1] = build_etcd_cluster(world.seed, "old", world.layout.control_planes)
+        # A member of the old cluster on a node that left it is dead there, yet listed as started.
+        for node in {member.node for member in old.members}.difference(nodes):
+            old.detach_node(node)
+
+
+@fault("etcd-alarm", "etcd has an alarm (NOSPACE, CORRUPT): health is false everywhere")
+def inject_etcd_alarm(world: World, alarm: str = "NOSPACE") -> None:
+    """The database is full."""
+    if alarm not in ("NOSPACE", "CORRUPT"):
+        raise FaultError(f"`alarm` is NOSPACE or CORRUPT, not `{alarm}`")
+    for cluster in world.etcd:
+        cluster.alarm = alarm
+
+
+def _move_to_new_cluster(world: World, nodes: list[str], key: str) -> None:
+    machines = tuple(require_host(world, name).machine for name in nodes)
+    for first in world.etcd[:1]:
+        first.members = [member for member in first.members if member.node not in nodes]
+    world.etcd.append(build_etcd_cluster(world.seed, key, machines))
+
+
+def _find_or_add_member(world: World, node: str | None) -> list[EtcdMember]:
+    """The node's member, or a fourth one that is added; none before there is a cluster."""
+    if not world.etcd:
+        return []
+    cluster = world.etcd[0]
+    if node is not None:
+        return cluster.list_members_on(require_host(world, node).name)
+    number = world.seed.derive_integer("etcd", "stranger", str(cluster.id))
+    name = f"rke-cp04-{world.seed.derive_hex('stranger', digits=8)}"
+    cluster.members.append(EtcdMember(number, name, "rke-cp04", "10.72.0.24"))
+    return cluster.members[-1:]

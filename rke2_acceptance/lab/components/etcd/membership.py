@@ -1,0 +1,176 @@
+"""Which etcd member a server is when it starts: its old one, a new one, or none."""
+
+import math
+from functools import partial
+
+from rke2_acceptance.lab.api.new_cluster import populate_new_cluster
+from rke2_acceptance.lab.api.objects import ObjectStore
+from rke2_acceptance.lab.components.etcd import databases
+from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster, EtcdMember
+from rke2_acceptance.lab.components.program_helpers import format_compact_json
+from rke2_acceptance.lab.model import journal, layout
+from rke2_acceptance.lab.model.host import Host
+from rke2_acceptance.lab.model.injected_faults import RejoinOutcome
+from rke2_acceptance.lab.model.world import SERVER_UNIT, SUPERVISOR_PORT, TcpOutcome, World
+
+
+async def start_etcd_member(world: World, host: Host) -> bool:
+    """Start the member that the database names, or become another one; false when it dies."""
+    database = databases.read_database(host)
+    if database is None:
+        return await _start_without_database(world, host)
+    if database in (databases.TRUNCATED_CONTENT, databases.CORRUPT_CONTENT):
+        return await _fail_on_corrupt_database(world, host, database)
+    known = [(cluster, member) for cluster in world.etcd for member in cluster.members]
+    own = [each for each in known if databases.encode_member_identity(*each) == database]
+    own += [(cluster, member) for cluster, member in known if member.node == host.name]
+    if not own:
+        text = "the member has been permanently removed from the cluster"
+        line = format_compact_json({"level": "warn", "msg": "server error", "error": text})
+        journal.write_etcd_log(world, host, line, new_container=True)
+        journal.write_rke2_journal_entry(world, host, "error", "etcd exited: server is stopping")
+        return False
+    cluster, member = own[0]
+    journal.write_rke2_journal_entry(
+        world, host, "info", "Starting etcd for existing cluster member"
+    )
+    _run_member_on_host(world, host, member)
+    if member.learner:
+        await _promote_learner(world, host, member)
+    if cluster is not world.etcd[0]:
+        line = (
+            '{"level":"error","caller":"rafthttp/util.go:99","msg":"request sent was ignored due '
+            f'to cluster ID mismatch","remote-peer-cluster-id":"{world.etcd[0].id:x}",'
+            f'"local-member-cluster-id":"{cluster.id:x}"}}'
+        )
+        journal.write_etcd_log(world, host, line)
+    return True
+
+
+async def _start_without_database(world: World, host: Host) -> bool:
+    how = world.faults.rejoin_outcomes.get(host.name, RejoinOutcome.SUCCESS)
+    for old in world.etcd[1:] if how is RejoinOutcome.OLD_DATABASE else ():
+        if former := _find_member_by_address(old, host):
+            databases.create_database(host, old, former)
+            _run_member_on_host(world, host, former)
+            return True
+    if not is_bootstrap_server(host) and how is not RejoinOutcome.SEPARATE_CLUSTER:
+        return await _join_cluster(world, host, how)
+    # A cluster of one, empty but for what every API server makes itself.
+    world.serial += 1
+    key = f"alone {host.name} {world.serial}"
+    cluster = EtcdCluster(
+        world.seed.derive_integer("etcd", key), 2, 4, key=key, objects=ObjectStore()
+    )
+    world.etcd.insert(0 if is_bootstrap_server(host) else len(world.etcd), cluster)
+    journal.write_rke2_journal_entry(
+        world, host, "info", "Starting etcd for new cluster, cluster-reset=false"
+    )
+    _run_member_on_host(world, host, _add_member(world, host, cluster, learner=False))
+    populate_new_cluster(world, host, cluster)
+    return True
+
+
+def _find_member_by_address(cluster: EtcdCluster, host: Host) -> EtcdMember | None:
+    address = host.machine.address
+    return next((each for each in cluster.members if each.address == address), None)
+
+
+def is_learner(world: World, host: Host) -> bool:
+    """Whether the host's member is a learner still."""
+    return next(
+        (member.learner for each in world.etcd for member in each.list_members_on(host.name)), False
+    )
+
+
+def _run_member_on_host(world: World, host: Host, member: EtcdMember) -> None:
+    """The member is this host's from now on; whatever it was before is dead."""
+    if "etcd" in host.processes and member.node == host.name:
+        return
+    for each in world.etcd:
+        each.detach_node(host.name)
+    member.node = host.name
+    host.processes |= {"etcd"}
+    line = '{"level":"info","caller":"embed/etcd.go:323","msg":"starting an etcd server"}'
+    journal.write_etcd_log(world, host, line, new_container=True)
+    world.timeline.notify_watchers()
+
+
+async def _join_cluster(world: World, host: Host, mode: RejoinOutcome) -> bool:
+    """Ask the server behind the VIP to be taken in, first as a learner."""
+    log, url = partial(journal.write_rke2_journal_entry, world, host), f"{layout.VIP}:9345"
+    if _find_joinable_cluster(world, host) is None or mode is RejoinOutcome.NO_SERVER_FOUND:
+        why = f"dial tcp {url}: connect: connection refused"
+        log("error", f'Failed to get CA certs: Get "https://{url}/cacerts": {why}')
+    while (
+        cluster := _find_joinable_cluster(world, host)
+    ) is None or mode is RejoinOutcome.NO_SERVER_FOUND:
+        await world.timeline.sleep(world.delays.join_retry)
+    if _find_member_by_address(cluster, host):
+        why = "duplicate node name found, please use a unique name for this node"
+        log("error", f'Shutdown request received: "etcd cluster join failed: {why}"')
+        return False
+    member = _add_member(world, host, cluster, learner=True)
+    log("info", f"Adding member {member.name}={member.peer_url} to etcd cluster")
+    _run_member_on_host(world, host, member)
+    why = "context deadline exceeded"
+    log("error", f"Failed to check local etcd status for learner management: {why}")
+    await _promote_learner(world, host, member)
+    return True
+
+
+def _find_joinable_cluster(world: World, host: Host) -> EtcdCluster | None:
+    reached = world.connect(host, layout.VIP, SUPERVISOR_PORT)
+    if (
+        reached.outcome is not TcpOutcome.OPEN
+        or reached.host is None
+        or not world.is_api_ready(reached.host)
+    ):
+        return None
+    cluster = world.get_etcd_cluster(reached.host)
+    busy = cluster is None or any(member.learner for member in cluster.members)
+    return None if busy else cluster
+
+
+def _add_member(world: World, host: Host, cluster: EtcdCluster, *, learner: bool) -> EtcdMember:
+    """Add a member to the cluster, with its database on the host."""
+    world.serial += 1
+    number = world.seed.derive_integer("etcd", cluster.key, host.name, str(world.serial))
+    member = EtcdMember(
+        number, generate_member_name(world, host), host.name, host.machine.address, learner
+    )
+    cluster.members = sorted([*cluster.members, member], key=lambda each: each.id)
+    databases.create_database(host, cluster, member)
+    return member
+
+
+def generate_member_name(world: World, host: Host) -> str:
+    """A name for the host's member that changes with the world's serial number."""
+    return (
+        f"{host.name}-{world.seed.derive_hex('etcd name', host.name, str(world.serial), digits=8)}"
+    )
+
+
+async def _promote_learner(world: World, host: Host, member: EtcdMember) -> None:
+    stays = world.faults.rejoin_outcomes.get(host.name) is RejoinOutcome.STAYS_LEARNER
+    await world.timeline.sleep(math.inf if stays else world.delays.learner_promotion)
+    member.learner = False
+    world.timeline.notify_watchers()
+
+
+def is_bootstrap_server(host: Host) -> bool:
+    """Whether the host's config.yaml names no server to join."""
+    return b"\nserver:" not in b"\n" + host.files.read("/etc/rancher/rke2/config.yaml")
+
+
+async def _fail_on_corrupt_database(world: World, host: Host, content: bytes) -> bool:
+    text = "Failed to test etcd connection: failed to get etcd status: context deadline exceeded"
+    while content == databases.CORRUPT_CONTENT:
+        journal.write_rke2_journal_entry(world, host, "info", text)
+        await world.timeline.sleep(world.delays.server_restart)
+    journal.write_journal_entry(world, host, SERVER_UNIT, "unexpected fault address 0x7f47cc095000")
+    journal.write_journal_entry(world, host, SERVER_UNIT, "fatal error: fault")
+    journal.write_journal_entry(
+        world, host, SERVER_UNIT, "[signal SIGBUS: bus error code=0x2 addr=0x7f47cc095000]"
+    )
+    return False

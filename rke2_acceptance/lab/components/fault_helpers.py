@@ -1,0 +1,22 @@
+"""Short forms for faults: one that only sets values, a parameter that has few choices."""
+
+from collections.abc import Collection
+
+from rke2_acceptance.lab.faults.registry import FaultError, fault
+from rke2_acceptance.lab.model.world import World
+
+
+def register_simple_fault(world_attribute: str, name: str, summary: str, **values: object) -> None:
+    """Register a fault without parameters, which sets attributes of that part of the world."""
+
+    @fault(name, summary)
+    def apply(world: World) -> None:
+        for key, value in values.items():
+            setattr(getattr(world, world_attribute), key, value)
+
+
+def require_choice(parameter: str, value: str, choices: Collection[str]) -> str:
+    """The parameter's value; a FaultError if it is none of the choices."""
+    if value not in choices:
+        raise FaultError(f"`{parameter}` is one of {', '.join(choices)}, not `{value}`")
+    return value

@@ -1,0 +1,88 @@
+"""The programs that a health run calls on a node, and etcd's metrics."""
+
+import json
+from datetime import timedelta
+
+from cryptography import x509
+
+from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster
+from rke2_acceptance.lab.model.filesystem import FileError
+from rke2_acceptance.lab.tools.call import Invocation, UsageError
+
+
+def run_certificate_check(call: Invocation, data_dir: str) -> int:
+    """`rke2 certificate check --output json`, with some of its rows."""
+    names = ["client-kubelet", "serving-kubelet"]
+    if call.files.exists(f"{data_dir}/server/tls"):
+        names += ["client-admin", "serving-kube-apiserver", "peer-server-client"]
+    days = call.world.faults.certificate_days.get(call.host.name, 364)
+    status = "OK" if days > 120 else "WARNING" if days > 0 else "EXPIRED"
+    end = f"{call.world.now() + timedelta(days=days):%Y-%m-%dT%H:%M:%SZ}"
+    rows = [{"Filename": f"{each}.crt", "ExpiryTime": end, "Status": status} for each in names]
+    call.print_lines(json.dumps({"Certificates": rows}))
+    return 0
+
+
+def render_etcd_metrics(cluster: EtcdCluster, node: str) -> str:
+    """Return the metrics of that node's member, which has a fast disk."""
+    lines = [
+        f'etcd_disk_{name}_duration_seconds_bucket{{le="{bound}"}} {count}'
+        for name in ("backend_commit", "wal_fsync")
+        for bound, count in ((0.002, 7100), (0.004, 9950), (0.008, 9999), ("+Inf", 10000))
+    ]
+    leader, size = cluster.leader, 2**31 * cluster.quota_used_percent // 100
+    lines += [
+        f"etcd_mvcc_db_total_size_in_bytes {size or 4718624}",
+        f"etcd_mvcc_db_total_size_in_use_in_bytes {size or 2310144}",
+        f"etcd_server_has_leader {int(leader is not None)}",
+        f"etcd_server_is_leader {int(leader is not None and leader.node == node)}",
+        "etcd_server_leader_changes_seen_total 1",
+        "etcd_server_proposals_failed_total 0",
+        "etcd_server_quota_backend_bytes 2.147483648e+09",
+        "etcd_server_slow_apply_total 0",
+    ]
+    return "\n".join([*lines, ""])
+
+
+def render_etcd_health(cluster: EtcdCluster) -> tuple[int, str]:
+    """Return the status and the body of `/health` on a member's metrics port."""
+    reason = "" if cluster.leader else "RAFT NO LEADER"
+    reason = f"ALARM {cluster.alarm}" if cluster.alarm else reason
+    body = {"health": "false" if reason else "true", "reason": reason}
+    return 503 if reason else 200, json.dumps(body, separators=(",", ":"))
+
+
+async def openssl(call: Invocation) -> int:
+    """`s_client` to the node's own supervisor, and `x509 -noout -enddate [-in FILE]`."""
+    if call.arguments[:1] == ("s_client",):
+        if "supervisor" not in call.host.processes:
+            return 1
+        call.write(
+            call.world.pki.issue_serving_certificate(call.host.name, ("127.0.0.1",)).certificate
+        )
+        return 0
+    if call.arguments[:3] != ("x509", "-noout", "-enddate"):
+        raise UsageError("openssl: the lab tells when a certificate ends, and no more")
+    try:
+        path = call.arguments[4:]
+        text = call.files.read(path[0], call.user) if path else await call.streams.stdin.read()
+        end = x509.load_pem_x509_certificate(text).not_valid_after_utc
+    except (FileError, ValueError):
+        return call.fail("Unable to load certificate")
+    call.print_lines(f"notAfter={end:%b %e %H:%M:%S %Y} GMT")
+    return 0
+
+
+async def timedatectl(call: Invocation) -> None:
+    """A clock that a fault has set is not synchronized."""
+    if call.arguments != ("show", "-p", "NTPSynchronized", "--value"):
+        raise UsageError("timedatectl: the lab shows NTPSynchronized only")
+    call.print_lines("no" if call.host.clock_offset else "yes")
+
+
+async def nice(call: Invocation) -> int:
+    """`nice -n N COMMAND…`: the lab has no priorities."""
+    return await call.shell.execute(call.arguments[2:], call.streams)
+
+
+ionice = nice

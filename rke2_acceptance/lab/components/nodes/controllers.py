@@ -1,0 +1,171 @@
+"""What etcd's leader and the controllers do about members and nodes that come and go."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.lab.api.builders import format_timestamp
+from rke2_acceptance.lab.cluster import nodes
+
+if TYPE_CHECKING:
+    from rke2_acceptance.lab.api.objects import KubeObject
+    from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster
+    from rke2_acceptance.lab.model.host import Host
+    from rke2_acceptance.lab.model.world import World
+
+
+@dataclass(slots=True)
+class NodeControllers:
+    """Writes only changes: what a scenario put there stays until the state behind it changes.
+
+    `rebooted_hosts` are machines that have booted, whose nodes are brought back elsewhere.
+    """
+
+    rebooted_hosts: set[str] = field(default_factory=set)
+    _member_statuses: dict[tuple[str, str], tuple[str, str]] = field(default_factory=dict)
+    _reported_kubelet_up: dict[tuple[str, str], bool] = field(default_factory=dict)
+    _previous_ready_conditions: dict[tuple[str, str], KubeObject] = field(default_factory=dict)
+    _kubelet_up: dict[str, bool] = field(default_factory=dict)
+    _pending_updates: set[tuple[str, ...]] = field(default_factory=set)
+
+    def start(self, world: World) -> None:
+        """Take the present state as written, and the present leaders as elected."""
+        for cluster in world.etcd:
+            leader = world.refresh_live_members(cluster).leader
+            if cluster.leader_node not in cluster.alive_nodes:
+                cluster.leader_node = leader.node if leader else ""
+            for host in world.control_planes:
+                self._member_statuses[cluster.key, host.name] = _get_member_status(cluster, host)
+            self._reported_kubelet_up |= {
+                (cluster.key, name): host.is_kubelet_reporting for name, host in world.hosts.items()
+            }
+        self._kubelet_up = {host.name: host.is_kubelet_reporting for host in world.hosts.values()}
+
+    def reconcile(self, world: World) -> None:
+        """Elect where a leader died; write, after a while, what has changed."""
+        for host in world.hosts.values():
+            self._track_kubelet_state(world, host)
+        for cluster in list(world.etcd):
+            _elect_leader(world, world.refresh_live_members(cluster))
+            if not cluster.has_quorum:
+                continue
+            for host in world.control_planes:
+                if self._member_statuses.get((cluster.key, host.name)) != _get_member_status(
+                    cluster, host
+                ):
+                    self._schedule_update(
+                        world,
+                        world.delays.voter_condition_update,
+                        ("member", cluster.key, host.name),
+                    )
+            for host in world.hosts.values():
+                if (
+                    self._reported_kubelet_up.get((cluster.key, host.name), True)
+                    != host.is_kubelet_reporting
+                ):
+                    wait = (
+                        world.delays.voter_condition_update
+                        if host.is_kubelet_reporting
+                        else world.delays.node_monitor_grace
+                    )
+                    self._schedule_update(world, wait, ("kubelet", cluster.key, host.name))
+
+    def _track_kubelet_state(self, world: World, host: Host) -> None:
+        """Remember when a kubelet falls silent, and when it speaks again."""
+        if self._kubelet_up.get(host.name) == host.is_kubelet_reporting:
+            return
+        self._kubelet_up[host.name] = host.is_kubelet_reporting
+        if host.is_kubelet_reporting:
+            host.kubelet_started_at = world.now(host)
+            world.cluster.resume_kubelet(host)
+        else:
+            host.kubelet_stopped_at = world.now(host)
+
+    def _schedule_update(self, world: World, delay: float, update: tuple[str, ...]) -> None:
+        if update in self._pending_updates:
+            return
+
+        def fire() -> None:
+            self._pending_updates.discard(update)
+            kind, key, name = update
+            cluster = next((each for each in world.etcd if each.key == key), None)
+            if cluster is not None and world.refresh_live_members(cluster).has_quorum:
+                write = (
+                    self._update_voter_condition
+                    if kind == "member"
+                    else self._update_ready_condition
+                )
+                write(world, cluster, world.hosts[name])
+
+        self._pending_updates.add(update)
+        world.timeline.call_later(delay, fire)
+
+    def _update_voter_condition(self, world: World, cluster: EtcdCluster, host: Host) -> None:
+        store = world.get_cluster_store(cluster)
+        member, reason = self._member_statuses[cluster.key, host.name] = _get_member_status(
+            cluster, host
+        )
+        voter = reason == "MemberNotLearner"
+        condition = {
+            "type": "EtcdIsVoter",
+            "status": str(voter),
+            "reason": reason,
+            "message": f"Node is {'a' if voter else 'not a'} voting member of the etcd cluster",
+            "lastTransitionTime": format_timestamp(datetime.now(UTC)),
+        }
+        patch: KubeObject = {"status": {"conditions": [condition]}}
+        if member:
+            patch["metadata"] = {"annotations": {"etcd.rke2.cattle.io/node-name": member}}
+        if store.peek("Node", "", host.name):
+            store.merge("Node", "", host.name, patch)
+
+    def _update_ready_condition(self, world: World, cluster: EtcdCluster, host: Host) -> None:
+        store, key = world.get_cluster_store(cluster), (cluster.key, host.name)
+        node = store.get("Node", "", host.name)
+        if node is None or self._reported_kubelet_up.get(key, True) == host.is_kubelet_reporting:
+            return
+        self._reported_kubelet_up[key] = host.is_kubelet_reporting
+        if not host.is_kubelet_reporting:
+            conditions = node["status"]["conditions"]
+            self._previous_ready_conditions[key] = next(
+                (each for each in conditions if each["type"] == "Ready"), {}
+            )
+            nodes.mark_node_unreachable(world, store, host.name)
+            return
+        before = self._previous_ready_conditions.pop(key, {})
+        if host.name in self.rebooted_hosts:
+            # A machine that booted says step by step what it is again.
+            return
+        if before.get("status") == "True":
+            nodes.mark_node_ready(world, store, host.name)
+        else:
+            why = {name: str(before[name]) for name in ("message", "reason") if name in before}
+            nodes.mark_node_not_ready(world, store, host.name, **why)
+        nodes.restore_pod_readiness(world, store, host.name)
+
+
+def _elect_leader(world: World, cluster: EtcdCluster) -> None:
+    if cluster.leaderless or not cluster.has_quorum or cluster.leader_node in cluster.alive_nodes:
+        return
+    first = not cluster.leader_node
+    cluster.leaderless = True
+
+    def elected() -> None:
+        cluster.leaderless = False
+        cluster.term += 1
+        leader = world.refresh_live_members(cluster).leader
+        cluster.leader_node = leader.node if leader else ""
+
+    if first or world.timeline.call_later(world.delays.etcd_election, elected) is None:
+        elected()
+
+
+def _get_member_status(cluster: EtcdCluster, host: Host) -> tuple[str, str]:
+    """What the leader sees of a node: its member's name and state."""
+    member = next((each for each in cluster.members if each.node == host.name), None)
+    if member is None:
+        return "", "NotAMember"
+    state = "MemberIsLearner" if member.learner else "MemberNotLearner"
+    return member.name, state if host.name in cluster.alive_nodes else "Unhealthy"

@@ -1,0 +1,123 @@
+"""rke2-server as it starts, joins, fails and starts again (facts/real-run, Restore and Quorum)."""
+
+import asyncio
+import math
+from dataclasses import replace
+from functools import partial
+
+from rke2_acceptance.lab.components.etcd import databases, membership
+from rke2_acceptance.lab.components.nodes.drop_ins import run_start_preconditions
+from rke2_acceptance.lab.model import journal, layout
+from rke2_acceptance.lab.model.host import Host
+from rke2_acceptance.lab.model.injected_faults import RejoinOutcome, RepeatedLogLine
+from rke2_acceptance.lab.model.world import SERVER_UNIT, World
+
+# What the unit itself runs. `KillMode=process`: the containers outlive it, etcd and the API too.
+UNIT_PROCESSES = frozenset({"supervisor", "kubelet", "containerd"})
+API_PROCESSES = frozenset(
+    {"kube-apiserver", "kube-controller-manager", "kube-scheduler", "cloud-controller-manager"}
+)
+STATIC_POD_PROCESSES = API_PROCESSES | {"etcd", "kube-proxy"}
+AGENT_PROCESSES = frozenset({"kubelet", "containerd", "kube-proxy"})
+
+
+def start_rke2_server(world: World, host: Host) -> asyncio.Task[int]:
+    """`systemctl start rke2-server`; the task ends when the unit is active, with status 0."""
+    if host.jobs.server_start_task is not None and not host.jobs.server_start_task.done():
+        return host.jobs.server_start_task
+    unit = host.units[SERVER_UNIT].as_running(world.now(host), 4711)
+    host.units[SERVER_UNIT] = replace(unit, active="activating", sub="start", restarts=0)
+    _log_systemd_message(world, host, "Starting {}...")
+    task = host.jobs.server_start_task = world.timeline.start_task(
+        _restart_until_started(world, host)
+    )
+    world.timeline.notify_watchers()
+    return task
+
+
+def stop_rke2_server(world: World, host: Host) -> None:
+    """`systemctl stop rke2-server`: supervisor and kubelet end, the containers go on."""
+    if host.jobs.server_start_task is not None:
+        host.jobs.server_start_task.cancel()
+        host.jobs.server_start_task = None
+    if host.units[SERVER_UNIT].active != "inactive":
+        _log_systemd_message(world, host, "Stopping {}...")
+        _log_systemd_message(world, host, "Stopped {}.")
+    host.units[SERVER_UNIT] = host.units[SERVER_UNIT].as_stopped()
+    host.processes -= UNIT_PROCESSES
+    world.timeline.notify_watchers()
+
+
+async def _restart_until_started(world: World, host: Host) -> int:
+    if not await run_start_preconditions(world, host, SERVER_UNIT):
+        host.units[SERVER_UNIT] = host.units[SERVER_UNIT].as_stopped()
+        return 1
+    while not await _start_once(world, host):
+        host.processes -= UNIT_PROCESSES | STATIC_POD_PROCESSES
+        unit = replace(host.units[SERVER_UNIT], active="activating")
+        _log_systemd_message(
+            world, host, f"{SERVER_UNIT}: Main process exited, code=exited, status=1/FAILURE"
+        )
+        _log_systemd_message(world, host, f"{SERVER_UNIT}: Failed with result 'exit-code'.")
+        host.units[SERVER_UNIT] = replace(unit, sub="auto-restart", result="exit-code", pid=0)
+        await world.timeline.sleep(world.delays.server_restart)
+        host.units[SERVER_UNIT] = replace(unit, sub="start", restarts=unit.restarts + 1)
+    return 0
+
+
+async def _start_once(world: World, host: Host) -> bool:
+    pace, timeline, log = (
+        world.delays,
+        world.timeline,
+        partial(journal.write_rke2_journal_entry, world, host),
+    )
+    log("info", f"Starting rke2 {layout.RKE2_VERSION} (c4f306e6)")
+    await timeline.sleep(pace.supervisor_start)
+    if databases.read_database(host) is None:
+        # Without a database RKE2 takes it for a rejoin and ends the static pods first.
+        host.processes -= STATIC_POD_PROCESSES
+    host.processes |= UNIT_PROCESSES
+    log("error", "Sending HTTP/2.0 503 response to 127.0.0.1:47170: starting")
+    await timeline.sleep(pace.etcd_start)
+    if host.name in world.faults.start_failure_nodes:
+        log("fatal", "starting kubernetes: preparing server: failed to start")
+        return False
+    if not await membership.start_etcd_member(world, host):
+        return False
+    log("info", "Connection to etcd is ready")
+    log("info", "ETCD server is now running")
+    while not world.is_etcd_available(host) or membership.is_learner(world, host):
+        await timeline.sleep(pace.join_retry)
+    await timeline.sleep(pace.api_start)
+    host.processes |= STATIC_POD_PROCESSES
+    log("info", "Kube API server is now running")
+    if world.faults.rejoin_outcomes.get(host.name) is RejoinOutcome.NEVER_READY:
+        await timeline.sleep(math.inf)
+    await timeline.sleep(pace.server_ready)
+    log("info", "rke2 is up and running")
+    _log_systemd_message(world, host, "Started {}.")
+    host.units[SERVER_UNIT] = replace(host.units[SERVER_UNIT], active="active", sub="running")
+    timeline.call_later(
+        pace.reset_flag_removal, lambda: host.files.remove(databases.RESET_FLAG_PATH)
+    )
+    for murmur in world.faults.repeated_log_lines.get(host.name, ()):
+        timeline.start_task(_repeat_log_line(world, host, murmur))
+    timeline.notify_watchers()
+    return True
+
+
+async def _repeat_log_line(world: World, host: Host, line: RepeatedLogLine) -> int:
+    said = 0
+    while not line.times or said < line.times:
+        if line.unit == "etcd":
+            journal.write_etcd_log(world, host, line.text)
+        else:
+            journal.write_journal_entry(world, host, SERVER_UNIT, line.text)
+        said += 1
+        await world.timeline.sleep(line.interval)
+    return 0
+
+
+def _log_systemd_message(world: World, host: Host, template: str) -> None:
+    title = f"{SERVER_UNIT} - {host.units[SERVER_UNIT].description}"
+    journal.write_journal_entry(world, host, SERVER_UNIT, template.format(title), program="systemd")

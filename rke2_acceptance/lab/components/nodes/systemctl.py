@@ -1,0 +1,158 @@
+"""systemctl 255 (Ubuntu 24.04): what it tells of units; what it changes is in `unit_changes`."""
+
+import re
+from fnmatch import fnmatchcase
+
+from rke2_acceptance.lab.components.nodes.drop_ins import list_drop_in_paths
+from rke2_acceptance.lab.components.nodes.unit_changes import MUTATING_VERBS, change_units
+from rke2_acceptance.lab.components.program_helpers import format_table
+from rke2_acceptance.lab.components.workers.power import reboot_host
+from rke2_acceptance.lab.model.filesystem import FileError
+from rke2_acceptance.lab.model.host import SystemdUnit
+from rke2_acceptance.lab.tools.call import (
+    UNRECOGNIZED_OPTION_TEMPLATE,
+    Invocation,
+    ParsedOptions,
+    UsageError,
+)
+
+_ACTIVE_STATES = frozenset({"active", "reloading"})
+_RKE2_UNITS = frozenset({"rke2-server.service", "rke2-agent.service"})
+
+
+async def systemctl(call: Invocation) -> int:
+    """`systemctl [OPTIONS] VERB UNITS…`."""
+    options = call.parse_options(
+        "--no-pager -q|--quiet --now --value -l|--full --no-legend --plain -a|--all --failed "
+        "--no-block",
+        "-p|--property -s|--signal --kill-whom|--kill-who -n|--lines -t|--type --state",
+        UNRECOGNIZED_OPTION_TEMPLATE,
+    )
+    verb, *words = options.positional or ["list-units"]
+    names = [word if re.search(r"[.*?\[]", word) else f"{word}.service" for word in words]
+    units = [call.host.units.get(name) or _build_missing_unit(name) for name in names]
+    if verb == "reboot":
+        return reboot_host(call)
+    if verb in MUTATING_VERBS:
+        return await change_units(call, verb, names, options)
+    if verb == "list-units":
+        _print_unit_list(call, words or ["*"], options)
+    elif verb == "show":
+        call.write("\n".join(_format_properties(call, unit, options) for unit in units))
+    elif verb in ("is-active", "is-failed", "is-enabled"):
+        return min((_run_state_query(call, verb, unit, options) for unit in units), default=1)
+    elif verb in ("status", "cat"):
+        for unit in units:
+            (_print_unit_status if verb == "status" else _print_unit_files)(call, unit)
+    else:
+        raise UsageError(f"Unknown command verb '{verb}'.")
+    return call.rc
+
+
+def _build_missing_unit(name: str) -> SystemdUnit:
+    return SystemdUnit(name, name, file_state="", load="not-found").as_stopped()
+
+
+def _format_properties(call: Invocation, unit: SystemdUnit, options: ParsedOptions) -> str:
+    """In the manager's order, not in the order asked for."""
+    name = unit.name
+    invocation = call.world.seed.derive_hex("invocation", call.host.name, name, digits=32)
+    values = {
+        "Type": "oneshot" if unit.is_transient else "notify",
+        "Restart": "always" if name in _RKE2_UNITS else "no",
+        "Result": unit.result,
+        "NRestarts": str(unit.restarts),
+        "ExecMainStartTimestamp": _format_start_time(unit),
+        "ExecMainPID": str(unit.pid),
+        "ExecMainStatus": str(unit.status),
+        "MainPID": str(unit.pid),
+        "Id": name,
+        "Names": name,
+        "Description": unit.description,
+        "LoadState": "masked" if unit.masked else unit.load,
+        "ActiveState": unit.active,
+        "SubState": unit.sub,
+        "FragmentPath": _get_fragment_path(unit),
+        "DropInPaths": " ".join(list_drop_in_paths(call.host, name)),
+        "UnitFileState": "masked" if unit.masked else unit.file_state,
+        "Job": "471" if unit.sub == "start" else "",
+        "KillMode": "process" if name in _RKE2_UNITS else "control-group",
+        "InvocationID": invocation if unit.started else "",
+    }
+    chosen = {
+        key for flag, keys in options.flags_in_order if flag == "-p" for key in keys.split(",")
+    }
+    for unknown in chosen - values.keys():
+        call.record_unsupported(f"systemctl property {unknown}")
+    form = "{1}\n" if "--value" in options else "{0}={1}\n"
+    return "".join(form.format(key, values[key]) for key in values if not chosen or key in chosen)
+
+
+def _format_start_time(unit: SystemdUnit) -> str:
+    return f"{unit.started:%a %Y-%m-%d %H:%M:%S UTC}" if unit.started else ""
+
+
+def _get_fragment_path(unit: SystemdUnit) -> str:
+    if unit.load == "not-found":
+        return ""
+    if unit.masked:
+        return f"/etc/systemd/system/{unit.name}"
+    if unit.is_transient:
+        return f"/run/systemd/transient/{unit.name}"
+    folder = "/usr/local/lib" if unit.name in _RKE2_UNITS else "/usr/lib"
+    return f"{folder}/systemd/system/{unit.name}"
+
+
+def _run_state_query(call: Invocation, verb: str, unit: SystemdUnit, options: ParsedOptions) -> int:
+    file_state = "masked" if unit.masked else unit.file_state or unit.load
+    state, wanted, otherwise = {
+        "is-active": (unit.active, _ACTIVE_STATES, 3),
+        "is-failed": (unit.active, {"failed"}, 1),
+        "is-enabled": (file_state, {"enabled", "static", "transient"}, 1),
+    }[verb]
+    if "-q" not in options:
+        call.print_lines(state)
+    return 0 if state in wanted else 4 if unit.load == "not-found" else otherwise
+
+
+def _print_unit_status(call: Invocation, unit: SystemdUnit) -> None:
+    if unit.load == "not-found":
+        call.fail(f"Unit {unit.name} could not be found.", 4)
+        return
+    dot = {"active": "●", "failed": "\N{MULTIPLICATION SIGN}"}.get(unit.active, "○")
+    detail = {"active": unit.sub, "inactive": "dead"}.get(unit.active, f"Result: {unit.result}")
+    since = f" since {_format_start_time(unit)}" if unit.started else ""
+    call.print_lines(f"{dot} {unit.name} - {unit.description}")
+    call.print_lines(
+        f"     Loaded: loaded ({_get_fragment_path(unit)}; {unit.file_state}; preset: enabled)"
+    )
+    call.print_lines(f"     Active: {unit.active} ({detail}){since}")
+    if unit.pid:
+        call.print_lines(f"   Main PID: {unit.pid}")
+    call.rc = call.rc or (0 if unit.active in _ACTIVE_STATES else 3)
+
+
+def _print_unit_list(call: Invocation, patterns: list[str], options: ParsedOptions) -> None:
+    states = "failed" if "--failed" in options else options.get("--state")
+    rows = [] if "--no-legend" in options else [("UNIT", "LOAD", "ACTIVE", "SUB", "DESCRIPTION")]
+    for name, unit in sorted(call.host.units.items()):
+        row = name, "masked" if unit.masked else unit.load, unit.active, unit.sub, unit.description
+        listed = "-a" in options or unit.active != "inactive"
+        if states:
+            listed = any(state in row for state in states.split(","))
+        listed = listed and name.endswith(tuple((options.get("-t") or "").split(",")))
+        if listed and any(fnmatchcase(name, pattern) for pattern in patterns):
+            rows.append(row)
+    margin = "" if "--plain" in options else "  "
+    call.print_lines(*(margin + line for line in format_table(rows)))
+
+
+def _print_unit_files(call: Invocation, unit: SystemdUnit) -> None:
+    if unit.masked:
+        call.print_lines(f"# Unit {unit.name} is masked.")
+        return
+    paths = _get_fragment_path(unit), *list_drop_in_paths(call.host, unit.name)
+    try:
+        call.write("\n".join(f"# {path}\n{call.read_file(path).decode()}" for path in paths))
+    except FileError:
+        call.fail(f"No files found for {unit.name}.")

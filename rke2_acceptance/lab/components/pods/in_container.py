@@ -1,0 +1,139 @@
+"""What runs inside the lab's containers, for `kubectl exec` and the API's own exec.
+
+Which programs are in which image: `rke2_acceptance/lab/cluster/kubelet/images.py`.
+"""
+
+from importlib import import_module
+
+from rke2_acceptance.lab.api.objects import KubeObject
+from rke2_acceptance.lab.cluster.kubelet import containers
+from rke2_acceptance.lab.cluster.kubelet.images import find_image
+from rke2_acceptance.lab.model.host import Host
+from rke2_acceptance.lab.model.world import World
+from rke2_acceptance.lab.shell.interpreter import Shell
+from rke2_acceptance.lab.shell.streams import ShellExitError, Streams
+from rke2_acceptance.lab.tools.call import Invocation
+
+
+class ExecStartError(Exception):
+    """The API's refusal to start a program; without an HTTP `code` it had agreed to run it."""
+
+    def __init__(self, text: str, code: int | None = None, reason: str = "InternalError") -> None:
+        super().__init__(text)
+        self.code, self.reason = code, reason
+
+
+def container_not_found_error(name: str) -> ExecStartError:
+    """The kubelet runs no such container now."""
+    return ExecStartError(
+        f'Internal error occurred: unable to upgrade connection: container not found ("{name}")'
+    )
+
+
+def find_pod_host(world: World, pod: KubeObject) -> Host | None:
+    """Return the pod's host. A node that the inventory lacks is a copy of the first server."""
+    name = pod["spec"].get("nodeName", "")
+    if name not in world.hosts and world.objects.peek("Node", "", name):
+        return world.first_control_plane
+    return world.hosts.get(name)
+
+
+def require_container_host(world: World, pod: KubeObject, container: str) -> Host:
+    """The host whose kubelet runs the container; a NotStartedError if the API finds none."""
+    name = pod["metadata"]["name"]
+    host = find_pod_host(world, pod)
+    if container not in [each["name"] for each in pod["spec"]["containers"]]:
+        text = f"container {container} is not valid for pod {name}"
+        raise ExecStartError(text, 400, "BadRequest")
+    if host is None:
+        raise ExecStartError(f"pod {name} does not have a host assigned", 400, "BadRequest")
+    if not host.is_kubelet_reporting:
+        text = (
+            f"127.0.0.1:9345 while dialing {host.machine.address}:10250, code 502: 502 Bad Gateway"
+        )
+        raise ExecStartError(f"error dialing backend: proxy error from {text}", 500, "")
+    return host
+
+
+async def run_in_pod(
+    shell: Shell, streams: Streams, pod: KubeObject, container: str, command: list[str]
+) -> int:
+    """Run a command in that container, or in the first; its exit status, or a NotStartedError."""
+    namespace, name = pod["metadata"]["namespace"], pod["metadata"]["name"]
+    container = container or pod["spec"]["containers"][0]["name"]
+    host = require_container_host(shell.world, pod, container)
+    if pod.get("status", {}).get("phase") in ("Succeeded", "Failed"):
+        raise container_not_found_error(container)
+    line = " ".join(command)
+    place = f"{namespace}/{name}"
+    for reply in shell.world.replies:
+        if reply.matches_pod_command(place, line):
+            await reply.consume_and_wait()
+            streams.out += reply.stdout * reply.repeat
+            streams.err += reply.stderr * reply.repeat
+            return reply.rc
+    image = find_image(containers.get_container_spec(pod, container)["image"])
+    if image is None:
+        shell.session.unsupported.append(f"exec in {place}: {line}")
+        raise _executable_not_found_error(command[0])
+    inside = shell.fork(user="root", variables=containers.build_pod_environment(pod), name="sh")
+    function = image.container_programs.get(command[0].rpartition("/")[2])
+    if function is not None:
+        inside.host = host
+        return await _run_simulated_program(
+            Invocation(inside, tuple(command), streams), pod, function
+        )
+    inside.host = shell.world.containers.get_or_create(shell.world, pod, container).host
+    inside.cwd = "/"
+    path = inside.find_executable(command[0])
+    if path is None:
+        raise _executable_not_found_error(command[0])
+    try:
+        return await inside.execute_path(path, command, streams)
+    except ShellExitError as leave:
+        return leave.rc
+
+
+async def in_pod(call: Invocation) -> int:
+    """What only containers have, run by a shell in one."""
+    world, place = call.world, call.host.pod
+    assert place is not None
+    pod = world.objects.get("Pod", *place)
+    if pod is None:
+        return 137  # killed with its pod
+    images = (find_image(each["image"]) for each in pod["spec"]["containers"])
+    image = next(image for image in images if image and call.name in image.container_programs)
+    inside = call.shell.fork()
+    inside.host = find_pod_host(world, pod) or inside.host
+    return await _run_simulated_program(
+        Invocation(inside, call.argv, call.streams), pod, image.container_programs[call.name]
+    )
+
+
+async def _run_simulated_program(call: Invocation, pod: KubeObject, function_path: str) -> int:
+    family, _, attribute = function_path.rpartition(".")
+    program = getattr(import_module(f"rke2_acceptance.lab.components.{family}"), attribute)
+    return await call.run(lambda it: program(it, pod))
+
+
+async def run_kubectl_exec(
+    call: Invocation, pod: KubeObject, container: str, command: list[str]
+) -> int:
+    """`kubectl exec`, once it has found the pod."""
+    try:
+        rc = await run_in_pod(call.shell, call.streams, pod, container, command)
+    except ExecStartError as refusal:
+        server = "Error from server" + (f" ({refusal.reason})" if refusal.reason else "")
+        return call.fail(f"{'error' if refusal.code is None else server}: {refusal}")
+    if rc:
+        call.print_error(f"command terminated with exit code {rc}")
+    return rc
+
+
+def _executable_not_found_error(program: str) -> ExecStartError:
+    return ExecStartError(
+        "Internal error occurred: Internal error occurred: error executing command in "
+        "container: failed to exec in container: failed to start exec: OCI runtime exec failed: "
+        f'exec failed: unable to start container process: exec: "{program}": executable file not '
+        "found in $PATH"
+    )

@@ -1,0 +1,105 @@
+"""git: the questions that gates ask about a checkout."""
+
+import posixpath
+from collections.abc import Iterator
+
+from rke2_acceptance.lab.components.preconditions import checkouts
+from rke2_acceptance.lab.components.preconditions.bastion import GitRepository
+from rke2_acceptance.lab.model.filesystem import FileError
+from rke2_acceptance.lab.model.world import World
+from rke2_acceptance.lab.tools.call import (
+    UNRECOGNIZED_OPTION_TEMPLATE,
+    Invocation,
+    UsageError,
+    parse_arguments,
+)
+
+_CEPH_ROUTING_VARIABLE = "natgw_ceph_routing_enabled"
+_FATAL_EXIT_CODE = 128
+
+
+async def git(call: Invocation) -> int:
+    """`git [-C PATH] rev-parse|merge-base|status|ls-files|grep|log …`."""
+    if call.arguments == ("--version",):
+        call.print_lines("git version 2.43.0")
+        return 0
+    flags = "--no-replace-objects --no-optional-locks"
+    options = call.parse_options(flags, "-c -C", UNRECOGNIZED_OPTION_TEMPLATE, stop_at_first=True)
+    folder = posixpath.normpath(call.make_absolute(options.get("-C") or "."))
+    try:
+        call.files.get_entry(folder, call.user)
+    except FileError as error:
+        return call.fail(f"fatal: cannot change to '{folder}': {error.reason}", _FATAL_EXIT_CODE)
+    repository = call.world.operations.repositories.get((call.host.name, folder))
+    if repository is None or not call.files.exists(f"{folder}/.git"):
+        text = "fatal: not a git repository (or any of the parent directories): .git"
+        return call.fail(text, _FATAL_EXIT_CODE)
+    match options.positional:
+        case ["rev-parse", name] | ["rev-parse", "--verify", name] if not name.startswith("-"):
+            return _run_rev_parse(call, repository, name)
+        case ["merge-base", "--is-ancestor", old, new]:
+            return _run_merge_base(call, repository, old, new)
+    for line in _generate_output_lines(call.world, repository, options.positional):
+        call.print_lines(line)
+    return 0
+
+
+def _run_rev_parse(call: Invocation, repository: GitRepository, name: str) -> int:
+    commit = repository.resolve_revision(name.removesuffix("^{commit}"))
+    call.print_lines(commit or name)
+    unknown = (
+        f"fatal: ambiguous argument '{name}': unknown revision or path not in the working tree.\n"
+        "Use '--' to separate paths from revisions, like this:\n"
+        "'git <command> [<revision>...] -- [<file>...]'"
+    )
+    return 0 if commit else call.fail(unknown, _FATAL_EXIT_CODE)
+
+
+def _run_merge_base(
+    call: Invocation, repository: GitRepository, ancestor: str, descendant: str
+) -> int:
+    wanted, at = repository.resolve_revision(ancestor), repository.resolve_revision(descendant)
+    if not (wanted and at):
+        return call.fail(
+            f"fatal: Not a valid commit name {descendant if wanted else ancestor}", _FATAL_EXIT_CODE
+        )
+    while at and at != wanted:
+        at = repository.parents.get(at)
+    return int(at != wanted)
+
+
+def _generate_output_lines(
+    world: World, repository: GitRepository, arguments: list[str]
+) -> Iterator[str]:
+    """What the questions print that cannot fail."""
+    lan = world.ceph_lan
+    # No lab flips while it runs, and none starts before its seed is drawn.
+    flip = {
+        "--format=%H": repository.head,
+        "--format=%ct": int(world.seed.created_at.timestamp()) - 60,
+    }
+    match arguments:
+        case ["rev-parse", "--is-shallow-repository"]:
+            yield str(repository.shallow).lower()
+        case ["rev-parse", "--is-inside-work-tree", "--show-prefix"]:
+            yield "true\n"
+        case ["status", "--porcelain", *more]:
+            options = parse_arguments(
+                more, value_flags=("--untracked-files", "--ignore-submodules"), name="git"
+            )
+            untracked = options.get("--untracked-files") != "no"
+            yield from (line for line in repository.changes if untracked or line[:2] != "??")
+        case ["ls-files", "-v"]:
+            yield from ("H ansible/playbooks/cilium.yml", *repository.assume_unchanged)
+        case ["grep", "-h", "-e", "^natgw_ceph_", "HEAD", "--", checkouts.GROUP_VARS_PATH]:
+            yield f"{_CEPH_ROUTING_VARIABLE}: {str(lan.routing_enabled).lower()}"
+            yield f'natgw_ceph_address: "{lan.gateway_address if lan.routing_enabled else ""}"'
+        case ["log", "-1", form, pattern, *_] if (
+            form in flip and pattern == f"-G^{_CEPH_ROUTING_VARIABLE}:"
+        ):
+            if lan.routing_enabled:
+                yield str(flip[form])
+        case ["log", "--oneline", "-1"]:
+            yield f"{repository.head[:7]} (HEAD -> main, origin/main) The commit's subject"
+        case _:
+            raise UsageError(f"git: the lab does not know `{' '.join(arguments)}`", 129)

@@ -1,0 +1,41 @@
+"""The VMs as their Proxmox nodes know them: where each is, and its snapshots (runbook 0.6)."""
+
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+
+from rke2_acceptance.lab.model.layout import Layout
+from rke2_acceptance.lab.model.seed import Seed
+
+SNAPSHOT_NAME = "pre-rke2-apply"
+
+
+@dataclass(slots=True)
+class Vm:
+    """A VM on its Proxmox node, with its one snapshot."""
+
+    node: str
+    snapshot_time: datetime
+    snapshot_name: str = SNAPSHOT_NAME
+    description: str = "no-description"
+    snapshot_state: str = ""  # `prepare` or `delete` if its making or removal was cut short
+
+
+@dataclass(slots=True)
+class ProxmoxState:
+    """All VMs by their ids, and the Proxmox nodes whose access the inventory does not tell."""
+
+    vms: dict[int, Vm] = field(default_factory=dict)
+    nodes_without_access: set[str] = field(default_factory=set)
+
+
+def build_proxmox_state(seed: Seed, layout: Layout) -> ProxmoxState:
+    """Every VM where the runbook's table has it, with its snapshot from before phase B."""
+    proxmox, first = ProxmoxState(), seed.created_at - timedelta(minutes=110)
+    for order, machine in enumerate(layout.machines):
+        proxmox.vms[machine.vm_id] = Vm(machine.proxmox_node, first + timedelta(seconds=7 * order))
+    return proxmox
+
+
+def get_first_server_start_time(seed: Seed) -> datetime:
+    """When rke2-server starts on the first control plane, once phase B is applied."""
+    return seed.created_at - timedelta(minutes=39, seconds=12)

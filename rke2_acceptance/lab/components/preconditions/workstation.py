@@ -1,0 +1,79 @@
+"""The operator's workstation, in the lab's own folder: real Git and a real shell answer there."""
+
+import shlex
+import shutil
+import sys
+from collections.abc import Iterable
+from pathlib import Path
+
+from rke2_acceptance.lab.components.preconditions import checkouts
+from rke2_acceptance.lab.components.preconditions.bastion import TOOL_VERSIONS, format_hosts_json
+from rke2_acceptance.lab.model import layout
+from rke2_acceptance.lab.model.provision import get_join_secret
+from rke2_acceptance.lab.model.world import World
+from rke2_acceptance.lab.scenario import WorkstationFile
+
+TMP_DIR = "tmp"
+"""Stands for the controller's /tmp, so that what lies in the machine's own plays no part."""
+
+INFRASTRUCTURE_DIR = "infrastructure"
+DOCS_DIR = "docs"
+NODE_TOKEN_PATH = f"{INFRASTRUCTURE_DIR}/ansible/files/rke2/node-token"
+HOSTS_JSON_PATH = f"{INFRASTRUCTURE_DIR}/ansible/inventories/prod/hosts.json"
+ANSIBLE_PLAYBOOK_PATH = f"{INFRASTRUCTURE_DIR}/.venv/bin/ansible-playbook"
+_ANSIBLE_INVENTORY_MODULE = "rke2_acceptance.lab.components.preconditions.ansible_inventory"
+_ANSIBLE_PLAYBOOK_SCRIPT = """\
+#!/bin/sh
+[ "$*" = --version ] || { echo "the lab only tells its version" >&2; exit 2; }
+echo "ansible-playbook [core {version}]"
+echo "  python version = 3.12.3 (main, Aug 14 2026) [GCC 13.2.0]"
+"""
+
+
+def create_workstation(
+    folder: Path, world: World, bastion_port: int, files: Iterable[WorkstationFile]
+) -> None:
+    """Make it for the bastion at that port of loopback, and apply the scenarios' files."""
+    (folder / TMP_DIR).mkdir(mode=0o700, exist_ok=True)
+    files = tuple(files)
+    states = {file.path: file.git for file in files if file.git}
+    for name, history in (
+        (INFRASTRUCTURE_DIR, checkouts.build_infrastructure_history()),
+        (DOCS_DIR, checkouts.build_docs_history()),
+    ):
+        history.check_out(folder / name, states.get(name, ""))
+    _write_file(folder / NODE_TOKEN_PATH, f"{get_join_secret(world)}\n")
+    _write_file(folder / HOSTS_JSON_PATH, _render_hosts_json(world, bastion_port))
+    _write_file(
+        folder / ANSIBLE_PLAYBOOK_PATH,
+        _ANSIBLE_PLAYBOOK_SCRIPT.replace("{version}", TOOL_VERSIONS["ansible-core"]),
+        0o700,
+    )
+    script = f'#!/bin/sh\nexec {shlex.quote(sys.executable)} -m {_ANSIBLE_INVENTORY_MODULE} "$@"\n'
+    _write_file((folder / ANSIBLE_PLAYBOOK_PATH).with_name("ansible-inventory"), script, 0o700)
+    for file in (file for file in files if not file.git):
+        # A path that names none of the controller's folders is one of the infrastructure checkout.
+        named = file.path.split("/")[0] in (TMP_DIR, INFRASTRUCTURE_DIR, DOCS_DIR)
+        place = folder / (file.path if named else f"{INFRASTRUCTURE_DIR}/{file.path}")
+        if file.delete:
+            shutil.rmtree(place) if place.is_dir() else place.unlink(missing_ok=True)
+            continue
+        if file.content is not None or not place.exists():
+            _write_file(place, file.content or "")
+        if file.mode is not None:
+            place.chmod(file.mode)
+
+
+def _render_hosts_json(world: World, bastion_port: int) -> str:
+    """Ansible's inventory as it is rendered: each VM through the bastion."""
+    jump = f"-o ProxyJump={layout.SSH_USER}@127.0.0.1:{bastion_port}"
+    login = {"ansible_user": layout.SSH_USER, "ansible_ssh_common_args": jump}
+    hosts = {each.name: {"ansible_host": each.address, **login} for each in world.layout.machines}
+    bastion = {"ansible_host": "127.0.0.1", "ansible_port": bastion_port}
+    return format_hosts_json({**hosts, world.bastion.name: bastion})
+
+
+def _write_file(path: Path, content: str, mode: int = 0o600) -> None:
+    path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    path.touch(mode)
+    path.write_text(content, encoding="utf-8")

@@ -1,0 +1,210 @@
+"""`rke2 server --cluster-reset`: what a reset does, and each way in which it fails.
+
+Wording, streams and exit codes: facts/real-run 1 to 12, captures k3s-reset.out.
+"""
+
+import math
+import posixpath
+from functools import partial
+from typing import NoReturn
+
+from rke2_acceptance.lab.api.new_cluster import populate_new_cluster
+from rke2_acceptance.lab.api.objects import ObjectStore
+from rke2_acceptance.lab.components.etcd import databases
+from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster, EtcdMember
+from rke2_acceptance.lab.components.etcd.membership import generate_member_name, is_bootstrap_server
+from rke2_acceptance.lab.components.nodes.servers import STATIC_POD_PROCESSES
+from rke2_acceptance.lab.components.program_helpers import format_compact_json
+from rke2_acceptance.lab.components.restore import snapshots
+from rke2_acceptance.lab.model import journal
+from rke2_acceptance.lab.model.filesystem import FileType
+from rke2_acceptance.lab.model.injected_faults import ClusterResetOutcome
+from rke2_acceptance.lab.tools.call import Invocation
+
+_RESET_SUCCESS_MESSAGE = (
+    "Managed etcd cluster membership has been reset, restart without --cluster-reset flag now. "
+    "Backup and delete ${datadir}/server/db on each peer etcd server and rejoin the nodes"
+)
+_DATABASE_ERROR_PREFIX = (
+    "Error: starting kubernetes: failed to start cluster: start managed database: "
+)
+_TOKEN_PATH = "/var/lib/rancher/rke2/server/token"  # noqa: S105
+_ETCD_UNREACHABLE_MESSAGE = (
+    "Failed to test etcd connection: failed to get etcd status: rpc error: code = Unavailable desc "
+    '= connection error: desc = "transport: Error while dialing: dial tcp 127.0.0.1:2379: connect: '
+    'connection refused"'
+)
+
+
+class _FatalError(Exception):  # noqa: N818
+    """The process ends with this text at level=fatal and status 1."""
+
+
+class ClusterReset:
+    """One run of it; without a `path`, or with a script's empty one, it restores nothing."""
+
+    def __init__(self, call: Invocation, path: str | None) -> None:
+        self._call, self._snapshot_path = call, path
+        self._log = partial(journal.print_logrus_line, call)
+        self._pause = call.world.timeline.sleep
+        self._fault = call.world.faults.reset_outcome
+
+    async def run(self) -> int:
+        """Reset; the exit status."""
+        try:
+            await self._prepare()
+            cluster = self._start_single_member_cluster(
+                self._restore_snapshot(self._snapshot_path) if self._snapshot_path else None
+            )
+            await self._finish()
+        except _FatalError as error:
+            self._log("fatal", str(error))
+            return 1
+        cluster.leader_node = ""
+        return 0
+
+    async def _prepare(self) -> None:
+        world, host, say = self._call.world, self._call.host, self._log
+        if not is_bootstrap_server(host):
+            why = "while server URL is set - remove server from configuration before resetting"
+            raise _FatalError(f"Error: cannot perform cluster-reset {why}")
+        if not host.files.exists(_TOKEN_PATH):
+            why = "does not exist, please pass --token to complete the restoration"
+            raise _FatalError(f"Error: {_TOKEN_PATH} {why}")
+        if self._fault is ClusterResetOutcome.FLAG_IGNORED:
+            say("info", "Running kube-apiserver --advertise-port=6443 --allow-privileged=true")
+            await self._pause(math.inf)
+        if "supervisor" in host.processes:
+            if not world.is_etcd_available(host):
+                # Measured: 577 s without an error, and the flag is written.
+                host.files.add_file(databases.RESET_FLAG_PATH, b"", 0o600)
+                await self._pause(math.inf)
+            why = "listen tcp 127.0.0.1:6444: bind: address already in use"
+            say("warning", f"Error starting load balancer: {why}")
+            raise _FatalError(f"Error: {why}")
+        say("info", "Static pod cleanup in progress")
+        if self._fault is ClusterResetOutcome.CLEANUP_TIMEOUT:
+            await self._pause(world.delays.cluster_reset)
+            raise _FatalError("static pod cleanup timed out")
+        host.processes -= STATIC_POD_PROCESSES
+        say("info", "Static pod cleanup completed successfully")
+        say("info", "Managed etcd cluster bootstrap already complete and initialized")
+        await self._pause(
+            math.inf
+            if self._fault is ClusterResetOutcome.HANGS
+            else world.delays.cluster_reset_failure
+        )
+        if not self._snapshot_path and host.files.exists(databases.RESET_FLAG_PATH):
+            raise _FatalError(
+                f"{_DATABASE_ERROR_PREFIX}Managed etcd cluster membership was previously reset, please remove "
+                "the cluster-reset flag and start rke2 normally. If you need to perform another "
+                f"cluster reset, you must first manually delete the file at {databases.RESET_FLAG_PATH}"
+            )
+
+    def _restore_snapshot(self, path: str) -> ObjectStore:
+        """Read the snapshot; the old database is moved away before the file is looked at."""
+        host, content = self._call.host, self._read_snapshot(path)
+        stamp = int(self._call.world.now(host).timestamp())
+        while host.files.exists(target := f"{databases.DB_DIR}/etcd-old-{stamp}"):
+            stamp += 1
+        if not host.files.exists(databases.ETCD_DIR):
+            raise _FatalError(
+                f"{_DATABASE_ERROR_PREFIX}rename {databases.ETCD_DIR} {target}: no such file or directory"
+            )
+        host.files.move(databases.ETCD_DIR, target)
+        self._log("info", f"Pre-restore etcd database moved to {target}")
+        try:
+            store = snapshots.load_snapshot(path, content)
+        except snapshots.SnapshotError as error:
+            if content.startswith(b"\0") and len(content) > 100:
+                damage = (
+                    databases.CORRUPT_CONTENT
+                    if "expected" in str(error)
+                    else databases.TRUNCATED_CONTENT
+                )
+                databases.write_database(host, damage)
+            self._abort(str(error))
+        for step in ("restoring snapshot", "restored snapshot"):
+            line = {"level": "info", "logger": "rke2-etcd-client", "msg": step, "path": path}
+            self._call.print_error(format_compact_json(line))
+        return store
+
+    def _read_snapshot(self, path: str) -> bytes:
+        files = self._call.files
+        if (
+            not path.startswith("/")
+            or self._fault is ClusterResetOutcome.PATH_GONE
+            or not files.exists(path)
+        ):
+            self._abort(f"etcd: snapshot path does not exist: {path}")
+        if files.get_entry(path).kind is FileType.DIRECTORY:
+            self._abort(f"etcd: snapshot path must be a file, not a directory: {path}")
+        if path.endswith(".zip"):
+            self._log("info", f"Decompressing etcd snapshot file: {path}")
+            self._abort(f"open {posixpath.dirname(path)}{path}: no such file or directory")
+        content = files.read(path)
+        if self._fault is ClusterResetOutcome.FILE_TRUNCATED:
+            return content[: len(content) // 2 + 7]
+        if self._fault is ClusterResetOutcome.FILE_DAMAGED:
+            return content[:4096] + bytes([content[4096] ^ 1]) + content[4097:]
+        return b"" if self._fault is ClusterResetOutcome.FILE_EMPTY else content
+
+    def _abort(self, reason: str) -> NoReturn:
+        self._log("info", "Shutdown request received")
+        self._log("warning", "failed to list etcd members: context canceled")
+        raise _FatalError(f"{_DATABASE_ERROR_PREFIX}{reason}")
+
+    def _start_single_member_cluster(self, store: ObjectStore | None) -> EtcdCluster:
+        """The cluster of one that a reset leaves."""
+        world, host = self._call.world, self._call.host
+        world.serial += 1
+        self._log("info", "Starting etcd for new cluster, cluster-reset=true")
+        # The ids come from the peer URL and the token, so a second restore finds them unchanged.
+        number = world.seed.derive_integer("restored cluster")
+        own = world.seed.derive_integer("restored member", host.name)
+        if store is None or self._fault is ClusterResetOutcome.WITHOUT_RESTORE:
+            store = world.get_host_store(host)
+        elif self._fault is ClusterResetOutcome.EMPTIED:
+            store = ObjectStore()
+        if (before := world.get_etcd_cluster(host)) and not self._snapshot_path:
+            number, own = before.id, before.list_members_on(host.name)[0].id
+            world.etcd.remove(before)
+        for each in world.etcd:
+            each.detach_node(host.name)
+        member = EtcdMember(own, generate_member_name(world, host), host.name, host.machine.address)
+        cluster = EtcdCluster(number, 2, 1200, [member], key=f"reset {world.serial}", objects=store)
+        world.etcd.insert(0, cluster)
+        databases.create_database(host, cluster, member)
+        if self._fault is ClusterResetOutcome.EMPTIED:
+            populate_new_cluster(world, host, cluster)
+        return cluster
+
+    async def _finish(self) -> None:
+        say, trouble = self._log, self._fault
+        while trouble is ClusterResetOutcome.LOOPS:
+            say("info", _ETCD_UNREACHABLE_MESSAGE)
+            say("info", "Waiting for etcd server to become available")
+            await self._pause(self._call.world.delays.cluster_reset_failure)
+        say("info", _ETCD_UNREACHABLE_MESSAGE)
+        self._call.files.add_file(databases.RESET_FLAG_PATH, b"", 0o600)
+        await self._pause(self._call.world.delays.cluster_reset)
+        if trouble is ClusterResetOutcome.DIES_LATE:
+            raise _FatalError("context canceled")
+        say("info", "Connection to etcd is ready")
+        say("info", "ETCD server is now running")
+        say("info", "rke2 is up and running")
+        if trouble is ClusterResetOutcome.OTHER_TOKEN:
+            why = "bootstrap data already found and encrypted with different token"
+            say("error", f'Shutdown request received: "failed to save bootstrap data: {why}"')
+            say("info", "Stopping etcd server...")
+            raise _FatalError("context canceled")
+        say("warning", "Bootstrap key already exists")
+        for port in range(40100, 40110) if trouble is ClusterResetOutcome.ERRORS_FIRST else ():
+            say("error", f"Sending HTTP/1.1 503 response to 127.0.0.1:{port}")
+        say("warning", "Updating bootstrap data on disk from datastore")
+        if trouble is ClusterResetOutcome.OLD_WORDING:
+            say("info", _RESET_SUCCESS_MESSAGE)
+        elif trouble is not ClusterResetOutcome.NO_MESSAGE:
+            say("error", f'Shutdown request received: "{_RESET_SUCCESS_MESSAGE}"')
+        say("info", "Stopping etcd server...")
+        say("info", "etcd server stopped")

@@ -1,0 +1,69 @@
+"""`rke2 secrets-encrypt status` (captures: k3s-encrypt.out)."""
+
+import json
+
+from rke2_acceptance.lab.model import journal
+from rke2_acceptance.lab.model.host import EncryptionState
+from rke2_acceptance.lab.tools.call import Invocation, UsageError, parse_arguments
+
+_HASH_ANNOTATION = "rke2.io/encryption-config-hash"
+
+
+async def run_secrets_encrypt(call: Invocation, arguments: list[str]) -> int:
+    """`status [-o json]`; everything but JSON prints the text form."""
+    refuse = "Incorrect Usage: flag provided but not defined: {flag}"
+    options = parse_arguments(
+        arguments, value_flags=("-o", "--output"), name="rke2", error_template=refuse
+    )
+    if options.positional != ["status"]:
+        raise UsageError(f"No help topic for '{' '.join(options.positional)}'", 3)
+    host, world = call.host, call.world
+    if "supervisor" not in host.processes:
+        return journal.fail_with_fatal_log(
+            call,
+            'failed to get CA certs: Get "https://127.0.0.1:9345/cacerts": dial tcp '
+            "127.0.0.1:9345: connect: connection refused",
+        )
+    if not world.is_api_ready(host):
+        error = "secret-encrypt error ID 59737"
+        journal.write_rke2_journal_entry(world, host, "error", f"{error}: runtime core not ready")
+        return journal.fail_with_fatal_log(
+            call, f"see server log for details: Internal error occurred: {error}"
+        )
+    known, problem = host.encryption, _find_hash_mismatch(call)
+    if options.get("-o", "--output") == "json":
+        call.print_lines(json.dumps(_build_status_document(known, problem), indent="\t"))
+    else:
+        call.write(_format_status(known, problem))
+    return 0
+
+
+def _find_hash_mismatch(call: Invocation) -> str:
+    """Only nodes with the annotation are compared: one without it is skipped."""
+    first_with: dict[str, str] = {}
+    for node in call.world.get_host_store(call.host).iterate("Node"):
+        if found := node["metadata"].get("annotations", {}).get(_HASH_ANNOTATION):
+            first_with.setdefault(found, node["metadata"]["name"])
+    names = list(first_with.values())
+    return f"hash does not match between {names[0]} and {names[1]}" if names[1:] else ""
+
+
+def _build_status_document(encryption: EncryptionState, hash_error: str) -> dict[str, object]:
+    key = f"{encryption.kind} {encryption.key}"
+    told = {"stage": encryption.stage, "activekey": key, "enable": encryption.enabled}
+    told |= {"hasherror": hash_error} if hash_error else {"hashmatch": True}
+    return told if encryption.enabled else told | {"activekey": "", "inactivekeys": [key]}
+
+
+def _format_status(encryption: EncryptionState, hash_error: str) -> str:
+    mark = " *" if encryption.enabled else "  "
+    return (
+        f"Encryption Status: {'Enabled' if encryption.enabled else 'Disabled'}\n"
+        f"Current Rotation Stage: {encryption.stage}\n"
+        f"Server Encryption Hashes: {hash_error or 'All hashes match'}\n"
+        "\n"
+        "Active  Key Type  Name\n"
+        "------  --------  ----\n"
+        f"{mark}      {encryption.kind}   {encryption.key}\n"
+        "\n"
+    )

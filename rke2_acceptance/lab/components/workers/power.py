@@ -1,0 +1,106 @@
+"""A machine that restarts: what runs on it ends, its connections drop, what is enabled returns."""
+
+from dataclasses import replace
+
+from rke2_acceptance.lab.components.nodes import servers
+from rke2_acceptance.lab.model import actions
+from rke2_acceptance.lab.model.host import Host, LinkState
+from rke2_acceptance.lab.model.injected_faults import RebootOutcome
+from rke2_acceptance.lab.model.world import AGENT_UNIT, KEEPALIVED_UNIT, SERVER_UNIT, World
+from rke2_acceptance.lab.tools.call import Invocation, UsageError
+
+_VOLATILE_DIRS = ("/run", "/tmp")  # noqa: S108 paths on a host of the lab
+
+
+async def reboot(call: Invocation) -> int:
+    """`reboot`: says nothing; the answer may or may not come before the connection ends."""
+    if call.arguments:
+        raise UsageError("reboot: the lab knows no arguments")
+    return reboot_host(call)
+
+
+async def shutdown(call: Invocation) -> int:
+    """`shutdown -r now`."""
+    if call.arguments not in (("-r", "now"), ("-r", "+0"), ("--reboot", "now")):
+        raise UsageError("shutdown: the lab knows `-r now` only")
+    return reboot_host(call)
+
+
+def reboot_host(call: Invocation) -> int:
+    """Begin to shut down, if the user may; whoever asked is answered just before."""
+    world, host = call.world, call.host
+    if call.user != "root":
+        call.print_error(
+            "Failed to set wall message, ignoring: Interactive authentication required."
+        )
+        call.print_error("Call to Reboot failed: Interactive authentication required.")
+        return 1
+    if world.faults.reboot_outcomes.get(host.name) is RebootOutcome.IGNORED:
+        return 0
+    if world.timeline.is_running:
+        world.timeline.call_later(world.delays.shutdown, lambda: _power_off(world, host))
+    else:
+        _power_off(world, host)
+        _boot(world, host)
+    return 0
+
+
+def _power_off(world: World, host: Host) -> None:
+    host.link, host.has_stale_vip, jobs = LinkState.DOWN, False, host.jobs
+    for job in (jobs.server_start_task, *jobs.services.values(), *jobs.timers.values()):
+        if job is not None:
+            job.cancel()
+    jobs.server_start_task, jobs.services, jobs.timers = None, {}, {}
+    host.units = {
+        name: unit.as_stopped() for name, unit in host.units.items() if not unit.is_transient
+    }
+    host.processes.clear()
+    world.containers.stop_all_on_host(host)
+    for folder in _VOLATILE_DIRS:
+        for name in host.files.list_directory(folder):
+            host.files.remove(f"{folder}/{name}")
+    if world.faults.reboot_outcomes.get(host.name) is not RebootOutcome.NEVER_RETURNS:
+        wait = world.faults.boot_seconds.get(host.name, world.delays.boot)
+        world.timeline.call_later(wait, lambda: _boot(world, host))
+
+
+def _boot(world: World, host: Host) -> None:
+    host.boot_id = world.seed.derive_uuid("boot", host.name, world.next_serial())
+    host.link = LinkState.UP
+    for name, unit in list(host.units.items()):
+        if (
+            unit.file_state not in ("enabled", "static")
+            or unit.masked
+            or name in (SERVER_UNIT, AGENT_UNIT)
+        ):
+            continue
+        if name == KEEPALIVED_UNIT:
+            actions.start_unit(world, host, name)
+        else:
+            host.units[name] = unit.as_running(world.now(host), 400 + len(name))
+    for name in host.files.list_directory("/run"):
+        host.files.remove(f"/run/{name}")
+    for name in (SERVER_UNIT, AGENT_UNIT):
+        found = host.units.get(name)
+        if found is None or found.file_state != "enabled" or found.masked:
+            continue
+        if not world.timeline.is_running:
+            actions.start_unit(world, host, name)
+        elif name == SERVER_UNIT:
+            servers.start_rke2_server(world, host)
+        else:
+            _start_agent(world, host)
+    world.timeline.notify_watchers()
+
+
+def _start_agent(world: World, host: Host) -> None:
+    host.units[AGENT_UNIT] = replace(
+        host.units[AGENT_UNIT], active="activating", sub="start", started=world.now(host), pid=2510
+    )
+    boot = host.boot_id
+
+    def started() -> None:
+        if host.boot_id == boot and host.units[AGENT_UNIT].active == "activating":
+            actions.start_unit(world, host, AGENT_UNIT)
+
+    world.timeline.call_later(world.delays.supervisor_start, started)

@@ -1,0 +1,112 @@
+"""Faults of single answers: hanging, flooding, broken, cut; they end up as wire-level replies."""
+
+import fnmatch
+import gzip
+import math
+import shlex
+from typing import Any
+
+from rke2_acceptance.lab.faults.registry import (
+    compile_command_pattern,
+    fault,
+    parse_cut_location,
+    require_host,
+)
+from rke2_acceptance.lab.model import layout
+from rke2_acceptance.lab.model.world import World
+from rke2_acceptance.lab.replies import FILLER_BLOCK, LOCALE_WARNING, CannedReply, StderrNoise
+
+
+def _add_canned_reply(world: World, command: str, **reply_fields: Any) -> None:
+    world.replies.append(CannedReply(compile_command_pattern(command), **reply_fields))
+
+
+@fault("command-hangs", "commands that match never end on the host (a glob)")
+def command_hangs(world: World, host: str = "*", command: str = "") -> None:
+    """A process in uninterruptible sleep."""
+    _add_canned_reply(world, command, host=host, after=math.inf)
+
+
+@fault("command-slow", "commands that match answer nothing for so many seconds, then fail")
+def command_slow(world: World, host: str = "*", command: str = "", seconds: float = 1.0) -> None:
+    """Ends with rc 1 and no output."""
+    _add_canned_reply(world, command, host=host, after=float(seconds), rc=1)
+
+
+@fault("flood", "commands that match print so many bytes on stdout instead of an answer, and rc 0")
+def stdout_flood(world: World, host: str, bytes: int, command: str = "") -> None:  # noqa: A002
+    """More than anyone should keep."""
+    _add_canned_reply(
+        world, command, host=host, stdout=FILLER_BLOCK, repeat=max(1, bytes // len(FILLER_BLOCK))
+    )
+
+
+@fault("stderr-flood", "commands that match also print so many bytes on stderr")
+def stderr_flood(world: World, host: str, bytes: int, command: str = "") -> None:  # noqa: A002
+    """The answer on stdout is right; the stream beside it must be drained."""
+    world.stderr_noises.append(StderrNoise(host, compile_command_pattern(command), bytes))
+
+
+@fault("invalid-utf8", "commands that match print bytes that are not UTF-8, and rc 0")
+def invalid_utf8(world: World, host: str = "*", command: str = "") -> None:
+    """A parser that decodes blindly would raise."""
+    _add_canned_reply(world, command, host=host, stdout=b'{"members": "\xff\xfe\x80"}\n')
+
+
+@fault("stderr-noise", "commands that match also print locale warnings (or text) on stderr")
+def stderr_noise(world: World, host: str, text: str = "", command: str = "") -> None:
+    """A `2>&1` before json.loads breaks."""
+    said = f"{text}\n".encode() if text else LOCALE_WARNING
+    world.stderr_noises.append(StderrNoise(host, compile_command_pattern(command), len(said), said))
+
+
+@fault("exit-status", "commands that match print nothing and end with this status")
+def command_exits_with_status(
+    world: World, host: str = "*", command: str = "", rc: int = 255
+) -> None:
+    """255 is also what OpenSSH says of itself (pytest-testinfra#528)."""
+    _add_canned_reply(world, command, host=host, rc=rc)
+
+
+@fault("command-killed", "commands that match die of a signal")
+def command_killed(world: World, host: str = "*", command: str = "", signal: str = "KILL") -> None:
+    """No exit status at all: out of memory."""
+    _add_canned_reply(world, command, host=host, signal=signal)
+
+
+@fault("link-cut", "the link breaks in the middle of commands that match: `bastion` or `node`")
+def link_cut(
+    world: World, host: str = "*", command: str = "", where: str = "bastion", times: int = 1
+) -> None:
+    """Half an answer, then nothing."""
+    _add_canned_reply(
+        world, command, host=host, stdout=b'{"header":{', cut=parse_cut_location(where), times=times
+    )
+
+
+@fault("login-prints", "the login shell of the hosts (a glob) prints a line and an empty one")
+def login_prints_banner(world: World, host: str = "*", text: str = "Welcome") -> None:
+    """By `~/.bashrc`, which bash reads for a command over SSH too."""
+    script = f"echo {shlex.quote(text)}; echo\n".encode()
+    for name in fnmatch.filter(world.hosts, host):
+        world.hosts[name].files.add_file(
+            f"{layout.SSH_USER_HOME}/.bashrc", script, 0o644, layout.SSH_USER
+        )
+
+
+@fault("speaks-spanish", "the sessions of the hosts (a glob) get LANG=es_ES.UTF-8")
+def spanish_locale(world: World, host: str = "*") -> None:
+    """By `/etc/default/locale`, which PAM reads."""
+    for name in fnmatch.filter(world.hosts, host):
+        world.hosts[name].files.add_file("/etc/default/locale", b"LANG=es_ES.UTF-8\n")
+
+
+@fault("file-on-host", "the host has this file, or its file or folder has this mode")
+def file_on_host(world: World, host: str, path: str, text: str = "", mode: str = "0644") -> None:
+    """A name that ends with `.gz` is compressed."""
+    files = require_host(world, host).files
+    if text or not files.exists(path):
+        files.add_file(
+            path, gzip.compress(text.encode()) if path.endswith(".gz") else text.encode()
+        )
+    files.update_entry(path, mode=int(mode, 8))

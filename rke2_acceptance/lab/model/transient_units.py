@@ -1,0 +1,140 @@
+"""Transient systemd units: one-shot services and timers that outlive whoever asked for them."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING, Self
+
+from rke2_acceptance.lab.model import journal
+from rke2_acceptance.lab.model.host import Host, SystemdUnit
+from rke2_acceptance.lab.shell.interpreter import Shell
+from rke2_acceptance.lab.shell.streams import ShellSession, Streams
+
+if TYPE_CHECKING:
+    import asyncio
+
+    from _typeshed import ReadableBuffer
+
+    from rke2_acceptance.lab.model.jobs import TransientService
+    from rke2_acceptance.lab.model.world import World
+
+_DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+_EXEC_FAILED_EXIT_CODE = 203
+_SIGTERM_STATUS = 15
+
+
+class ServiceOutputStream(bytearray):
+    """A stream whose bytes are in a file, or as lines in the journal, once they are written."""
+
+    def __init__(self, world: World, host: Host, service: TransientService, path: str) -> None:
+        super().__init__()
+        self._world = world
+        self._host = host
+        self._service = service
+        self._path = path
+        self._partial_line = b""
+
+    def __iadd__(self, data: ReadableBuffer) -> Self:  # type: ignore[override]
+        if self._path:
+            self._host.files.write(self._path, bytes(data), "root", append=True)
+            return self
+        *lines, self._partial_line = (self._partial_line + bytes(data)).split(b"\n")
+        program = self._service.argv[0].rpartition("/")[2]
+        for line in lines:
+            text = line.decode("utf-8", errors="replace")
+            journal.write_journal_entry(
+                self._world, self._host, self._service.name, text, program=program
+            )
+        return self
+
+
+def start_transient_service(
+    world: World, host: Host, service: TransientService
+) -> asyncio.Task[int]:
+    """Run it in the background; the task's result is its exit status."""
+    host.units[service.name] = replace(
+        _build_unit(service), active="activating", sub="start", started=world.now(host), pid=5120
+    )
+    task = world.timeline.start_task(_run_service(world, host, service))
+    host.jobs.services[service.name] = task
+    return task
+
+
+def start_transient_timer(
+    world: World, host: Host, service: TransientService, seconds: float
+) -> None:
+    """Start it after so many seconds unless its timer is stopped before."""
+    host.units[service.name] = _build_unit(service).as_stopped()
+    timer = f"{service.name.removesuffix('.service')}.timer"
+    described = _build_unit(service).description
+    host.units[timer] = SystemdUnit(timer, described, sub="waiting", file_state="transient")
+
+    def fire() -> None:
+        # RemainAfterElapse=no: the timer is gone once it has elapsed.
+        host.units.pop(timer, None)
+        host.jobs.timers.pop(timer, None)
+        start_transient_service(world, host, service)
+
+    host.jobs.timers[timer] = world.timeline.call_later(seconds, fire)
+
+
+def stop_transient_unit(host: Host, name: str) -> None:
+    """`systemctl stop` of a transient unit; nothing is left of one that had not failed."""
+    if name.endswith(".timer"):
+        handle = host.jobs.timers.pop(name, None)
+        if handle is not None:
+            handle.cancel()
+        host.units.pop(name, None)
+        service = f"{name.removesuffix('.timer')}.service"
+        if service in host.units and host.units[service].active == "inactive":
+            unload_transient_unit(host, service)
+        return
+    task = host.jobs.services.pop(name, None)
+    if task is not None and not task.done():
+        task.cancel()
+        # SIGTERM is a clean end for services, but not for Type=oneshot.
+        host.units[name] = replace(host.units[name].as_failed("signal"), status=_SIGTERM_STATUS)
+    elif host.units[name].active != "failed":
+        unload_transient_unit(host, name)
+
+
+def unload_transient_unit(host: Host, name: str) -> None:
+    """Unload it."""
+    host.units.pop(name, None)
+    host.jobs.services.pop(name, None)
+
+
+def _build_unit(service: TransientService) -> SystemdUnit:
+    return SystemdUnit(service.name, " ".join(service.argv), file_state="transient")
+
+
+async def _run_service(world: World, host: Host, service: TransientService) -> int:
+    variables = {"PATH": _DEFAULT_PATH, "LANG": "C.UTF-8", "HOME": "/root", "USER": "root"}
+    shell = Shell(world, host, "root", variables, ShellSession(), name="systemd")
+    out, err = (ServiceOutputStream(world, host, service, path) for path in service.output_paths)
+    streams = Streams(out=out, err=err)
+    path = shell.find_executable(service.argv[0])
+    rc = _EXEC_FAILED_EXIT_CODE
+    if path is not None:
+        rc = await shell.execute_path(path, service.argv, streams)
+    if shell.session.unsupported and world.log is not None:
+        world.log.write(host.name, service.name, rc, shell.session.unsupported)
+    unit = host.units.get(service.name, _build_unit(service))
+    if rc and service.restart_delay is not None:
+        host.units[service.name] = replace(unit, sub="auto-restart", result="exit-code", pid=0)
+        world.timeline.call_later(
+            service.restart_delay, lambda: _restart_unless_stopped(world, host, service)
+        )
+    elif rc:
+        host.units[service.name] = replace(unit.as_failed("exit-code"), status=rc)
+    elif service.remain_after_exit:
+        host.units[service.name] = replace(unit, active="active", sub="exited", pid=0)
+    else:
+        unload_transient_unit(host, service.name)
+    return rc
+
+
+def _restart_unless_stopped(world: World, host: Host, service: TransientService) -> None:
+    """Start it again, unless somebody has stopped it meanwhile."""
+    if service.name in host.units:
+        start_transient_service(world, host, service)

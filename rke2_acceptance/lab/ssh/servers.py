@@ -1,0 +1,276 @@
+"""The lab's machines over SSH: the bastion on a loopback port, the nodes behind it.
+
+The bastion accepts `direct-tcpip` channels to LAN addresses; port 22 of a node is that node's own
+SSH server on a socket inside this process, port 6443 a control plane's API.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+from typing import TYPE_CHECKING, Protocol
+
+from rke2_acceptance.lab.model import layout
+from rke2_acceptance.lab.model.host import LinkState, SshdState
+from rke2_acceptance.lab.model.world import API_PORT, SSH_PORT, TcpOutcome, World
+from rke2_acceptance.lab.replies import CutLocation
+from rke2_acceptance.lab.shell.commands import (
+    CommandExit,
+    CommandLog,
+    LinkCutError,
+    run_ssh_command_batch,
+)
+from rke2_acceptance.lab.shell.streams import Stdin
+from rke2_acceptance.lab.ssh.keys import derive_ssh_key_pair
+from rke2_acceptance.lab.ssh.pipes import ChannelPipe, open_channel_pipe
+from rke2_acceptance.lab.ssh.relay import relay_with_delay
+from rke2_acceptance.lab.ssh.sshlib import asyncssh
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Awaitable, Coroutine
+
+    from asyncssh import SSHServerConnection, SSHServerProcess
+
+    from rke2_acceptance.lab.api.tls_server import ApiTlsServer
+    from rke2_acceptance.lab.model.host import Host
+
+# OpenSSH's MaxSessions; the eleventh session of a connection is refused.
+_MAX_SESSIONS = 10
+_CHANNEL_OPEN_FAILED_CODE = 2
+_READ_CHUNK_BYTES = 1 << 16
+_BANNER = "OpenSSH_9.6p1 Ubuntu-3ubuntu13.14"
+_NO_INTERACTIVE_SHELL_MESSAGE = (
+    "This is a host of the embedded lab: it runs commands (ssh HOST COMMAND), no interactive "
+    "shell.\r\n"
+)
+
+
+class WorldProvider(Protocol):
+    """Who holds the world; it is another one after each phase that is applied."""
+
+    world: World
+
+
+class _HostSshServer(asyncssh.SSHServer):
+    """One connection to one host."""
+
+    def __init__(self, servers: SshServers, name: str) -> None:
+        self._servers, self._name, self._session_count = servers, name, 0
+
+    def connection_made(self, conn: SSHServerConnection) -> None:
+        self._conn = conn
+        self._servers.connections[conn] = self._name
+
+    def connection_lost(self, _exc: Exception | None) -> None:
+        self._servers.connections.pop(self._conn, None)
+
+    def public_key_auth_supported(self) -> bool:
+        return True
+
+    def validate_public_key(self, username: str, key: asyncssh.SSHKey) -> bool:
+        world = self._servers.world_provider.world
+        if username != layout.SSH_USER or world.hosts[self._name].ssh is SshdState.NO_KEY_ACCEPTED:
+            return False
+        return key.public_data == self._servers.user_key.public_data
+
+    def session_requested(self) -> asyncssh.SSHServerProcess[bytes]:
+        if self._session_count >= _MAX_SESSIONS:
+            raise asyncssh.ChannelOpenError(_CHANNEL_OPEN_FAILED_CODE, "open failed")
+        self._session_count += 1
+        return asyncssh.SSHServerProcess(self._handle_session, None, 3, False)
+
+    def connection_requested(
+        self, dest_host: str, dest_port: int, *_origin: object
+    ) -> Awaitable[asyncssh.SSHTCPSession[bytes]]:
+        return self._servers.open_tcp_channel(self._name, dest_host, dest_port)
+
+    async def _handle_session(self, process: SSHServerProcess[bytes]) -> None:
+        work = asyncio.create_task(self._execute(process))
+        gone = asyncio.create_task(process.wait_closed())
+        try:
+            await asyncio.wait({work, gone}, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            self._session_count -= 1
+            for task in (work, gone):
+                task.cancel()
+            await asyncio.gather(work, gone, return_exceptions=True)
+
+    async def _execute(self, process: SSHServerProcess[bytes]) -> None:
+        if (line := process.command) is None:
+            process.stdout.write(_NO_INTERACTIVE_SHELL_MESSAGE.encode())
+            process.exit(1)
+            return
+        fleet, world, stdin = (
+            self._servers,
+            self._servers.world_provider.world,
+            Stdin(source=_read_stdin_chunks(process)),
+        )
+        try:
+            async for piece in run_ssh_command_batch(
+                world, world.hosts[self._name], line, fleet.log, stdin
+            ):
+                if not isinstance(piece, CommandExit):
+                    stream = process.stderr if piece.is_stderr else process.stdout
+                    stream.write(piece.data)
+                    await stream.drain()
+        except LinkCutError as cut:
+            for victim in [self._conn] if CutLocation.NODE in cut.args else list(fleet.connections):
+                victim.abort()
+            return
+        # Only now, with the command in the log, does the client hear of its end.
+        assert isinstance(piece, CommandExit)
+        if piece.signal:
+            process.exit_with_signal(piece.signal)
+        else:
+            process.exit(piece.rc)
+
+
+class SshServers:
+    """All machines of one lab behind one port, `rtt` seconds of a round trip away."""
+
+    def __init__(
+        self, world_provider: WorldProvider, log: CommandLog, api_server: ApiTlsServer, rtt: float
+    ) -> None:
+        self.world_provider, self.log, self._api_server, self._rtt = (
+            world_provider,
+            log,
+            api_server,
+            rtt,
+        )
+        self.connections: dict[SSHServerConnection, str] = {}
+        self.user_key = asyncssh.import_public_key(
+            derive_ssh_key_pair(world_provider.world.seed)[1]
+        )
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._options: dict[tuple[str, int], asyncssh.SSHServerConnectionOptions] = {}
+        self._api_pipes: dict[ChannelPipe, tuple[str, str, str]] = {}
+        self._listener = socket.create_server(("127.0.0.1", 0), backlog=128)
+
+    async def listen(self) -> int:
+        """Serve the bastion's port on loopback; the port."""
+        self._listener.setblocking(False)
+        await self._get_server_options(self.world_provider.world.bastion)
+        self._start_task(self._accept_connections())
+        return int(self._listener.getsockname()[1])
+
+    async def close(self) -> None:
+        """Drop every connection and close the port."""
+        for task in list(self._tasks):
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+        for connection in list(self.connections):
+            connection.abort()
+        self._listener.close()
+        self.log.close()
+
+    async def _accept_connections(self) -> None:
+        while True:
+            client, _ = await asyncio.get_running_loop().sock_accept(self._listener)
+            client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            self._start_task(self._serve_bastion(client))
+
+    async def _serve_bastion(self, client: socket.socket) -> None:
+        world, bastion = self.world_provider.world, self.world_provider.world.bastion
+        reset = bastion.link is LinkState.DOWN or bastion.ssh is SshdState.REFUSED
+        silent = bastion.link is LinkState.DROPPED or bastion.ssh is SshdState.SILENT
+        if world.bastion_connections_remaining is not None:
+            if world.bastion_connections_remaining <= 0:
+                reset, silent = world.bastion_resets, True
+            world.bastion_connections_remaining = max(0, world.bastion_connections_remaining - 1)
+        # On loopback a dropped SYN cannot be played: a connection that is accepted and left
+        # alone, or reset at once, is what the client can tell of a rate limit.
+        if reset:
+            client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, b"\1\0\0\0\0\0\0\0")
+            client.close()
+        elif silent:
+            with client, contextlib.suppress(OSError):
+                while await asyncio.get_running_loop().sock_recv(client, 4096):
+                    pass
+        elif self._rtt:
+            inner, ours = socket.socketpair()
+            ours.setblocking(False)
+            self._start_task(relay_with_delay(client, ours, self._rtt / 2))
+            self._start_task(relay_with_delay(ours, client, self._rtt / 2))
+            await self._serve(bastion, inner)
+        else:
+            await self._serve(bastion, client)
+
+    async def _serve(self, host: Host, sock: socket.socket) -> None:
+        options = await self._get_server_options(host)
+        with contextlib.suppress(asyncssh.Error, OSError):
+            await asyncssh.run_server(sock, options=options)
+
+    async def _get_server_options(self, host: Host) -> asyncssh.SSHServerConnectionOptions:
+        key = (host.name, host.key_generation)
+        if key not in self._options:
+            private, _ = derive_ssh_key_pair(self.world_provider.world.seed, *key)
+            self._options[key] = await asyncssh.SSHServerConnectionOptions.construct(
+                server_factory=lambda: _HostSshServer(self, host.name),
+                server_host_keys=[asyncssh.import_private_key(private)],
+                server_version=_BANNER,
+                kex_algs=["curve25519-sha256", "ecdh-sha2-nistp256"],
+                encryption_algs=["aes128-gcm@openssh.com", "aes256-gcm@openssh.com", "aes128-ctr"],
+                compression_algs=["none"],
+                encoding=None,
+                line_editor=False,
+                password_auth=False,
+                kbdint_auth=False,
+                gss_host=None,
+                login_timeout=120,
+                keepalive_interval=0,
+            )
+        return self._options[key]
+
+    async def open_tcp_channel(
+        self, source: str, address: str, port: int
+    ) -> asyncssh.SSHTCPSession[bytes]:
+        """What a direct-tcpip channel from a host meets."""
+        world = self.world_provider.world
+        reached = world.connect(world.hosts[source], address, port)
+        if reached.outcome is TcpOutcome.DROPPED:
+            await asyncio.get_running_loop().create_future()
+        if reached.outcome is not TcpOutcome.OPEN or reached.host is None:
+            reason = (
+                "No route to host"
+                if reached.outcome is TcpOutcome.NO_ROUTE
+                else "Connection refused"
+            )
+            raise asyncssh.ChannelOpenError(_CHANNEL_OPEN_FAILED_CODE, reason)
+        host = reached.host
+        if port == SSH_PORT and host.ssh is not SshdState.SILENT:
+            pipe, far = await open_channel_pipe()
+            self._start_task(self._serve(host, far))
+            return pipe
+        if port == API_PORT and not host.api_hangs:
+            pipe, far = await open_channel_pipe()
+            await self._api_server.serve(host.name, far)
+            self._api_pipes[pipe] = source, address, host.name
+            return pipe
+        # It accepts and never says anything.
+        return asyncssh.SSHTCPSession()
+
+    def update_open_connections(self) -> None:
+        """Let open connections feel what has become of the address they were made to."""
+        world = self.world_provider.world
+        for connection, name in list(self.connections.items()):
+            if world.hosts[name].link is LinkState.DOWN:
+                connection.abort()
+        self._api_pipes = {pipe: way for pipe, way in self._api_pipes.items() if not pipe.is_closed}
+        for pipe, (source, address, name) in self._api_pipes.items():
+            reached = world.connect(world.hosts[source], address, API_PORT)
+            if reached.host is None or reached.outcome is TcpOutcome.DROPPED:
+                pipe.suspend()
+            elif reached.outcome is TcpOutcome.OPEN and reached.host.name == name:
+                pipe.resume()
+            else:
+                pipe.reset()
+
+    def _start_task(self, coroutine: Coroutine[None, None, None]) -> None:
+        self._tasks.add(task := asyncio.create_task(coroutine))
+        task.add_done_callback(self._tasks.discard)
+
+
+async def _read_stdin_chunks(process: SSHServerProcess[bytes]) -> AsyncIterator[bytes]:
+    while chunk := await process.stdin.read(_READ_CHUNK_BYTES):
+        yield chunk

@@ -1,0 +1,117 @@
+"""Programs that change files."""
+
+import posixpath
+import re
+
+from rke2_acceptance.lab.model.filesystem import IS_A_DIRECTORY, NO_SUCH_FILE, FileError, FileType
+from rke2_acceptance.lab.tools.call import Invocation, UsageError, gnu_quote
+
+_TEMP_NAME_ALPHABET = "abcdefghijkmnopqrstuvwxyzABCDEFGHJKLMNPQRSTUVWXYZ0123456789"
+
+
+async def mkdir(call: Invocation) -> None:
+    """`mkdir [-p] [-m MODE] PATHS…`."""
+    options = call.parse_options("-p", "-m")
+
+    def make(path: str, mode: str | None = None) -> None:
+        if call.shell.exists(path):
+            if call.files.get_entry(path, call.user).kind is FileType.DIRECTORY and "-p" in options:
+                return
+            raise FileError(path, "File exists")
+        above = posixpath.dirname(path)
+        if "-p" in options and not call.shell.exists(above):
+            make(above)
+        if call.files.get_entry(above, call.user).kind is not FileType.DIRECTORY:
+            raise FileError(path, "Not a directory")
+        call.files.require_writable_parent(path, call.user)
+        call.files.add_directory(
+            path, int(mode, 8) if mode else 0o777 & ~call.shell.umask, call.user
+        )
+
+    for path in options.positional:
+        with call.report_file_errors(f"cannot create directory {gnu_quote(path)}"):
+            make(posixpath.normpath(call.make_absolute(path)), options.get("-m"))
+
+
+async def touch(call: Invocation) -> None:
+    """`touch PATHS…`."""
+    for path in call.parse_options().positional:
+        with call.report_file_errors(f"cannot touch '{path}'"):
+            call.files.write(call.make_absolute(path), b"", call.user, append=True)
+
+
+async def mktemp(call: Invocation) -> None:
+    """`mktemp`: an empty file of the user's own in /tmp."""
+    call.parse_options()
+    call.world.serial += 1
+    drawn = call.world.seed.derive_bytes("mktemp", str(call.world.serial), size=10)
+    name = "".join(_TEMP_NAME_ALPHABET[byte % len(_TEMP_NAME_ALPHABET)] for byte in drawn)
+    path = f"/tmp/tmp.{name}"  # noqa: S108 a path on a host of the lab
+    call.files.write(path, b"", call.user, mode=0o600)
+    call.print_lines(path)
+
+
+async def rm(call: Invocation) -> None:
+    """`rm [-r] [-f] PATHS…`."""
+    options = call.parse_options("-r|-R -f")
+    for path in options.positional:
+        try:
+            real, entry = call.files.resolve(call.make_absolute(path), call.user, follow=False)
+            call.files.require_writable_parent(real, call.user)
+            if entry.kind is FileType.DIRECTORY and "-r" not in options:
+                call.fail(f"rm: cannot remove '{path}': {IS_A_DIRECTORY}")
+            else:
+                call.files.remove(real)
+        except FileError as error:
+            if "-f" not in options or error.reason != NO_SUCH_FILE:
+                call.fail(f"rm: cannot remove '{path}': {error.reason}")
+
+
+async def mv(call: Invocation) -> int:
+    """`mv [-T] [-f] [--backup=numbered] SOURCE TARGET`."""
+    options, files = call.parse_options("-T -f --backup=numbered"), call.files
+    if len(options.positional) != 2:
+        raise UsageError("mv: missing file operand\nTry 'mv --help' for more information.")
+    source, target = options.positional
+    try:
+        real, entry = files.resolve(call.make_absolute(source), call.user, follow=False)
+    except FileError as error:
+        return call.fail(f"mv: cannot stat '{source}': {error.reason}")
+    there = posixpath.normpath(call.make_absolute(target))
+    if (
+        "-T" not in options
+        and files.exists(there)
+        and files.get_entry(there).kind is FileType.DIRECTORY
+    ):
+        there = posixpath.join(there, posixpath.basename(real))
+    with call.report_file_errors(f"cannot move '{source}' to '{target}'"):
+        files.require_writable_parent(real, call.user)
+        files.require_writable_parent(there, call.user)
+        if files.exists(there) and "--backup=numbered" in options:
+            folder, name = posixpath.split(there)
+            beside = "\n".join(files.list_directory(folder))
+            taken = re.findall(rf"(?m)^{re.escape(name)}\.~([1-9]\d*)~$", beside)
+            files.move(there, f"{there}.~{max(map(int, taken), default=0) + 1}~")
+        elif files.exists(there) and files.get_entry(there).kind is FileType.DIRECTORY:
+            if entry.kind is not FileType.DIRECTORY:
+                return call.fail(f"mv: cannot overwrite directory '{target}' with non-directory")
+            if files.list_directory(there):
+                raise FileError(there, "Directory not empty")
+        files.move(real, there)
+    return call.rc
+
+
+async def sync(_call: Invocation) -> None:
+    """`sync [FILES…]`: what the lab writes is written."""
+
+
+async def chmod(call: Invocation) -> None:
+    """`chmod MODE PATHS…` with an octal mode."""
+    mode, *paths = call.parse_options().positional
+    for path in paths:
+        with call.report_file_errors(f"cannot access '{path}'"):
+            real, entry = call.files.resolve(call.make_absolute(path), call.user)
+            if call.user in ("root", entry.owner):
+                call.files.update_entry(real, mode=int(mode, 8))
+            else:
+                call.fail(f"chmod: changing permissions of '{path}': Operation not permitted")

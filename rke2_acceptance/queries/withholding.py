@@ -1,0 +1,47 @@
+"""What people write into objects as they like is never shown: no redaction knows its secrets."""
+
+from __future__ import annotations
+
+import json
+import re
+from typing import Any, Final
+
+WITHHELD_MARKER: Final = "[not kept]"
+_WITHHELD_KEYS: Final = frozenset(
+    {
+        *("env", "command", "args", "httpHeaders", "annotations", "managedFields"),
+        *("data", "binaryData", "stringData", "volumeAttributes", "flexVolume"),
+        *("helm", "helm_values", "valuesContent", "kustomize", "plugin", "jsonnet", "info"),
+    }
+)
+_WITHHELD_KEY_PATTERN: Final = re.compile(rf'"(?:{"|".join(_WITHHELD_KEYS)})"\s*:'.encode())
+_CHECKED_ANNOTATIONS: Final = frozenset(
+    {
+        "kubernetes.io/config.mirror",
+        "etcd.rke2.cattle.io/node-name",
+        "rke2.io/encryption-config-hash",
+    }
+)
+
+
+def withhold_user_fields(body: bytes) -> bytes:
+    """An answer without them; of one that is no whole JSON, what stands before the first."""
+    if not (first := _WITHHELD_KEY_PATTERN.search(body)):
+        return body
+    try:
+        kept = json.loads(body, object_hook=_withhold_in_object)
+        return json.dumps(kept, indent=1 if b"\n" in body[:9] else None).encode()
+    except (ValueError, RecursionError):
+        return body[: first.end()] + f" {WITHHELD_MARKER}, nor is the rest".encode()
+
+
+def _withhold_in_object(item: dict[str, Any]) -> dict[str, Any]:
+    for key in _WITHHELD_KEYS.intersection(item):
+        if key == "annotations" and isinstance(item[key], dict):
+            item[key] = {
+                name: each if name in _CHECKED_ANNOTATIONS else WITHHELD_MARKER
+                for name, each in item[key].items()
+            }
+        elif key != "data" or "metadata" in item:
+            item[key] = WITHHELD_MARKER
+    return item

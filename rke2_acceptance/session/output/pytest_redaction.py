@@ -1,0 +1,168 @@
+"""Redacts what a test can send through pytest itself: reports, warnings, logs and JUnit.
+
+Each value is redacted where it enters pytest, so that other plugins see it redacted too. The
+console, the JUnit file and pytest's cache are redacted again when they are written, because a
+secret may have been learned in between.
+"""
+
+from __future__ import annotations
+
+import sys
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Any
+
+import pytest
+from _pytest.junitxml import xml_key
+
+from rke2_acceptance.applylog.redaction.redact import REDACTOR, is_secret_field
+from rke2_acceptance.applylog.redaction.secret_names import REDACTED_MARKER
+from rke2_acceptance.session.marks import get_gate
+from rke2_acceptance.session.output.sanitize import RedactedStream, sanitize_output
+from rke2_acceptance.session.state import CLUSTER
+
+if TYPE_CHECKING:
+    import logging
+    import warnings
+    from collections.abc import Generator, Iterator
+    from xml.etree.ElementTree import Element
+
+
+_PLUGIN_NAME = "rke2-redaction"
+
+
+def install_redaction(config: pytest.Config) -> None:
+    """Redact pytest's output for the rest of the run. A second call changes nothing."""
+    if config.pluginmanager.hasplugin(_PLUGIN_NAME):
+        return
+    config.pluginmanager.register(_RedactionPlugin(config), _PLUGIN_NAME)
+    _redact_console(config)
+    if cluster := config.stash.get(CLUSTER, None):
+        REDACTOR.declare_public([cluster.name, *(node.name for node in cluster.nodes)])
+    if logs := config.pluginmanager.getplugin("logging-plugin"):
+        _redact_log_handler(logs.log_file_handler)
+    if cache := getattr(config, "cache", None):
+        _redact_cache(cache)
+
+
+class _RedactionPlugin:
+    """The hooks, which are registered only in a run against a cluster."""
+
+    def __init__(self, config: pytest.Config) -> None:
+        self._config = config
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_make_collect_report(self) -> Generator[None, Any, Any]:
+        with _disable_assertion_truncation(self._config):
+            return (yield)
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtest_protocol(self, item: pytest.Item) -> Generator[None, Any, Any]:
+        if get_gate(item):
+            return (yield)
+        with _disable_assertion_truncation(self._config):
+            return (yield)
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_collectreport(self, report: pytest.CollectReport) -> None:
+        _redact_report(report)
+
+    @pytest.hookimpl(wrapper=True, tryfirst=True)
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> Generator[None]:
+        _redact_report(report)
+        report.user_properties = [_redact_property(*pair) for pair in report.user_properties]
+        for extra in getattr(report, "extras", ()):
+            _redact_html_extra(extra)
+        return (yield)
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_warning_recorded(self, warning_message: warnings.WarningMessage) -> None:
+        text = str(warning_message.message)
+        if (cleaned := sanitize_output(text)) != text:
+            warning_message.message = cleaned
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_sessionfinish(self) -> None:
+        """Redact the JUnit document just before pytest writes it."""
+        if junit := self._config.stash.get(xml_key, None):
+            properties = (_redact_property(*pair) for pair in junit.global_properties)
+            junit.global_properties = [(name, str(value)) for name, value in properties]
+            for reporter in junit.node_reporters_ordered:
+                case = _redact_element(reporter.to_xml())
+                vars(reporter)["to_xml"] = lambda case=case: case
+
+
+@contextmanager
+def _disable_assertion_truncation(config: pytest.Config) -> Iterator[None]:
+    """Keep pytest from shortening a secret to its two ends, which redaction would not recognise."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setitem(config._inicache, "verbosity_assertions", "2")
+        yield
+
+
+def _redact_console(config: pytest.Config) -> None:
+    """Cover pytest's reporter, live logs, `print` under `-s`, and the file of `--debug`."""
+    reporter = config.pluginmanager.getplugin("terminalreporter")
+    debug_file = getattr(config.trace.root._writer, "__self__", None)
+    streams = (sys.__stdout__, sys.__stderr__, sys.stdout, sys.stderr, debug_file)
+    for stream in (*streams, reporter and reporter._tw._file):
+        if stream is not None and "write" not in getattr(stream, "__dict__", {"write": None}):
+            config.add_cleanup(RedactedStream(stream).restore)
+    if debug_file is not None:
+        config.trace.root.setwriter(debug_file.write)
+
+
+def _redact_log_handler(handler: logging.Handler) -> None:
+    vars(handler)["format"] = lambda record: sanitize_output(type(handler).format(handler, record))
+
+
+def _redact_cache(cache: pytest.Cache) -> None:
+    """Redact the test ids that pytest stores. What a test stores under its own key is its own."""
+
+    def store(key: str, value: object) -> None:
+        pytest.Cache.set(
+            cache, key, REDACTOR.redact_value(value) if key.startswith("cache/") else value
+        )
+
+    vars(cache)["set"] = store
+
+
+def _redact_report(report: pytest.TestReport | pytest.CollectReport) -> None:
+    if isinstance(report.longrepr, tuple):
+        path, line, reason = report.longrepr
+        report.longrepr = (path, line, sanitize_output(reason))
+    elif report.longrepr is not None:
+        text = str(report.longrepr)
+        if (cleaned := sanitize_output(text)) != text:
+            report.longrepr = cleaned
+    if reason := getattr(report, "wasxfail", ""):
+        vars(report)["wasxfail"] = sanitize_output(reason)
+    report.sections = [(title, sanitize_output(text)) for title, text in report.sections]
+
+
+def _redact_property(name: str, value: object) -> tuple[str, object]:
+    """Return the property redacted. A value without a secret keeps its type."""
+    if is_secret_field(str(name), value) and not isinstance(value, bool | None):
+        value = REDACTED_MARKER
+    elif (cleaned := sanitize_output(str(value))) != str(value):
+        value = cleaned
+    return sanitize_output(str(name)), value
+
+
+def _redact_html_extra(extra: dict[str, Any]) -> None:
+    """Redact what a test attaches to pytest-html's report, except images and videos."""
+    content = extra.get("content")
+    if extra.get("format_type") == "json":
+        extra["content"] = REDACTOR.redact_value(content)
+    elif extra.get("format_type") not in {"image", "video"}:
+        text = content.decode(errors="replace") if isinstance(content, bytes) else str(content)
+        extra["content"] = sanitize_output(text)
+    if extra.get("name"):
+        extra["name"] = sanitize_output(str(extra["name"]))
+
+
+def _redact_element(root: Element) -> Element:
+    for element in root.iter():
+        element.text = element.text and sanitize_output(element.text)
+        for name, value in element.items():
+            element.set(name, str(_redact_property(name, value)[1]))
+    return root

@@ -1,0 +1,117 @@
+"""How a run starts: the log is opened and says who starts what against which cluster."""
+
+from __future__ import annotations
+
+import getpass
+import os
+import platform
+import shlex
+import subprocess
+import sys
+from importlib.metadata import version
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import pytest
+
+from rke2_acceptance.applylog.errors import LedgerError
+from rke2_acceptance.applylog.record import LineKind
+from rke2_acceptance.inventory.installation import COMMAND, COMMAND_NAME, IS_INSTALLED, PACKAGE_DIR
+from rke2_acceptance.session import target
+from rke2_acceptance.session.arguments.parsing import parse_gate_ids
+from rke2_acceptance.session.changes.drills import DrillManager, parse_window_seconds
+from rke2_acceptance.session.leftovers import other_runs
+from rke2_acceptance.session.marks import get_gate_key, get_gate_or_check, get_node
+from rke2_acceptance.session.order import adopting, attesting
+from rke2_acceptance.session.run import Run
+from rke2_acceptance.session.state import CLUSTER
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from rke2_acceptance.session.commands.dry_run import PlanSection
+    from rke2_acceptance.session.interrupts import SignalHandler
+
+
+def start_run(config: pytest.Config, gates: list[pytest.Item], signals: SignalHandler) -> Run:
+    """Start the run that the command line describes, or refuse it before any contact."""
+    option, cluster = config.option, config.stash[CLUSTER]
+    chosen = [
+        (gate, get_node(item), get_gate_key(item))
+        for item in gates
+        if (gate := get_gate_or_check(item))
+    ]
+    drills = (gate.id for gate, _, _ in chosen if gate.needs_authorization)
+    scope = frozenset(parse_gate_ids(option.scope, "--scope") or drills)
+    texts = attesting.parse_attest_options(option.attest)
+    try:
+        run = Run(cluster, target.open_ledger(config), chosen, get_operator_name(option.operator))
+        attesting.require_drills_attestable(
+            texts, scope if option.authorize else (), run.ledger.read()
+        )
+        _record_start(run, Path(option.htmlpath).name if option.htmlpath else None)
+    except (LedgerError, pytest.UsageError) as error:
+        target.disable_html_report(config)
+        raise pytest.UsageError(str(error)) from None
+
+    def plan() -> Iterator[PlanSection]:
+        from rke2_acceptance.session.commands.dry_run import build_plan_sections
+
+        return build_plan_sections(cluster, gates)
+
+    run.statements = {
+        gate: attesting.create_statement(gate, text, run.operator) for gate, text in texts.items()
+    }
+    run.recorder.is_unchanged = bool(option.rke2_scheduled)
+    run.adoption = config.stash.get(adopting.ADOPTION, {})
+    window = (
+        parse_window_seconds(option.window)
+        if option.window
+        else cluster.limits.authorization_window
+    )
+    run.drills = DrillManager(
+        run, signals, authorized_by=option.authorize, scope=scope, window=window, plan=plan
+    )
+    return run
+
+
+def _record_start(run: Run, report: str | None) -> None:
+    run.command = shlex.join([COMMAND.gates, *sys.argv[1:]])
+    run.notes += run.ledger.notes
+    run.notes += other_runs.describe_local_runs(run)
+    run.liveness.acquire()
+    run.ledger.append(
+        LineKind.RUN_START,
+        cluster=run.cluster.name,
+        mode=run.mode,
+        inventory=run.cluster.sha256,
+        commit=get_suite_version(),
+        operator=run.operator,
+        command=run.command,
+        gates=[key for _, _, key in run.selected],
+        nodes=run.nodes_by_role,
+        report=report,
+    )
+
+
+def get_operator_name(explicit_name: str | None) -> str:
+    """The operator as given, else `$USER@host`."""
+    if explicit_name:
+        return explicit_name
+    try:
+        user = os.environ.get("USER") or getpass.getuser()
+    except (KeyError, OSError):
+        user = f"uid{os.getuid()}"
+    return f"{user}@{platform.node() or 'unknown-host'}"
+
+
+def get_suite_version() -> str:
+    """The suite's own commit, `-dirty` when the checkout has changes; `unknown` outside git."""
+    if IS_INSTALLED:
+        # Whatever repository the environment lies in is somebody else's.
+        return f"{COMMAND_NAME} {version(COMMAND_NAME)}"
+    git = ["git", "-C", str(PACKAGE_DIR), "describe", "--always", "--dirty", "--abbrev=12"]
+    try:
+        return subprocess.check_output(git, stderr=subprocess.DEVNULL, text=True, timeout=5).strip()
+    except (OSError, subprocess.SubprocessError):
+        return "unknown"

@@ -1,0 +1,234 @@
+"""The `kubernetes` package's `ApiClient` for custom checks, connected through the bastion."""
+
+from __future__ import annotations
+
+import base64
+import io
+import json
+import re
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from http import HTTPStatus
+from http.client import responses
+from typing import TYPE_CHECKING, Any, Final, NoReturn, cast
+from urllib.parse import urlsplit
+
+from kubernetes.client import ApiClient, Configuration
+from urllib3 import HTTPHeaderDict, HTTPResponse
+
+from rke2_acceptance.inventory.seconds import Seconds, format_timeout
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.kube.objects import get_api_error_message
+from rke2_acceptance.queries.requests import (
+    ConnectionRejected,
+    HttpResponse,
+    KubeChange,
+    KubeGet,
+    NoResponse,
+    format_kube_request,
+)
+from rke2_acceptance.transport.kube import bastion_kubeconfig, safety
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from urllib3 import Timeout
+
+    from rke2_acceptance.transport.remote_client import RemoteClient
+
+_CONNECTION_HEADERS: Final = ("Host", "Connection", "Upgrade", "Transfer-Encoding", "Expect")
+_SECRET_RESOURCES: Final = frozenset({"secrets", "token", "tokenreviews"})
+_RBAC_DENIAL_PATTERN: Final = re.compile(rb'User \\".*?\\" cannot (impersonate)?')
+_HINTS_BY_STATUS: Final = {
+    401: "the bastion's kubeconfig is not accepted: is it this cluster's (gate E.0)?",
+    403: "the bastion's kubeconfig may not do that: is it the administrator's (gate E.0)?",
+    429: "the API is busy: ask again",
+}
+
+
+class BastionApiClient(ApiClient):
+    """Asks through the VIP with the bastion's kubeconfig, which is read at the first request.
+
+    Args:
+        client: carries the requests, and keeps them as evidence.
+        may_change: whether anything but reading is allowed just now.
+        register_secret: is told the values of Secrets, so that they are redacted.
+    """
+
+    def __init__(
+        self,
+        client: RemoteClient,
+        *,
+        may_change: Callable[[], bool],
+        register_secret: Callable[[str], object],
+    ) -> None:
+        super().__init__(Configuration(host=bastion_kubeconfig.get_api_server_url(client.cluster)))
+        self.rest_client.pool_manager = cast(
+            "Any", _PoolManager(client, may_change, register_secret)
+        )
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        # `kubernetes.stream` puts its own socket in this place, which would bypass the bastion.
+        if name == "call_api" and getattr(value, "__self__", None) is not self:
+            seen = "refused: kubernetes.stream would bypass the bastion"
+            raise InconclusiveError(
+                Finding(seen, hint="run kubectl with `host.run` on a control plane")
+            )
+        super().__setattr__(name, value)
+
+
+class _ResponseBody(io.BytesIO):
+    def isclosed(self) -> bool:
+        """As of http.client's answers: urllib3 streams until it is so."""
+        return self.closed or self.tell() == len(self.getvalue())
+
+
+@dataclass(frozen=True, slots=True)
+class _PoolManager:
+    """Replaces urllib3's pool manager. A request is sent as the test made it, or is refused."""
+
+    client: RemoteClient
+    may_change: Callable[[], bool]
+    register_secret: Callable[[str], object]
+
+    def request(
+        self,
+        method: str,
+        url: str,
+        *,
+        headers: Mapping[str, object],
+        body: str | bytes | None = None,
+        fields: object = None,
+        timeout: Timeout | None = None,
+        **_: object,
+    ) -> HTTPResponse:
+        sent = HTTPHeaderDict([(name, _to_text(value)) for name, value in headers.items()])
+        request = self._build_request(method, url, sent, _to_text(body) if body else None, timeout)
+        if unsupported := self._find_refusal_reason(request, url, sent, has_form=bool(fields)):
+            self._raise_inconclusive(request, unsupported)
+        response = self._send(request)
+        if _is_inconclusive(response, impersonating="Impersonate-User" in sent):
+            seen = f"the Kubernetes API answers {response.status}"
+            look = _HINTS_BY_STATUS.get(response.status, "is it ready (gate C.2)?")
+            rows = format_kube_request(request), get_api_error_message(response)
+            self._raise_inconclusive(request, Finding(seen, details=rows, hint=look))
+        if request.secret:
+            self._register_secrets(response.body)
+        return HTTPResponse(
+            _ResponseBody(response.body),
+            HTTPHeaderDict(response.headers),
+            response.status,
+            reason=responses.get(response.status),
+            preload_content=False,
+            request_method=method,
+        )
+
+    def clear(self) -> None:
+        """Do nothing: the connections belong to the run, which closes them."""
+
+    def _build_request(
+        self,
+        method: str,
+        url: str,
+        headers: HTTPHeaderDict,
+        body: str | None,
+        timeout: Timeout | None,
+    ) -> KubeGet | KubeChange:
+        parts = urlsplit(url)
+        path = f"{parts.path}?{parts.query}".removesuffix("?")
+        limit = self.client.cluster.limits.kubectl + safety.get_timeout_seconds(path)
+        if timeout and isinstance(own := timeout.total or timeout.read_timeout, int | float):
+            limit = Seconds(own, "_request_timeout")
+        secret = not _SECRET_RESOURCES.isdisjoint(parts.path.split("/"))
+        # The transport sets these two. Neither changes the response that the test sees.
+        ours = {"accept-encoding", "content-length"}
+        passed = tuple(pair for pair in headers.items() if pair[0].lower() not in ours)
+        if method == "GET":
+            return KubeGet(path, limit, secret, headers=passed)
+        return KubeChange(method, path, limit, body, secret, headers=passed)
+
+    def _find_refusal_reason(
+        self, request: KubeGet | KubeChange, url: str, headers: HTTPHeaderDict, *, has_form: bool
+    ) -> Finding | None:
+        """Return why the request may not be sent, or would not mean what the test intends."""
+        server = bastion_kubeconfig.get_api_server_url(self.client.cluster)
+        accept = headers.get("Accept", "application/json").partition(",")[0]
+        managed = [name for name in _CONNECTION_HEADERS if name in headers]
+        if not url.startswith(f"{server}/"):
+            why, fix = f"`kube` connects only to {server}", "leave `configuration.host` unchanged"
+        elif not (safety.is_read_only(request) or self.may_change()):
+            why = "`kube` only reads"
+            fix = "pass dry_run='All', or mark the test `drill` and add --authorize=NAME"
+        elif "Authorization" in headers:
+            why = "the API would ignore the Authorization header and answer for the administrator"
+            fix = "send an Impersonate-User header instead"
+        elif managed:
+            why, fix = f"`kube` sets the {managed[0]} header itself", "remove that header"
+        elif has_form:
+            why, fix = "`kube` does not send form fields", "send a JSON body"
+        elif request.secret and not ("json" in accept or "*/*" in accept):
+            why, fix = "Secrets can be redacted only as JSON", "remove the Accept header"
+        elif safety.is_watch(request.path) and not safety.get_timeout_seconds(request.path):
+            why = "a watch without a timeout never ends, and `kube` returns only whole responses"
+            fix = "pass timeout_seconds=N to the watch"
+        else:
+            return None
+        return Finding(
+            f"refused: {format_kube_request(request)}", expected=f"because {why}", hint=fix
+        )
+
+    def _send(self, request: KubeGet | KubeChange) -> HttpResponse:
+        answer = self.client.send_uncached(request)
+        if isinstance(answer, ConnectionRejected | NoResponse):
+            self.client.record_evidence(answer)
+            if safety.is_log_follow(request.path) and answer.seconds >= request.limit:
+                seen = f"the followed log did not end within {format_timeout(request.limit)}"
+                look = "read the log without follow=True"
+                self._raise_inconclusive(
+                    request, Finding(seen, details=[format_kube_request(request)], hint=look)
+                )
+            self._raise_inconclusive(request, answer.reason)
+        assert isinstance(answer, HttpResponse)
+        # Whole objects contain environment variables and annotations, so they are not evidence.
+        self.client.record_evidence(replace(answer, body=b"") if answer.status < 300 else answer)
+        return answer
+
+    def _raise_inconclusive(self, request: KubeGet | KubeChange, reason: str) -> NoReturn:
+        """Make the test UNKNOWN, even if it catches the exception."""
+        raise self.client.record_inconclusive(request, reason)
+
+    def _register_secrets(self, body: bytes) -> None:
+        def learn(fields: dict[str, Any]) -> dict[str, Any]:
+            if isinstance(fields.get("data"), dict):
+                for value in fields["data"].values():
+                    self.register_secret(value)
+                    self.register_secret(base64.b64decode(value).decode(errors="replace"))
+            if isinstance(fields.get("token"), str):
+                self.register_secret(fields["token"])
+            return fields
+
+        # A watch returns one document per line.
+        for document in {body, *body.splitlines()}:
+            with suppress(ValueError, TypeError):
+                json.loads(document, object_hook=learn)
+
+
+def _is_inconclusive(response: HttpResponse, *, impersonating: bool) -> bool:
+    """Return whether the status is about our own access or the API's health.
+
+    A 403 for an impersonated user, or from admission control, is the result that the test asked
+    for, so the test gets it as an ordinary `ApiException`.
+    """
+    if response.status != HTTPStatus.FORBIDDEN:
+        return (
+            response.status in _HINTS_BY_STATUS
+            or response.status >= HTTPStatus.INTERNAL_SERVER_ERROR
+        )
+    if denial := _RBAC_DENIAL_PATTERN.search(response.body[:4096]):
+        return bool(denial[1]) or not impersonating
+    return isinstance(response.request, KubeGet) or b'"Status"' not in response.body
+
+
+def _to_text(value: object) -> str:
+    return value.decode() if isinstance(value, bytes) else str(value)

@@ -1,0 +1,186 @@
+"""testinfra's backend on the bastion connection."""
+
+from __future__ import annotations
+
+import re
+import threading
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Any, Final
+
+from testinfra.backend.base import BaseBackend, CommandResult
+
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.requests import CommandResult as Output
+from rke2_acceptance.queries.requests import HostCommand, NoResponse
+from rke2_acceptance.transport.errors import READ_CAP_DESCRIPTION, build_command_error
+from rke2_acceptance.transport.text import to_printable_line
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterator
+
+    from rke2_acceptance.transport.hostspecs import HostResolver, HostTarget
+    from rke2_acceptance.transport.remote_client import RemoteClient
+
+_EXIT_NOT_EXECUTABLE, _EXIT_NOT_FOUND = 126, 127
+# In a pipeline or a list of commands the exit code is the last command's, so only this shows it.
+_NOT_FOUND_MESSAGE: Final = re.compile(
+    r".*: command not found(: \S+)?"
+    r"|\S*sh: \d+: \S+: not found"
+    r"|\S*sh: (line \d+: )?\S*bin/\S+: No such file or directory"
+    r"|(env: |(timeout|nohup): failed to run command )\S+: No such file or directory"
+)
+# These look a command up without running it; in dash they exit with 127 to say "no".
+_COMMAND_LOOKUP_PATTERN: Final = re.compile(r"(^|[;&|!(])\s*(command -[vV]|type|hash) ")
+_SUDO_ERROR: Final = re.compile(
+    r"sudo(-rs)?: |Sorry, user |\S+ is not (in the sudoers|allowed to run sudo)"
+)
+_SUDO_DENIAL: Final = re.compile(r"password|authentication|sudoers|not allowed|I'm afraid")
+# These Ansible modules run on the workstation and do not connect to the host.
+_LOCAL_ANSIBLE_MODULES: Final = ("debug", "include_vars", "set_fact")
+
+
+class BastionBackend(BaseBackend):  # type: ignore[misc]  # testinfra is not typed
+    """Runs testinfra's commands on one host of the inventory."""
+
+    NAME = "bastion"
+    HAS_RUN_ANSIBLE = True
+
+    def __init__(self, client: RemoteClient, target: HostTarget, resolver: HostResolver) -> None:
+        super().__init__(target.name)
+        self.client, self.target, self.resolver = client, target, resolver
+        self.host = target.ansible_name or target.name
+        self._sudo_users: dict[threading.Thread, tuple[str, ...]] = {}
+        # testinfra would run a `python3 -c` on the host to find out.
+        self._encoding = "utf-8"
+
+    def get_hostname(self) -> str:
+        """Return the host's name in the Ansible inventory if it has one, as testinfra does."""
+        return self.host
+
+    @contextmanager
+    def run_as(self, user: str) -> Iterator[None]:
+        """Run commands under sudo.
+
+        A block in the main thread covers the threads that the test starts, as in testinfra. A
+        block in another thread covers only that thread, so that threads do not mix up their users.
+        """
+        thread = threading.current_thread()
+        before = self._sudo_users.get(thread, ())
+        self._sudo_users[thread] = (*before, user)
+        try:
+            yield
+        finally:
+            self._sudo_users[thread] = before
+
+    def _get_sudo_users(self) -> list[str]:
+        threads = dict.fromkeys([threading.main_thread(), threading.current_thread()])
+        nested = [user for thread in threads for user in self._sudo_users.get(thread, ())]
+        return [self.target.user, *nested] if self.target.user else nested
+
+    def get_command(self, command: str, *args: str) -> str:
+        """Return the command line, inside one sudo for each enclosing `host.sudo()`."""
+        line: str = self.quote(command, *args)
+        for user in reversed(self._get_sudo_users()):
+            line = self.get_sudo_command(line, user)
+        return line
+
+    def get_sudo_command(self, command: str, sudo_user: str | None) -> str:
+        """Return the command under sudo, which never asks for a password."""
+        if sudo_user in {None, "root"}:
+            return str(self.quote("sudo -n /bin/sh -c %s", command))
+        return str(self.quote("sudo -n -u %s /bin/sh -c %s", sudo_user, command))
+
+    def run(
+        self, command: str, *args: str, expected: Collection[int] = (), **_kwargs: object
+    ) -> CommandResult:
+        """Run one command, or raise `InconclusiveError` if it did not run to its end.
+
+        An exit code in `expected` is returned even if it means that a command is missing.
+        """
+        output = self._send(self.get_command(command, *args))
+        if problem := self._find_missing_command(
+            output, command, expected
+        ) or self._find_sudo_error(output):
+            raise self.client.record_inconclusive(output.request, problem)
+        # Not `self.result`: it logs what was printed, secrets included.
+        line = output.request.command.encode()
+        return CommandResult(self, output.rc, line, output.stdout, output.stderr)
+
+    def _send(self, line: str) -> Output:
+        request = HostCommand(self.hostname, line, self.client.cluster.limits.command)
+        output = self.client.send_uncached(request)
+        self.client.record_evidence(output)
+        if isinstance(output, NoResponse):
+            raise self.client.record_inconclusive(request, output.reason)
+        assert isinstance(output, Output)
+        if output.cut:
+            look = "read less, for example with grep or tail, or raise that limit in the inventory"
+            cut = build_command_error(
+                request, f"printed {output.cut} bytes more than {READ_CAP_DESCRIPTION}", hint=look
+            )
+            raise self.client.record_inconclusive(request, cut.finding)
+        return output
+
+    def _find_missing_command(
+        self, result: Output, command: str, expected: Collection[int]
+    ) -> Finding | None:
+        not_started = result.rc in {_EXIT_NOT_EXECUTABLE, _EXIT_NOT_FOUND}
+        if not_started and result.rc in expected:
+            return None
+        lines = result.stderr_lines
+        if "2>&1" in command:
+            lines += tuple(result.stdout[:4096].decode(errors="replace").splitlines())
+        reason = next(filter(_NOT_FOUND_MESSAGE.fullmatch, lines), None)
+        if reason is None and (not not_started or _COMMAND_LOOKUP_PATTERN.search(command)):
+            return None
+        reason = to_printable_line(reason or result.stderr_text or f"exit code {result.rc}")
+        if result.rc == _EXIT_NOT_EXECUTABLE:
+            look = "make it executable, or run it inside `with host.sudo():`"
+            return build_command_error(
+                result.request, f"cannot be executed: {reason}", hint=look
+            ).finding
+        look = f"install it on {self.hostname}; to test whether it is there, use host.exists(NAME)"
+        return build_command_error(result.request, f"is not installed: {reason}", hint=look).finding
+
+    def _find_sudo_error(self, result: Output) -> Finding | None:
+        """Return why sudo did not run the command. Its exit code, 1, would read as a plain "no"."""
+        error = next(filter(_SUDO_ERROR.match, result.stderr_lines), None) if result.rc else None
+        if error is None:
+            return None
+        look = "run it by hand"
+        if "unknown user" in error:
+            look = "name an account that exists there, in host.sudo() or testinfra_hosts"
+        elif _SUDO_DENIAL.search(error):
+            # If switching accounts works, the test itself asked whether that account may use sudo.
+            if self._get_sudo_users() and self._send(self.get_command("true")).rc == 0:
+                return None
+            look = "the login needs sudo without a password (--ping tries it)"
+        return build_command_error(
+            result.request, f"was not run: {to_printable_line(error)}", hint=look
+        ).finding
+
+    def get_variables(self) -> dict[str, Any]:
+        """Return the host's Ansible variables, for `host.ansible.get_variables()`."""
+        return self.resolver.get_ansible_variables(self.target)
+
+    def run_ansible(self, module_name: str, module_args: str | None = None, **options: Any) -> Any:
+        """Run an Ansible module that does not connect to the host, for `host.ansible()`."""
+        if module_name.removeprefix("ansible.builtin.") not in _LOCAL_ANSIBLE_MODULES:
+            seen = f"refused: the Ansible module {module_name} would connect around the bastion"
+            supported = f"only {', '.join(_LOCAL_ANSIBLE_MODULES)} are supported"
+            reason = Finding(seen, expected=supported, hint="use host.run or host.system_info")
+            raise self.client.record_inconclusive(
+                HostCommand(self.hostname, module_name, 0), reason
+            )
+        return self.resolver.run_ansible(self.target, module_name, module_args, options)
+
+    def decode(self, data: bytes) -> str:
+        """Return UTF-8 output as text; anything else is undecided."""
+        try:
+            return data.decode("utf-8")
+        except UnicodeDecodeError as error:
+            seen = f"a command's output is not UTF-8 at byte {error.start}"
+            raise InconclusiveError(
+                Finding(seen, where=self.hostname, hint="use stdout_bytes")
+            ) from None

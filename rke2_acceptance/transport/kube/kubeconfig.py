@@ -1,0 +1,125 @@
+"""The cluster administrator's certificate from a kubeconfig, in memory only."""
+
+from __future__ import annotations
+
+import os
+import ssl
+import tempfile
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
+
+from rke2_acceptance.transport.errors import TransportError
+from rke2_acceptance.transport.kube.kubeconfig_parser import (
+    UnsupportedKubeconfigError,
+    extract_credentials,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+RKE2_YAML_PATH = "/etc/rancher/rke2/rke2.yaml"
+READ_RKE2_YAML_COMMAND = f"sudo -n cat {RKE2_YAML_PATH}"
+
+
+@dataclass(frozen=True, slots=True)
+class AdminCertificate:
+    """What a kubeconfig of RKE2 holds: the cluster's CA and a client certificate with its key, PEM.
+
+    Attributes:
+        where: `host:path` of the file.
+        renewal_hint: what to do when the certificate is out of date, a sentence.
+        server: the URL of the API, as it stands there.
+    """
+
+    where: str
+    renewal_hint: str
+    server: str
+    authority: str
+    certificate: str
+    key: str = field(repr=False)
+    not_before: datetime
+    not_after: datetime
+
+    @classmethod
+    def from_rke2_yaml(cls, content: bytes, host: str) -> AdminCertificate:
+        """Read the rke2.yaml of `host`."""
+        renewal = f"RKE2 renews an expired certificate when rke2-server starts on {host}"
+        return cls.from_kubeconfig(content, f"{host}:{RKE2_YAML_PATH}", renewal)
+
+    @classmethod
+    def from_kubeconfig(cls, content: bytes, where: str, renewal_hint: str) -> AdminCertificate:
+        """Read a kubeconfig's current context; a `TransportError` tells nothing of its content."""
+        try:
+            server, authority, certificate, key = extract_credentials(content)
+        except UnsupportedKubeconfigError as error:
+            raise TransportError(f"{where} {error.problem}", look=error.fix) from None
+        parsed = x509.load_pem_x509_certificate(certificate.encode())
+        valid = parsed.not_valid_before_utc, parsed.not_valid_after_utc
+        return cls(where, renewal_hint, server, authority, certificate, key, *valid)
+
+    def require_valid_now(self) -> None:
+        """`TransportError` if, by this machine's clock, no server would accept it."""
+        now = datetime.now(UTC)
+        if not self.not_before <= now <= self.not_after:
+            state = "expired" if now > self.not_after else "is not valid yet"
+            raise TransportError(
+                f"the certificate in {self.where} {state}",
+                f"valid from {self.not_before:%F %R}Z to {self.not_after:%F %R}Z",
+                look=f"is it {now:%F %R}Z, as this machine says?\n{self.renewal_hint}",
+            )
+
+    @property
+    def authority_digest(self) -> str:
+        """SHA-256 of the CA's certificate, hexadecimal."""
+        return _compute_fingerprint(self.authority)
+
+    @property
+    def certificate_digest(self) -> str:
+        """SHA-256 of the client certificate, hexadecimal."""
+        return _compute_fingerprint(self.certificate)
+
+    def create_ssl_context(self) -> ssl.SSLContext:
+        """A TLS client context that trusts this cluster's CA alone and shows the certificate."""
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.minimum_version = ssl.TLSVersion.TLSv1_2
+        # Like kubectl, trust the kubeconfig's CA even if it is an intermediate without its root.
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+        try:
+            context.load_verify_locations(cadata=self.authority)
+            with _temporary_secret_file(self.certificate + "\n" + self.key) as path:
+                context.load_cert_chain(path)
+        except (ssl.SSLError, ValueError):
+            raise TransportError(
+                f"certificates and key in {self.where} do not fit together"
+            ) from None
+        return context
+
+
+def _compute_fingerprint(pem: str) -> str:
+    return x509.load_pem_x509_certificate(pem.encode()).fingerprint(hashes.SHA256()).hex()
+
+
+@contextmanager
+def _temporary_secret_file(secret: str) -> Iterator[str]:
+    """A path under which OpenSSL can read `secret`, which never reaches a disk if possible."""
+    if hasattr(os, "memfd_create"):
+        handle = os.memfd_create("rke2-admin", os.MFD_CLOEXEC)
+        with os.fdopen(handle, "w", encoding="ascii") as file:
+            file.write(secret)
+            file.flush()
+            path = f"/proc/self/fd/{handle}"
+            if Path(path).exists():
+                yield path
+                return
+    with tempfile.TemporaryDirectory(prefix="rke2-") as folder:
+        path = str(Path(folder) / "admin.pem")
+        handle = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+        with os.fdopen(handle, "w", encoding="ascii") as file:
+            file.write(secret)
+        yield path

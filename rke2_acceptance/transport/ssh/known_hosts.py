@@ -1,0 +1,176 @@
+"""Verifies a host key against a known_hosts file, before anything secret is said to the host.
+
+paramiko's own reader drops whatever it does not understand, `@revoked` included.
+"""
+
+from __future__ import annotations
+
+import fnmatch
+import hashlib
+import hmac
+import shlex
+import time
+from base64 import b64decode, b64encode
+from contextlib import suppress
+from functools import cache
+from itertools import count
+from typing import TYPE_CHECKING, NamedTuple
+
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.hazmat.primitives.serialization import (
+    Encoding,
+    PublicFormat,
+    SSHCertificate,
+    SSHCertificateType,
+    load_ssh_public_identity,
+)
+
+from rke2_acceptance.inventory import small_file
+from rke2_acceptance.transport.errors import AuthenticationError
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    import paramiko
+
+    from rke2_acceptance.transport.ssh.peer import Peer
+
+_MAX_FILE_BYTES = 16 * small_file.MIB
+
+
+class KnownHostsEntry(NamedTuple):
+    """One line of the file, with its number."""
+
+    marker: str
+    patterns: list[str]
+    key_type: str
+    blob: bytes
+    line: int
+
+    def matches_host(self, name: str) -> bool:
+        """Whether the line speaks of `name` (an address, or `[address]:port`)."""
+        matching = [
+            each for each in self.patterns if _matches_pattern(each.removeprefix("!"), name)
+        ]
+        return bool(matching) and not any(each.startswith("!") for each in matching)
+
+
+class KnownHosts:
+    """A known_hosts file, without the lines that OpenSSH would skip."""
+
+    def __init__(self, path: Path) -> None:
+        try:
+            text = small_file.read_small_file(path, _MAX_FILE_BYTES).data.decode(errors="replace")
+        except small_file.UnreadableFileError as error:
+            look = "correct bastion.known_hosts in the inventory"
+            raise AuthenticationError(f"the known_hosts file {path} {error}", look=look) from None
+        self.path = path
+        self._keys = list(filter(None, map(parse_known_hosts_line, text.splitlines(), count(1))))
+        self._cached_search = cache(self._search)
+
+    def _search(self, name: str, marker: str) -> list[KnownHostsEntry]:
+        return [key for key in self._keys if key.marker == marker and key.matches_host(name)]
+
+    def find_trusted_keys(self, name: str, marker: str = "") -> list[KnownHostsEntry]:
+        """Its keys; as in OpenSSH, a line without the port counts where there is none with it."""
+        return self._cached_search(name, marker) or self._cached_search(_strip_port(name), marker)
+
+    def find_authorities(self, name: str) -> list[KnownHostsEntry]:
+        """The keys that may vouch for it."""
+        return self.find_trusted_keys(name, "@cert-authority")
+
+    def find_revocation(self, name: str, blob: bytes) -> KnownHostsEntry | None:
+        """The line that revokes this key for `name`, if there is one."""
+        keys = self._cached_search(name, "@revoked") + self._cached_search(
+            _strip_port(name), "@revoked"
+        )
+        return next((key for key in keys if key.blob == blob), None)
+
+
+def parse_known_hosts_line(line: str, line_number: int) -> KnownHostsEntry | None:
+    """The key on one line; None for blanks, comments and junk."""
+    fields = line.split()
+    marker = fields.pop(0) if fields and fields[0].startswith("@") else ""
+    with suppress(ValueError):
+        hosts, kind, key, *_ = fields
+        if marker in {"", "@revoked", "@cert-authority"} and not hosts.startswith("#"):
+            return KnownHostsEntry(
+                marker, hosts.split(","), kind, b64decode(key, validate=True), line_number
+            )
+    return None
+
+
+def format_fingerprint(blob: bytes) -> str:
+    """`SHA256:…` of a public key, as `ssh-keygen -l` prints it."""
+    return f"SHA256:{b64encode(hashlib.sha256(blob).digest()).decode().rstrip('=')}"
+
+
+def _strip_port(name: str) -> str:
+    return name.removeprefix("[").partition("]:")[0]
+
+
+def _matches_pattern(pattern: str, name: str) -> bool:
+    if pattern.startswith("|1|"):
+        salt, _, digest = pattern.removeprefix("|1|").partition("|")
+        try:
+            # The format is OpenSSH's: HMAC-SHA1 hides names, it protects no key.
+            return hmac.digest(b64decode(salt), name.encode(), "sha1") == b64decode(digest)
+        except ValueError:
+            return False
+    if "*" not in pattern and "?" not in pattern:
+        return name.lower() == pattern.lower()
+    # In OpenSSH brackets are literal; in fnmatch they are a character class.
+    return fnmatch.fnmatchcase(name.lower(), pattern.lower().replace("[", "[[]"))
+
+
+def verify_host_key(known_hosts: KnownHosts, peer: Peer, key: paramiko.PKey) -> None:
+    """`AuthenticationError` unless the file lists exactly this key for the peer, or vouches for it."""
+    name, blob, file = peer.known_hosts_name, key.asbytes(), shlex.quote(str(known_hosts.path))
+    offered = f"it offers {key.get_name()} {format_fingerprint(blob)}"
+    if revoked := known_hosts.find_revocation(name, blob):
+        seen, where = f"{peer.name} shows a revoked host key", f"see {file}, line {revoked.line}"
+        raise AuthenticationError(seen, offered, where, look="find out why it still uses that key")
+    trusted = known_hosts.find_trusted_keys(name)
+    if any(line.blob == blob for line in trusted) or _has_trusted_certificate(
+        known_hosts, peer, key
+    ):
+        return
+    kind = key.get_name().removeprefix("ssh-").partition("-")[0]
+    compare = f"on the console of {peer.name}: ssh-keygen -lf /etc/ssh/ssh_host_{kind}_key.pub"
+    add = f"add this line to {file}:\n{name} {key.get_name()} {key.get_base64()}"
+    if not trusted:
+        look = f"{compare}\nif that is the same, {add}"
+        raise AuthenticationError(f"{peer.name} shows an unknown host key", offered, look=look)
+    remove = f"ssh-keygen -R {shlex.quote(name)} -f {file}"
+    raise AuthenticationError(
+        f"THE HOST KEY OF {peer.name} HAS CHANGED: someone may be in between",
+        offered,
+        *(f"known is  {e.key_type} {format_fingerprint(e.blob)} (line {e.line})" for e in trusted),
+        "nothing was sent to it",
+        look=f"{compare}\nonly if {peer.name} was rebuilt and it matches:\n{remove}\nthen {add}",
+    )
+
+
+def _has_trusted_certificate(known_hosts: KnownHosts, peer: Peer, key: paramiko.PKey) -> bool:
+    """Whether it came with a host certificate, for this address and now, of a known authority."""
+    if key.public_blob is None:
+        return False
+    text = f"{key.public_blob.key_type} {b64encode(key.public_blob.key_blob).decode()}"
+    try:
+        shown = load_ssh_public_identity(text.encode())
+        if not isinstance(shown, SSHCertificate):
+            return False
+        shown.verify_cert_signature()
+    except (ValueError, InvalidSignature, UnsupportedAlgorithm):
+        return False
+    signer = b64decode(
+        shown.signature_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).split()[1]
+    )
+    return (
+        any(each.blob == signer for each in known_hosts.find_authorities(peer.known_hosts_name))
+        and not known_hosts.find_revocation(peer.known_hosts_name, signer)
+        and shown.type is SSHCertificateType.HOST
+        and shown.valid_after <= time.time() < shown.valid_before
+        and not shown.critical_options
+        and (not shown.valid_principals or peer.address.encode() in shown.valid_principals)
+    )

@@ -1,0 +1,58 @@
+"""Commands on the controller, the machine that this process runs on (runbook 0 item 9)."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+from contextlib import suppress
+
+from rke2_acceptance.inventory.seconds import format_timeout
+from rke2_acceptance.queries.requests import CommandResult, HostCommand
+from rke2_acceptance.transport.deadline import Stopwatch
+from rke2_acceptance.transport.errors import build_command_error
+
+
+def run_local_command(request: HostCommand, max_bytes: int) -> CommandResult:
+    """Run the command with a shell and collect its answer within its limit; else `TransportError`.
+
+    It gets the operator's environment without what would point Git elsewhere, and in English, so
+    that tools say what the parsers know. Git asks nobody for a password, and fetches nothing that
+    a partial clone lacks. Of each stream `max_bytes` bytes are kept.
+    """
+    watch = Stopwatch()
+    try:
+        process = subprocess.Popen(
+            ["/bin/sh", "-c", request.command],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            env=_build_environment(),
+            # A Ctrl-C is for the run, which ends in its own order.
+            start_new_session=True,
+        )
+    except OSError as error:
+        raise build_command_error(request, f"could not be started: {error.strerror}") from None
+    try:
+        stdout, stderr = process.communicate(request.stdin or b"", timeout=request.limit)
+    except BaseException as error:
+        with suppress(OSError):
+            os.killpg(process.pid, signal.SIGKILL)
+        process.communicate()
+        if isinstance(error, subprocess.TimeoutExpired):
+            raise build_command_error(
+                request, f"did not end within {format_timeout(request.limit)}"
+            ) from None
+        raise
+    cut = max(0, len(stdout) - max_bytes) + max(0, len(stderr) - max_bytes)
+    rc = process.returncode if process.returncode >= 0 else 128 - process.returncode
+    return CommandResult(request, rc, stdout[:max_bytes], stderr[:max_bytes], *watch.read(), cut)
+
+
+def _build_environment() -> dict[str, str]:
+    kept = {name: value for name, value in os.environ.items() if not name.startswith("GIT_")}
+    git = {"GIT_TERMINAL_PROMPT": "0", "GIT_NO_LAZY_FETCH": "1", "GIT_OPTIONAL_LOCKS": "0"}
+    # Ansible refuses a locale that is not UTF-8, and macOS has no C.UTF-8.
+    locale = "en_US.UTF-8" if sys.platform == "darwin" else "C.UTF-8"
+    return {**kept, **git, "LC_ALL": locale, "LANGUAGE": "C"}

@@ -1,0 +1,137 @@
+"""Argo CD's pods (G.1) and their clocks; what is no answer of Argo CD."""
+
+import json
+from contextlib import suppress
+from types import SimpleNamespace
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from rke2_acceptance.components.argocd.application import parse_application
+from rke2_acceptance.components.argocd.argocd import (
+    APPLICATION_CONTROLLER,
+    ARGOCD_SERVER,
+    DEPLOYMENTS,
+    ArgoCd,
+    TargetNamespace,
+    check_argocd_pods_ready,
+)
+from rke2_acceptance.components.argocd.cli import parse_repositories, parse_versions
+from rke2_acceptance.components.argocd.drift_edit import ConfigMap
+from rke2_acceptance.components.argocd.manifest import parse_digest, parse_manifest_split
+from rke2_acceptance.components.argocd.repository import parse_repository_secrets
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.json_models import as_json
+from rke2_acceptance.queries.requests import CommandResult, HttpResponse, KubeGet, NoResponse
+from rke2_acceptance.queries.results import ParseError
+from selftests.components.world import AT, wetopi
+
+PARSERS = [
+    parse_application,
+    as_json(ConfigMap),
+    as_json(TargetNamespace),
+    parse_digest,
+    parse_manifest_split,
+]
+PARSERS += [parse_repository_secrets, parse_repositories, parse_versions]
+KEYS = ["kind", "metadata", "items", "spec", "status", "source", "data", "repo", "sync", "name"]
+JSON = st.recursive(
+    st.none() | st.booleans() | st.integers() | st.text(max_size=5),
+    lambda inner: st.lists(inner, max_size=3) | st.dictionaries(st.sampled_from(KEYS), inner),
+    max_leaves=12,
+)
+
+
+@settings(deadline=None)
+@given(st.text(max_size=60) | JSON.map(json.dumps))
+def test_a_parser_reads_or_says_that_it_cannot(text):
+    for parse in PARSERS:
+        with suppress(ParseError):
+            parse(text)
+
+
+def pod(name=APPLICATION_CONTROLLER, node="rke-platform01", metadata=(), **status):
+    owner = {
+        "kind": "StatefulSet" if name == APPLICATION_CONTROLLER else "ReplicaSet",
+        "name": name,
+    }
+    about = {"name": f"{name}-{node[-1:]}", "namespace": "argocd", "uid": name + node}
+    about |= {"labels": {"app.kubernetes.io/name": name}, "ownerReferences": [owner]}
+    ready = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
+    return {
+        "metadata": about | dict(metadata),
+        "spec": {"nodeName": node, "containers": [{"name": "c"}]},
+        "status": ready | {"containerStatuses": [{"name": "c", "ready": True}]} | status,
+    }
+
+
+def argocd(pods, clock=""):
+    """Of the hosts only rke-platform02 answers."""
+
+    def answer(request):
+        if isinstance(request, KubeGet):
+            body = json.dumps({"kind": "PodList", "items": pods}).encode()
+            return HttpResponse(request, 200, body, AT, 0.01)
+        if request.host != "rke-platform02":
+            return NoResponse(request, f"{request.host}: no answer", AT, 1.0)
+        return CommandResult(request, 0, clock.encode(), b"", AT, 0.02)
+
+    def ask(requests):
+        return {each: answer(each) for each in requests}
+
+    return ArgoCd(wetopi(), SimpleNamespace(ask=ask, refresh=ask))
+
+
+NAMES = (APPLICATION_CONTROLLER, *DEPLOYMENTS)
+
+
+@pytest.mark.parametrize("missing", [(), NAMES, *((name,) for name in NAMES)])
+def test_each_missing_pod_is_named(missing):
+    seen = argocd([pod(name) for name in NAMES if name not in missing]).pods()
+    assert tuple(each.split()[0] for each in check_argocd_pods_ready(seen, wetopi())) == missing
+
+
+@pytest.mark.parametrize(
+    "first",
+    [
+        pod(containerStatuses=[]),
+        pod(containerStatuses=[{"name": "c", "ready": False}]),
+        # A dead node's: the containers stay ready.
+        pod(conditions=[{"type": "Ready", "status": "False"}]),
+        pod(conditions=[]),
+        pod(phase="Pending"),
+        pod(metadata={"deletionTimestamp": "2026-11-30T12:00:00Z"}),
+        pod(metadata={"ownerReferences": [{"kind": "Job", "name": "x"}]}),
+        pod(metadata={"labels": {}}),
+    ],
+)
+def test_a_pod_that_is_not_as_it_should_be_fails(first):
+    assert check_argocd_pods_ready(argocd([first, *map(pod, DEPLOYMENTS)]).pods(), wetopi())
+
+
+def test_a_program_s_clock_is_that_of_its_own_node():
+    pods = [
+        pod(ARGOCD_SERVER),
+        pod(node="rke-platform02"),
+        pod(node="rke-platform03", phase="Failed"),
+    ]
+    seen = argocd(pods, f"{AT.timestamp() + 90:.6f}\n").clock(APPLICATION_CONTROLLER)
+    assert seen.ahead == pytest.approx(90, abs=0.02)
+
+
+@pytest.mark.parametrize(
+    ("pods", "why"),
+    [
+        ([], "runs on `no node`"),
+        ([pod(node="", phase="Pending")], "runs on"),
+        ([pod(node="somewhere\nelse")], "runs on"),
+        ([pod(), pod(node="rke-platform02")], "runs on `rke-platform01, rke-platform02`"),
+        ([pod()], "rke-platform01: no answer"),
+        ([pod(node="rke-platform02")], "cannot be read"),
+    ],
+)
+def test_a_clock_that_cannot_be_told_is_undecided(pods, why):
+    with pytest.raises(InconclusiveError, match=why) as undecided:
+        argocd(pods, "noon").clock(APPLICATION_CONTROLLER)
+    assert "\n" not in str(undecided.value)

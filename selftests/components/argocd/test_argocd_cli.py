@@ -1,0 +1,135 @@
+"""What `argocd` prints, and whether its versions are the pinned one: G.2."""
+
+import json
+from dataclasses import replace
+
+import pytest
+from hypothesis import example, given
+from hypothesis import strategies as st
+
+from rke2_acceptance.components.argocd.cli import (
+    ArgoCdVersions,
+    check_argocd_versions,
+    parse_repositories,
+    parse_versions,
+    redact_url_credential,
+)
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.results import ParseError, Unknown
+from selftests.components.argocd.test_application import CLUSTER
+
+GOOD = "v3.4.8+1a2b3c4.dirty"
+VERSION = st.from_regex(
+    r"v[0-9]{1,2}\.[0-9]{1,2}\.[0-9]{1,2}(\+[0-9a-f]{7}(\.dirty)?)?", fullmatch=True
+)
+
+
+@example(GOOD, "v3.4.8+1a2b3c4", "")
+@given(VERSION, VERSION, st.sampled_from(["", "time=x level=warning msg=y\n", "  \n"]))
+def test_versions_are_read_whatever_stands_around_them(client, server, noise):
+    text = f"{noise}argocd: {client}\n{noise}argocd-server: {server}\n"
+    assert parse_versions(text) == {"argocd": client, "argocd-server": server}
+
+
+@pytest.mark.parametrize("text", ["", "argocd-server: v3.4.8\n", "argocd: v1\nargocd: v2\n"])
+def test_what_does_not_tell_the_client_is_no_answer(text):
+    with pytest.raises(ParseError):
+        parse_versions(text)
+
+
+@pytest.mark.parametrize("version", ["v3.4.8", "v3.4.8+1a2b3c4", GOOD, "v3.4.8+"])
+def test_what_stands_before_the_build_is_the_version(version):
+    assert check_argocd_versions(ArgoCdVersions(version, GOOD), CLUSTER) == ()
+    assert check_argocd_versions(ArgoCdVersions(GOOD, version), CLUSTER) == ()
+
+
+@pytest.mark.parametrize(
+    "version",
+    ["v3.4.80", "v3.4.80+1", "v3.4.8-rc1+1", "3.4.8", "v3.4", "v3.4.9+v3.4.8", "v13.4.8", "V3.4.8"],
+)
+def test_any_other_is_not_the_pinned_one_whoever_says_it(version):
+    (found,) = check_argocd_versions(ArgoCdVersions(version, GOOD), CLUSTER)
+    assert "the client is" in found
+    (found,) = check_argocd_versions(ArgoCdVersions(GOOD, version), CLUSTER)
+    assert "the server is" in found
+    assert len(check_argocd_versions(ArgoCdVersions(version, version), CLUSTER)) == 2
+
+
+def test_a_server_that_does_not_tell_is_undecided_unless_the_client_is_wrong():
+    with pytest.raises(InconclusiveError, match="silent"):
+        check_argocd_versions(ArgoCdVersions(GOOD, Unknown("silent")), CLUSTER)
+    assert check_argocd_versions(ArgoCdVersions("v3.4.9", Unknown("silent")), CLUSTER)
+    with pytest.raises(InconclusiveError, match="names no `argocd`"):
+        check_argocd_versions(ArgoCdVersions(GOOD, GOOD), replace(CLUSTER, versions={}))
+
+
+KEPT = [
+    "https://github.com/a/b.git",
+    "https://github.com:8443/a/b_c~d.git",
+    "git@github.com:a/b.git",
+    "ssh://git@github.com/a/b.git",
+    "ssh://git@github.com:22/a/b.git",
+]
+
+
+@given(
+    secret=st.from_regex(r"[A-Za-z0-9]{8,20}", fullmatch=True),
+    around=st.sampled_from(
+        [
+            "https://user:{}@github.com/a/b.git",
+            "https://{}@github.com/a/b.git",
+            "https://{}:x-oauth-basic@github.com/a/b.git",
+            "HTTPS://user:{}@github.com/a/b.git",
+            "http://user:{}@github.com:8443/a/b.git",
+            "ssh://git:{}@github.com/a/b.git",
+            "https://github.com/a/b.git?access_token={}",
+            "https://github.com/a/b.git#{}",
+            "https:/user:{}@github.com/a/b.git",
+            "user:{}@github.com:a/b.git",
+            "user:{}@github.com/a/b.git",
+            " https://user:{}@github.com/a/b.git",
+            "https://user:{}@[::1]/a/b.git",
+            "https://us er:{}@github.com/a",
+            "oci://user:{}@registry/a",
+            "{}",
+        ]
+    ),
+)
+def test_a_credential_in_a_url_is_never_kept(secret, around):
+    seen = redact_url_credential(around.format(secret))
+    assert secret not in seen
+    assert seen not in KEPT
+
+
+@given(st.text(max_size=60))
+def test_any_url_is_shortened_or_kept(url):
+    seen = redact_url_credential(url)
+    assert redact_url_credential(seen) == seen or "(credential)" in seen or seen.startswith("(not")
+
+
+def test_a_url_without_a_place_for_a_credential_is_kept_as_it_is():
+    listed = json.dumps([{"repo": url} for url in (*KEPT, "https://u:hush@x/y")])
+    assert [row.repo for row in parse_repositories(listed)] == [*KEPT, "https://(credential)@x/…"]
+
+
+@pytest.mark.parametrize("text", ["[]", "null"])
+def test_no_repository_is_an_answer(text):
+    assert parse_repositories(text) == ()
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "{}",
+        '"x"',
+        "[7]",
+        '[{"repo": 7}]',
+        "[{}]",
+        '[{"repo": "x", "connectionState": []}]',
+        "TYPE NAME REPO",
+        "",
+    ],
+)
+def test_what_is_no_list_of_repositories_is_no_answer(text):
+    with pytest.raises(ParseError):
+        parse_repositories(text)

@@ -1,0 +1,200 @@
+"""What may be made to drift, and whether it was seen and healed: G.9."""
+
+from contextlib import nullcontext
+from dataclasses import replace
+from itertools import product
+
+import pytest
+
+from rke2_acceptance.components.argocd.api_types import ApplicationStatus, ManagedResource
+from rke2_acceptance.components.argocd.drift_edit import ConfigMap, ConfigMapEdit
+from rke2_acceptance.components.argocd.self_heal import (
+    SelfHealTracker,
+    get_deferral_reason,
+    get_uneditable_reason,
+    list_drift_candidates,
+)
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.json_models import convert_json
+from rke2_acceptance.queries.results import Unknown
+from selftests.components.argocd.test_application import (
+    CLOCK,
+    CLUSTER,
+    ERROR,
+    LAST,
+    LASTS,
+    MAY_CHANGE,
+    SYNC,
+    application,
+    at,
+)
+
+
+def config_map(data=None, immutable=False, **metadata):
+    about = {"namespace": "platform", "name": "settings", "uid": "u", "resourceVersion": "7"}
+    item = {"kind": "ConfigMap", "metadata": about | {"labels": {"a": "b"}} | metadata}
+    data = {"region": "gra"} if data is None else data
+    return convert_json(item | {"data": data, "immutable": immutable}, ConfigMap)
+
+
+ROW = {"version": "v1", "kind": "ConfigMap", "namespace": "platform", "name": "settings"}
+OTHERS = ({"namespace": "default"}, {"name": "settings2"}, {"kind": "Secret"}, {"group": "apps"})
+EDITED, BACK = config_map({"region": "gra\n"}), config_map(resourceVersion="9")
+AUTOMATED = {"initiatedBy": {"automated": True}}
+HEALING = SYNC | {"startedAt": at(5), "finishedAt": at(5), "operation": AUTOMATED}
+UNCHANGED = {"resources": [ROW | {"message": "configmap/settings unchanged"}]}
+HEALING["syncResult"] = {"resources": [ROW]}
+
+
+def managing(last=SYNC, sync="Synced", **row):
+    rows = [ROW | {"status": "Synced"}] * bool(row) + [ROW | {"status": sync} | row]
+    return application({LAST: last, "status.sync.status": sync, "status.resources": rows})
+
+
+def healed(**changes):
+    return managing(HEALING | changes)
+
+
+BEFORE, OUT = managing(), managing(sync="OutOfSync")
+
+
+def since(before=BEFORE):
+    return SelfHealTracker(before, config_map(), convert_json(ROW, ManagedResource))
+
+
+@pytest.mark.parametrize(
+    ("first", "then", "proved"),
+    [
+        (OUT, healed(), True),
+        # A full sync counts, unless it found the object as Git has it.
+        (BEFORE, healed(), True),
+        (managing(sync="OutOfSync", name="other"), healed(syncResult=UNCHANGED), False),
+        # A self-heal that names it has seen it; without a result, what it was asked counts.
+        (
+            BEFORE,
+            healed(operation=AUTOMATED | {"sync": {"resources": [ROW | {"namespace": ""}]}}),
+            True,
+        ),
+        (BEFORE, healed(operation=AUTOMATED | {"sync": {"resources": [ROW]}}, syncResult={}), True),
+    ],
+)
+def test_healed_drift_passes_only_if_this_object_was_seen_to_drift(first, then, proved):
+    ours = since()
+    assert ours.check_healed(first, EDITED)
+    assert ours.check_healed(then, BACK) == ()
+    with nullcontext() if proved else pytest.raises(InconclusiveError, match="never seen"):
+        ours.require_drift_detected()
+
+
+@pytest.mark.parametrize(
+    ("seen", "item", "says"),
+    [
+        (OUT, EDITED, "still differs"),
+        (OUT, BACK, "is `OutOfSync`"),
+        (BEFORE, EDITED, "drift was not seen"),
+        (healed(), None, "is gone"),
+        (healed(), EDITED, "still differs"),
+        (healed(), config_map(labels={}), "still differs"),
+        (healed(), config_map(uid="v"), "is another one now"),
+        (BEFORE, config_map(), "no newer operation"),
+        (None, config_map(), "root is gone"),
+        (managing(...), BACK, "no operation tells"),
+        (healed(startedAt=None), BACK, "no operation tells"),
+        (healed(operation={}), BACK, "somebody began"),
+        (healed(syncResult={}), BACK, "does not name"),
+        (healed(phase="Running"), BACK, "is `Running`"),
+        (healed(phase="Failed"), BACK, "is `Failed`"),
+        (healed(finishedAt=None), BACK, "is `Succeeded`"),
+        *((healed(syncResult={"resources": [ROW | it]}), BACK, "does not name") for it in OTHERS),
+    ],
+)
+def test_drift_that_is_not_healed_or_not_told_does_not(seen, item, says):
+    assert says in "; ".join(since().check_healed(seen, item))
+
+
+@pytest.mark.parametrize(
+    ("before", "newer"),
+    [
+        (managing(...), True),
+        (BEFORE, True),
+        # In the same second, and another one.
+        (healed(syncResult={}, operation={}), True),
+        (healed(startedAt=None), True),
+        (healed(), False),
+        # It ran when the edit was made, and ended later.
+        (healed(phase="Running", finishedAt=None), False),
+        (healed(phase="Running", finishedAt=None, syncResult={}), False),
+        (healed(startedAt=at(6)), False),
+    ],
+)
+def test_only_a_newer_operation_tells_of_it(before, newer):
+    assert (since(before).check_healed(healed(), BACK) == ()) is newer
+
+
+def test_the_drill_is_deferred_only_where_nothing_is_managed_and_all_is_in_order():
+    assert "0 resources" in get_deferral_reason(application(), CLUSTER, CLOCK)
+    assert get_deferral_reason(BEFORE, CLUSTER, Unknown("silent")) == ""
+    for changes in (*MAY_CHANGE, *LASTS, ERROR):
+        with pytest.raises(InconclusiveError):
+            get_deferral_reason(application(changes), CLUSTER, CLOCK)
+
+
+def test_nothing_but_a_config_map_of_the_platform_is_ever_changed():
+    kinds = ["ConfigMap", "Deployment", "Namespace", "Secret", "StatefulSet"]
+    kinds += ["CustomResourceDefinition", "PersistentVolume", "PersistentVolumeClaim"]
+    spaces = ["platform", "argocd", "kube-system", "kube-public", "cilium-secrets", ""]
+    every = product(["", "apps"], ["v1"], kinds, spaces, ["settings", "kube-root-ca.crt"])
+    rows = [ManagedResource(*each, sync="Synced") for each in every]
+    assert list_drift_candidates(
+        replace(BEFORE, status=ApplicationStatus(resources=rows)), CLUSTER
+    ) == (rows[0],)
+    with pytest.raises(InconclusiveError):
+        list_drift_candidates(
+            replace(BEFORE, status=ApplicationStatus(resources=rows[1:])), CLUSTER
+        )
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [{"hook": True}, {"requiresPruning": True}, {"status": "OutOfSync"}, {"status": ""}],
+)
+def test_a_config_map_that_argo_cd_does_not_heal_is_not_chosen(changes):
+    rows = [ROW | {"name": "first", "status": "Synced"} | changes, ROW | {"status": "Synced"}]
+    chosen = list_drift_candidates(application({"status.resources": rows}), CLUSTER)
+    assert [row.name for row in chosen] == ["settings"]
+
+
+@pytest.mark.parametrize(
+    ("rule", "chosen"),
+    [
+        ({"kind": "ConfigMap", "name": "first", "jsonPointers": ["/data"]}, "settings"),
+        (
+            {"group": "*", "kind": "*", "name": "first", "jqPathExpressions": [".data.a"]},
+            "settings",
+        ),
+        ({"kind": "ConfigMap", "jsonPointers": ["/metadata/labels"]}, "first"),
+        ({"group": "apps", "kind": "Deployment", "jsonPointers": ["/spec/replicas"]}, "first"),
+    ],
+)
+def test_a_config_map_whose_data_is_ignored_is_not_chosen(rule, chosen):
+    rows = [ROW | {"name": name, "status": "Synced"} for name in ("first", "settings")]
+    seen = application({"status.resources": rows, "spec.ignoreDifferences": [rule]})
+    assert list_drift_candidates(seen, CLUSTER)[0].name == chosen
+
+
+def test_a_key_that_a_controller_added_is_not_edited():
+    applied = {"kubectl.kubernetes.io/last-applied-configuration": '{"data": {"region": "gra"}}'}
+    assert (
+        ConfigMapEdit.from_config_map(
+            config_map({"ca.crt": "x", "region": "gra"}, annotations=applied)
+        ).entry
+        == "region"
+    )
+    assert get_uneditable_reason(config_map({"ca.crt": "x"}, annotations=applied)) == "has no data"
+
+
+def test_which_config_map_can_be_edited():
+    assert get_uneditable_reason(config_map()) == ""
+    assert "is not there" in get_uneditable_reason(None)
+    assert get_uneditable_reason(config_map({})) == "has no data"
+    assert get_uneditable_reason(config_map(immutable=True)) == "is immutable"

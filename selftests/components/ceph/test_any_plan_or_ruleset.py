@@ -1,0 +1,79 @@
+"""Whatever stands in a plan or in a ruleset, its judgement is a verdict."""
+
+import json
+from contextlib import suppress
+
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from rke2_acceptance.components.ceph.network.forwarding import check_ceph_traffic_forwarded
+from rke2_acceptance.components.ceph.network.nat import check_nat_limited_to_wan
+from rke2_acceptance.components.ceph.network.nftables import parse_ruleset
+from rke2_acceptance.components.ceph.network.routes import HostRoutes, parse_routes
+from rke2_acceptance.components.ceph.tofu.changes import summarize_tofu_plan
+from rke2_acceptance.components.ceph.tofu.new_nic import check_plan_adds_one_nic
+from rke2_acceptance.lab.components.ceph import tofu_plan
+from rke2_acceptance.lab.components.ceph.network import CephLan
+from rke2_acceptance.lab.components.ceph.nft import build_gateway_ruleset
+from rke2_acceptance.queries.results import ParseError
+from selftests.components.ceph.test_forwarding import (
+    BACK,
+    BY_MAP,
+    CONC,
+    DISPATCH,
+    GENERAL,
+    IN_JUMP,
+    INTERFACES,
+    JUMP,
+    OUT,
+    TOGETHER,
+    VMAP,
+    match,
+    ruleset_text,
+    target,
+)
+from selftests.components.ceph.test_nat import WAN, dispatch, inward
+from selftests.components.ceph.test_tofu import CLUSTER, read
+from selftests.components.damage import retyped
+from selftests.components.deciding import verdict_of
+from selftests.lab.world import world_at
+
+PLAN = tofu_plan.build_plan_document(world_at("f"))
+RULES = json.loads(
+    ruleset_text(
+        GENERAL,
+        BY_MAP,
+        [VMAP],
+        [match(TOGETHER, "@conc"), {"accept": None}],
+        [{"xt": None}],
+        OUT,
+        BACK,
+        [WAN, {"masquerade": None}],
+        more=[JUMP, IN_JUMP, DISPATCH, CONC],
+    )
+)
+RULES["nftables"] += [
+    *build_gateway_ruleset(CephLan(has_interface=True)),
+    *dispatch(["eth1", {"jump": {"target": "x"}}]),
+]
+RULES["nftables"] += inward({"vmap": {"key": TOGETHER, "data": "@disp"}}, target("SAME"))
+TABLE = parse_routes('[{"dst":"default","gateway":"203.0.113.1","dev":"eth1","flags":[]}]')
+
+
+@settings(max_examples=150, deadline=None)
+@given(data=st.data())
+def test_any_plan(data):
+    with suppress(ParseError):
+        found = read(retyped(data, json.dumps(PLAN)))
+        assert verdict_of(lambda: check_plan_adds_one_nic(found, CLUSTER, None))
+        json.dumps(summarize_tofu_plan(found, CLUSTER))
+
+
+@settings(max_examples=150, deadline=None)
+@given(data=st.data())
+def test_any_ruleset(data):
+    with suppress(ParseError):
+        rules = parse_ruleset(retyped(data, json.dumps(RULES)))
+        assert verdict_of(lambda: check_ceph_traffic_forwarded(rules, INTERFACES, CLUSTER))
+        paths = HostRoutes("wetopi-natgw01", TABLE, {})
+        assert verdict_of(lambda: check_nat_limited_to_wan(rules, paths, CLUSTER))

@@ -1,0 +1,51 @@
+"""Gates that are due before the flip say so where they first hold after it."""
+
+import pytest
+
+from rke2_acceptance.components.ceph.network.ceph_routing import (
+    CephRouting,
+    RoutingConfig,
+    RoutingVariables,
+    summarize_gate_order,
+)
+from rke2_acceptance.components.secrets.at_rest import FAILED_AT_KEY
+from rke2_acceptance.queries.results import Unknown
+from selftests.components.answering import Answering
+from selftests.components.captured import Captured
+from selftests.components.world import wetopi
+
+ON = RoutingConfig("ops01:infrastructure", "a" * 40, RoutingVariables(True, None), "b" * 40, 60)
+OFF, UNTIMED = ON._replace(variables=RoutingVariables(False, None)), ON._replace(commit_time=None)
+
+
+@pytest.mark.parametrize(
+    ("flip", "earlier", "says"),
+    [
+        (OFF, [], ""),
+        (Unknown("no answer"), [], ""),
+        (ON, [], "1970-01-01T00:02:00Z, after the flip (1970-01-01T00:01:00Z)"),
+        (ON, [{FAILED_AT_KEY: 1}], "00:02:00Z, after"),
+        (ON, [summarize_gate_order(ON, [], 60)], "00:01:00Z, after"),
+        (ON, [{"held at": 59}, {"held at": 90}], ""),
+        (ON, [summarize_gate_order(OFF, [], 90)], ""),
+        (ON, [{}], ""),
+        (UNTIMED, [], "after the flip (time not known)"),
+        (UNTIMED, [{"held at": 59}], ""),
+    ],
+)
+def test_the_order(flip, earlier, says):
+    facts = summarize_gate_order(flip, earlier, 120)
+    assert says in facts["deviation"] if says else "deviation" not in facts
+    assert facts.get("remarks") == ([facts["deviation"]] if says else None)
+
+
+@pytest.mark.parametrize(
+    ("text", "rc", "seconds"),
+    [("60\n", 0, 60), ("", 0, None), ("60", 129, None), ("9" * 20, 0, None)],
+)
+def test_the_time_of_the_commit(text, rc, seconds):
+    *_, lines, _, when = CephRouting.config.first_requests(wetopi())
+    assert "--format=%ct" in when.command
+    answers = {"": ("a" * 40 + "\n", 0), lines.command: ("", 1), when.command: (text, rc)}
+    client = Answering({key: Captured("", out, "", code) for key, (out, code) in answers.items()})
+    assert CephRouting(wetopi(), client).config().commit_time == seconds

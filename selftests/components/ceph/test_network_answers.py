@@ -1,0 +1,215 @@
+"""What the gateway and the nodes answer on the way to Ceph: measured outputs, and anything else."""
+
+import json
+from contextlib import suppress
+from ipaddress import IPv4Address
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from rke2_acceptance.components.ceph.network.address_conflicts import parse_arping
+from rke2_acceptance.components.ceph.network.ceph_routing import (
+    RoutingVariables,
+    parse_routing_variables,
+)
+from rke2_acceptance.components.ceph.network.hops import parse_tracepath, parse_traceroute
+from rke2_acceptance.components.ceph.network.nftables import parse_ruleset
+from rke2_acceptance.components.ceph.network.routes import (
+    parse_interfaces,
+    parse_routes,
+    parse_single_route,
+)
+from rke2_acceptance.components.ceph.network.rp_filter import (
+    parse_drop_counter,
+    parse_rp_filter_settings,
+)
+from rke2_acceptance.components.ceph.network.tcp_probe import parse_bash_probe, parse_nc_probe
+from rke2_acceptance.components.ceph.tofu.plan import parse_tofu_plan
+from rke2_acceptance.lab.components.ceph import tofu_plan
+from rke2_acceptance.queries.host.tcp import TcpResult
+from rke2_acceptance.queries.results import ParseError
+from selftests.lab.world import world_at
+
+PARSERS = [
+    parse_drop_counter,
+    parse_interfaces,
+    parse_tofu_plan,
+    parse_arping,
+    parse_routes,
+    parse_ruleset,
+    parse_routing_variables,
+    parse_tracepath,
+    parse_traceroute,
+    parse_single_route,
+    parse_rp_filter_settings,
+]
+LINES = st.lists(
+    st.one_of(
+        st.text(max_size=30),
+        st.sampled_from(
+            [
+                " 1  10.72.0.2  0.2 ms !H",
+                " 2  * * *",
+                "TcpExt: IPReversePathFilter",
+                "TcpExt: 7",
+                "Received 1 response(s)",
+                "natgw_ceph_address: 192.168.96.31",
+                "natgw_ceph_routing_enabled: true",
+                "net.ipv4.conf.all.rp_filter = 1",
+            ]
+        ),
+    ),
+    max_size=5,
+).map("\n".join)
+DOCUMENTS = st.recursive(
+    st.none() | st.booleans() | st.integers() | st.text(max_size=8),
+    lambda inner: (
+        st.lists(inner, max_size=3)
+        | st.dictionaries(
+            st.sampled_from(
+                [
+                    "nftables",
+                    "metainfo",
+                    "chain",
+                    "rule",
+                    "set",
+                    "expr",
+                    "dst",
+                    "dev",
+                    "addr_info",
+                    "format_version",
+                    "planned_values",
+                    "resource_changes",
+                    "change",
+                    "actions",
+                ]
+            ),
+            inner,
+            max_size=4,
+        )
+    ),
+    max_leaves=12,
+).map(json.dumps)
+
+
+@pytest.mark.parametrize("parse", PARSERS)
+@settings(max_examples=60, deadline=None)
+@given(text=LINES | DOCUMENTS)
+def test_anything_is_read_or_refused(parse, text):
+    with suppress(ParseError):
+        parse(text)
+
+
+@pytest.mark.parametrize(
+    ("rc", "stderr", "met"),
+    [
+        (0, "Connection to 192.168.96.10 3300 port [tcp/*] succeeded!", TcpResult.OPEN),
+        (0, "Connection to mon (192.168.96.10) 3300 port [tcp/ceph] succeeded!", TcpResult.OPEN),
+        (
+            0,
+            "Ncat: Version 7.93\nNcat: Connected to 192.168.96.10:3300.\nNcat: 0 bytes",
+            TcpResult.OPEN,
+        ),
+        (
+            0,
+            "x: inverse host lookup failed: y\n(UNKNOWN) [192.168.96.10] 3300 (?) open",
+            TcpResult.OPEN,
+        ),
+        (0, "", None),
+        (
+            1,
+            "nc: connect to 192.168.96.10 port 6789 (tcp) failed: Connection refused",
+            TcpResult.REFUSED,
+        ),
+        (1, "(UNKNOWN) [192.168.96.10] 6789 (?) : Connection refused", TcpResult.REFUSED),
+        (
+            1,
+            "nc: connect to x port 1 (tcp) timed out: Operation now in progress",
+            TcpResult.TIMED_OUT,
+        ),
+        (1, "Ncat: TIMEOUT.", TcpResult.TIMED_OUT),
+        (1, "Ncat: No route to host.", TcpResult.NO_ROUTE),
+        (1, "nc: invalid option -- 'v'\nBusyBox v1.35.0 multi-call binary.", None),
+        (127, "bash: nc: command not found", None),
+    ],
+)
+def test_each_kind_of_nc(rc, stderr, met):
+    assert parse_nc_probe(rc, stderr) is met
+
+
+@pytest.mark.parametrize(
+    ("rc", "stdout", "stderr", "met"),
+    [
+        (0, "OK\n", "", TcpResult.OPEN),
+        (0, "", "", None),
+        (1, "", "bash: connect: Connection refused\nbash: line 1: /dev/tcp/x/1", TcpResult.REFUSED),
+        (124, "", "", TcpResult.TIMED_OUT),
+        (1, "", "bash: connect: No route to host", TcpResult.NO_ROUTE),
+        (1, "", "bash: /dev/tcp/x/1: No such file or directory", None),
+    ],
+)
+def test_bash(rc, stdout, stderr, met):
+    assert parse_bash_probe(rc, stdout, stderr) is met
+
+
+@pytest.mark.parametrize(
+    ("text", "switch"),
+    [
+        ("", RoutingVariables(enabled=False, address=None)),
+        ('natgw_ceph_routing_enabled: false\nnatgw_ceph_address: ""', RoutingVariables(False, None)),
+        ("natgw_ceph_routing_enabled: yes # flip", RoutingVariables(True, None)),
+        ("natgw_ceph_routing_enabled: true\nnatgw_ceph_address: 192.168.96.31/20  # VLAN 2",
+         RoutingVariables(True, IPv4Address("192.168.96.31"))),
+        ("natgw_ceph_routing_enabled: 'True'\nnatgw_ceph_address: '192.168.96.31'",
+         RoutingVariables(True, IPv4Address("192.168.96.31"))),
+        ("natgw_ceph_routing_enabled: true\nnatgw_ceph_routing_enabled: false", None),
+        ('natgw_ceph_routing_enabled: "{{ x }}"', None),
+        ("natgw_ceph_address: eth2", None),
+    ],
+)  # fmt: skip
+def test_the_switch(text, switch):
+    if switch is None:
+        with pytest.raises(ParseError):
+            parse_routing_variables(text)
+    else:
+        assert parse_routing_variables(text) == switch
+
+
+def test_a_route_of_each_kind():
+    text = (
+        '[{"dst":"default","gateway":"10.72.0.2","dev":"eth0","flags":[]},'
+        '{"type":"unreachable","dst":"192.168.97.0/24","flags":[]},'
+        '{"dst":"192.168.96.10","dev":"eth2","scope":"link","flags":["linkdown"]}]'
+    )
+    first, second, third = parse_routes(text)
+    assert first.is_default
+    assert (second.kind, second.device) == ("unreachable", "")
+    assert str(third) == "192.168.96.10/32 dev eth2 linkdown"
+    assert parse_routes("") == ()
+
+
+def test_what_a_host_calls_its_interface_is_made_safe():
+    (found,) = parse_routes('[{"dst":"192.168.96.10","dev":"eth\\u001b[2J\\n","type":"\\u0007"}]')
+    assert str(found) == r"\x07 192.168.96.10/32 dev eth\x1b[2J\n"
+
+
+def test_a_missing_interface_is_told_beside_the_others():
+    found = parse_rp_filter_settings(
+        "net.ipv4.conf.all.rp_filter = 2\nnet.ipv4.conf.eth0.rp_filter = 1\n"
+    )
+    assert (found.get_effective_value("eth0"), found.get_effective_value("eth2")) == (2, None)
+
+
+def test_a_plan_of_modules_tells_what_is_configured():
+    document = tofu_plan.build_plan_document(world_at("f"))
+    found = parse_tofu_plan(json.dumps(document))
+    assert (
+        "initialization"
+        in found.configured_attributes["module.vm.proxmox_virtual_environment_vm.this"]
+    )
+    assert [each.change.actions for each in found.changes] == [("update",), ("no-op",)]
+    with pytest.raises(ParseError, match="format_version"):
+        parse_tofu_plan(json.dumps(document | {"format_version": "2.0"}))
+    with pytest.raises(ParseError, match="no plan"):
+        parse_tofu_plan('{"format_version": "1.0", "values": {}}')

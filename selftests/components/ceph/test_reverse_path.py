@@ -1,0 +1,101 @@
+"""The gateway's counter of dropped packets is read around the very pings that F1.ping judges."""
+
+from dataclasses import replace
+
+import pytest
+
+from rke2_acceptance.components.ceph.network.ping import Pings
+from rke2_acceptance.components.ceph.network.rp_filter import ReversePathFilter
+from rke2_acceptance.queries.requests import HostCommand
+from rke2_acceptance.queries.results import Unknown
+from selftests.components.answering import Answering
+from selftests.components.captured import Captured, like
+from selftests.components.world import Reply, World, wetopi
+
+NETSTAT = "TcpExt: SyncookiesSent IPReversePathFilter\nTcpExt: 0 {}\n"
+COUNTER = "cat /proc/net/netstat"
+PING = (
+    "PING 192.168.96.10 (192.168.96.10) 56(84) bytes of data.\n\n"
+    "--- 192.168.96.10 ping statistics ---\n"
+    "3 packets transmitted, {} received, {}% packet loss, time 2003ms\n"
+)
+
+
+def test_the_counter_encloses_the_pings_that_are_judged():
+    world = World(wetopi())
+    gateway = world.cluster.gateway
+    assert gateway is not None
+    world.say(gateway.name, COUNTER, *(Reply(NETSTAT.format(n)) for n in (5, 7, 7)))
+    for request in Pings.to_monitors.first_requests(world.cluster):
+        lost, good = Reply(PING.format(0, 100), rc=1), Reply(PING.format(3, 0))
+        world.say(request.host, request.command, lost, good)
+    kernels, echoes = ReversePathFilter(world.cluster, world), Pings(world.cluster, world)
+    # The phase's batch, at the end of which nobody knows what came first.
+    world.send(
+        [
+            *ReversePathFilter.drops.first_requests(world.cluster),
+            *Pings.to_monitors.first_requests(world.cluster),
+        ]
+    )
+    asked = len(world.sent)
+    drops = kernels.drops()
+    sent = [getattr(each, "command", "") for each in world.sent[asked:]]
+    assert sent[0] == sent[-1] == COUNTER
+    assert sorted(sent[1:-1]) == sorted(
+        each.command for each in Pings.to_monitors.first_requests(world.cluster)
+    )
+    assert (drops.before, drops.after) == (7, 7)
+    asked = len(world.sent)
+    assert echoes.to_monitors() == drops.pings
+    assert len(world.sent) == asked
+    assert [each.ping.received for each in drops.pings if not isinstance(each.ping, Unknown)] == (
+        [3] * len(world.cluster.nodes)
+    )
+
+
+(REAL_PING,) = like("ceph-way.out", r"^ping -n -c 3 -W 2 192.*# all is well$")
+CLUSTER = wetopi()
+
+
+def counter(value):
+    """What /proc/net/netstat says."""
+    return Captured("", f"TcpExt: IPReversePathFilter\nTcpExt: {value}\n", "", 0)
+
+
+class Counting(Answering):
+    """The counter is another one at each look."""
+
+    def __init__(self, *values):
+        super().__init__({"ping": REAL_PING})
+        self.values = list(values)
+
+    def _answer(self, request):
+        assert isinstance(request, HostCommand)
+        if "netstat" in request.command:
+            self._captures = {request.command: counter(self.values.pop(0)), "ping": REAL_PING}
+        return super()._answer(request)
+
+
+@pytest.mark.parametrize(
+    ("values", "at_rest"), [((7, 7), None), ((7, 10, 10), 0), ((7, 10, 14), 4)]
+)
+def test_it_is_watched_at_rest_only_where_it_grew(values, at_rest):
+    client = Counting(5, *values)  # the first is the batch's
+    drops = ReversePathFilter(CLUSTER, client).drops()
+    assert (drops.before, drops.after, drops.idle_drops) == (*values[:2], at_rest)
+    assert all(not isinstance(echo.ping, str) for echo in drops.pings)
+    sent = [request.command for request in client.asked if isinstance(request, HostCommand)]
+    own = sent[1:]
+    assert own[0].startswith("cat")
+    assert [each.split()[0] for each in own[1:7]] == ["ping"] * 6
+    assert own[7].startswith("cat")
+    assert len(own) == 8 + (at_rest is not None)
+    assert own[8:] == ["sleep 1 && cat /proc/net/netstat"] * (at_rest is not None)
+
+
+def test_sysctl_writes_the_dot_of_a_vlan_interface_as_a_slash():
+    cluster = replace(CLUSTER, ceph=replace(CLUSTER.ceph, gateway_interface="eth0.2"))
+    keys = [f"net.ipv4.conf.{name}.rp_filter" for name in ("all", "default", "eth0", "eth0/2")]
+    text = "".join(f"{key} = {value}\n" for key, value in zip(keys, (0, 0, 1, 2), strict=True))
+    client = Answering({f"sudo -n sysctl {' '.join(keys)}": Captured("", text, "", 0)})
+    assert ReversePathFilter(cluster, client).settings().get_effective_value("eth0.2") == 2

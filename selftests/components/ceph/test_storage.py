@@ -1,0 +1,217 @@
+"""What Ceph, its CSI driver and the API answer of volumes: real forms, and anything else."""
+
+import json
+from contextlib import suppress
+from dataclasses import replace
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from rke2_acceptance.components.ceph.csi.logs import check_csi_errors_resolved, summarize_csi_logs
+from rke2_acceptance.components.ceph.csi.mounted_volume import MountedDevice, find_mounted_device
+from rke2_acceptance.components.ceph.csi.rbd import Rbd, parse_rbd_images, parse_rbd_trash
+from rke2_acceptance.components.ceph.csi.settings import parse_ceph_user, parse_csi_config_file
+from rke2_acceptance.components.ceph.csi.storage_class import (
+    check_rbd_storage_class,
+    parse_storage_class,
+    summarize_storage_class,
+)
+from rke2_acceptance.components.ceph.csi.volumes import parse_claim, parse_volume, parse_volumes
+from rke2_acceptance.inventory.cluster import ProxmoxNode
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.findings import format_findings
+from rke2_acceptance.queries.kube.pod_logs import PodLog, parse_container_log
+from rke2_acceptance.queries.requests import HostCommand
+from rke2_acceptance.queries.results import ParseError
+from selftests.components.damage import AnyAnswer, quick
+from selftests.components.world import World, wetopi
+
+CLASS = {
+    "kind": "StorageClass",
+    "metadata": {"name": "ceph-rbd", "uid": "u"},
+    "provisioner": "rbd.csi.ceph.com",
+    "allowVolumeExpansion": True,
+    "reclaimPolicy": "Delete",
+    "volumeBindingMode": "WaitForFirstConsumer",
+    "parameters": {
+        "clusterID": "6c4f1d3e",
+        "pool": "kubernetes",
+        "csi.storage.k8s.io/provisioner-secret-name": "csi-rbd-secret",
+        "csi.storage.k8s.io/provisioner-secret-namespace": "kube-system",
+        "csi.storage.k8s.io/node-stage-secret-name": "csi-rbd-secret",
+        "csi.storage.k8s.io/node-stage-secret-namespace": "kube-system",
+    },
+}
+CLAIM = {
+    "kind": "PersistentVolumeClaim",
+    "metadata": {"name": "c", "uid": "u", "creationTimestamp": "2026-08-30T03:00:00Z"},
+    "spec": {"volumeName": "pvc-u"},
+    "status": {"phase": "Bound"},
+}
+VOLUME = {
+    "kind": "PersistentVolume",
+    "metadata": {"name": "pvc-u"},
+    "spec": {
+        "claimRef": {"name": "c", "namespace": "n", "uid": "u"},
+        "csi": {
+            "driver": "rbd.csi.ceph.com",
+            "volumeHandle": "0001-u",
+            "volumeAttributes": {"imageName": "csi-vol-1", "pool": "kubernetes"},
+        },
+        "persistentVolumeReclaimPolicy": "Retain",
+    },
+    "status": {"phase": "Released"},
+}
+STATIC = {"metadata": {"name": "nfs"}, "spec": {"nfs": {"server": "x", "path": "/"}}, "status": {}}
+VOLUMES = {"kind": "PersistentVolumeList", "items": [VOLUME, STATIC]}
+IMAGES = '["csi-vol-1","csi-vol-2"]'
+TRASH = '[{"id":"1e7a","name":"csi-vol-3"}]'
+TRACKED = "csiConfig:\n  - clusterID: 6c4f1d3e  # fsid\n    monitors: [192.168.96.10:6789]\n"
+LOG = (
+    "2026-08-30T03:00:00.123456789Z "
+    "I0830 03:00:00.000000       1 utils.go:1] GRPC response: {} pvc\n"
+    "2026-08-30T03:00:01+02:00 plain text\n"
+)
+SECRET = {"kind": "Secret", "data": {"userID": "a3ViZXJuZXRlcw==", "userKey": "a2V5"}}
+MOUNTS = "overlay / overlay rw 0 0\n/dev/rbd0 /mnt/data ext4 rw 0 0\n"
+
+
+def judged_class(text):
+    seen = parse_storage_class(text)
+    json.dumps(summarize_storage_class(seen))
+    return format_findings(check_rbd_storage_class(seen, wetopi()))
+
+
+def judged_log(text):
+    logs = [PodLog("p", parse_container_log("c", text))]
+    json.dumps(summarize_csi_logs(logs, ("pvc", "")))
+    with suppress(InconclusiveError):
+        return format_findings(check_csi_errors_resolved(logs, ("pvc",)))
+    return None
+
+
+SAMPLES = {
+    "class": (judged_class, json.dumps(CLASS)),
+    "claim": (parse_claim, json.dumps(CLAIM)),
+    "volume": (parse_volume, json.dumps(VOLUME)),
+    "volumes": (parse_volumes, json.dumps(VOLUMES)),
+    "images": (parse_rbd_images, IMAGES),
+    "trash": (parse_rbd_trash, TRASH),
+    "tracked": (lambda text: parse_csi_config_file("values.yaml", text), TRACKED),
+    "log": (judged_log, LOG),
+    "secret": (parse_ceph_user, json.dumps(SECRET)),
+    "mounts": (
+        lambda text: MountedDevice(find_mounted_device(text, "/mnt/data")).is_not_rbd,
+        MOUNTS,
+    ),
+}
+
+
+class TestAnyAnswer(AnyAnswer):
+    samples = SAMPLES
+
+
+@quick
+@given(data=st.data())
+def test_the_content_of_a_secret_stays_where_it_is_read(data):
+    """Nothing but verdicts, whatever its keys hold."""
+    content = data.draw(st.text(min_size=8, max_size=40))
+    text = json.dumps({"data": {"userID": content, "userKey": content}})
+    assert content not in repr(parse_ceph_user(text))
+
+
+def test_what_the_pool_holds():
+    assert parse_rbd_images(IMAGES) == {"csi-vol-1", "csi-vol-2"}
+    assert parse_rbd_images("[]") == frozenset()
+    assert parse_rbd_trash(TRASH) == {"csi-vol-3"}
+    assert parse_rbd_trash("[]") == frozenset()
+    for parse in (parse_rbd_images, parse_rbd_trash):
+        for text in ("", "null", "{}", "csi-vol-1\n"):
+            with pytest.raises(ParseError):
+                parse(text)
+    with pytest.raises(ParseError):
+        parse_rbd_trash(IMAGES)
+    with pytest.raises(ParseError):
+        parse_rbd_trash('[{"id":"1e7a","name":""}]')
+
+
+def test_volumes_of_any_driver_are_listed_with_the_namespace_of_their_claim():
+    ceph, nfs = parse_volumes(json.dumps(VOLUMES))
+    assert (ceph.claim_namespace, ceph.image, ceph.pool, ceph.is_retained) == (
+        "n",
+        "csi-vol-1",
+        "kubernetes",
+        True,
+    )
+    assert (nfs.claim_namespace, nfs.image, nfs.is_retained) == ("", "", False)
+
+
+@pytest.mark.parametrize(
+    ("change", "found"),
+    [
+        ({}, ""),
+        ({"allowVolumeExpansion": None}, None),
+        ({"allowVolumeExpansion": False}, "allowVolumeExpansion is not true"),
+        ({"provisioner": "cephfs.csi.ceph.com"}, "must be rbd.csi.ceph.com"),
+        ({"provisioner": "x.rbd.csi.ceph.com"}, "must be rbd.csi.ceph.com"),
+        ({"reclaimPolicy": "Retain"}, "images stay"),
+        ({"parameters": {**CLASS["parameters"], "pool": "kubernetes2"}}, "must be kubernetes"),
+        ({"parameters": {**CLASS["parameters"], "clusterID": "<id>"}}, "clusterID is"),
+        ({"parameters": {}}, "its node-stage Secret is"),
+    ],
+)
+def test_the_class(change, found):
+    text = json.dumps({**CLASS, **change})
+    if found is None:
+        with pytest.raises(ParseError):
+            parse_storage_class(text)
+    else:
+        seen = format_findings(check_rbd_storage_class(parse_storage_class(text), wetopi()))
+        assert (found in seen) if found else not seen
+
+
+def test_absent_keys_of_a_class_are_as_the_api_fills_them_in():
+    few = {key: CLASS[key] for key in ("kind", "metadata", "provisioner")}
+    seen = parse_storage_class(json.dumps(few))
+    assert (seen.expands, seen.reclaim, seen.binding) == (False, "Delete", "Immediate")
+
+
+def asked_of(names, *proxmox):
+    cluster = replace(wetopi(), names=names, proxmox=proxmox)
+    return Rbd.pool_contents.first_requests(cluster, "kubernetes")
+
+
+def test_where_rbd_is_asked():
+    images, trash = asked_of({"rbd_host": "rke-cp02", "rbd_user": "csi-reader"})
+    assert isinstance(images, HostCommand)
+    assert isinstance(trash, HostCommand)
+    assert images.host == "rke-cp02"
+    assert images.command == "sudo -n rbd --id csi-reader ls kubernetes --format json"
+    assert trash.command == "sudo -n rbd --id csi-reader trash ls kubernetes --format json --all"
+    (first, _) = asked_of({"rbd_host": "px1"}, ProxmoxNode("px1", "192.0.2.11", 22, "root"))
+    assert isinstance(first, HostCommand)
+    assert (first.host, first.command) == ("px1", "rbd ls kubernetes --format json")
+
+
+def test_without_a_host_for_rbd_it_is_said_what_to_set():
+    for names, why in (
+        ({}, "has no `rbd_host`"),
+        ({"rbd_host": "mon1"}, "`rbd_host: mon1`, which"),
+    ):
+        assert asked_of(names) == []
+        cluster = replace(wetopi(), names=names)
+        with pytest.raises(InconclusiveError) as undecided:
+            Rbd(cluster, World(cluster)).pool_contents("kubernetes")
+        text = str(undecided.value)
+        assert why in text
+        for part in (
+            "wetopi.yaml",
+            "wetopi-ops01, rke-cp01",
+            "ceph-common",
+            "mon_host = 192.168.96.10",
+            "`rbd_host: HOST` and `rbd_user: USER` under `names:`",
+            "profile rbd-read-only pool=kubernetes",
+            "on a Ceph host: rbd ls kubernetes; rbd trash ls --all kubernetes",
+        ):
+            assert part in text

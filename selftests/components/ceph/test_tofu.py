@@ -1,0 +1,291 @@
+"""F0.plan and F0.apply: which plans add the gateway's NIC, and nothing else."""
+
+import json
+import re
+
+import pytest
+
+from rke2_acceptance.components.ceph.tofu.attributes import (
+    get_attribute,
+    remove_attribute,
+    strip_unknown_values,
+)
+from rke2_acceptance.components.ceph.tofu.changes import (
+    require_attested_plan_digest,
+    summarize_tofu_plan,
+)
+from rke2_acceptance.components.ceph.tofu.new_nic import check_plan_adds_one_nic
+from rke2_acceptance.components.ceph.tofu.plan import parse_tofu_plan
+from rke2_acceptance.inventory.attestations import Attestation
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.lab.components.ceph import tofu_plan
+from selftests.components.deciding import verdict_of
+from selftests.components.world import wetopi
+from selftests.lab.world import world_at
+
+CLUSTER = wetopi()
+SHA = "ab" * 32
+
+
+def judged(change=lambda _: None):
+    document = tofu_plan.build_plan_document(world_at("f"))
+    change(document)
+    return read(json.dumps(document))
+
+
+def read(text):
+    return parse_tofu_plan(text, "ops01:leg.tfplan", SHA)
+
+
+def gateway(document):
+    return document["resource_changes"][0]["change"]
+
+
+def test_the_plan_of_the_leg():
+    assert check_plan_adds_one_nic(judged(), CLUSTER, "192.168.96.31") == ()
+    facts = summarize_tofu_plan(judged(), CLUSTER)
+    assert facts["sha256"] == SHA
+    assert facts["address"] == "192.168.96.31/20"
+    assert facts["cloud-init"] == "unchanged"
+    assert "password" not in str(facts)
+
+
+@pytest.mark.parametrize(
+    ("how", "says"),
+    [
+        ("destroys", 'destroys, replaces or forgets `module.vm["wetopi-ops01"]'),
+        ("forgets", "destroys, replaces or forgets"),
+        ("replaces", "is not updated in place"),
+        ("first-nic", "NIC 0 of the gateway does not stay as it is"),
+        ("two-nics", "would have 4"),
+        ("firewall", "`firewall` of the new NIC is `True`, must be `false`"),
+        ("more-memory", "also changes `memory`"),
+        ("drifted", "`network_device` drifted"),
+        ("other-address", "192.168.69.31/20 is not a free one"),
+    ],
+)
+def test_other_plans_fail(how, says):
+    shown = tofu_plan.extract_plan_json(tofu_plan.build_plan_file(world_at("f"), how))
+    assert shown is not None
+    found = check_plan_adds_one_nic(read(shown.decode()), CLUSTER, None)
+    assert says in "; ".join(found)
+
+
+def test_cloud_init_may_get_the_allocated_address_and_no_other():
+    shown = tofu_plan.extract_plan_json(tofu_plan.build_plan_file(world_at("f"), "cloud-init"))
+    assert shown is not None
+    found = read(shown.decode())
+    assert check_plan_adds_one_nic(found, CLUSTER, None) == ()
+    assert summarize_tofu_plan(found, CLUSTER)["cloud-init"] == "192.168.96.31/20"
+    other = read(shown.decode().replace('{"address":"192.168.96.31/20",', '{"address":"dhcp",'))
+    assert "cloud-init" in check_plan_adds_one_nic(other, CLUSTER, None)[0]
+
+
+def test_an_address_that_was_not_stated_fails():
+    assert (
+        "192.168.96.77 was stated" in check_plan_adds_one_nic(judged(), CLUSTER, "192.168.96.77")[0]
+    )
+
+
+@pytest.mark.parametrize(
+    ("change", "says"),
+    [
+        (lambda d: d.update(errored=True), "incomplete .planning ended with an error"),
+        (lambda d: d.update(complete=False), "incomplete .* left changes for later"),
+        (lambda d: d.update(deferred_changes=[{"reason": "resource_config_unknown"}]),
+         r"left changes for later \(deferred\)"),
+        (lambda d: d.update(resource_changes=[]), "speaks 0 times"),
+        (lambda d: gateway(d)["after_unknown"].update(network_device=True), "known after"),
+        (lambda d: gateway(d)["after_unknown"]["network_device"].__setitem__(0, True), "NIC 0"),
+        (lambda d: d["variables"]["vms"].update(value={}), "name none as"),
+        (lambda d: (d.update(configuration={}),
+                    d["resource_drift"][0]["change"]["before"].update(tags=[])), "does not tell"),
+        (lambda d: d["resource_drift"][0]["change"]["before"].update(disk=[{"size": 8}]), "`disk`"),
+    ],
+)  # fmt: skip
+def test_what_is_not_known_is_undecided(change, says):
+    with pytest.raises(InconclusiveError, match=says):
+        check_plan_adds_one_nic(judged(change), CLUSTER, None)
+
+
+def test_an_incomplete_plan_that_destroys_fails():
+    def change(document):
+        document["errored"] = True
+        document["resource_changes"][1]["change"]["actions"] = ["delete"]
+
+    assert check_plan_adds_one_nic(judged(change), CLUSTER, None)
+
+
+OTHER_ADDRESS = 'module.vms["wetopi-natgw01"].proxmox_virtual_environment_vm.vm[0]'
+
+
+def elsewhere(address):
+    """The gateway is at another address than the inventory says."""
+
+    def change(document):
+        document["resource_changes"][0]["address"] = address
+        document["resource_drift"] = []
+
+    return change
+
+
+@pytest.mark.parametrize("address", [OTHER_ADDRESS, "proxmox_virtual_environment_vm.gw"])
+def test_a_gateway_at_another_address_is_named_and_not_judged(address):
+    """By its number or name, wherever it is: the operator corrects one line."""
+    with pytest.raises(InconclusiveError) as undecided:
+        check_plan_adds_one_nic(judged(elsewhere(address)), CLUSTER, None)
+    text = str(undecided.value)
+    assert (
+        f"`{address}` looks like the gateway); next: if it is, set `tofu: {{resource: …}}`" in text
+    )
+    assert "wetopi.yaml" in text
+    assert 'looked for `module.vm["wetopi-natgw01"].proxmox' in text
+
+
+def test_without_anything_like_the_gateway_the_plans_addresses_are_told():
+    def change(document):
+        elsewhere("null_resource.a")(document)
+        gateway(document)["before"] = gateway(document)["after"] = {"id": "1"}
+        document["resource_changes"] *= 6
+        document["resource_changes"][0]["change"]["actions"] = ["no-op"]
+
+    with pytest.raises(InconclusiveError) as undecided:
+        check_plan_adds_one_nic(judged(change), CLUSTER, None)
+    assert "it speaks of `null_resource.a`, `module.vm" in str(undecided.value)
+    assert " and 4 more); next: compare `tofu state list`" in str(undecided.value)
+
+
+@pytest.mark.parametrize(
+    ("actions", "verdict"),
+    [
+        (["no-op"], "UNKNOWN"),
+        (["update"], "FAIL"),
+        (["create"], "FAIL"),
+        (["delete"], "FAIL"),
+        (["delete", "create"], "FAIL"),
+        (["create", "delete"], "FAIL"),
+        (["forget"], "FAIL"),
+        (["forget", "create"], "FAIL"),
+    ],
+)
+def test_whichever_the_gateway_is_it_is_the_only_one(actions, verdict):
+    """An update beside another one is of another resource, whatever the inventory says."""
+
+    def change(document):
+        elsewhere(OTHER_ADDRESS)(document)
+        document["resource_changes"][1]["change"]["actions"] = actions
+
+    assert verdict_of(lambda: check_plan_adds_one_nic(judged(change), CLUSTER, None)) == verdict
+
+
+@pytest.mark.parametrize("actions", [["create"], ["no-op"]])
+def test_one_change_that_is_no_update_is_not_the_gateways(actions):
+    def change(document):
+        elsewhere(OTHER_ADDRESS)(document)
+        gateway(document)["actions"] = actions
+
+    verdict = verdict_of(lambda: check_plan_adds_one_nic(judged(change), CLUSTER, None))
+    assert verdict == ("FAIL" if actions == ["create"] else "UNKNOWN")
+
+
+@pytest.mark.parametrize(
+    ("about", "says"),
+    [
+        ({"vm_id": 8001}, "its vm_id is 8001, the gateway's is 8031"),
+        ({"vm_id": None, "name": "wetopi-ops01"}, "its name is `wetopi-ops01`"),
+        ({"vm_id": 8031, "name": "natgw"}, None),
+        ({"vm_id": None, "name": None}, None),
+    ],
+)
+def test_an_address_of_another_vm_is_not_judged(about, says):
+    def change(document):
+        gateway(document)["before"].update(about)
+        gateway(document)["after"].update(about)
+        document["resource_drift"] = []
+
+    if says is None:
+        assert check_plan_adds_one_nic(judged(change), CLUSTER, None) == ()
+        return
+    with pytest.raises(InconclusiveError, match=re.escape(says)):
+        check_plan_adds_one_nic(judged(change), CLUSTER, None)
+
+
+def test_deposed_objects_are_destroyed():
+    """The same address twice; one of them is what an earlier replacement left."""
+
+    def change(document):
+        old = json.loads(json.dumps(document["resource_changes"][0]))
+        old["deposed"], old["change"]["actions"] = "ab12cd34", ["delete"]
+        old["change"]["after"] = None
+        document["resource_changes"].append(old)
+
+    assert "destroys" in check_plan_adds_one_nic(judged(change), CLUSTER, None)[0]
+
+
+def test_what_is_read_or_put_out_changes_nothing():
+    def change(document):
+        read = {"actions": ["read"], "before": None, "after": {}, "after_unknown": True}
+        document["resource_changes"].append({"address": "data.x.y", "mode": "data", "change": read})
+        document["output_changes"] = {"x": {"actions": ["delete"], "before": 1, "after": None}}
+
+    assert check_plan_adds_one_nic(judged(change), CLUSTER, None) == ()
+
+
+@pytest.mark.parametrize(
+    ("nic", "verdict"),
+    [
+        ({"firewall": True}, "FAIL"),
+        ({"firewall": None}, "FAIL"),
+        ({"firewall": "false"}, "FAIL"),
+        ({"bridge": "vmbr20"}, "FAIL"),
+        ({"mac_address": "BC:24:11:00:02:09"}, "PASS"),
+        ({"ipv4_address": "192.168.96.31/20"}, "PASS"),
+        ({"ipv4_address": "192.168.96.32/20"}, "FAIL"),
+    ],
+)
+def test_the_new_nic(nic, verdict):
+    def change(document):
+        gateway(document)["after"]["network_device"][-1].update(nic)
+
+    assert verdict_of(lambda: check_plan_adds_one_nic(judged(change), CLUSTER, None)) == verdict
+
+
+def test_an_import_is_no_part_of_it():
+    def change(document):
+        document["resource_changes"][1]["change"]["importing"] = {"id": "8001"}
+
+    assert "imports" in check_plan_adds_one_nic(judged(change), CLUSTER, None)[0]
+
+
+def test_who_applied_it_names_the_plan():
+    def stated(text):
+        return Attestation("F0.apply", text, "Ana", "2026-08-30T03:10:00Z")
+
+    require_attested_plan_digest(stated(f"applied {SHA.upper()}"), {"sha256": SHA})
+    for text, fact in (
+        ("applied", {"sha256": SHA}),
+        ("cd" * 32, {"sha256": SHA}),
+        (SHA[:12], {"sha256": SHA}),
+        (SHA, None),
+        (SHA, {}),
+    ):
+        with pytest.raises(InconclusiveError):
+            require_attested_plan_digest(stated(text), fact)
+
+
+def test_reaching_into_attributes():
+    tree = {"a": [{"b": [1, 2]}], "c": [{"d": 1}, {"d": 2}]}
+    assert get_attribute(tree, ("a", "b")) == [1, 2]
+    assert get_attribute(tree, ("c", "d")) is None
+    assert get_attribute(tree, ("c", "1", "d")) == 2
+    assert get_attribute({"a": True}, ("a", "b")) is True
+    assert remove_attribute(tree, ("a", "b")) == {"a": [{}], "c": tree["c"]}
+    assert strip_unknown_values({"x": 1, "y": None, "z": 2}, {"z": True}) == {"x": 1}
+
+
+def test_an_ephemeral_resource_is_opened_and_changes_nothing():
+    change = {"actions": ["open"], "before": None, "after": None, "after_unknown": {}}
+    token = {"address": "ephemeral.random_password.token", "mode": "ephemeral", "change": change}
+    found = judged(lambda document: document["resource_changes"].append(token))
+    assert check_plan_adds_one_nic(found, CLUSTER, None) == ()
+    assert summarize_tofu_plan(found, CLUSTER) == summarize_tofu_plan(judged(), CLUSTER)

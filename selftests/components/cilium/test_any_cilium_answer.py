@@ -1,0 +1,122 @@
+"""Whatever is answered of Cilium's installation, a parser gives a value or `ParseError`."""
+
+import json
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from rke2_acceptance.components.cilium.endpoints import parse_cilium_endpoints, parse_running_pods
+from rke2_acceptance.components.cilium.health import parse_agent_health
+from rke2_acceptance.components.cilium.lan import parse_port_probes
+from rke2_acceptance.components.cilium.release import parse_cilium_config, parse_helm_releases
+from rke2_acceptance.components.cilium.status import parse_cilium_status
+from rke2_acceptance.components.pods.daemonsets import parse_daemonsets
+from rke2_acceptance.components.preconditions.bastion.copied_files import parse_hosts_json_stat
+from rke2_acceptance.components.preconditions.bastion.tools import parse_tool_version
+from rke2_acceptance.queries.host.git import parse_commit_id, parse_git_boolean, parse_git_status
+from rke2_acceptance.queries.host.tcp import TcpResult
+from rke2_acceptance.queries.results import ParseError
+from selftests.components.damage import AnyAnswer, quick
+from selftests.components.installed import (
+    COMMIT,
+    CONFIG,
+    DAEMONSETS,
+    ENDPOINTS,
+    daemonset,
+    installed,
+    release,
+    status,
+    view,
+)
+from selftests.components.joined import LIST_PODS
+from selftests.components.world import AT
+
+ADDRESSES = ("10.72.0.22", "10.72.0.23")
+AILING = {"cilium": {"cilium-1": {"Errors": [{}], "Warnings": [{}], "Disabled": False}}}
+VERSIONS = {
+    "ansible-core": "ansible-playbook [core 2.21.3]\n  config file = None\n",
+    "helm": "v3.19.0+g3d8990f\n",
+    "kubectl": "Client Version: v1.36.3\nKustomize Version: v5.7.1\n",
+    "cilium-cli": "cilium-cli: v0.19.1 compiled with go1.25.5 on linux/amd64\n",
+    "hubble-cli": "hubble v0.13.6@HEAD-3e5d4a1 compiled with go1.22.5 on linux/amd64\n",
+}
+
+
+def told(path):
+    """What the API of a cluster with Cilium answers."""
+    return json.dumps(installed().document(path, AT)[1])
+
+
+def version(name):
+    return lambda text: parse_tool_version(text, name)
+
+
+def knocks(text):
+    return parse_port_probes(text, ADDRESSES)
+
+
+SAMPLES = {
+    "status": (
+        parse_cilium_status,
+        json.dumps(status(errors=AILING, cilium_status={"cilium-1": {"cluster": {}}})),
+    ),
+    "health": (parse_agent_health, json.dumps(view("rke-cp01"))),
+    "releases": (parse_helm_releases, json.dumps([release(), release(name="rke2-coredns")])),
+    "configuration": (parse_cilium_config, told(CONFIG)),
+    "daemonsets": (parse_daemonsets, told(DAEMONSETS)),
+    "endpoints": (parse_cilium_endpoints, told(ENDPOINTS)),
+    "running": (parse_running_pods, told(LIST_PODS)),
+    "knocks": (knocks, "10.72.0.22 0\n10.72.0.23 1 bash: connect: Connection refused\n"),
+    "head": (parse_commit_id, f"{COMMIT}\n"),
+    "changes": (parse_git_status, " M group_vars/all.yml\n?? notes\n"),
+    "shallow": (parse_git_boolean, "false\n"),
+    "rendered": (parse_hosts_json_stat, "600 ubuntu 1788059400 regular file\n"),
+    **{name: (version(name), text) for name, text in VERSIONS.items()},
+}
+
+
+@pytest.mark.parametrize("name", SAMPLES)
+def test_every_sample_is_understood(name):
+    parse, text = SAMPLES[name]
+    assert parse(text) is not None
+
+
+class TestAnyAnswer(AnyAnswer):
+    samples = SAMPLES
+
+
+@quick
+@given(cut=st.integers(0, 2))
+def test_a_list_of_knocks_that_lacks_one_is_not_understood(cut):
+    """A node nobody knocked at is not one that answered."""
+    lines = SAMPLES["knocks"][1].splitlines(keepends=True)
+    text = "".join(lines[:cut])
+    if cut < len(lines):
+        with pytest.raises(ParseError):
+            knocks(text)
+    else:
+        assert knocks(text) == dict(
+            zip(ADDRESSES, (TcpResult.OPEN, TcpResult.REFUSED), strict=True)
+        )
+
+
+@quick
+@given(names=st.lists(st.sampled_from(["a", "b", "c"]), min_size=1, max_size=4))
+def test_a_name_that_is_there_twice_is_not_understood(names):
+    """Of two rows of one name, none is believed."""
+    once = len(set(names)) == len(names)
+    rows = {
+        parse_helm_releases: [release(name=name) for name in names],
+        parse_agent_health: view("rke-cp01") | {"nodes": [{"name": name} for name in names]},
+        parse_daemonsets: {
+            "kind": "DaemonSetList",
+            "items": [daemonset(name, "image") for name in names],
+        },
+    }
+    for parse, document in rows.items():
+        if once:
+            parse(json.dumps(document))
+        else:
+            with pytest.raises(ParseError):
+                parse(json.dumps(document))

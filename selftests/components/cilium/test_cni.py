@@ -1,0 +1,112 @@
+"""E.1: kube-proxy before Cilium, and no other CNI ever."""
+
+import pytest
+
+from rke2_acceptance.inventory.verdicts import Verdict
+from selftests.components.cilium.verdicts import expect
+from selftests.components.deciding import decide
+from selftests.components.installed import installed
+
+EARLIER = {"E.1": Verdict.PASS, "F6-2R": Verdict.PASS}
+BEFORE = {"F6-2R": Verdict.PASS}
+
+
+def not_installed():
+    world = installed()
+    world.daemonsets.clear()
+    world.remove("cilium")
+    return world
+
+
+@pytest.mark.parametrize(
+    ("name", "image"),
+    [
+        ("rke2-canal", "x"),
+        ("canal", "x"),
+        ("calico-node", "x"),
+        ("kube-flannel-ds", "x"),
+        ("kube-flannel", "x"),
+        ("weave-net", "x"),
+        ("antrea-agent", "x"),
+        ("kube-router", "x"),
+        ("ovnkube-node", "x"),
+        ("kube-multus-ds", "x"),
+        ("kindnet", "x"),
+        ("network", "rancher/hardened-calico:v3.30.2"),
+        ("network", "docker.io/calico/node:v3.30.2"),
+        ("network", "registry.local:5000/rancher/hardened-flannel:v0.27.4"),
+        ("network", "ghcr.io/flannel-io/flannel@sha256:00"),
+        ("network", "weaveworks/weave-kube:2.8.1"),
+    ],
+)
+@pytest.mark.parametrize("there", [True, False])
+def test_another_cni_is_told_whenever_it_is_there(name, image, there):
+    world = installed() if there else not_installed()
+    world.daemonset(name, image, namespace="elsewhere")
+    decided = expect(world, "E.1", "FAIL", f"elsewhere/{name}", standing=EARLIER)
+    assert decided.waited == 0.0
+
+
+@pytest.mark.parametrize(
+    ("name", "image"),
+    [
+        ("cilium-node-init", "quay.io/cilium/startup-script:1"),
+        ("scope-agent", "weaveworks/scope:1.13"),
+        ("weave-scope-agent", "weaveworks/scope:1.13"),
+        ("node-exporter", "quay.io/prometheus/node-exporter:v1"),
+        ("calicoctl2", "busybox:calico"),
+        ("network", "calico.example.org/busybox:1"),
+        ("network", "calico:5000/busybox:flannel"),
+    ],
+)
+def test_what_only_sounds_like_one_is_none(world, name, image):
+    world.daemonset(name, image)
+    expect(world, "E.1", "PASS", standing=EARLIER)
+
+
+def test_a_cluster_without_any_daemonset_is_an_answer():
+    decided = expect(not_installed(), "E.1", "PASS")
+    assert decided.facts["before Cilium"] == "measured: Cilium is not installed"
+
+
+def test_before_cilium_kube_proxy_must_run_on_each_control_plane():
+    world = not_installed()
+    world.remove("kube-proxy-rke-cp02")
+    expect(world, "E.1", "FAIL", "no pod on rke-cp02")
+    world = not_installed()
+    world.remove("kube-proxy-rke-platform02")
+    expect(world, "E.1", "PASS")
+    world = not_installed()
+    world.pod("kube-proxy-rke-cp03")["status"]["containerStatuses"][0]["ready"] = False
+    expect(world, "E.1", "FAIL")
+
+
+def test_a_mirror_pod_that_is_late_is_waited_for():
+    world = not_installed()
+    missing = world.pod("kube-proxy-rke-cp02")
+    world.pods.remove(missing)
+    world.later(20, lambda: world.pods.append(missing))
+    decided = expect(world, "E.1", "PASS")
+    assert 20 <= decided.waited <= 40
+
+
+@pytest.mark.parametrize("verdict", list(Verdict))
+def test_once_installed_what_was_measured_before_counts(world, verdict):
+    """A statement stays one: it never becomes the PASS of a later run."""
+    world.remove("kube-proxy-rke-cp02")
+    decided = decide(world, "E.1", standing={"E.1": verdict, "F6-2R": Verdict.PASS})
+    assert decided.verdict == ("PASS" if verdict is Verdict.PASS else "FAIL")
+
+
+def test_once_installed_the_gate_before_counts_with_kube_proxy_as_it_is_now():
+    decided = expect(installed(), "E.1", "PASS", standing=BEFORE)
+    assert "at F6-2R there was no CNI" in decided.facts["before Cilium"]
+
+
+def test_once_installed_and_never_measured_is_unknown():
+    expect(installed(), "E.1", "UNKNOWN", "Cilium is installed already", "nobody has stated it")
+
+
+def test_an_agents_pod_alone_is_cilium_too(world):
+    world.daemonsets.clear()
+    expect(world, "E.1", "UNKNOWN")

@@ -1,0 +1,212 @@
+"""D2.hubble and D2.flows: what speaks against Hubble, and what only is not known."""
+
+from collections import defaultdict
+from dataclasses import replace
+from functools import partial
+
+import pytest
+from msgspec import structs
+
+from rke2_acceptance.components.cilium.traffic.flows import Flow, FlowEndpoint
+from rke2_acceptance.components.cilium.traffic.hubble import (
+    Flows,
+    Hubble,
+    HubbleStatus,
+    check_flow_count_grows,
+    check_flows_observed,
+    check_relay_node_count,
+    check_relay_reaches_all_nodes,
+    summarize_flows,
+)
+from rke2_acceptance.components.cilium.traffic.hubble_relay import PORT_FORWARD_FAILED_STATUS
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.kube.nodes import parse_nodes
+from rke2_acceptance.queries.polling import poll_until
+from rke2_acceptance.queries.requests import HostCommand
+from selftests.components.cilium.test_hubble import DENIED, WITH_NODES
+from selftests.components.deciding import Time
+from selftests.components.texts import items, node_object
+from selftests.components.world import Reply, World, wetopi
+
+CLUSTER = wetopi()
+GOOD = HubbleStatus(
+    healthy=True, flows=9, max_flows=24570, seen_flows=100, connected=6, version="relay"
+)
+REAL = Flow(
+    "FORWARDED",
+    "",
+    FlowEndpoint(1, labels=("reserved:host",)),
+    FlowEndpoint(7, "a", "b"),
+    "",
+    "rke-cp01",
+)
+
+
+def registered(*names):
+    names = names or tuple(node.name for node in CLUSTER.nodes)
+    return parse_nodes(items([node_object(name) for name in names]))
+
+
+def hubble(**reply):
+    """Every command is answered the same."""
+    return Hubble(CLUSTER, World(CLUSTER, defaultdict(lambda: [Reply(**reply)])))
+
+
+@pytest.mark.parametrize(
+    ("status", "text"),
+    [
+        (HubbleStatus(healthy=False), "is not healthy"),
+        (replace(GOOD, connected=5, unavailable=1, unavailable_names=("rke-cp02",)), "`rke-cp02`"),
+        (replace(GOOD, connected=4, unavailable=2), "2 unavailable: it does not name them"),
+        (
+            replace(GOOD, connected=6, unavailable=1, unavailable_names=("x\x1b",)),
+            "unavailable: `x\\x1b`",
+        ),
+        (replace(GOOD, connected=3), "3 of 6 nodes and does not know the others"),
+        (replace(GOOD, connected=0), "0 of 6"),
+        (replace(GOOD, connected=7), "7 nodes, the inventory has 6"),
+    ],
+)
+def test_a_relay_that_misses_nodes(status, text):
+    (finding,) = check_relay_reaches_all_nodes(status, CLUSTER)
+    assert text in finding
+
+
+def test_a_relay_that_is_connected_to_all():
+    assert check_relay_reaches_all_nodes(GOOD, CLUSTER) == ()
+
+
+def test_a_server_that_does_not_say_is_no_relay():
+    with pytest.raises(InconclusiveError, match="no hubble-relay"):
+        check_relay_reaches_all_nodes(replace(GOOD, connected=None), CLUSTER)
+
+
+def test_the_relay_of_another_cluster_is_told_by_the_api():
+    two = registered("rke-cp01", "rke-cp02")
+    assert check_relay_node_count(GOOD, registered(), CLUSTER) == ()
+    # That is told already.
+    assert check_relay_node_count(replace(GOOD, connected=5), two, CLUSTER) == ()
+    (finding,) = check_relay_node_count(GOOD, two, CLUSTER)
+    assert "connected to 6 nodes, the API has 2" in finding
+
+
+@pytest.mark.parametrize("node", ["rke-cp01", "default/rke-cp01", ""])
+def test_flows_of_a_node_of_this_cluster(node):
+    assert (
+        check_flows_observed(Flows((structs.replace(REAL, node=node),)), registered("rke-cp01"))
+        == ()
+    )
+
+
+@pytest.mark.parametrize("node", ["rke-cp0", "rke-cp01x", "other/elsewhere\x1b"])
+def test_flows_of_another_cluster_s_nodes_decide_nothing(node):
+    with pytest.raises(InconclusiveError, match="which the API does not have"):
+        check_flows_observed(Flows((structs.replace(REAL, node=node),)), registered("rke-cp01"))
+
+
+def grown(*seen):
+    """Whether later counts are growth, and after how many seconds."""
+    time, left = Time(), list(seen)
+
+    def again():
+        count = left.pop(0) if len(left) > 1 else left[0]
+        if isinstance(count, str):
+            raise InconclusiveError(count)
+        return replace(GOOD, seen_flows=count)
+
+    wait = partial(poll_until, clock=lambda: time.now, sleep=time.sleep)
+    assert not (found := check_flow_count_grows(GOOD, again, wait, CLUSTER.limits)), found[0]
+    return time.now
+
+
+def test_growth_is_waited_for():
+    assert grown(101) == 0
+    assert grown(100, 100, 101) == 4
+    assert grown(100, "the link was lost", 101) == 4
+
+
+def test_an_agent_that_restarts_counts_anew():
+    assert grown(40, 40, 41) == 4
+
+
+def test_a_count_that_stands_still():
+    with pytest.raises(AssertionError, match=r"no more than the 100 flows .* next: hubble observe"):
+        grown(100)
+    with pytest.raises(AssertionError):
+        grown(90, 80, 70)
+
+
+def test_a_count_that_is_not_told_beside_flows():
+    with pytest.raises(InconclusiveError, match="9 flows held and of none seen"):
+        grown(0)
+
+
+def test_a_count_that_cannot_be_had():
+    with pytest.raises(InconclusiveError, match="no way"):
+        grown("no way")
+
+
+@pytest.mark.parametrize(
+    ("seen", "text"),
+    [
+        (Flows(), "shows no flow at all"),
+        (Flows(lost_events=12), "12 events were lost"),
+        (Flows(missing_nodes=("rke-cp02",)), "nothing came from `rke-cp02`"),
+        (
+            Flows((structs.replace(REAL, source=FlowEndpoint()),)),
+            "no flow of 1 has a verdict and the identity",
+        ),
+        (Flows((structs.replace(REAL, verdict=""),)), "no flow of 1 has a verdict"),
+    ],
+)
+def test_flows_that_prove_nothing(seen, text):
+    (finding,) = check_flows_observed(seen, registered())
+    assert text in finding
+
+
+def test_one_real_flow_is_enough():
+    seen = Flows((structs.replace(REAL, verdict=""), REAL), lost_events=3)
+    assert check_flows_observed(seen, registered()) == ()
+    assert summarize_flows(seen)["verdicts"] == {"none": 1, "FORWARDED": 1}
+    assert summarize_flows(seen)["examples"] == ["reserved:host (1) -> a/b (7) FORWARDED"]
+
+
+@pytest.mark.parametrize(
+    "answer",
+    [
+        {
+            "rc": PORT_FORWARD_FAILED_STATUS,
+            "stderr": "\nError: Unable to port forward: no pods found\n",
+        },
+        {"rc": 1, "stderr": "failed to connect to '127.0.0.1:1': connection refused\n"},
+        {"rc": 1, "stderr": "failed getting status: rpc error: code = Unavailable desc = x\n"},
+        {"rc": 1, "stdout": WITH_NODES, "stderr": "not healthy, said somebody\n"},
+        {"rc": 127, "stderr": "bash: line 1: /home/ubuntu/bin/hubble: No such file\n"},
+        {"rc": 0, "stdout": "Healthcheck (via localhost:4245): Ok\n"},
+        {"rc": 0},
+        {"silent": "the link was lost"},
+    ],
+)
+def test_what_is_no_answer_of_the_relay(answer):
+    with pytest.raises(InconclusiveError):
+        hubble(**answer).status()
+
+
+@pytest.mark.parametrize("word", ["not healthy", "Error: not healthy", "noise\nnot healthy"])
+def test_a_relay_that_says_it_does_not_serve(word):
+    assert hubble(rc=1, stderr=f"{word}\n").status() == HubbleStatus(healthy=False)
+
+
+def test_flows_without_a_forward_are_not_empty():
+    with pytest.raises(InconclusiveError, match="no way to hubble-relay"):
+        hubble(rc=PORT_FORWARD_FAILED_STATUS, stderr="refused").recent_flows()
+    assert hubble().recent_flows() == Flows()
+
+
+def test_flows_of_a_namespace():
+    observer = hubble(stdout=DENIED)
+    (flow,) = observer.namespace_flows("n", 12.5).flows
+    assert flow.is_dropped
+    (request,) = Hubble.namespace_flows.first_requests(CLUSTER, "n", 12.5)
+    assert isinstance(request, HostCommand)
+    assert "observe --since 12.5s --namespace n -o jsonpb --server" in request.command

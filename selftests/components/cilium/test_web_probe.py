@@ -1,0 +1,55 @@
+"""Only a time-out of wget is one; whatever else went wrong proves nothing."""
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from rke2_acceptance.components.cilium.traffic.web_probe import Reachability, parse_wget_attempt
+from rke2_acceptance.queries.kube.pod_exec import ExecOutput
+
+TIMED_OUT = "wget: download timed out\n"
+
+
+@pytest.mark.parametrize(
+    ("rc", "stderr", "reach"),
+    [
+        (0, "", Reachability.REACHED),
+        (0, "remote noise\n", Reachability.REACHED),
+        (1, "wget: server returned error: HTTP/1.1 403 Forbidden\n", Reachability.REACHED),
+        (1, TIMED_OUT, Reachability.TIMED_OUT),
+        (1, f"{TIMED_OUT}command terminated with exit code 1\n", Reachability.TIMED_OUT),
+        (
+            1,
+            "wget: can't connect to remote host (10.68.7.9): Connection timed out\n",
+            Reachability.TIMED_OUT,
+        ),
+        # Everything that a naive "wget MUST fail" takes for a drop.
+        (1, "wget: bad address 'web'\n", Reachability.OTHER),
+        (
+            1,
+            "wget: unrecognized option '--timeout=5'\nBusyBox v1.35.0 multi-call\n",
+            Reachability.OTHER,
+        ),
+        (139, "Segmentation fault\n", Reachability.OTHER),
+        (139, TIMED_OUT, Reachability.OTHER),
+        (
+            1,
+            "wget: can't connect to remote host (10.68.7.9): Connection refused\n",
+            Reachability.OTHER,
+        ),
+        (1, "wget: can't connect to remote host: No route to host\n", Reachability.OTHER),
+        (1, "", Reachability.OTHER),
+        (4, "", Reachability.OTHER),
+        (137, "Killed\n", Reachability.OTHER),
+        (1, "wget: bad address 'download timed out'\n", Reachability.OTHER),
+    ],
+)
+def test_what_an_attempt_shows(rc, stderr, reach):
+    assert parse_wget_attempt(ExecOutput(rc, "", stderr)).reachability is reach
+
+
+@given(st.integers(1, 255), st.text(), st.text())
+def test_nothing_else_is_taken_for_a_time_out(rc, stdout, stderr):
+    attempt = parse_wget_attempt(ExecOutput(rc, stdout, stderr))
+    assert attempt.reachability is Reachability.OTHER or "wget: " in (stderr or stdout)
+    assert all(char.isprintable() for char in attempt.message)

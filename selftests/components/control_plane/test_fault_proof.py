@@ -1,0 +1,154 @@
+"""When a stop is proved: ports, listeners, and what forbids the stop."""
+
+import pytest
+
+from rke2_acceptance.components.control_plane.mounts import (
+    Mounts,
+    check_no_volumes_mounted,
+    parse_mounts,
+)
+from rke2_acceptance.components.control_plane.ports import (
+    Ports,
+    check_server_ports_closed,
+    check_server_ports_open,
+    parse_listeners,
+)
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.results import ParseError
+from selftests.components.drilling import SILENT, drilled, node
+from selftests.components.world import Reply
+
+HOST, ADDRESS = "rke-cp02", "10.72.0.22"
+SS = "sudo -n ss -Hltn '( sport = :2379 or sport = :2380 or sport = :6443 or sport = :9345 )'"
+REFUSED = "Connection refused"
+LISTENERS = """LISTEN 0      4096       127.0.0.1:2379       0.0.0.0:*
+LISTEN 0      4096      10.72.0.22:2379       0.0.0.0:*
+LISTEN 0      4096   10.72.0.22%eth0:2380     0.0.0.0:*
+LISTEN 0      4096               *:6443             *:*
+LISTEN 0      4096            [::]:9345          [::]:*
+"""
+
+
+def world(etcd="open", api="open", sockets=None):
+    world = drilled()
+    world.doors = {(ADDRESS, 2379): etcd, (ADDRESS, 6443): api}
+    world.say(HOST, SS, sockets or Reply(LISTENERS))
+    return world
+
+
+def reach(world):
+    return Ports(world.cluster, world).for_node(node())
+
+
+def test_open_ports_before_the_fault():
+    assert check_server_ports_open(reach(world())) == ()
+
+
+@pytest.mark.parametrize("door", [REFUSED, "No route to host"])
+def test_a_port_that_was_closed_before_proves_nothing(door):
+    (finding,) = check_server_ports_open(reach(world(etcd=door)))
+    assert "rke-cp02: port 2379 is" in finding
+    assert f"`{door}`" in finding
+
+
+def test_a_silent_port_before_the_fault_is_undecided():
+    with pytest.raises(InconclusiveError, match=r"no answer from 10\.72\.0\.22:6443"):
+        check_server_ports_open(reach(world(api=SILENT)))
+
+
+def test_refused_and_nothing_listens_is_the_proof():
+    assert check_server_ports_closed(reach(world(REFUSED, REFUSED, Reply("")))) == ()
+
+
+@pytest.mark.parametrize(
+    ("etcd", "api", "sockets", "says"),
+    [
+        ("open", "open", Reply(LISTENERS), "port 2379 still accepts connections"),
+        (REFUSED, "open", Reply(""), "port 6443 still accepts connections"),
+        (REFUSED, REFUSED, Reply(LISTENERS), "127.0.0.1:2379"),
+        (REFUSED, REFUSED, Reply("LISTEN 0 4096 *:9345 *:*\n"), "*:9345"),
+        ("open", SILENT, Reply(silent="x"), "port 2379 still accepts connections"),
+    ],
+)
+def test_what_runs_on_is_not_an_outage(etcd, api, sockets, says):
+    found = check_server_ports_closed(reach(world(etcd, api, sockets)))
+    assert any(says in finding and "KillMode=process" in finding for finding in found)
+
+
+@pytest.mark.parametrize(
+    ("etcd", "api", "sockets", "says"),
+    [
+        (SILENT, REFUSED, Reply(""), "no answer from 10.72.0.22:2379"),
+        (REFUSED, "No route to host", Reply(""), "not a refusal by the node itself"),
+        (REFUSED, "Connection timed out", Reply(""), "not a refusal by the node itself"),
+        (REFUSED, REFUSED, Reply(silent="rke-cp02: no answer"), "rke-cp02: no answer"),
+        (REFUSED, REFUSED, Reply(stderr="ss: command not found\n", rc=127), "tool missing"),
+        (REFUSED, REFUSED, Reply("State Recv-Q\n"), "not a listening TCP socket"),
+    ],
+)
+def test_what_was_not_seen_is_no_proof(etcd, api, sockets, says):
+    with pytest.raises(InconclusiveError, match=says):
+        check_server_ports_closed(reach(world(etcd, api, sockets)))
+
+
+def test_listeners():
+    assert [str(each) for each in parse_listeners(LISTENERS)] == [
+        "127.0.0.1:2379",
+        "10.72.0.22:2379",
+        "10.72.0.22%eth0:2380",
+        "*:6443",
+        "[::]:9345",
+    ]
+    for text in ("ESTAB 0 0 1.1.1.1:22 2.2.2.2:5\n", "LISTEN 0 1 nowhere *:*\n"):
+        with pytest.raises(ParseError):
+            parse_listeners(text)
+
+
+ROOT = "/dev/vda1 / ext4 rw,relatime 0 0\n"
+KUBELET = "/var/lib/kubelet"
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        f"/dev/rbd0 {KUBELET}/plugins/kubernetes.io/csi/rbd/a/globalmount/b ext4 rw 0 0",
+        f"/dev/sdb {KUBELET}/pods/u/volumes/kubernetes.io~csi/pvc-1/mount xfs rw 0 0",
+        "/dev/nbd3 /mnt ext4 rw 0 0",
+        "10.0.0.1:6789:/ /data ceph rw 0 0",
+    ],
+)
+def test_a_volume_forbids_the_stop(line):
+    world = drilled()
+    world.say(HOST, "cat /proc/mounts", Reply(f"{ROOT}{line}\n"))
+    mounted = Mounts(world.cluster, world).for_node(node())
+    (finding,) = check_no_volumes_mounted(mounted)
+    assert line.partition(" ")[0] in finding
+    assert "rke2-killall.sh is not run on a node with 1 volume" in finding
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "tmpfs /var/lib/kubelet/pods/u/volumes/kubernetes.io~projected/x tmpfs rw 0 0",
+        "/dev/rbdx /mnt ext4 rw 0 0",
+        r"/dev/vda2 /mnt/with\040space ext4 rw 0 0",
+        "overlay /run/k3s/containerd/x overlay rw 0 0",
+    ],
+)
+def test_other_mounts_do_not(line):
+    world = drilled()
+    world.say(HOST, "cat /proc/mounts", Reply(f"{ROOT}{line}\n"))
+    assert check_no_volumes_mounted(Mounts(world.cluster, world).for_node(node())) == ()
+
+
+def test_a_space_in_a_path_is_read():
+    (_, mount) = parse_mounts(ROOT + r"/dev/vda2 /mnt/with\040space ext4 rw 0 0" + "\n")
+    assert mount.target == "/mnt/with space"
+
+
+@pytest.mark.parametrize("text", ["", "x\n", "/dev/vda1 /mnt ext4 rw 0 0\n", f"{ROOT}half of\n"])
+def test_what_is_no_list_of_mounts_is_undecided(text):
+    world = drilled()
+    world.say(HOST, "cat /proc/mounts", Reply(text))
+    with pytest.raises(InconclusiveError):
+        Mounts(world.cluster, world).for_node(node())

@@ -1,0 +1,67 @@
+"""Phase 0: the cluster's facts, and the controller."""
+
+from dataclasses import replace
+from ipaddress import ip_address, ip_network
+
+import pytest
+
+from rke2_acceptance.components.preconditions.bastion.tools import ToolVersion
+from rke2_acceptance.components.preconditions.group_variables import (
+    check_network_settings_consistent,
+)
+from rke2_acceptance.components.preconditions.workstation import (
+    WorkstationState,
+    check_workstation_ready,
+)
+from rke2_acceptance.queries.requests import WORKSTATION, HostCommand
+from rke2_acceptance.queries.results import Unknown
+from selftests.components.preconditions.checkout_stand import verdict as judged
+from selftests.components.world import wetopi
+
+CLUSTER = wetopi()
+
+
+def test_the_facts_of_wetopi_agree():
+    assert check_network_settings_consistent(CLUSTER) == ()
+
+
+@pytest.mark.parametrize(
+    ("change", "said"),
+    [
+        ({"vip": ip_address("10.99.0.1")}, "the VIP 10.99.0.1 is not in the node LAN"),
+        ({"services": ip_network("10.64.0.0/16")}, "overlap"),
+        ({"tls_san": (ip_address("10.72.0.20"),)}, "10.72.0.21 is missing in the TLS names"),
+        (
+            {"tls_san": (*CLUSTER.network.tls_san, ip_address("10.72.0.99"))},
+            "10.72.0.99 is a TLS name, but neither",
+        ),
+    ],
+)
+def test_facts_that_do_not_fit_together_are_named(change, said):
+    cluster = replace(CLUSTER, network=replace(CLUSTER.network, **change))
+    assert said in "; ".join(check_network_settings_consistent(cluster))
+
+
+@pytest.mark.parametrize(
+    ("version", "pinned", "verdict"),
+    [
+        ("2.21.3", "2.21.3", "PASS"),
+        ("2.21.30", "2.21.3", "FAIL"),
+        ("2.21.3rc1", "2.21.3", "FAIL"),
+        (None, "2.21.3", "FAIL"),
+        (None, None, "FAIL"),
+        ("2.21.3", None, "UNKNOWN"),
+        (Unknown("no answer"), "2.21.3", "UNKNOWN"),
+    ],
+)
+def test_ansible_is_the_pinned_one(version, pinned, verdict):
+    request = HostCommand(WORKSTATION, "ansible-playbook --version", 5)
+    seen = WorkstationState(ToolVersion("ansible-core", request, version), "rke-cp01")
+    cluster = replace(CLUSTER, versions={"ansible-core": pinned} if pinned else {})
+    assert judged(lambda: check_workstation_ready(seen, cluster))[0] == verdict
+
+
+def test_without_a_way_to_the_first_control_plane_the_controller_is_not_ready():
+    request = HostCommand(WORKSTATION, "ansible-playbook --version", 5)
+    seen = WorkstationState(ToolVersion("ansible-core", request, "2.21.3"), Unknown("no way"))
+    assert judged(lambda: check_workstation_ready(seen, CLUSTER)) == ("UNKNOWN", "no way")

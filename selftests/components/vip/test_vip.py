@@ -1,0 +1,188 @@
+"""B.3 and C.3: who holds the VIP."""
+
+import pytest
+
+from selftests.components.deciding import decide
+from selftests.components.texts import ADDRS, CPS, CURL, FIND_CONFIG, SHOW_SERVER, VIP, unit
+from selftests.components.world import Reply, healthy, held, holder
+
+REFUSED = Reply("\n000", rc=7)
+world = pytest.fixture(healthy, name="world")
+
+
+def both(world):
+    """B.3 and C.3 of a node whose own keepalived is fine say the same."""
+    verdicts = decide(world, "B.3"), decide(world, "C.3", "rke-cp03")
+    assert verdicts[0].verdict == verdicts[1].verdict
+    return verdicts[0]
+
+
+@pytest.mark.parametrize(
+    ("holders", "verdict", "says"),
+    [
+        (["rke-cp01"], "PASS", ""),
+        ([], "FAIL", "no control plane holds the VIP"),
+        (["rke-cp01", "rke-cp02"], "FAIL", "2 nodes hold the VIP"),
+        (list(CPS), "FAIL", "3 nodes hold the VIP"),
+        (["rke-cp02"], "FAIL", "rke-cp01  priority 150, API ready"),
+        (["rke-cp03"], "FAIL", "rke-cp03 holds the VIP 10.72.0.20, must be rke-cp01"),
+    ],
+)
+def test_holders(world, holders, verdict, says):
+    holder(world, *holders)
+    both(world).expect(verdict, says)
+
+
+def test_the_decoy_address_is_not_the_vip(world):
+    world.say("rke-cp01", ADDRS, held("rke-cp01", "10.72.0.200/32", "10.72.0.201/32"))
+    assert both(world).verdict == "FAIL"
+
+
+@pytest.mark.parametrize("where", ["eth1", "lo0", "keepalived.51"])
+def test_the_vip_counts_on_any_interface(world, where):
+    world.say("rke-cp02", ADDRS, held("rke-cp02", VIP, interface=where))
+    both(world).expect("FAIL", f"rke-cp02  10.72.0.20/23 on {where}")
+
+
+def test_a_wrong_prefix_is_held_and_recorded(world):
+    world.say("rke-cp01", ADDRS, held("rke-cp01", "10.72.0.20/32"))
+    decided = decide(world, "B.3").expect("PASS")
+    assert decided.facts == {"vip": ["rke-cp01: 10.72.0.20/32 on eth0"]}
+
+
+def test_the_first_that_lost_its_api_must_have_given_the_vip_up(world):
+    world.say("rke-cp01", CURL, REFUSED)
+    both(world).expect("FAIL", "while its own API is not ready (refused)")
+    holder(world, "rke-cp02")
+    assert both(world).verdict == "PASS"
+    holder(world, "rke-cp03")
+    assert both(world).verdict == "FAIL"
+
+
+@pytest.mark.parametrize(
+    ("reply", "ready"),
+    [
+        (Reply("[-]etcd failed: reason withheld\nreadyz check failed\n\n500"), False),
+        (Reply("Not Found\n404"), False),
+        (Reply("\n000", rc=7), False),
+        (Reply("\n000", rc=35), False),
+        (Reply("\n000", rc=52), False),
+        (Reply("\n000", rc=56), False),
+        (Reply("\n000", rc=28), None),
+        (Reply("\n000", rc=58), None),
+        (Reply("\n000", rc=60), None),
+        (Reply("\n000", rc=77), None),
+        (Reply("Unauthorized\n401"), None),
+        (Reply("ok\n403"), None),
+        (Reply("fine\n200"), None),
+        (Reply("ok\n\n200"), None),
+        (Reply("ok"), None),
+        (Reply("\n000"), None),
+        (Reply(""), None),
+        (Reply(stderr="sudo: curl: command not found\n", rc=1), None),
+        (Reply(stderr="bash: line 1: sudo: command not found\n", rc=127), None),
+        (Reply(stderr="sudo: a password is required\n", rc=1), None),
+        (Reply(silent="rke-cp01: no answer within 15 s"), None),
+        (Reply("ok\n200", cut=7), None),
+    ],
+)
+def test_readiness_of_the_better_control_plane(world, reply, ready):
+    """The second holds the VIP: right if the first is not ready, else undecided."""
+    holder(world, "rke-cp02")
+    world.say("rke-cp01", CURL, reply)
+    assert both(world).verdict == ("UNKNOWN" if ready is None else "PASS")
+
+
+def test_a_worse_control_plane_whose_api_is_unknown_changes_nothing(world):
+    world.silence("rke-cp03", CURL)
+    assert both(world).verdict == "PASS"
+
+
+def test_one_silent_control_plane_is_unknown_and_named(world):
+    world.silence("rke-cp03")
+    decide(world, "B.3").expect("UNKNOWN", "rke-cp03")
+
+
+def test_two_known_holders_fail_though_the_third_is_silent(world):
+    holder(world, "rke-cp01", "rke-cp02")
+    world.silence("rke-cp03")
+    for decided in (decide(world, "B.3"), decide(world, "C.3", "rke-cp03")):
+        assert decided.verdict == "FAIL"
+        assert "2 nodes hold the VIP" in decided.text
+
+
+def test_no_known_holder_and_one_silent_is_unknown(world):
+    holder(world)
+    world.silence("rke-cp02")
+    assert decide(world, "B.3").verdict == "UNKNOWN"
+
+
+@pytest.mark.parametrize(
+    "reply",
+    [
+        Reply("[]"),
+        Reply("[{}]"),
+        Reply('[{"ifname": "eth0"}]'),
+        Reply("{}"),
+        Reply(""),
+        Reply(stderr='Device "eth0" does not exist.\n', rc=1),
+        Reply("bash: ip: command not found", rc=127),
+        Reply(raw=b"\xff\xfe"),
+        Reply('[{"ifname":"eth0","addr_info":[{"family":"inet","local":"10.72.0.20"}]}]'),
+        Reply('[{"ifname":"e","addr_info":[{"family":"inet6","local":"fe80::1","prefixlen":64}]}]'),
+    ],
+)
+def test_an_answer_without_addresses_is_unknown_never_zero_holders(world, reply):
+    world.say("rke-cp01", ADDRS, reply)
+    assert both(world).verdict == "UNKNOWN"
+
+
+def test_no_api_and_no_holder_anywhere_fails(world):
+    holder(world)
+    for node in CPS:
+        world.say(node, CURL, REFUSED)
+    assert both(world).verdict == "FAIL"
+
+
+def test_where_rke2_is_not_applied_no_api_is_ready():
+    world = healthy(["rke-cp02"])
+    assert decide(world, "B.3").verdict == "PASS"
+    holder(world, "rke-cp01")
+    decide(world, "B.3").expect("FAIL", "RKE2 is not applied there")
+
+
+@pytest.mark.parametrize("applied_by", ["unit", "file"])
+def test_an_applied_control_plane_that_cannot_be_asked_is_unknown(applied_by):
+    world = healthy(["rke-cp02"])
+    if applied_by == "unit":
+        world.say("rke-cp01", SHOW_SERVER, Reply(unit("rke2-server.service")))
+    else:
+        world.say("rke-cp01", FIND_CONFIG, Reply("/etc/rancher/rke2/config.yaml\n"))
+    assert decide(world, "B.3").verdict == "UNKNOWN"
+
+
+def test_the_vip_may_be_moving_for_the_runbooks_ten_seconds(world):
+    away, back = held("rke-cp01"), held("rke-cp01", VIP)
+    world.say("rke-cp01", ADDRS, away, away, away, back)
+    decided = decide(world, "B.3").expect("PASS")
+    assert 0 < decided.waited - world.cluster.limits.vip_holds <= world.cluster.limits.vip_settle
+    world = healthy()
+    world.say("rke-cp01", ADDRS, *[away] * 40, back)
+    decide(world, "B.3").expect("FAIL", waited=world.cluster.limits.vip_settle)
+
+
+def test_a_wait_that_ends_in_silence_is_unknown(world):
+    world.say("rke-cp01", ADDRS, held("rke-cp01"), Reply(silent="rke-cp01: the link is gone"))
+    decide(world, "B.3").expect("UNKNOWN", "the link is gone")
+
+
+def test_two_holders_are_told_in_parts(world):
+    holder(world, "rke-cp01", "rke-cp02")
+    (found,) = decide(world, "B.3").text.findings
+    assert (found.observed, found.expected) == ("2 nodes hold the VIP 10.72.0.20", "must be 1")
+    assert found.where == "rke-cp01, rke-cp02"
+    assert found.details == (
+        "rke-cp01  10.72.0.20/23 on eth0   belongs here (priority 150, API ready)",
+        "rke-cp02  10.72.0.20/23 on eth0   must not be here",
+    )
+    assert found.hint == "on rke-cp02: systemctl status keepalived; journalctl -u keepalived -n 50"

@@ -1,0 +1,121 @@
+"""What a drain is told by: its unit and journal, budgets, and controllers."""
+
+from dataclasses import replace
+
+import pytest
+
+from rke2_acceptance.components.pods.budgets import parse_budgets
+from rke2_acceptance.components.pods.controllers import parse_controllers
+from rke2_acceptance.components.workers.drain import Drains
+from rke2_acceptance.inventory.cluster import Label
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.kube.pod import OwnerReference
+from rke2_acceptance.queries.kube.pods import parse_pods
+from rke2_acceptance.queries.results import ParseError
+from selftests.components.drilling import drilled
+from selftests.components.restore.test_journal import entry
+from selftests.components.texts import items, pod_object
+from selftests.components.world import Reply
+from selftests.drills.test_drill_units import shown
+
+UNIT = "rke2-drill-x-W-1-1"
+POD = replace(
+    parse_pods(items([pod_object("web-a", "rke-platform01", "default")])).pods[0],
+    labels=(Label("app", "web"),),
+)
+
+
+def test_unit_and_own_lines_of_a_drain_are_read():
+    world = drilled()
+    state = shown(
+        f"{UNIT}.service", "loaded", "active", "exited", Result="success", ExecMainStatus="0"
+    )
+    world.say(
+        "rke-cp01",
+        f"systemctl show -p Id,LoadState,ActiveState,SubState,Result,ExecMainStatus {UNIT}.service",
+        Reply(state),
+    )
+    own = {"_SYSTEMD_UNIT": f"{UNIT}.service"}
+    lines = [
+        entry("node/rke-platform01 cordoned", **own),
+        entry(f"Finished {UNIT}.service.", _SYSTEMD_UNIT="init.scope"),
+        entry([0xFF, 0x41], **own),
+    ]
+    journal = f"sudo -n journalctl -u {UNIT}.service -o json --all --no-pager"
+    world.say("rke-cp01", journal, Reply("\n".join(lines)))
+    seen = Drains(world.cluster, world).for_unit(world.cluster.node("rke-cp01"), UNIT)
+    assert seen.lines == ("node/rke-platform01 cordoned", "\ufffdA")
+    world.forget()
+    world.say("rke-cp01", journal, Reply("", rc=1, stderr="No journal files were found."))
+    with pytest.raises(InconclusiveError, match="No journal files"):
+        Drains(world.cluster, world).for_unit(world.cluster.node("rke-cp01"), UNIT)
+
+
+def budgets(selector=None, **status):
+    spec = {} if selector is None else {"selector": selector}
+    metadata = {"name": "web", "namespace": "default"}
+    return items([{"metadata": metadata, "spec": spec, "status": status}])
+
+
+@pytest.mark.parametrize(
+    ("selector", "covers"),
+    [
+        (None, False),
+        ({}, True),
+        ({"matchLabels": {"app": "web"}}, True),
+        ({"matchLabels": {"app": "web", "tier": "x"}}, False),
+        ({"matchExpressions": [{"key": "app", "operator": "In", "values": ["a", "web"]}]}, True),
+        ({"matchExpressions": [{"key": "app", "operator": "NotIn", "values": ["web"]}]}, False),
+        ({"matchExpressions": [{"key": "tier", "operator": "NotIn", "values": ["x"]}]}, True),
+        ({"matchExpressions": [{"key": "app", "operator": "Exists"}]}, True),
+        ({"matchExpressions": [{"key": "app", "operator": "DoesNotExist"}]}, False),
+    ],
+)
+def test_which_pods_a_budget_speaks_of(selector, covers):
+    (budget,) = parse_budgets(budgets(selector, disruptionsAllowed=1, currentHealthy=3))
+    assert budget.covers(POD) is covers
+    assert not budget.covers(replace(POD, namespace="other"))
+    assert (budget.allowed, budget.healthy) == (1, 3)
+
+
+def test_an_operator_that_kubernetes_does_not_know_is_refused():
+    with pytest.raises(ParseError):
+        parse_budgets(budgets({"matchExpressions": [{"key": "a", "operator": "Gt"}]}))
+
+
+CONTROLLERS = items(
+    [
+        {
+            "metadata": {
+                "name": "web",
+                "namespace": "default",
+                "uid": "rs",
+                "generation": 3,
+                "ownerReferences": [
+                    {"kind": "Deployment", "name": "web", "uid": "d", "controller": True}
+                ],
+            },
+            "spec": {"replicas": 2},
+            "status": {"observedGeneration": 2},
+        }
+    ]
+)
+
+
+def test_a_controller_s_own_count():
+    (found,) = parse_controllers(CONTROLLERS, "ReplicaSet")
+    assert (found.desired, found.ready, found.is_status_current) == (2, 0, False)
+    assert found.controller == OwnerReference("Deployment", "web", "d")
+    named = CONTROLLERS.replace('"metadata"', '"kind": "StatefulSet", "metadata"', 1)
+    with pytest.raises(ParseError):
+        parse_controllers(named, "ReplicaSet")
+
+
+def test_controller_and_scratch_volumes_of_a_pod():
+    item = pod_object("a", "n", spec={"volumes": [{"name": "t", "emptyDir": {}}, {"name": "s"}]})
+    owners = [{"kind": "A", "name": "a", "uid": "1"}]
+    owners.append({"kind": "B", "name": "b", "uid": "2", "controller": True})
+    item["metadata"]["ownerReferences"] = owners
+    (pod,) = parse_pods(items([item])).pods
+    assert (pod.controller, pod.empty_dir_volumes) == (OwnerReference("B", "b", "2"), ("t",))
+    assert POD.controller is None

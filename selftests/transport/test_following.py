@@ -1,0 +1,110 @@
+"""A command that is followed: its lines as they come, and no command left behind."""
+
+import time
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from rke2_acceptance.queries.requests import CommandResult, HostCommand
+from rke2_acceptance.transport.streaming import LineSplitter
+from selftests.transport.conftest import BASTION
+from selftests.transport.shells import ShellHost
+from selftests.transport.stand import unanswered
+
+SLOW = "for i in 1 2 3; do echo line $i; sleep 0.3; done; printf end; echo bad >&2; exit 3"
+
+
+def shell(site, folder):
+    site.bastion.stop()
+    accepted = [site.user_key.convert_to_public()]
+    host = ShellHost(site.bastion.host_keys, accepted, home=folder / "home")
+    host.start()
+    site.bastion = host
+    site.write_known_hosts()
+    return host
+
+
+def command(line, limit=5.0):
+    return HostCommand(BASTION, line, limit)
+
+
+def test_lines_come_while_the_command_runs(site, tmp_path):
+    shell(site, tmp_path)
+    client, told = site.client(), list[tuple[float, str | None]]()
+    began = time.monotonic()
+    answer = client.stream(command(SLOW), lambda line: told.append((time.monotonic(), line)))
+    lines = [line for _, line in told if line is not None]
+    assert lines == ["line 1", "line 2", "line 3", "end"]
+    assert told[0][0] - began < told[-1][0] - began - 0.5
+    assert None in [line for _, line in told]
+    assert (answer.rc, answer.stdout, answer.stderr) == (
+        3,
+        b"line 1\nline 2\nline 3\nend",
+        b"bad\n",
+    )
+    assert client.pop_evidence() == [answer]
+
+
+def test_the_same_is_sent_each_time(site):
+    client = site.client()
+    for _ in range(2):
+        client.stream(command("exit 0"), lambda _line: None)
+    assert site.bastion.commands == ["exit 0", "exit 0"]
+
+
+def test_what_is_beyond_the_cap_is_told_all_the_same(site, tmp_path):
+    shell(site, tmp_path)
+    told = []
+    answer = site.client(read_cap_bytes=10).stream(command("seq 1 1000"), told.append)
+    assert (answer.stdout, answer.cut) == (b"1\n2\n3\n4\n5\n", 3883)
+    assert [line for line in told if line is not None] == [str(n) for n in range(1, 1001)]
+
+
+@pytest.mark.parametrize("error", [KeyboardInterrupt, ValueError])
+def test_an_interruption_ends_the_command(site, error):
+    def interrupted(_line):
+        if site.bastion.started.is_set():
+            raise error
+
+    client = site.client()
+    with pytest.raises(error):
+        client.stream(command("wait-for-signal"), interrupted)
+    again = client.send([command("exit 0")])[command("exit 0")]
+    assert isinstance(again, CommandResult)
+    until = time.monotonic() + 5
+    while not site.bastion.signals and time.monotonic() < until:
+        time.sleep(0.02)
+    assert list(site.bastion.signals) == ["TERM"]
+    assert client.bastion.connections == 1
+
+
+def test_an_interruption_before_it_is_sent_keeps_it_from_being_sent(site):
+    client = site.client(command=1, parallel_commands=1)
+    link = client.bastion
+    with link._slots, pytest.raises(KeyboardInterrupt):
+        client.stream(command("exit 0"), lambda _line: (_ for _ in ()).throw(KeyboardInterrupt))
+    time.sleep(0.3)
+    assert site.bastion.commands == []
+
+
+def test_silence_has_a_reason(site):
+    unanswered(
+        site.client().stream(command("hang", limit=0.5), lambda _line: None),
+        "did not end within 0.5 s (`hang`; 4 bytes of output so far)",
+    )
+    unanswered(site.client().stream(command("cut"), lambda _line: None), "the connection was lost")
+
+
+@given(st.lists(st.binary(max_size=30)))
+def test_lines_do_not_depend_on_how_the_bytes_come(pieces):
+    lines, whole = LineSplitter(), LineSplitter()
+    told = [line for piece in pieces for line in lines.feed(piece)] + lines.flush()
+    assert told == whole.feed(b"".join(pieces)) + whole.flush()
+
+
+def test_a_line_without_end_is_told_in_pieces():
+    lines = LineSplitter()
+    told = [line for _ in range(5) for line in lines.feed(b"." * 40_000)]
+    assert [len(line) for line in told] == [80_000, 80_000]
+    assert lines.flush() == ["." * 40_000]

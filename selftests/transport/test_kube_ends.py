@@ -1,0 +1,137 @@
+"""A process that is interrupted or killed while it asks."""
+
+import asyncio
+import os
+import signal
+import subprocess
+import sys
+import threading
+import time
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from rke2_acceptance.queries.requests import HttpResponse, KubeGet
+from selftests.transport import sockets
+from selftests.transport.stand import silent
+
+ROOT = Path(__file__).resolve().parents[2]
+
+SCRIPT = """
+import sys
+from dataclasses import replace
+from ipaddress import IPv4Address
+from pathlib import Path
+from rke2_acceptance.inventory.cluster import Bastion, Limits
+from rke2_acceptance.inventory.loader import load
+from rke2_acceptance.queries.requests import HostCommand, KubeExec, KubeGet
+from rke2_acceptance.transport.remote_client import RemoteAsker
+from rke2_acceptance.transport.ssh.bastion import BastionLink
+
+port, known_hosts, key = int(sys.argv[1]), Path(sys.argv[2]), Path(sys.argv[3])
+bastion = Bastion("ops01", "127.0.0.1", port, "ubuntu", IPv4Address("10.72.0.10"), known_hosts, key)
+cluster = replace(load(Path(sys.argv[4])), bastion=bastion, limits=Limits(connect=600))
+asker = RemoteAsker(cluster, BastionLink(cluster))
+asker.ask([REQUEST])
+"""
+
+
+def test_ctrl_c_ends_it_and_the_bastion_stays_connected(kube):
+    main = threading.main_thread().ident
+    ended = threading.Event()
+
+    async def handler(asked):
+        if "/exec" not in asked.line:
+            await asked.answer(b"{}")
+            return
+        await asked.upgrade()
+        signal.pthread_kill(main, signal.SIGINT)
+        try:
+            await silent(asked)
+        finally:
+            ended.set()
+
+    async def until_gone(asked):
+        work = asyncio.ensure_future(handler(asked))
+        while not work.done() and not asked.writer.transport.is_closing():
+            await asyncio.sleep(0.01)
+        work.cancel()
+        await asyncio.gather(work, return_exceptions=True)
+
+    kube.serve(until_gone)
+    client = kube.client()
+    with pytest.raises(KeyboardInterrupt):
+        kube.execute(limit=60, client=client)
+    assert ended.wait(5)
+    assert isinstance(kube.get(client=client), HttpResponse)
+    assert (client.bastion.connections, kube.readings) == (1, 1)
+
+
+def test_ctrl_c_drops_what_waits_for_its_turn(kube):
+    main = threading.main_thread().ident
+    interrupt = partial(signal.pthread_kill, main, signal.SIGINT)
+
+    async def handler(asked):
+        if "/1" in asked.line:
+            interrupt()
+        await silent(asked)
+
+    api = kube.serve(handler)
+    client = kube.client(parallel_commands=2)
+    requests = [KubeGet(f"/api/v1/nodes/{number}", 60) for number in (1, 2, 3, 4, 5)]
+    with pytest.raises(KeyboardInterrupt):
+        client.send(requests)
+    time.sleep(0.2)
+    assert len(api.asked) <= 3
+
+
+def started(kube, request, **environment):
+    """A process that asks this, in a folder of its own."""
+    site = kube.site
+    inventory = ROOT / "inventories" / "wetopi.yaml"
+    return subprocess.Popen(
+        [
+            *(sys.executable, "-c", SCRIPT.replace("REQUEST", request)),
+            *map(str, (site.door, site.known_hosts, site.key_file, inventory)),
+        ],
+        cwd=site.folder,
+        env={**os.environ, "PYTHONPATH": str(ROOT), **environment},
+        stderr=subprocess.PIPE,
+        text=True,
+    )
+
+
+@pytest.mark.parametrize("waiting_for", ["the door", "a command", "a program"])
+def test_an_interrupted_process_ends_at_once(kube, waiting_for):
+    async def note(reader, writer):
+        met.set()
+        await sockets.silent(reader, writer)
+
+    met = kube.serve(silent).met
+    kube.site.bastion.behaviours["true"] = met.set
+    request = '*(HostCommand(host, "true", 600) for host in ("ops01", "rke-cp01", "rke-cp02"))'
+    if waiting_for == "the door":
+        kube.site.replaced_by(sockets.RawServer([note]))
+    elif waiting_for == "a program":
+        request = 'KubeExec("kube-system", "etcd-rke-cp01", "etcd", ("sleep",), 600)'
+    with started(kube, request) as run:
+        assert met.wait(20)
+        run.send_signal(signal.SIGINT)
+        _, stderr = run.communicate(timeout=5)
+    assert "KeyboardInterrupt" in stderr
+    assert run.returncode == -signal.SIGINT
+
+
+def test_nothing_of_the_key_is_on_a_disk_after_sigkill(kube, tmp_path):
+    api = kube.serve(silent)
+    scratch = tmp_path / "scratch"
+    scratch.mkdir()
+    request = 'KubeGet("/api/v1/nodes", 600)'
+    with started(kube, request, TMPDIR=str(scratch), HOME=str(scratch)) as run:
+        assert api.met.wait(20)
+        run.send_signal(signal.SIGKILL)
+    written = b"".join(path.read_bytes() for path in tmp_path.rglob("*") if path.is_file())
+    for line in kube.admin.key.splitlines()[1:-1]:
+        assert line not in written
+    assert b"client-key-data" not in written

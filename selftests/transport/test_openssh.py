@@ -1,0 +1,180 @@
+"""The same promises kept with an OpenSSH server instead of a Python one."""
+
+import getpass
+import os
+import shutil
+import socket
+import subprocess
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from rke2_acceptance.queries.requests import CommandResult, HostCommand, NoResponse
+from rke2_acceptance.transport.errors import ChannelRefusedError
+from rke2_acceptance.transport.remote_client import RemoteClient
+from rke2_acceptance.transport.ssh.bastion import BastionTransport
+from selftests.transport.conftest import BASTION, known_line, new_key
+from selftests.transport.stand import unanswered
+
+pytestmark = pytest.mark.external
+
+MIB = 1024 * 1024
+
+
+class Sshd:
+    """A bastion played by sshd, as the user who runs the tests."""
+
+    def __init__(self, site, folder):
+        self._site = site
+        self.log = folder / "sshd.log"
+        with socket.create_server(("127.0.0.1", 0)) as probe:
+            self.port = int(probe.getsockname()[1])
+        host_key = new_key()
+        (folder / "host_key").write_bytes(host_key.export_private_key())
+        (folder / "host_key").chmod(0o600)
+        (folder / "authorized").write_bytes(site.user_key.export_public_key())
+        self.host_key, self.authority = host_key, new_key()
+        (folder / "authority").write_bytes(self.authority.export_public_key())
+        certificate = self.authority.generate_host_certificate(
+            host_key, "it", principals=["127.0.0.1"]
+        )
+        certificate.write_certificate(folder / "host_key-cert.pub")
+        (folder / "sshd_config").write_text(
+            f"ListenAddress 127.0.0.1:{self.port}\n"
+            f"HostKey {folder}/host_key\nAuthorizedKeysFile {folder}/authorized\n"
+            f"PidFile none\nStrictModes no\nUsePAM no\nPasswordAuthentication no\n"
+            f"KbdInteractiveAuthentication no\nMaxAuthTries 2\nPermitRootLogin yes\n"
+            f"HostCertificate {folder}/host_key-cert.pub\nTrustedUserCAKeys {folder}/authority\n"
+            f"LogLevel VERBOSE\nPermitOpen 127.0.0.1:*\n"
+        )
+        site.known_hosts.write_text(known_line(f"[127.0.0.1]:{self.port}", host_key))
+        if os.getuid() == 0:
+            Path("/run/sshd").mkdir(exist_ok=True)
+        self.process = subprocess.Popen(
+            [str(server()), "-D", "-E", str(self.log), "-f", str(folder / "sshd_config")]
+        )
+        self.await_log("Server listening")
+
+    def await_log(self, text):
+        """The server's log once it has `text`."""
+        while text not in (log := self.log.read_text() if self.log.exists() else ""):
+            assert self.process.poll() is None
+            os.sched_yield()
+        return log
+
+    def client(self, **limits):
+        cluster = self._site.cluster(**limits)
+        bastion = replace(cluster.bastion, port=self.port, user=getpass.getuser())
+        link = BastionTransport(replace(cluster, bastion=bastion))
+        self._site.links.append(link)
+        return RemoteClient(link.cluster, link)
+
+
+def server():
+    found = shutil.which("sshd") or "/usr/sbin/sshd"
+    return Path(found)
+
+
+@pytest.fixture
+def sshd(site, tmp_path):
+    running = Sshd(site, tmp_path)
+    yield running
+    running.process.terminate()
+    running.process.wait(10)
+
+
+def ask(client, command, limit=10):
+    request = HostCommand(BASTION, command, limit)
+    answer = client.send([request])[request]
+    assert isinstance(answer, CommandResult | NoResponse)
+    return answer
+
+
+@pytest.mark.parametrize(
+    ("command", "rc"), [("true", 0), ("exit 255", 255), ("kill -9 $$", 137), ("cat", 0)]
+)
+def test_exit_codes(sshd, command, rc):
+    answer = ask(sshd.client(), command)
+    assert answer.rc == rc
+
+
+def test_big_streams_and_many_commands_over_one_connection(sshd):
+    client = sshd.client()
+    big = ask(client, f"head -c {4 * MIB} /dev/zero >&2; head -c {20 * MIB} /dev/zero", 30)
+    assert len(big.stdout) + len(big.stderr) + big.cut == 24 * MIB
+    requests = [HostCommand(BASTION, f"echo {n}", 20) for n in range(60)]
+    answers = client.send(requests)
+    assert [getattr(answers[request], "stdout", b"") for request in requests] == [
+        f"{n}\n".encode() for n in range(60)
+    ]
+    assert client.bastion.connections == 1
+
+
+def test_a_process_that_never_ends(sshd):
+    client = sshd.client()
+    unanswered(ask(client, "sleep 3600", 0.5), "did not end within 0.5 s")
+    assert isinstance(ask(client, "true"), CommandResult)
+    assert client.bastion.connections == 1
+
+
+def test_a_wrong_key_is_one_failed_attempt_in_the_server_s_log(sshd, site):
+    site.user_key = new_key()
+    site.write_key()
+    client = sshd.client()
+    for command in ("true", "false"):
+        unanswered(ask(client, command), "refuses to log")
+    client.clear_cache()
+    ask(client, "true")
+    assert client.bastion.connections == 1
+    assert sshd.await_log("Failed publickey").count("Failed publickey") == 1
+
+
+def test_the_reason_of_a_refused_channel_is_the_system_s(sshd):
+    client = sshd.client()
+    link = client.bastion
+    with socket.create_server(("127.0.0.1", 0)) as probe:
+        port = probe.getsockname()[1]
+    with pytest.raises(ChannelRefusedError, match=r"^Connection refused$"):
+        link.open_tunnel("127.0.0.1", port, 5)
+
+
+def test_known_hosts_as_openssh_reads_it(sshd, site):
+    vouches = known_line("@cert-authority *", sshd.authority)
+    for text, trusted in (
+        (known_line("127.0.0.1", sshd.host_key), True),
+        (known_line("127.0.0.1", sshd.host_key) + known_line("[127.0.0.1]:*", new_key()), False),
+        (vouches, True),
+        (vouches + known_line("@revoked *", sshd.authority), False),
+        (vouches + known_line("@revoked *", sshd.host_key), False),
+        (known_line("@cert-authority *", new_key()), False),
+        (known_line("@cert-authority 10.*", sshd.authority), False),
+        (known_line("@cert-authority *", sshd.host_key), False),
+    ):
+        site.known_hosts.write_text(text)
+        assert isinstance(ask(sshd.client(), "true"), CommandResult) is trusted, text
+
+
+@pytest.mark.parametrize("kind", ["ssh-ed25519", "ssh-rsa"])
+def test_a_key_beside_its_certificate_and_in_an_agent(sshd, site, monkeypatch, kind):
+    site.user_key = key = new_key(kind)
+    site.write_key()
+    certificate = sshd.authority.generate_user_certificate(
+        key, "me", principals=[getpass.getuser()]
+    )
+    certificate.write_certificate(f"{site.key_file}-cert.pub")
+    assert isinstance(ask(sshd.client(), "true"), CommandResult)
+    key.write_public_key(public := site.key_file.with_suffix(".pub"))
+    monkeypatch.chdir(site.folder)
+    monkeypatch.setenv("SSH_AUTH_SOCK", "agent")
+    with subprocess.Popen(["ssh-agent", "-D", "-a", "agent"], stdout=subprocess.PIPE) as agent:
+        try:
+            agent.stdout.readline()
+            subprocess.run(["ssh-add", "-q", site.key_file], check=True)
+            site.key_file.unlink()
+            for named in (public, None):
+                assert isinstance(answer := ask(sshd.client(key=named), "true"), CommandResult), (
+                    answer
+                )
+        finally:
+            agent.terminate()

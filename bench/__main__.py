@@ -132,7 +132,7 @@ def _count_round_trips(testbed: BenchLab, relay: RelayProcess, figures: Measurem
     contestant = CONTESTANTS[figures.name](testbed)
     try:
         contestant.connect()
-        for action in ("command", "quorum", "state", "every_node", "whole"):
+        for action in ("command", "quorum", "state", "every_node", "all_d2_queries"):
             run = getattr(contestant, action)
             figures.get_samples(action).round_trips += [
                 relay.count_round_trips(run) for _ in range(3)
@@ -146,7 +146,7 @@ def _record_turn(
 ) -> None:
     actions = [*["command"] * _COMMAND_REPETITIONS, "quorum", "state", "every_node"]
     if figures.name == SUITE_NAME:
-        actions.append("whole")
+        actions.append("all_d2_queries")
     relay.take_connections()
     answer = run_turn(testbed, figures.name, actions)
     for action, seconds in answer["seconds"].items():

@@ -23,7 +23,7 @@ ACTION_LABELS = {
     "quorum": "read-only gates of C",
     "state": "what the API answers to D2",
     "every_node": "every node logged in to",
-    "whole": "read-only gates of D2",
+    "all_d2_queries": "read-only gates of D2",
     "cold state": "the same API answers, from nothing",
     "cold every_node": "the same logins, from nothing",
 }
@@ -115,7 +115,7 @@ def check_performance_goals(sizes: dict[int, Measurements]) -> list[str]:
     goals = {
         "command": MAX_COMMAND_ROUND_TRIPS,
         "quorum": MAX_QUORUM_ROUND_TRIPS,
-        "whole": MAX_VALIDATION_ROUND_TRIPS,
+        "all_d2_queries": MAX_VALIDATION_ROUND_TRIPS,
     }
     missing = [
         f"round trips of {ACTION_LABELS[action]}: at most {goal}"
@@ -125,7 +125,8 @@ def check_performance_goals(sizes: dict[int, Measurements]) -> list[str]:
     for action, goal in GROWTH_LIMITS.items():
         if len(sizes) > 1 and (grown := compute_growth_range(smallest, largest, action)[0]) > goal:
             missing.append(
-                f"{max(sizes)} nodes for {ACTION_LABELS[action]}: {grown:.1f} times {min(sizes)} nodes, "
+                f"{max(sizes)} nodes for {ACTION_LABELS[action]}: {grown:.1f} times "
+                f"{min(sizes)} nodes, "
                 f"at most {goal:g}"
             )
     if any(set(each.connections) != {EXPECTED_CONNECTIONS} for each in sizes.values()):

@@ -94,8 +94,10 @@ def format_comparison(short_log: PageTimings, long_log: PageTimings) -> list[str
 
 def _format_timings(timings: PageTimings) -> str:
     return (
-        f"apply-log.html of {timings.entries:,} entries: usable after {timings.seconds_until_usable * 1000:.0f} ms "
-        f"({median(timings.load_seconds) * 1000:.0f} ms loaded, then {median(timings.search_seconds) * 1000:.0f} ms "
+        f"apply-log.html of {timings.entries:,} entries: usable after "
+        f"{timings.seconds_until_usable * 1000:.0f} ms "
+        f"({median(timings.load_seconds) * 1000:.0f} ms loaded, then "
+        f"{median(timings.search_seconds) * 1000:.0f} ms "
         f"to the first search's answer); page {timings.page_bytes / 1e6:.1f} MB of a log of "
         f"{timings.log_bytes / 1e6:.1f} MB, rendered in {timings.render_seconds:.1f} s"
     )

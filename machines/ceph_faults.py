@@ -195,7 +195,8 @@ FAULTS: Final = (
     ),
     Fault(
         "tools-missing",
-        f"{_NODE_WITHOUT_TOOLS.machine.name} has neither traceroute nor nc, the gateway no arping: others do",
+        f"{_NODE_WITHOUT_TOOLS.machine.name} has neither traceroute nor nc, the gateway no "
+        f"arping: others do",
         _hide_tools,
         _restore_tools,
         phase=topology.Phase.F,

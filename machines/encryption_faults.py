@@ -74,7 +74,8 @@ FAULTS: Final = (
     ),
     Fault(
         "secrets-in-plaintext",
-        f"the API server of {_FIRST_SERVER.machine.name} writes Secrets as they are, the Ceph Secret "
+        f"the API server of {_FIRST_SERVER.machine.name} writes Secrets as they are, the "
+        f"Ceph Secret "
         "among them; its configuration on disk is right",
         _store_plaintext_ceph_secret,
         _store_encrypted_ceph_secret,

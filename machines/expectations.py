@@ -57,9 +57,15 @@ GATES_AFTER_ROUTING: Final = (
 F1_MEASURED_GATES: Final = ("F1.nat", "F1.f", *GATES_AFTER_ROUTING)
 F1_ADDRESS_ATTEST_OPTIONS: Final = (
     "--operator=Machines Lab",
-    f"--attest=F1.a={topology.CEPH_GATEWAY.ip} is allocated to {topology.GATEWAY.name} by the lab's plan",
+    (
+        f"--attest=F1.a={topology.CEPH_GATEWAY.ip} is allocated to {topology.GATEWAY.name} by "
+        f"the lab's plan"
+    ),
 )
-_RETURN_ROUTE_ATTEST_OPTION: Final = f"--attest=F1.b=the route to {topology.NODE_LAN} is part of {topology.MONITOR.name}'s interfaces"
+_RETURN_ROUTE_ATTEST_OPTION: Final = (
+    f"--attest=F1.b=the route to {topology.NODE_LAN} is part of {topology.MONITOR.name}'s "
+    f"interfaces"
+)
 CEPH_ROUTING_SELECTION: Final = (
     *select_gates(*GATES_BEFORE_ROUTING, *GATES_AFTER_ROUTING),
     *F1_ADDRESS_ATTEST_OPTIONS,

@@ -68,7 +68,10 @@ def check_ceph_interface_address() -> list[str]:
     ]
     if addresses != [str(topology.CEPH_GATEWAY)]:
         return [
-            f"{topology.GATEWAY.name}: {topology.CEPH_INTERFACE} has {', '.join(addresses) or 'no address'}"
+            (
+                f"{topology.GATEWAY.name}: {topology.CEPH_INTERFACE} has "
+                f"{', '.join(addresses) or 'no address'}"
+            )
         ]
     return []
 

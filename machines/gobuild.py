@@ -118,7 +118,8 @@ _KWOK_EDITS: Final = (
     _build_kwok_edit(
         _KWOK_EXEC_SOURCE,
         "\t// Set the environment variables.\n",
-        f'\tcmd = append([]string{{"{topology.IN_CONTAINER_SCRIPT}", podNamespace, podName, container}}, '
+        f"\tcmd = "
+        f'append([]string{{"{topology.IN_CONTAINER_SCRIPT}", podNamespace, podName, container}}, '
         "cmd...)\n\n\t// Set the environment variables.\n",
     ),
     _build_kwok_edit(

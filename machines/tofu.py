@@ -41,7 +41,7 @@ INVENTORY_VALUES: Final = {
 }
 """What an inventory says of the plan."""
 
-HYPERVISOR_PASSWORD: Final = "planted-password-of-the-hypervisor"  # noqa: S105 of nothing; looked for in reports
+HYPERVISOR_PASSWORD: Final = "planted-password-of-the-hypervisor"
 _PASSWORD_FILE: Final = f"{PRODUCTION_DIR}/password.auto.tfvars"
 _TOFU_TIMEOUT_SECONDS: Final = 60.0
 

@@ -182,7 +182,8 @@ def _check_nodes_ready() -> list[str]:
         wanted = {topology.CONTROL_PLANE_TAINT} if machine in topology.CONTROL_PLANES else set()
         if _get_ready_condition_status(node) != "True" or taints != wanted:
             found.append(
-                f"{machine.name}: Ready {_get_ready_condition_status(node)!r}, taints {sorted(taints)}"
+                f"{machine.name}: Ready {_get_ready_condition_status(node)!r}, taints "
+                f"{sorted(taints)}"
             )
         label, _, value = topology.WORKER_LABEL.partition("=")
         if machine in topology.WORKERS and node["metadata"]["labels"].get(label) != value:

@@ -29,7 +29,8 @@ def run_crictl(arguments: Sequence[str]) -> int:
         now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
         sys.stderr.write(
             f'time="{now}" level=fatal msg="validate service connection: validate CRI v1 runtime '
-            f'API for endpoint \\"{_CONTAINERD_SOCKET}\\": rpc error: code = Unavailable desc = connection '
+            f'API for endpoint \\"{_CONTAINERD_SOCKET}\\": rpc error: code = Unavailable '
+            f"desc = connection "
             f'error: desc = \\"transport: Error while dialing: dial unix {path}: connect: '
             'connection refused\\""\n'
         )

@@ -48,8 +48,12 @@ class Supervisor:
         )
         # RKE2 listens on every address as well: the VIP may arrive at any moment.
         self._server = _Server(
-            ("0.0.0.0", port), _Handler, context, _build_basic_auth_header(token), routes
-        )  # noqa: S104
+            ("0.0.0.0", port),
+            _Handler,
+            context,
+            _build_basic_auth_header(token),
+            routes,  # noqa: S104
+        )
 
     @property
     def port(self) -> int:

@@ -120,7 +120,8 @@ async def _run_in_foreground(lab: Lab) -> None:
     for scenario in lab.settings.scenarios:
         print(f"scenario: {scenario.name} (faults: {', '.join(scenario.fault_names) or 'none'})")
     options = (
-        f"-F none -i {lab.run_directory}/id_ed25519 -o IdentitiesOnly=yes -o StrictHostKeyChecking=yes "
+        f"-F none -i {lab.run_directory}/id_ed25519 -o IdentitiesOnly=yes -o "
+        f"StrictHostKeyChecking=yes "
         f"-o UserKnownHostsFile={lab.run_directory}/known_hosts"
     )
     jump = f"{options} -p {lab.port} ubuntu@127.0.0.1"

@@ -108,7 +108,7 @@ def _join_server(world: World, host: Host, join_index: int) -> None:
     host.units[AGENT_UNIT] = replace(_AGENT_TEMPLATE.as_stopped(), file_state="disabled")
     provision.provision_control_plane(world, host, bootstrap=join_index == 0)
     # The server makes it when it starts for the first time.
-    host.files.update_entry(f"{provision.RKE2_DATA_DIR}/server", born=started.timestamp())
+    host.files.update_entry(f"{provision.RKE2_DATA_DIR}/server", created=started.timestamp())
     for member in world.etcd[0].members:
         if member.node == host.name:
             databases.create_database(host, world.etcd[0], member)

@@ -27,7 +27,7 @@ _STOP_TIMEOUT_SECONDS = 5.0
 _PATH_OPTIONS = ("--reports", "--scenario")
 
 
-class LabProcessError(Exception):  # noqa: N818
+class LabProcessError(Exception):
     """The lab did not start, or no longer answers; the text says why."""
 
 

@@ -70,22 +70,24 @@ class Finding(str):  # noqa: SLOT000
         """Of a `observed` that is a finding itself, the parts that are not given are kept."""
         given = {
             "where": where,
-            "right": expected,
-            "look": hint,
+            "expected": expected,
+            "hint": hint,
             "cause": cause,
-            "rows": tuple(details),
+            "details": tuple(details),
         }
-        kept = vars(observed) if isinstance(observed, Finding) else {"seen": str.__str__(observed)}
+        kept = (
+            vars(observed) if isinstance(observed, Finding) else {"observed": str.__str__(observed)}
+        )
         parts: dict[str, Any] = given | kept | {name: each for name, each in given.items() if each}
-        told = " ".join([parts["seen"], *parts["rows"]])
-        parts["look"] = _escape_quoted_newlines(parts["look"], f"{parts['where']} {told}")
+        told = " ".join([parts["observed"], *parts["details"]])
+        parts["hint"] = _escape_quoted_newlines(parts["hint"], f"{parts['where']} {told}")
         named = mentions_all(told, parts["where"])
         pieces = (
             "" if named else f"{parts['where']}: ",
-            parts["seen"],
-            parts["right"] and f", {parts['right']}",
-            f" ({'; '.join(parts['rows'])})" if parts["rows"] else "",
-            parts["look"] and f"; next: {parts['look']}",
+            parts["observed"],
+            parts["expected"] and f", {parts['expected']}",
+            f" ({'; '.join(parts['details'])})" if parts["details"] else "",
+            parts["hint"] and f"; next: {parts['hint']}",
         )
         found = super().__new__(cls, "".join(pieces))
         vars(found).update(parts)

@@ -34,7 +34,7 @@ _NOISE = re.compile(
 )
 
 
-class ParseError(ValueError):  # noqa: N818
+class ParseError(ValueError):
     """A parser met something it does not understand. Without the host: the caller knows it.
 
     Keys and names of an answer may stand in the text, which is therefore made safe.

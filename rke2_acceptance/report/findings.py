@@ -32,14 +32,14 @@ class OmittedRow(str):  # noqa: SLOT000
         return row
 
 
+_LOG_KEYS = {"observed": "seen", "where": "where", "expected": "right", "cause": "cause"}
+
+
 def get_record_findings(record: GateRecord) -> list[Finding]:
     """Its findings, safe to show; of a record without parts, its summary as one."""
     found = [
         Finding(
-            **{
-                part: to_single_line(str(each.get(part, "")))
-                for part in ("seen", "where", "right", "cause")
-            },
+            **{name: to_single_line(str(each.get(key, ""))) for name, key in _LOG_KEYS.items()},
             hint="\n".join(map(to_single_line, str(each.get("look", "")).split("\n"))),
             details=(
                 escape_invisible(str(row)).replace("\n", " ").strip()

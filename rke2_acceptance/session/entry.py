@@ -22,9 +22,9 @@ if TYPE_CHECKING:
 SESSION_PLUGIN: Final = "rke2_acceptance.session.plugin"
 _FIXTURE_MODULES: Final = (
     "cluster",
-    "subjects",
+    "components",
     "drills",
-    "short_lived",
+    "sandbox",
     "hosts",
     "kube",
     "health",

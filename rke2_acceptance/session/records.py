@@ -70,15 +70,24 @@ def serialize_findings(text: str) -> dict[str, Any]:
     """A message as the log keeps it beside the summary, which is cut."""
     whole = cast("FindingsMessage", format_findings([text]))
     kept = map(Finding, filter(None, whole.findings[:_MAX_LOGGED_ITEMS]))
-    findings = [
-        _drop_empty_fields(**vars(each) | {"rows": each.details[:_MAX_LOGGED_ITEMS]})
-        for each in kept
-    ]
+    findings = [_serialize_finding(finding) for finding in kept]
     more = len(whole.findings[_MAX_LOGGED_ITEMS:])
     parts = _drop_empty_fields(
         findings=findings, since=whole.since, consequence=whole.consequence, more=more
     )
     return REDACTOR.redact_fields(parts)
+
+
+def _serialize_finding(finding: Finding) -> dict[str, Any]:
+    """Return a finding's fields under the keys of log format 1."""
+    return _drop_empty_fields(
+        where=finding.where,
+        right=finding.expected,
+        look=finding.hint,
+        cause=finding.cause,
+        rows=finding.details[:_MAX_LOGGED_ITEMS],
+        seen=finding.observed,
+    )
 
 
 def _drop_empty_fields(**fields: Any) -> dict[str, Any]:

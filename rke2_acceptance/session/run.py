@@ -130,7 +130,7 @@ class Run:
     def close(self) -> None:
         """Release the lock and close the bastion connection, if there are any."""
         self.unlock()
-        if "asker" in self.__dict__:
+        if "client" in self.__dict__:
             self.client.close()
         self.liveness.release()
         self.live.clear()
@@ -302,7 +302,7 @@ class Run:
         self.notes += attesting.describe_unused_statements(
             sorted(self.statements.keys() - self.used_statements), self.verdicts
         )
-        if "asker" in self.__dict__:
+        if "client" in self.__dict__:
             self.notes += [
                 *other_runs.describe_remote_drill(self),
                 *self.client.list_login_noise_warnings(),

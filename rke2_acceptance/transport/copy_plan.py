@@ -76,7 +76,8 @@ class FileCopy:
     def build_read_request(self, offset: int) -> HostCommand:
         """Reads the file from there on."""
         command = (
-            f"sudo -n dd if={shlex.quote(self.path)} bs={_BLOCK_BYTES} skip={offset} iflag=skip_bytes "
+            f"sudo -n dd if={shlex.quote(self.path)} bs={_BLOCK_BYTES} skip={offset} "
+            f"iflag=skip_bytes "
             "status=none"
         )
         return HostCommand(self.source, command, self.timeout)

@@ -60,7 +60,7 @@ def add_error_details(error: Exception, *details: str, prefix: str = "") -> Find
     """Its finding with more rows, or with words before what was seen."""
     found = Finding(str(error))
     return Finding(
-        **vars(found) | {"seen": prefix + found.observed, "rows": (*found.details, *details)}
+        **vars(found) | {"observed": prefix + found.observed, "details": (*found.details, *details)}
     )
 
 
@@ -95,5 +95,5 @@ def build_command_error(
     """`rke-cp01: a command did not end within 5 s`, and below it which one."""
     seen = f"{request.host}: a command {problem}"
     return TransportError(
-        seen, format_command(request.command), *details, where=request.host, look=hint
+        seen, format_command(request.command), *details, where=request.host, hint=hint
     )

@@ -108,7 +108,7 @@ class FileTransfer:
             except TimeoutError:
                 seen = f"the copy from {copy.source} to {copy.target} takes over {copy.timeout:g} s"
                 kept = f"what arrived stays in {copy.folder}/{copy.partial_name}"
-                raise TransportError(seen, kept, look="copy again: it goes on there") from None
+                raise TransportError(seen, kept, hint="copy again: it goes on there") from None
             there = self._get_file_size(copy.partial_name) or 0
         if there != copy.size:
             seen = f"the copy on {copy.target} has {there:,} bytes"

@@ -11,8 +11,8 @@ import pytest
 from selftests.project.tree import ROOT, imports, modules
 
 # Each room and those right below it; it may import what they may (docs/architecture.md).
-SUBJECTS = [
-    f"subjects.{name}"
+COMPONENTS = [
+    f"components.{name}"
     for name in (
         *("nodes", "pods", "etcd", "vip", "control_plane", "workers", "preconditions"),
         *("cilium", "argocd", "secrets", "ceph", "restore"),
@@ -21,14 +21,14 @@ SUBJECTS = [
 BELOW = {
     "inventory": [],
     "gates": ["inventory"],
-    "asking": ["inventory"],
-    "applylog": ["asking", "gates"],
+    "queries": ["inventory"],
+    "applylog": ["queries", "gates"],
     "report": ["applylog"],
-    "reach": ["asking"],
-    "drills": ["reach"],
-    "short_lived": ["drills"],
-    **{upper: [lower] for lower, upper in pairwise(["short_lived", *SUBJECTS])},
-    "health": [SUBJECTS[-1], "applylog"],
+    "transport": ["queries"],
+    "drills": ["transport"],
+    "sandbox": ["drills"],
+    **{upper: [lower] for lower, upper in pairwise(["sandbox", *COMPONENTS])},
+    "health": [COMPONENTS[-1], "applylog"],
     "monitoring": ["report"],
     "compat": [],
     "compat.adapters": ["session"],

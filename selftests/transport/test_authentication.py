@@ -68,7 +68,10 @@ def test_a_wrong_passphrase_is_one_sentence_and_nobody_is_contacted(site, typed)
 
 
 def test_without_a_terminal_nobody_can_be_asked():
-    code = "from rke2_acceptance.transport.ssh.credentials import terminal_passphrase as ask; print(ask())"
+    code = (
+        "from rke2_acceptance.transport.ssh.credentials import terminal_passphrase as ask; "
+        "print(ask())"
+    )
     run = subprocess.run(
         [sys.executable, "-c", code], start_new_session=True, capture_output=True, check=True
     )

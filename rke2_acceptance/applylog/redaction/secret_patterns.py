@@ -43,11 +43,13 @@ _PROSE_RULES = (
         rf"(\b[Ss]ecret{_CONNECTING_WORDS})(?=[\w~+.=-]{{0,64}}?[A-Z])(?=[\w~+.=-]{{0,64}}?[a-z]){_RANDOM_LOOKING_WORD}"
     ),
     _build_prefix_rule(
-        rf"(?i)(\bsecret[ \t]{{1,4}}value[ \t]{{1,4}}(?:(?:is|was)[ \t]{{1,4}})?){_NOT_REDACTED}\S++"
+        rf"(?i)(\bsecret[ \t]{{1,4}}value[ \t]{{1,4}}(?:(?:is|was)[ "
+        rf"\t]{{1,4}})?){_NOT_REDACTED}\S++"
     ),
     _build_prefix_rule(
         r"(?i)(\b(?:pass(?:word|wd|phrase)|identified(?:[ \t]{1,4}with[ \t]{1,4}\S{1,64})?"
-        rf"[ \t]{{1,4}}by)[ \t]{{1,4}}(?P<q>{QUOTE_PATTERN})){_NOT_REDACTED}(?:(?!(?P=q))[^\n]){{1,512}}"
+        rf"[ \t]{{1,4}}by)[ "
+        rf"\t]{{1,4}}(?P<q>{QUOTE_PATTERN})){_NOT_REDACTED}(?:(?!(?P=q))[^\n]){{1,512}}"
     ),
 )
 
@@ -66,7 +68,8 @@ _OPTION_RULES = (
     ),
     _build_prefix_rule(rf"(\bredis-cli{_OTHER_ARGUMENTS}-a[ \t]++){_SECRET_ARGUMENT}"),
     _build_prefix_rule(
-        rf"(\bldap(?:search|modify|add|delete|passwd|whoami){_OTHER_ARGUMENTS}-w[ \t]?){_SECRET_ARGUMENT}"
+        rf"(\bldap(?:search|modify|add|delete|passwd|whoami){_OTHER_ARGUMENTS}-w[ "
+        rf"\t]?){_SECRET_ARGUMENT}"
     ),
     _build_prefix_rule(rf"(-pass(?:in|out)?[ \t]++pass:){_SECRET_ARGUMENT}"),
 )

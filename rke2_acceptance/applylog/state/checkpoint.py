@@ -27,7 +27,7 @@ _SOURCE_PATTERNS: Final = (
     "inventory/verdicts.py",
 )
 _DATA_MODULES: Final = tuple(
-    f"{PACKAGE_DIR.name}.applylog.{name}" for name in ("counting.", "health.", "reading", "record")
+    f"{PACKAGE_DIR.name}.applylog.{name}" for name in ("state.", "health.", "chain", "record")
 )
 _DATA_CLASSES: Final = {
     ("collections", "deque"),

@@ -193,7 +193,10 @@ class StatusEvaluator:
         lost = self._current.unidentified_line
         counted = verdict.satisfies_dependents and gate.about_cluster
         if lost and counted and (record.seq or 0) < lost.seq:
-            return f"does not count: the run of {_format_line_time(lost)} could not identify the cluster"
+            return (
+                f"does not count: the run of {_format_line_time(lost)} could not identify the "
+                f"cluster"
+            )
         if verdict is Verdict.DEFERRED and record.identity is None and self._current.identity:
             return f"due now, the cluster exists: {COMMAND.gates} --gate={gate.id}"
         if verdict is Verdict.DEFERRED and gate.id == _DRIFT_GATE:

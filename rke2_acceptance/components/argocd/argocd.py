@@ -127,7 +127,10 @@ def _check_one_pod_per_component(pod_list: PodList, kubectl: str) -> Iterator[st
         ours = [pod for pod in pods if _get_component_label(pod) == name]
         rows = [f"{excerpt(pod.name)} is {format_pod_state(pod)}" for pod in ours]
         if len(ours) != 1:
-            owner = f"{kubectl} describe {'statefulset' if name == APPLICATION_CONTROLLER else 'deployment'}"
+            owner = (
+                f"{kubectl} describe "
+                f"{'statefulset' if name == APPLICATION_CONTROLLER else 'deployment'}"
+            )
             count = f"{name} has {len(ours)} pods"
             yield Finding(count, expected="must have 1", details=rows, hint=f"{owner} {name}")
         elif not ours[0].healthy:

@@ -141,7 +141,10 @@ class ArgoCdCli(Observer):
             "argocd does not reach its server",
             where=self.cluster.bastion.name,
             details=[format_exit_status(output)],
-            hint=f"kubectl -n {get_argocd_namespace(self.cluster)} logs deploy/argocd-server --tail=50",
+            hint=(
+                f"kubectl -n {get_argocd_namespace(self.cluster)} logs deploy/argocd-server "
+                f"--tail=50"
+            ),
         )
 
 

@@ -124,7 +124,10 @@ class DriftDrill:
         now = self._argocd.application.refresh()
         found = tracker.check_healed(now, edit.fetch_config_map(self._context))
         if now is not None and not found:
-            history = f"{len(tracker.original_application.status.history)} before, {len(now.status.history)} after"
+            history = (
+                f"{len(tracker.original_application.status.history)} before, "
+                f"{len(now.status.history)} after"
+            )
             self._record("healed by", summarize_last_sync(now) | {"history": history})
         return tuple(
             Finding(why, hint=controller_logs_command(self._context.cluster)) for why in found

@@ -151,7 +151,10 @@ class SelfHealTracker:
         if not operation.order.initiated_by.automated:
             return "somebody began the newer operation, not Argo CD itself"
         if operation.phase != "Succeeded" or operation.finished is None:
-            return f"the newer operation is {excerpt(operation.phase)}: {quote_error(operation.message)}"
+            return (
+                f"the newer operation is {excerpt(operation.phase)}: "
+                f"{quote_error(operation.message)}"
+            )
         named = self._contains_target(operation.resources)
         return "" if named else f"the newer operation does not name {self.target}"
 

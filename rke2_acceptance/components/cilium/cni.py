@@ -73,7 +73,10 @@ def check_network_before_cilium(
     try:
         require_attestation()
     except InconclusiveError as undecided:
-        seen = f"Cilium is installed already, and neither {PRE_INSTALL_GATE} nor {LAST_GATE_BEFORE_CILIUM} passed before"
+        seen = (
+            f"Cilium is installed already, and neither {PRE_INSTALL_GATE} nor "
+            f"{LAST_GATE_BEFORE_CILIUM} passed before"
+        )
         rows, look = [excerpt(", ".join(cilium_objects))], "ask who installed it what ran before"
         return combine_findings((), [Finding(seen, details=rows, hint=look), str(undecided)])
     return ()
@@ -88,7 +91,10 @@ def describe_pre_install_evidence(
     if _has_passed(verdicts, PRE_INSTALL_GATE):
         return f"Cilium is installed; {PRE_INSTALL_GATE} held before"
     if _has_passed(verdicts, LAST_GATE_BEFORE_CILIUM):
-        return f"Cilium is installed; at {LAST_GATE_BEFORE_CILIUM} there was no CNI, and kube-proxy is there now"
+        return (
+            f"Cilium is installed; at {LAST_GATE_BEFORE_CILIUM} there was no CNI, and "
+            f"kube-proxy is there now"
+        )
     return "Cilium is installed; somebody's statement"
 
 

@@ -37,7 +37,9 @@ _TIMEOUT_STATUS: Final = "124"
 _MAX_LISTED_NODES: Final = 6
 _VXLAN_PORT: Final = 8472
 _TCP_FAILURE_HINTS: Final = {
-    TcpResult.REFUSED: "nothing listens there: is that node's agent Ready, is `enable-hubble` true?",
+    TcpResult.REFUSED: (
+        "nothing listens there: is that node's agent Ready, is `enable-hubble` true?"
+    ),
     TcpResult.TIMED_OUT: "packets are dropped: look at the firewall between the two",
     TcpResult.NO_ROUTE: "there is no way to that node",
 }
@@ -85,7 +87,8 @@ class CiliumLan(Observer):
         limit = self.cluster.limits.connect
         command = (
             f"for a in {' '.join(targets)}; do "
-            f'(r=$(timeout {limit:g} bash -c "</dev/tcp/$a/{HUBBLE_PORT}" 2>&1); echo "$a" $? $r) & '
+            f'(r=$(timeout {limit:g} bash -c "</dev/tcp/$a/{HUBBLE_PORT}" 2>&1); echo "$a" '
+            f"$? $r) & "
             "done; wait"
         )
         answer = yield HostCommand(source.name, command, limit + self.cluster.limits.command)

@@ -50,7 +50,10 @@ class CiliumRelease(Observer):
     def installation(self) -> Query[CiliumInstallation]:
         """The releases, and Cilium's configuration, each known or not by itself."""
         cluster, limit = self.cluster, self.cluster.limits.kubectl
-        helm = f"KUBECONFIG={bastion_tools.get_kubeconfig_path(cluster)} {bastion_tools.get_tool_path(cluster, 'helm')} list -A -a"
+        helm = (
+            f"KUBECONFIG={bastion_tools.get_kubeconfig_path(cluster)} "
+            f"{bastion_tools.get_tool_path(cluster, 'helm')} list -A -a"
+        )
         listed, config = yield (
             HostCommand(cluster.bastion.name, f"{helm} -o json", cluster.limits.command + limit),
             KubeGet(f"/api/v1/namespaces/{SYSTEM_NAMESPACE}/configmaps/{CONFIG_MAP_NAME}", limit),

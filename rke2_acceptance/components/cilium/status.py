@@ -68,7 +68,8 @@ class CiliumStatus(Observer):
         """
         cluster, limits = self.cluster, self.cluster.limits
         command = (
-            f"KUBECONFIG={bastion_tools.get_kubeconfig_path(cluster)} timeout {limits.cilium_status_call:g} "
+            f"KUBECONFIG={bastion_tools.get_kubeconfig_path(cluster)} timeout "
+            f"{limits.cilium_status_call:g} "
             f"{bastion_tools.get_tool_path(cluster, 'cilium')} status -o json --interactive=false"
         )
         limit = limits.cilium_status_call + limits.connect
@@ -116,7 +117,10 @@ class CiliumStatus(Observer):
             )
             if status.is_complete or any(trouble.errors for _, _, trouble in status.problems):
                 return status
-            seen += f" and could not collect {format_count(len(status.collection_errors or ()), 'part')}"
+            seen += (
+                f" and could not collect "
+                f"{format_count(len(status.collection_errors or ()), 'part')}"
+            )
         rows = [stderr_reason(output)] if output.stderr_text else []
         raise InconclusiveError(
             Finding(seen, where=host, details=rows, hint=format_cilium_status_hint(cluster))
@@ -253,7 +257,10 @@ def is_uninstalled(status: CiliumStatusReport) -> bool:
 
 def describe_uninstalled(cluster: Cluster) -> Finding:
     """Return the finding for a cluster without the agents' DaemonSet."""
-    helm = f"KUBECONFIG={bastion_tools.get_kubeconfig_path(cluster)} {bastion_tools.get_tool_path(cluster, 'helm')}"
+    helm = (
+        f"KUBECONFIG={bastion_tools.get_kubeconfig_path(cluster)} "
+        f"{bastion_tools.get_tool_path(cluster, 'helm')}"
+    )
     look = f"on {cluster.bastion.name}: {helm} list -A"
     return Finding(f"`cilium status` knows no DaemonSet {AGENT_DAEMONSET}", hint=look)
 

@@ -22,7 +22,8 @@ def build_etcdctl_command(cluster: Cluster, node: str, arguments: str) -> HostCo
     command = (
         f"{KUBECTL} -n kube-system exec etcd-{node} -- etcdctl"
         f" --endpoints=https://127.0.0.1:2379 --cacert={TLS}/etcd/server-ca.crt"
-        f" --cert={TLS}/etcd/server-client.crt --key={TLS}/etcd/server-client.key {arguments} -w json"
+        f" --cert={TLS}/etcd/server-client.crt --key={TLS}/etcd/server-client.key "
+        f"{arguments} -w json"
     )
     return HostCommand(node, command, cluster.limits.etcd)
 

@@ -37,7 +37,7 @@ class JumpHost:
     port: int | None
 
 
-class JumpHostError(ValueError):  # noqa: N818
+class JumpHostError(ValueError):
     """Such arguments do not jump through exactly one named host: what they do, quoting none."""
 
 

@@ -93,8 +93,10 @@ class ServerSeal:
         context, text = self.context, Path(__file__).with_suffix(".sh").read_bytes()
         # A link that breaks looks like the end of the input.
         writing = (
-            f"umask 077; mkdir -p {SEAL_DIR} && cat > {SEAL_SCRIPT}.new && sha256sum {SEAL_SCRIPT}.new | "
-            f"grep -q ^{hashlib.sha256(text).hexdigest()[:16]} && mv -T {SEAL_SCRIPT}.new {SEAL_SCRIPT}"
+            f"umask 077; mkdir -p {SEAL_DIR} && cat > {SEAL_SCRIPT}.new && sha256sum "
+            f"{SEAL_SCRIPT}.new | "
+            f"grep -q ^{hashlib.sha256(text).hexdigest()[:16]} && mv -T {SEAL_SCRIPT}.new "
+            f"{SEAL_SCRIPT}"
         )
         limit = context.cluster.limits.command
         request = HostCommand(node.name, f"sudo -n sh -c '{writing}'", limit, stdin=text)

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Node
 
 
-TOKEN_PATH = "/var/lib/rancher/rke2/server/token"  # noqa: S105
+TOKEN_PATH = "/var/lib/rancher/rke2/server/token"
 ENVIRONMENT_FILES = (
     "/etc/default/rke2-server",
     "/etc/sysconfig/rke2-server",

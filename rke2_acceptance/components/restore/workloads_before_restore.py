@@ -37,7 +37,8 @@ _CNI_NAMES = re.compile(
 )
 _CILIUM_API_GROUP = "cilium.io"
 _NO_SUCH_TYPE = re.compile(
-    rf"error: the server doesn't have a resource type \"ciliumnodes(?:\.{re.escape(_CILIUM_API_GROUP)})?\""
+    rf"error: the server doesn't have a resource type "
+    rf"\"ciliumnodes(?:\.{re.escape(_CILIUM_API_GROUP)})?\""
 )
 
 

@@ -92,7 +92,8 @@ class Credential:
     def no_undo_warning(self) -> str:
         """What is said before it is deleted."""
         return (
-            f"a Secret that is deleted does not come back, and {self.deletion_impact}; it is made anew from "
+            f"a Secret that is deleted does not come back, and {self.deletion_impact}; it "
+            f"is made anew from "
             "its source once this gate has released the stop"
         )
 
@@ -119,7 +120,9 @@ def get_ceph_credential(cluster: Cluster) -> Credential:
         deletion_impact="no volume is made, attached or mounted until it is made anew",
         local_cleanup="remove the keyring from wherever the Secret was made",
         stop_instruction="STOP, do not run the csi playbook",
-        revoke_instruction="rotate the Ceph user's key (`ceph auth rotate`, or delete and make the user)",
+        revoke_instruction=(
+            "rotate the Ceph user's key (`ceph auth rotate`, or delete and make the user)"
+        ),
         example_attestation="key rotated, by whom and when",
     )
 

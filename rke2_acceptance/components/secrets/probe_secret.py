@@ -84,7 +84,10 @@ class ProbeSecret:
         log(state="sending", command=order.command)
         if why := self._delete_and_get_error(order, name):
             log(state="failed", why=why)
-            look = f"remove it by hand: kubectl -n {PROBE_SECRET_NAMESPACE} delete secret {shlex.quote(name)}"
+            look = (
+                f"remove it by hand: kubectl -n {PROBE_SECRET_NAMESPACE} delete secret "
+                f"{shlex.quote(name)}"
+            )
             raise InconclusiveError(
                 Finding(
                     f"Secret {PROBE_SECRET_NAMESPACE}/{name} may be left", details=[why], hint=look

@@ -111,7 +111,10 @@ def _check_installed_script(
     if not isinstance(run, CommandResult) or isinstance(readyz, Unknown):
         return
     if run.rc != 0 and readyz.ready:
-        seen = f"the check run as {_format_value(script.user)} gives rc {run.rc} though the API is ready"
+        seen = (
+            f"the check run as {_format_value(script.user)} gives rc {run.rc} though the API is "
+            f"ready"
+        )
         why = "it cannot read the key, or the supervisor port is shut"
         yield Finding(seen, details=[f"{path} says {stderr_reason(run)}", why])
     elif run.rc == 0 and not readyz.ready:

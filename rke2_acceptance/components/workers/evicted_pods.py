@@ -47,7 +47,10 @@ def format_pod_names(pods: Sequence[Pod]) -> str:
 def build_not_evicted_finding(pods: Sequence[Pod], node: Node) -> Finding:
     """These were to leave it."""
     ending = f"{sum(pod.deleting for pod in pods)} of {len(pods)} terminating"
-    look = f"kubectl -n {sanitize(pods[0].namespace, _MAX_TEXT_LENGTH)} describe pod {sanitize(pods[0].name, _MAX_TEXT_LENGTH)}"
+    look = (
+        f"kubectl -n {sanitize(pods[0].namespace, _MAX_TEXT_LENGTH)} describe pod "
+        f"{sanitize(pods[0].name, _MAX_TEXT_LENGTH)}"
+    )
     seen = f"{format_pod_names(pods)} did not leave {node.name}"
     return Finding(seen, where=node.name, hint=look, details=[ending])
 

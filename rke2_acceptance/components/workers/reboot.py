@@ -78,7 +78,10 @@ def check_node_reports_boot_id(
     if registered_node is None:
         return (build_unregistered_finding(node),)
     said = build_node_finding(node, "has not reported this boot, or another machine answers")
-    ids = f"the API has boot id {sanitize(registered_node.boot_id, 80) or 'none'}, the machine {boot_id}"
+    ids = (
+        f"the API has boot id {sanitize(registered_node.boot_id, 80) or 'none'}, the machine "
+        f"{boot_id}"
+    )
     return (
         ()
         if registered_node.boot_id == boot_id

@@ -170,7 +170,8 @@ def check_restarts(ctx: HealthContext) -> Iterator[Finding]:
             yield _report(
                 "H17.restarts",
                 pod,
-                f"a container of pod {pod.name} had {format_count(restarts, 'restart')} in 24 hours",
+                f"a container of pod {pod.name} had {format_count(restarts, 'restart')} in "
+                f"24 hours",
                 level=Level.FAIL if restarts > limit else Level.WARN,
             )
     ctx.measure_growth(_ALL_RESTARTS, 0)

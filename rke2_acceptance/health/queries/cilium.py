@@ -88,8 +88,10 @@ class CiliumCluster(Observer):
         """
         cluster, limit = self.cluster, self.cluster.limits.kubectl
         command = (
-            f"KUBECONFIG={bastion_tools.get_kubeconfig_path(cluster)} {bastion_tools.get_tool_path(cluster, 'kubectl')} "
-            f"-n {SYSTEM_NAMESPACE} exec daemonset/cilium -c cilium-agent -- cilium-health status -o json"
+            f"KUBECONFIG={bastion_tools.get_kubeconfig_path(cluster)} "
+            f"{bastion_tools.get_tool_path(cluster, 'kubectl')} "
+            f"-n {SYSTEM_NAMESPACE} exec daemonset/cilium -c cilium-agent -- cilium-health "
+            f"status -o json"
         )
         output = require_executed((yield HostCommand(cluster.bastion.name, command, limit)))
         if output.rc and _NO_HEALTH_DAEMON in output.stderr_text:

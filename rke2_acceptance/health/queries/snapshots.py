@@ -141,7 +141,8 @@ class Snapshots(Observer):
     def _hash_file(self, host: str, path: str) -> HostCommand:
         file = shlex.quote(f"/{path.lstrip('/')}")
         script = (
-            f'stat -c "%F %s %Y" {file} && test -f {file} && head -c -{TRAILER_BYTES} {file} | sha256sum'
+            f'stat -c "%F %s %Y" {file} && test -f {file} && head -c -{TRAILER_BYTES} '
+            f"{file} | sha256sum"
             f" && tail -c {TRAILER_BYTES} {file} | od -An -tx1"
         )
         command = f"sudo -n ionice -c 3 nice -n 19 sh -c {shlex.quote(script)}"

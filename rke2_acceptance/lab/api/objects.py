@@ -147,7 +147,7 @@ class ObjectStore:
             for item in below.values()
         ]
 
-    def copy_for_dry_run(self) -> "Store":
+    def copy_for_dry_run(self) -> "ObjectStore":
         """Return a copy without watchers, on which a dry run can be carried out."""
         copy = ObjectStore()
         copy.version, copy.read_hooks = self.version, self.read_hooks

@@ -47,7 +47,8 @@ def build_forbidden_response(
     where = f'in the namespace "{target.namespace}"' if target.namespace else "at the cluster scope"
     name = f' "{target.name}"' if target.name else ""
     text = (
-        f'{resource.qualify_name()}{name} is forbidden: User "{client.user}" cannot {verb} resource '
+        f'{resource.qualify_name()}{name} is forbidden: User "{client.user}" cannot {verb} '
+        f"resource "
         f'"{resource.plural}{part}" in API group "{resource.group}" {where}'
     )
     return build_failure_response(

@@ -115,7 +115,8 @@ def patch_object(
         raise invalid_field_error(item, "metadata.uid", why, cause_count=2)
     if given["resourceVersion"] != metadata["resourceVersion"]:
         text = (
-            f'Operation cannot be fulfilled on {resource.qualify_name()} "{name}": the object has been '
+            f'Operation cannot be fulfilled on {resource.qualify_name()} "{name}": the '
+            f"object has been "
             "modified; please apply your changes to the latest version and try again"
         )
         raise StatusError(409, "Conflict", text, build_status_details(resource, name))

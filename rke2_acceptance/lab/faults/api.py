@@ -42,7 +42,7 @@ def api_fixed_response(
     world: World, request: str, status: int = 503, body: str = "", times: int = 0
 ) -> None:
     """Whatever the model says; `times` 0 is always."""
-    _add_api_rule(world, request, answer=ApiResponse(status, body), times=times or None)
+    _add_api_rule(world, request, response=ApiResponse(status, body), times=times or None)
 
 
 @fault("api-drips", "answers that match come byte by byte, so many seconds apart")

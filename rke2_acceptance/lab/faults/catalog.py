@@ -6,7 +6,7 @@ from pathlib import Path
 from rke2_acceptance.lab.faults import access, api, commands, drills
 from rke2_acceptance.lab.faults.registry import FAULTS
 
-__all__ = ["FAULTS", "access", "commands", "api", "drills"]
+__all__ = ["FAULTS", "access", "api", "commands", "drills"]
 
 for _file in sorted(Path(__file__).parents[1].glob("components/*/*faults.py")):
     import_module(f"rke2_acceptance.lab.components.{_file.parent.name}.{_file.stem}")

@@ -34,7 +34,7 @@ class ClusterResetOutcome(StrEnum):
     WITHOUT_RESTORE = "without-restore"
     FLAG_IGNORED = "flag-ignored"
     CLEANUP_TIMEOUT = "cleanup-timeout"
-    OTHER_TOKEN = "other-token"  # noqa: S105 a way to fail
+    OTHER_TOKEN = "other-token"
     PATH_GONE = "path-gone"
     FILE_EMPTY = "file-empty"
     FILE_TRUNCATED = "file-truncated"

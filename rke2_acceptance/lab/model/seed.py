@@ -26,12 +26,12 @@ _NAME_SUFFIX_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 class Seed:
     """32 random bytes and when they were drawn."""
 
-    value: derive_bytes  # the secret everything is derived from
+    value: bytes  # the secret everything is derived from
     created_at: (
         datetime  # when the lab cluster came to be; certificates and creation times count from it
     )
 
-    def derive_bytes(self, *names: str, size: int = 32) -> derive_bytes:
+    def derive_bytes(self, *names: str, size: int = 32) -> bytes:
         """`size` bytes that belong to these names alone."""
         return hashlib.shake_256(self.value + "\0".join(names).encode()).digest(size)
 

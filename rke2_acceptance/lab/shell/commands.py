@@ -23,7 +23,7 @@ from rke2_acceptance.lab.shell.streams import Stdin, Streams
 _INTERNAL_ERROR_EXIT_CODE = 70
 
 
-class LinkCutError(Exception):  # noqa: N818
+class LinkCutError(Exception):
     """The link that its `CutLocation` names breaks in the middle of the answer."""
 
 

@@ -21,7 +21,7 @@ _NO_UNSUPPORTED_EXPANSION = (
 _VARIABLE_NAME = r"[A-Za-z_]\w*|[?$#@*!\d-]"
 
 
-class UnsupportedSyntaxError(Exception):  # noqa: N818
+class UnsupportedSyntaxError(Exception):
     """The line uses what this shell does not know, or is not shell at all."""
 
 

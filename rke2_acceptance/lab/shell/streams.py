@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field
 
 
-class ShellExitError(Exception):  # noqa: N818
+class ShellExitError(Exception):
     """`exit`: leaves the shell with a status."""
 
     def __init__(self, rc: int) -> None:

@@ -39,7 +39,8 @@ def clean_option_text(value: str, option_name: str) -> str:
         )
     if len(words) > MAX_TEXT_LENGTH:
         raise pytest.UsageError(
-            f"{option_name}: {len(words):,} characters, at most {MAX_TEXT_LENGTH:,}. Say where it is written."
+            f"{option_name}: {len(words):,} characters, at most {MAX_TEXT_LENGTH:,}. Say "
+            f"where it is written."
         )
     return words
 

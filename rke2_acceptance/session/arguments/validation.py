@@ -67,7 +67,10 @@ def _check_options_safe(config: pytest.Config) -> Iterator[str]:
         yield f"{format_option_name(name)}: only the inventory says how hosts are reached"
     if not invocation.runs_custom_checks(config):
         for name in filter(given, _CUSTOM_CHECK_OPTIONS):
-            yield f"{format_option_name(name)}: it applies to custom checks; for gates the inventory decides"
+            yield (
+                f"{format_option_name(name)}: it applies to custom checks; for gates the "
+                f"inventory decides"
+            )
 
 
 def _check_options_consistent(config: pytest.Config) -> Iterator[str]:

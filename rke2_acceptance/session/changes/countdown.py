@@ -56,7 +56,10 @@ def format_announcement(
     cluster: Cluster, authorization: Authorization, plan: Iterable[PlanSection]
 ) -> Iterator[str]:
     """What the authorization covers and what will be changed, in short."""
-    what = f"{', '.join(sorted(authorization.scope))} until {authorization.expires_at:%Y-%m-%d %H:%M:%S}Z"
+    what = (
+        f"{', '.join(sorted(authorization.scope))} until "
+        f"{authorization.expires_at:%Y-%m-%d %H:%M:%S}Z"
+    )
     yield f"{cluster.name} is a real cluster. {authorization.name} authorizes {what}."
     yield f"This run of {authorization.operator} changes:"
     for section in plan:

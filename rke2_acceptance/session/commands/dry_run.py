@@ -215,7 +215,7 @@ class _PlanBuilder:
             # What a test makes of blanks says nothing, neither of the cluster nor of the test.
             return False
         finally:
-            stage["trial"].remove()
+            stage["trial"].clean_up()
             stage["own_secret"].remove()
         return True
 

@@ -115,7 +115,7 @@ class Monitor:
             capture.suspend_global_capture()
             self._stack.callback(capture.stop_global_capturing)
         if self._option.rke2_scheduled:
-            self._stack.callback(setattr, Terminal, "fd", Terminal.stderr_fd)
+            self._stack.callback(setattr, Terminal, "stderr_fd", Terminal.stderr_fd)
             Terminal.stderr_fd = None
 
     @pytest.hookimpl(tryfirst=True)

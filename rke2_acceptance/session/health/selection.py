@@ -43,7 +43,8 @@ def _resolve_check(name: str) -> str:
     similar = get_close_matches(name.lower()[:60], [check.name for check in CHECKS], n=1)
     hint = f"Did you mean {similar[0]}? " if similar else ""
     raise pytest.UsageError(
-        f"there is no health check `{sanitize(name, 60)}`. {hint}`{COMMAND_NAME} health --help` lists them"
+        f"there is no health check `{sanitize(name, 60)}`. {hint}`{COMMAND_NAME} health "
+        f"--help` lists them"
     )
 
 

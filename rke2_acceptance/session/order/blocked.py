@@ -133,7 +133,10 @@ def _explain_stale(run: Run, gate: Gate, required_keys: list[str]) -> _ReasonAnd
         cause = get_gate(each.failed_prerequisite.gate) if each.failed_prerequisite else each.gate
         # F6-1R asks the very question of F6-1 again.
         if gate.needs_authorization or gate.id != f"{cause.id}R":
-            said = f"waits for {each.key} ({each.invalid_reason or run.effective_verdicts.get(each.key)})"
+            said = (
+                f"waits for {each.key} "
+                f"({each.invalid_reason or run.effective_verdicts.get(each.key)})"
+            )
             options = (
                 []
                 if cause.needs_authorization

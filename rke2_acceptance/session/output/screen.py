@@ -225,7 +225,10 @@ class Screen:
         if {e.phase for e, _, _ in run.selected if not e.is_custom} == set(gates.Phase):
             yield f"dod: {answer.format_done_summary(done_progress.compute_done_progress(summary.log))}"
         if self._verbose:
-            yield f"{len(run.selected)} selected: {answer.format_verdict_counts(run.verdicts.values())}"
+            yield (
+                f"{len(run.selected)} selected: "
+                f"{answer.format_verdict_counts(run.verdicts.values())}"
+            )
             for last in summary.log.lines[-1:]:
                 yield f"log: {run.ledger.path} (line {last.seq}, {last.hash[:16]}…)"
         if worst.records and len(blocked) < len(run.records):

@@ -256,8 +256,11 @@ class KubeTransport:
             look = f"on {host}: sudo -n ls -l {kubeconfig.RKE2_YAML_PATH}"
             if "a password is required" in result.stderr_text:
                 seen, look = "sudo wants a password", f"give {user} its NOPASSWD rule back"
-            said = f"`{kubeconfig.READ_RKE2_YAML_COMMAND}` ended with {result.rc}: {to_printable_line(result.stderr_text)}"
-            raise TransportError(seen, said, where=host, look=look, cause=f"{host}: {seen}")
+            said = (
+                f"`{kubeconfig.READ_RKE2_YAML_COMMAND}` ended with {result.rc}: "
+                f"{to_printable_line(result.stderr_text)}"
+            )
+            raise TransportError(seen, said, where=host, hint=look, cause=f"{host}: {seen}")
         admin = kubeconfig.AdminCertificate.from_rke2_yaml(result.stdout, host)
         self._register_secret(admin.key)
         return admin
@@ -269,7 +272,7 @@ class KubeTransport:
             raise TransportError(
                 seen,
                 where=host,
-                look=f"set `operations: {bastion_kubeconfig.KUBECONFIG_INVENTORY_KEY}`",
+                hint=f"set `operations: {bastion_kubeconfig.KUBECONFIG_INVENTORY_KEY}`",
                 cause=seen,
             )
         output = self._bastion.get_host(host).run(self.kubeconfig_request)

@@ -39,15 +39,15 @@ class Kubeconfig:
         where = f"{host}:{path}"
         if result.rc != 0:
             said = f"rc {result.rc}: {to_printable_line(result.stderr_text)}"
-            raise TransportError(f"{where} cannot be read", said, look=_RECOPY_HINT)
+            raise TransportError(f"{where} cannot be read", said, hint=_RECOPY_HINT)
         head = _STAT_LINE_PATTERN.match(result.stdout)
         if head is None or result.cut:
             raise TransportError(
-                f"the mode of {where} is unknown", look=f"on {host}: stat -L {path}"
+                f"the mode of {where} is unknown", hint=f"on {host}: stat -L {path}"
             )
         if head["kind"] not in (b"regular file", b"regular empty file"):
             raise TransportError(
-                f"{where} is not a file but a {to_printable_line(head['kind'])}", look=_RECOPY_HINT
+                f"{where} is not a file but a {to_printable_line(head['kind'])}", hint=_RECOPY_HINT
             )
         admin = AdminCertificate.from_kubeconfig(result.stdout[head.end() :], where, _RECOPY_HINT)
         return cls(where, head["mode"].decode(), head["owner"].decode(errors="replace"), admin)
@@ -59,11 +59,11 @@ class Kubeconfig:
             seen = f"{self.where} has mode {self.mode}"
             look = f"on {host}: chmod {_REQUIRED_MODE} {path}"
             risk = "if others could read it for long, replace the credentials"
-            raise TransportError(seen, risk, right=f"it must be {_REQUIRED_MODE}", look=look)
+            raise TransportError(seen, risk, expected=f"it must be {_REQUIRED_MODE}", hint=look)
         if self.admin.server != server:
             seen = f"{self.where} leads to {to_printable_line(self.admin.server)}"
             look = "repair `server:` in it (runbook 0 item 9)"
-            raise TransportError(seen, right=f"it must lead to the VIP, {server}", look=look)
+            raise TransportError(seen, expected=f"it must lead to the VIP, {server}", hint=look)
         self.admin.require_valid_now()
 
 

@@ -58,7 +58,7 @@ class AdminCertificate:
         try:
             server, authority, certificate, key = extract_credentials(content)
         except UnsupportedKubeconfigError as error:
-            raise TransportError(f"{where} {error.problem}", look=error.fix) from None
+            raise TransportError(f"{where} {error.problem}", hint=error.fix) from None
         parsed = x509.load_pem_x509_certificate(certificate.encode())
         valid = parsed.not_valid_before_utc, parsed.not_valid_after_utc
         return cls(where, renewal_hint, server, authority, certificate, key, *valid)
@@ -71,7 +71,7 @@ class AdminCertificate:
             raise TransportError(
                 f"the certificate in {self.where} {state}",
                 f"valid from {self.not_before:%F %R}Z to {self.not_after:%F %R}Z",
-                look=f"is it {now:%F %R}Z, as this machine says?\n{self.renewal_hint}",
+                hint=f"is it {now:%F %R}Z, as this machine says?\n{self.renewal_hint}",
             )
 
     @property

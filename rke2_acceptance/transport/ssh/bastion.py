@@ -173,7 +173,7 @@ class BastionTransport:
             stream = socket.create_connection((peer.address, peer.port), deadline.timeout)
         except socket.gaierror as error:
             seen = f"the name {peer.address} does not resolve ({error.strerror})"
-            raise TransportError(seen, look="check bastion.address in the inventory") from None
+            raise TransportError(seen, hint="check bastion.address in the inventory") from None
         except TimeoutError:
             raise ConnectFailedError(
                 peer.build_connect_finding(f"waited {deadline.timeout:g} s")

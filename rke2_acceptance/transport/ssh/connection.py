@@ -150,7 +150,7 @@ class SshConnection(KeepaliveTransport):
             except ChannelRefusedError as refusal:
                 if crowded.expired:
                     seen = f"{self.peer.name} opens no session ({refusal})"
-                    raise TransportError(seen, look="see its sshd log and MaxSessions") from None
+                    raise TransportError(seen, hint="see its sshd log and MaxSessions") from None
             time.sleep(_SESSION_RETRY_DELAY_SECONDS)
 
     def open_stream(self, address: str, port: int, deadline: Deadline) -> Channel:

@@ -79,7 +79,7 @@ class SshCredentials:
         if held := list_agent_keys(self.agent_timeout):
             return tuple(Identity(key, "SSH agent") for key in held)
         look = "run `ssh-add`, or name a key as bastion.key in the inventory"
-        raise AuthenticationError("there is no SSH key to log in with", look=look)
+        raise AuthenticationError("there is no SSH key to log in with", hint=look)
 
     def _load_configured_key(self, path: Path) -> Identity:
         private = path.with_suffix("") if path.suffix == ".pub" else path
@@ -91,16 +91,16 @@ class SshCredentials:
             if public in {held.asbytes(), held.blob}:
                 return Identity(held, f"{path}, held by the SSH agent")
         if path != private:
-            raise AuthenticationError(f"no SSH agent holds the private key of {path}", look=look)
+            raise AuthenticationError(f"no SSH agent holds the private key of {path}", hint=look)
         if self.prompt_passphrase is None:
             raise AuthenticationError(
-                f"{path} needs a passphrase, and there is no terminal", look=look
+                f"{path} needs a passphrase, and there is no terminal", hint=look
             )
         if secret := self.prompt_passphrase(f"Passphrase of {path}: "):
             self.register_secret(secret)
         if key := keyfile.parse_private_key(path, data, secret.encode()):
             return Identity(key, str(path))
-        raise AuthenticationError(f"the passphrase of {path} is wrong", look=look)
+        raise AuthenticationError(f"the passphrase of {path} is wrong", hint=look)
 
 
 def _load_certificate_identities(identity: Identity, path: Path) -> list[Identity]:
@@ -163,7 +163,7 @@ def list_agent_keys(timeout: float) -> tuple[AgentKey, ...]:
         keys = SshAgent(path, timeout).get_keys()
     except (OSError, paramiko.SSHException) as error:
         said = f"SSH_AUTH_SOCK={path}: {error}"
-        raise TransportError("the SSH agent does not answer", said, look="ssh-add -l") from None
+        raise TransportError("the SSH agent does not answer", said, hint="ssh-add -l") from None
     for key in keys:
         # Else paramiko offers a certificate's bare key.
         key.public_blob = getattr(vars(key).get("inner_key"), "public_blob", None)

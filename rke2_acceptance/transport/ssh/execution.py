@@ -68,7 +68,7 @@ class CommandExecution:
             seen = f"the login shell on {host} runs no command"
             said = to_printable_line(noise + session.stderr_noise.text)
             look = f"log in to {host} by hand"
-            raise TransportError(seen, f"it ends with {rc}", said, look=look, cause=seen)
+            raise TransportError(seen, f"it ends with {rc}", said, hint=look, cause=seen)
         cut = max(0, self._received_bytes - self.max_bytes)
         return CommandResult(
             self.request, rc, bytes(self._stdout), bytes(self._stderr), *took, cut, noise

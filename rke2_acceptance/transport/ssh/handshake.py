@@ -123,7 +123,7 @@ def _authenticate(
         look = f"it hung up before {untried} more keys: name the right one's .pub as bastion.key"
     said = connection.disconnect_message and f"it says: {connection.disconnect_message}"
     raise AuthenticationError(
-        f"{peer} refuses to log {peer.user} in", *rows, said, _NO_RETRY_MESSAGE, look=look
+        f"{peer} refuses to log {peer.user} in", *rows, said, _NO_RETRY_MESSAGE, hint=look
     )
 
 

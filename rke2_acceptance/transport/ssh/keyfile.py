@@ -42,10 +42,10 @@ def read_private_key_file(path: Path) -> bytes:
         found = small_file.read_small_file(path)
     except small_file.UnreadableFileError as error:
         look = "correct bastion.key in the inventory, or leave it out to use your SSH agent"
-        raise AuthenticationError(f"the private key {path} {error}", look=look) from None
+        raise AuthenticationError(f"the private key {path} {error}", hint=look) from None
     if found.owner == os.getuid() and found.mode & 0o077:
         seen, risk = f"{path} has mode {found.mode:04o}", "replace the key if others had access"
-        raise AuthenticationError(seen, risk, right="must be 0600", look=f"chmod 600 {path}")
+        raise AuthenticationError(seen, risk, expected="must be 0600", hint=f"chmod 600 {path}")
     return found.data
 
 
@@ -71,7 +71,7 @@ def parse_private_key(
                 plain = loaded.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption())
                 return key_class.from_private_key(io.StringIO(plain.decode("ascii")))
     look = "correct bastion.key in the inventory"
-    raise AuthenticationError(f"the private key {path} cannot be used", why, look=look)
+    raise AuthenticationError(f"the private key {path} cannot be used", why, hint=look)
 
 
 def find_public_key(path: Path, data: bytes) -> bytes | None:

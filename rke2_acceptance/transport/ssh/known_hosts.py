@@ -63,7 +63,7 @@ class KnownHosts:
             text = small_file.read_small_file(path, _MAX_FILE_BYTES).data.decode(errors="replace")
         except small_file.UnreadableFileError as error:
             look = "correct bastion.known_hosts in the inventory"
-            raise AuthenticationError(f"the known_hosts file {path} {error}", look=look) from None
+            raise AuthenticationError(f"the known_hosts file {path} {error}", hint=look) from None
         self.path = path
         self._keys = list(filter(None, map(parse_known_hosts_line, text.splitlines(), count(1))))
         self._cached_search = cache(self._search)
@@ -129,7 +129,7 @@ def verify_host_key(known_hosts: KnownHosts, peer: Peer, key: paramiko.PKey) -> 
     offered = f"it offers {key.get_name()} {format_fingerprint(blob)}"
     if revoked := known_hosts.find_revocation(name, blob):
         seen, where = f"{peer.name} shows a revoked host key", f"see {file}, line {revoked.line}"
-        raise AuthenticationError(seen, offered, where, look="find out why it still uses that key")
+        raise AuthenticationError(seen, offered, where, hint="find out why it still uses that key")
     trusted = known_hosts.find_trusted_keys(name)
     if any(line.blob == blob for line in trusted) or _has_trusted_certificate(
         known_hosts, peer, key
@@ -140,14 +140,14 @@ def verify_host_key(known_hosts: KnownHosts, peer: Peer, key: paramiko.PKey) -> 
     add = f"add this line to {file}:\n{name} {key.get_name()} {key.get_base64()}"
     if not trusted:
         look = f"{compare}\nif that is the same, {add}"
-        raise AuthenticationError(f"{peer.name} shows an unknown host key", offered, look=look)
+        raise AuthenticationError(f"{peer.name} shows an unknown host key", offered, hint=look)
     remove = f"ssh-keygen -R {shlex.quote(name)} -f {file}"
     raise AuthenticationError(
         f"THE HOST KEY OF {peer.name} HAS CHANGED: someone may be in between",
         offered,
         *(f"known is  {e.key_type} {format_fingerprint(e.blob)} (line {e.line})" for e in trusted),
         "nothing was sent to it",
-        look=f"{compare}\nonly if {peer.name} was rebuilt and it matches:\n{remove}\nthen {add}",
+        hint=f"{compare}\nonly if {peer.name} was rebuilt and it matches:\n{remove}\nthen {add}",
     )
 
 

@@ -157,7 +157,9 @@ def test_bash(rc, stdout, stderr, met):
     ("text", "switch"),
     [
         ("", RoutingVariables(enabled=False, address=None)),
-        ('natgw_ceph_routing_enabled: false\nnatgw_ceph_address: ""', RoutingVariables(False, None)),
+        ((
+'natgw_ceph_routing_enabled: false\nnatgw_ceph_address: ""'
+), RoutingVariables(False, None)),
         ("natgw_ceph_routing_enabled: yes # flip", RoutingVariables(True, None)),
         ("natgw_ceph_routing_enabled: true\nnatgw_ceph_address: 192.168.96.31/20  # VLAN 2",
          RoutingVariables(True, IPv4Address("192.168.96.31"))),

@@ -68,7 +68,10 @@ def _check_class_settings(storage_class: StorageClass, cluster: Cluster) -> Prob
     if not storage_class.expands:
         yield "allowVolumeExpansion is not true"
     if storage_class.reclaim != "Delete":
-        yield f"reclaimPolicy is {excerpt(storage_class.reclaim)}: images stay when their claims are deleted"
+        yield (
+            f"reclaimPolicy is {excerpt(storage_class.reclaim)}: images stay when their claims "
+            f"are deleted"
+        )
     if (pool := storage_class.get_parameter("pool")) != require_ceph(cluster).pool:
         yield Finding(f"pool is {excerpt(pool)}", expected=f"must be {require_ceph(cluster).pool}")
     if not (fsid := storage_class.get_parameter("clusterID")) or fsid.startswith("<"):

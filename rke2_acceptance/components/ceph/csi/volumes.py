@@ -207,7 +207,10 @@ def require_provisioned_volume(volume: Volume | None, claim: Claim, cluster: Clu
     if volume.preexisting:
         what = "the claim got a volume that was there before it: the driver was not asked for one"
         rows = [f"{excerpt(volume.name)} was free (Available); the claim's removal may delete it"]
-        look = f"whose is it? Take it out of class {require_ceph(cluster).storage_class}: kubectl get pv"
+        look = (
+            f"whose is it? Take it out of class {require_ceph(cluster).storage_class}: kubectl "
+            f"get pv"
+        )
         raise InconclusiveError(Finding(what, details=rows, hint=look))
     return volume
 

@@ -85,7 +85,10 @@ class ArpProbes(Observer):
     def _build_arping_request(self, tool: str, address: object) -> HostCommand:
         # Without a source address, as for an address that is not one's own yet: its owner answers,
         # this host itself does not.
-        options = f"-D -c {_PROBE_COUNT} -w {_PROBE_COUNT} -I {require_ceph(self.cluster).gateway_interface}"
+        options = (
+            f"-D -c {_PROBE_COUNT} -w {_PROBE_COUNT} -I "
+            f"{require_ceph(self.cluster).gateway_interface}"
+        )
         host, limit = require_gateway(self.cluster).name, _PROBE_COUNT + self.cluster.limits.command
         return HostCommand(host, f"sudo -n {tool} {options} {address}", limit)
 
@@ -144,7 +147,10 @@ def check_address_as_attested(address: IPv4Address, routing: RoutingConfig) -> F
 def require_carrier(interface: Interface) -> None:
     """Silence says something only where an answer could come in; else `InconclusiveError`."""
     if not interface.carrier:
-        seen = f"the gateway's {interface.name} is up and has no carrier, so that nobody can answer ARP"
+        seen = (
+            f"the gateway's {interface.name} is up and has no carrier, so that nobody can "
+            f"answer ARP"
+        )
         raise InconclusiveError(
             Finding(seen, hint="is its Proxmox bridge up? On the gateway: ip -br link")
         )

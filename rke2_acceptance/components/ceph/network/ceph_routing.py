@@ -174,7 +174,8 @@ def summarize_gate_order(
     if not late:
         return facts
     text = (
-        f"first held at {_format_timestamp(since)}, after the flip ({_format_timestamp(routing.commit_time)}); "
+        f"first held at {_format_timestamp(since)}, after the flip "
+        f"({_format_timestamp(routing.commit_time)}); "
         "the runbook wants it recorded before"
     )
     return facts | {"deviation": text, "remarks": [text]}

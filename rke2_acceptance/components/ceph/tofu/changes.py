@@ -39,7 +39,10 @@ def summarize_tofu_plan(plan: TofuPlan, cluster: Cluster) -> dict[str, Any]:
         "changes": [f"{excerpt(r.address)}: {', '.join(r.change.actions)}" for r in changed],
         "address": ", ".join(map(str, addresses)),
         "drift": [
-            f"{excerpt(r.address)}: {', '.join(list_changed_attributes(r.change)) or 'nothing that is shown'}"
+            (
+                f"{excerpt(r.address)}: "
+                f"{', '.join(list_changed_attributes(r.change)) or 'nothing that is shown'}"
+            )
             for r in plan.drift
         ],
     }

@@ -106,7 +106,10 @@ def _suggest_gateway_resource(
         return f"{excerpt(likely[0])} looks like the gateway", f"if it is, set {key} to it"
     names = likely or [each.address for each in managed]
     return (
-        f"it speaks of {format_first_names([*map(excerpt, names)], _MAX_LISTED_RESOURCES) or 'no managed resource'}",
+        (
+            f"it speaks of "
+            f"{format_first_names([*map(excerpt, names)], _MAX_LISTED_RESOURCES) or 'no managed resource'}"
+        ),
         f"compare `tofu state list` with {key};\nplan without -refresh-only and -target",
     )
 

@@ -66,9 +66,10 @@ def build_connectivity_command(cluster: Cluster) -> HostCommand:
         if name in cluster.images
     ]
     line = (
-        f"KUBECONFIG={bastion_tools.get_kubeconfig_path(cluster)} timeout -k {limits.connectivity_end:g} "
-        f"{limits.connectivity_test:g} {bastion_tools.get_tool_path(cluster, 'cilium')} connectivity test --verbose"
-        + "".join(flags)
+        f"KUBECONFIG={bastion_tools.get_kubeconfig_path(cluster)} timeout -k "
+        f"{limits.connectivity_end:g} "
+        f"{limits.connectivity_test:g} {bastion_tools.get_tool_path(cluster, 'cilium')} "
+        f"connectivity test --verbose" + "".join(flags)
     )
     longest = limits.connectivity_test + 2 * limits.connectivity_end
     return HostCommand(cluster.bastion.name, line, longest)
@@ -179,7 +180,8 @@ def _check_test_results(report: ConnectivityReport) -> Iterator[Finding]:
         )
     if _NO_POLICIES_TEST in report.skipped:
         yield _build_finding(
-            f"the test {_NO_POLICIES_TEST} was skipped: {excerpt(report.skipped[_NO_POLICIES_TEST])}"
+            f"the test {_NO_POLICIES_TEST} was skipped: "
+            f"{excerpt(report.skipped[_NO_POLICIES_TEST])}"
         )
 
 

@@ -19,7 +19,8 @@ _NAMESPACE = r"\[(?P<space>[^\]\s]+)\] ?"
 _TEST_NUMBER = r"(?: \[(?P<number>\d{1,5})/(?P<of>\d{1,5})\])?"
 _TEST = re.compile(rf"\[=\] (?:{_NAMESPACE})?Test \[(?P<name>[^\]]+)\]{_TEST_NUMBER}")
 _SKIPPED = re.compile(
-    rf"\[=\] (?:{_NAMESPACE})?Skipping [Tt]est \[(?P<name>[^\]]+)\]{_TEST_NUMBER}(?: \((?P<why>.*)\))?"
+    rf"\[=\] (?:{_NAMESPACE})?Skipping [Tt]est \[(?P<name>[^\]]+)\]{_TEST_NUMBER}(?: "
+    rf"\((?P<why>.*)\))?"
 )
 _SCENARIO = re.compile(r"\[-\] Scenario \[(?P<test>[^/\]]+)/(?P<scenario>[^\]]+)\]")
 _ACTION = re.compile(

@@ -117,7 +117,10 @@ def _build_container_host(world: World, pod: KubeObject, name: str) -> Host:
     host_name = node.name if node and spec.get("hostNetwork") else metadata["name"]
     files.add_file("/etc/hostname", f"{host_name}\n".encode())
     files.add_file("/etc/hosts", f"127.0.0.1\tlocalhost\n{address}\t{host_name}\n".encode())
-    resolver = f"search {' '.join(get_dns_search_domains(pod))}\nnameserver {layout.CLUSTER_DNS_IP}\noptions ndots:5\n"
+    resolver = (
+        f"search {' '.join(get_dns_search_domains(pod))}\nnameserver "
+        f"{layout.CLUSTER_DNS_IP}\noptions ndots:5\n"
+    )
     files.add_file("/etc/resolv.conf", resolver.encode())
     machine = Machine(
         host_name, address, MachineRole.WORKER, node.machine.proxmox_node if node else "", 0

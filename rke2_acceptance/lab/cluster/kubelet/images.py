@@ -34,19 +34,22 @@ IMAGES = {
     "alpine-curl": Image(_SHELL_PROGRAMS),
     "busybox": Image(
         _SHELL_PROGRAMS,
-        container_programs={"nslookup": "pods.nslookup.busybox", "wget": "pods.wget.busybox"},
+        container_programs={
+            "nslookup": "pods.nslookup.run_busybox_nslookup",
+            "wget": "pods.wget.run_busybox_wget",
+        },
         default_command=("sh",),
     ),
-    "cilium": Image(container_programs={"cilium-health": "cilium.health.in_pod"}),
+    "cilium": Image(container_programs={"cilium-health": "cilium.health.run_cilium_health"}),
     "json-mock": Image(_SHELL_PROGRAMS),
     "jessie-dnsutils": Image(
         _SHELL_PROGRAMS,
-        container_programs={"nslookup": "pods.nslookup.bind"},
+        container_programs={"nslookup": "pods.nslookup.run_bind_nslookup"},
         default_command=("sh",),
     ),
     "nginx": Image(_SHELL_PROGRAMS, content_by_port={80: _NGINX_WELCOME_PAGE}),
     # The etcd image has etcd and etcdctl and no shell, env or ls (handbook 3.2).
-    "hardened-etcd": Image(container_programs={"etcdctl": "etcd.etcdctl.in_pod"}),
+    "hardened-etcd": Image(container_programs={"etcdctl": "etcd.etcdctl.run_etcdctl_in_pod"}),
     "pause": Image(),
 }
 

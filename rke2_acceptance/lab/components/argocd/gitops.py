@@ -31,7 +31,7 @@ ROOT_APPLICATION: Final = "root"
 TARGET_NAMESPACE: Final = "platform"
 REPOSITORY_SECRET_LABELS: Final = {"argocd.argoproj.io/secret-type": "repository"}
 REPOSITORY_URL: Final = "https://github.com/wetopi-platform/infrastructure.git"
-REPOSITORY_SECRET: Final = "repo-infra-https"  # noqa: S105 a name
+REPOSITORY_SECRET: Final = "repo-infra-https"
 ADMIN_SECRET: Final = "argocd-initial-admin-secret"
 VERSION: Final = "v3.4.8"
 INVENTORY_VALUES: Final = {
@@ -139,7 +139,9 @@ def add_tracked_configmap(world: World) -> None:
     )
     item["metadata"] |= {
         "annotations": {
-            "argocd.argoproj.io/tracking-id": f"{ROOT_APPLICATION}:/ConfigMap:{TARGET_NAMESPACE}/settings"
+            "argocd.argoproj.io/tracking-id": (
+                f"{ROOT_APPLICATION}:/ConfigMap:{TARGET_NAMESPACE}/settings"
+            )
         },
         "labels": {"app.kubernetes.io/part-of": "platform"},
     }

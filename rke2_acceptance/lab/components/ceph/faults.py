@@ -18,49 +18,63 @@ _register_network_fault, _register_storage_fault = (
 )
 
 _register_network_fault(
-    "ceph-leg-missing", "the switch is on, but the gateway has no leg towards Ceph", leg=False
+    "ceph-leg-missing",
+    "the switch is on, but the gateway has no leg towards Ceph",
+    has_interface=False,
 )
 _register_network_fault(
     "ceph-leg-unplugged", "the gateway's leg towards Ceph is up and has no link", unplugged=True
 )
 _register_network_fault(
-    "ceph-no-return-route", "the Ceph side does not know the way back to the nodes", returns=False
+    "ceph-no-return-route",
+    "the Ceph side does not know the way back to the nodes",
+    has_return_route=False,
 )
 _register_network_fault(
-    "ceph-packets-filtered", "the gateway's rp_filter drops what the monitors send", filters=True
+    "ceph-packets-filtered",
+    "the gateway's rp_filter drops what the monitors send",
+    rp_filter_blocks_monitors=True,
 )
 _register_network_fault(
     "nat-everywhere", "the gateway masquerades on every interface", nat_everywhere=True
 )
 _register_storage_fault(
-    "volumes-not-provisioned", "claims stay Pending: Ceph does not answer", provisions=False
+    "volumes-not-provisioned", "claims stay Pending: Ceph does not answer", can_provision=False
 )
 _register_storage_fault(
-    "volumes-not-mounted", "no node can map an image: Bound is not mountable", mounts=False
+    "volumes-not-mounted", "no node can map an image: Bound is not mountable", can_mount=False
 )
 _register_storage_fault(
-    "volumes-forget", "what was written to a volume is lost with the pod", forgets=True
+    "volumes-forget", "what was written to a volume is lost with the pod", loses_data=True
 )
 _register_storage_fault(
-    "images-half-removed", "the removal of a deleted claim's image is cut off", halves=True
+    "images-half-removed",
+    "the removal of a deleted claim's image is cut off",
+    interrupts_image_removal=True,
 )
 _register_storage_fault(
-    "volume-stays", "the image of a deleted claim goes, its volume stays", stays=True
+    "volume-stays", "the image of a deleted claim goes, its volume stays", retains_volumes=True
 )
 _register_storage_fault(
     "rbd-fails", "rbd cannot reach the Ceph cluster from the host", rbd_fails=True
 )
 _register_storage_fault(
-    "csi-errors", "the driver logs an error of each volume it makes, and goes on", errs=True
+    "csi-errors",
+    "the driver logs an error of each volume it makes, and goes on",
+    logs_transient_errors=True,
 )
 _register_storage_fault(
-    "csi-errors-last", "the driver cannot clean up behind a volume, and gives up", gives_up=True
+    "csi-errors-last",
+    "the driver cannot clean up behind a volume, and gives up",
+    cleanup_fails=True,
 )
 _register_storage_fault(
-    "csi-restarts", "the driver restarts when it has removed a volume", restarts=True
+    "csi-restarts", "the driver restarts when it has removed a volume", driver_restarts=True
 )
 _register_storage_fault(
-    "csi-silent", "the driver's log level is so low that its logs name no volume", silent=True
+    "csi-silent",
+    "the driver's log level is so low that its logs name no volume",
+    logging_disabled=True,
 )
 
 

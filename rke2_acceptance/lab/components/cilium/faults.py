@@ -121,7 +121,8 @@ def inject_agent_problem(
     """`cilium status` counts it as an error, or as a warning."""
     if state not in _AGENT_PROBLEM_STATES or part not in _AGENT_SUBSYSTEMS:
         raise FaultError(
-            f"`state` is one of {', '.join(_AGENT_PROBLEM_STATES)}, `part` of {', '.join(_AGENT_SUBSYSTEMS)}"
+            f"`state` is one of {', '.join(_AGENT_PROBLEM_STATES)}, `part` of "
+            f"{', '.join(_AGENT_SUBSYSTEMS)}"
         )
     world.cilium.agent_problems[require_host(world, node).name] = part, state, text
 

@@ -60,16 +60,20 @@ _register_connectivity_fault = partial(register_simple_fault, "connectivity")
 _register_connectivity_fault(
     "connectivity-single-node",
     "the connectivity test takes the cluster for a single node",
-    one_node=True,
+    is_single_node=True,
 )
 _register_connectivity_fault(
-    "connectivity-silent", "the connectivity test does not show what it tries", silent=True
+    "connectivity-silent", "the connectivity test does not show what it tries", ignores_verbose=True
 )
 _register_connectivity_fault(
-    "connectivity-old", "the connectivity test's report has the form of long ago", old=True
+    "connectivity-old",
+    "the connectivity test's report has the form of long ago",
+    uses_old_report_format=True,
 )
 _register_connectivity_fault(
-    "connectivity-retries", "a step of the connectivity test fails at first", hiccup=True
+    "connectivity-retries",
+    "a step of the connectivity test fails at first",
+    retries_one_action=True,
 )
 
 
@@ -100,6 +104,6 @@ def inject_network_policy_delay(world: World, seconds: float = 1.0) -> None:
 
 
 register_simple_fault(
-    "trouble", "policies-ignored", "nobody enforces NetworkPolicies", policy_delay=math.inf
+    "faults", "policies-ignored", "nobody enforces NetworkPolicies", policy_delay=math.inf
 )
 register_simple_fault("flows", "flows-empty", "the agents count flows, and keep none", empty=True)

@@ -43,7 +43,8 @@ def _build_ceph_csi_files(cluster_id: str, monitor: str) -> dict[str, str]:
     values = f"csiConfig:\n  - clusterID: {cluster_id}\n    monitors:\n      - {monitor}\n"
     storage_class = (
         "apiVersion: storage.k8s.io/v1\nkind: StorageClass\nmetadata:\n  name: ceph-rbd\n"
-        f"provisioner: rbd.csi.ceph.com\nparameters:\n  clusterID: {cluster_id}\n  pool: {CEPH_POOL}\n"
+        f"provisioner: rbd.csi.ceph.com\nparameters:\n  clusterID: {cluster_id}\n  pool: "
+        f"{CEPH_POOL}\n"
     )
     # Comments may still name what stood there.
     return {

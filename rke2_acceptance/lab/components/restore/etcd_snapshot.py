@@ -40,7 +40,10 @@ async def run_etcd_snapshot(call: Invocation, arguments: list[str]) -> int:
     if verb not in known or options.get("-o") not in (None, "json"):
         raise UsageError("rke2: the lab knows `save`, `ls [-o json]` and `delete NAMES` only", 3)
     if "supervisor" not in call.host.processes:
-        why = f'Get "https://{_SUPERVISOR_ADDRESS}/cacerts": dial tcp {_SUPERVISOR_ADDRESS}: connect: connection refused'
+        why = (
+            f'Get "https://{_SUPERVISOR_ADDRESS}/cacerts": dial tcp {_SUPERVISOR_ADDRESS}: '
+            f"connect: connection refused"
+        )
         return journal.fail_with_fatal_log(call, f"failed to get CA certs: {why}")
     if verb == "save":
         return _save_snapshot(call, options.get("--name") or "on-demand")

@@ -28,7 +28,7 @@ _RESET_SUCCESS_MESSAGE = (
 _DATABASE_ERROR_PREFIX = (
     "Error: starting kubernetes: failed to start cluster: start managed database: "
 )
-_TOKEN_PATH = "/var/lib/rancher/rke2/server/token"  # noqa: S105
+_TOKEN_PATH = "/var/lib/rancher/rke2/server/token"
 _ETCD_UNREACHABLE_MESSAGE = (
     "Failed to test etcd connection: failed to get etcd status: rpc error: code = Unavailable desc "
     '= connection error: desc = "transport: Error while dialing: dial tcp 127.0.0.1:2379: connect: '
@@ -36,7 +36,7 @@ _ETCD_UNREACHABLE_MESSAGE = (
 )
 
 
-class _FatalError(Exception):  # noqa: N818
+class _FatalError(Exception):
     """The process ends with this text at level=fatal and status 1."""
 
 
@@ -96,9 +96,11 @@ class ClusterReset:
         )
         if not self._snapshot_path and host.files.exists(databases.RESET_FLAG_PATH):
             raise _FatalError(
-                f"{_DATABASE_ERROR_PREFIX}Managed etcd cluster membership was previously reset, please remove "
+                f"{_DATABASE_ERROR_PREFIX}Managed etcd cluster membership was previously "
+                f"reset, please remove "
                 "the cluster-reset flag and start rke2 normally. If you need to perform another "
-                f"cluster reset, you must first manually delete the file at {databases.RESET_FLAG_PATH}"
+                f"cluster reset, you must first manually delete the file at "
+                f"{databases.RESET_FLAG_PATH}"
             )
 
     def _restore_snapshot(self, path: str) -> ObjectStore:
@@ -109,7 +111,8 @@ class ClusterReset:
             stamp += 1
         if not host.files.exists(databases.ETCD_DIR):
             raise _FatalError(
-                f"{_DATABASE_ERROR_PREFIX}rename {databases.ETCD_DIR} {target}: no such file or directory"
+                f"{_DATABASE_ERROR_PREFIX}rename {databases.ETCD_DIR} {target}: no such "
+                f"file or directory"
             )
         host.files.move(databases.ETCD_DIR, target)
         self._log("info", f"Pre-restore etcd database moved to {target}")

@@ -81,7 +81,8 @@ class _ConnectivityTestRun:
         places = dict.fromkeys((*_CLIENT_DEPLOYMENTS, "echo-same-node"), nodes[0])
         if self._is_single_node:
             say(
-                f"{_INFO_ICON} Single-node environment detected, enabling single-node connectivity test"
+                f"{_INFO_ICON} Single-node environment detected, enabling single-node "
+                f"connectivity test"
             )
         else:
             places["echo-other-node"] = nodes[-1]
@@ -199,7 +200,10 @@ class _ConnectivityTestRun:
 
     def _print_report(self) -> None:
         tests, actions, failed = self._test_count, self._action_count, len(self._failures)
-        rest = f"{len(CONNECTIVITY_TESTS) - tests} tests skipped, {self._skipped_scenario_count} scenarios skipped"
+        rest = (
+            f"{len(CONNECTIVITY_TESTS) - tests} tests skipped, {self._skipped_scenario_count} "
+            f"scenarios skipped"
+        )
         if self._faults.uses_old_report_format:
             self._print(f"\n✅ {tests}/{tests} tests successful (0 warnings)")
         elif not failed:

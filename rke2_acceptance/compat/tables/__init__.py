@@ -1,0 +1,1 @@
+"""The old names and their replacements. docs/compatibility.md explains each table."""

@@ -72,7 +72,7 @@ class HtmlReportPlugin:
     @pytest.hookimpl(optionalhook=True)
     def pytest_html_results_table_row(self, report: Any, cells: list[str]) -> None:
         """One row a gate, whatever parts of its test there are."""
-        if report.date_text != "collect" and id(report) not in self._row_report_ids:
+        if report.when != "collect" and id(report) not in self._row_report_ids:
             cells.clear()
             return
         outcome = next((cell for cell in cells if "col-result" in cell), "")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from operator import not_
-from typing import TYPE_CHECKING, Any, Protocol, Self, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Protocol, Self, TypeAlias, TypeVar
 
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
 
@@ -32,10 +32,28 @@ def _escape_quoted_newlines(advice: str, observed: str) -> str:
     """
     if "\n" not in advice:
         return advice
+    kind = type(advice) if isinstance(advice, Diagnose | Fix) else str
     for quoted in set(re.findall(r"\S?(?:\n|\\n)+\w{0,3}", observed)):
         raw = quoted.replace("\\n", "\n")
         advice = advice.replace(raw, raw.replace("\n", "\\n"))
-    return advice
+    return kind(advice)
+
+
+class Diagnose(str):  # noqa: SLOT000
+    """A hint that only reads, such as a command that shows a log. It is labelled `diagnose`."""
+
+
+class Fix(str):  # noqa: SLOT000
+    """A hint that changes something, on the cluster or in a file. It is labelled `fix`."""
+
+
+HINT_TYPES: Final[dict[str, type[str]]] = {"diagnose": Diagnose, "fix": Fix}
+"""The kinds of hints, by the label that the log and the console give them."""
+
+
+def get_hint_label(hint: str) -> str:
+    """Return `diagnose` or `fix`, or `next` for a hint that does not say which it is."""
+    return next((label for label, kind in HINT_TYPES.items() if isinstance(hint, kind)), "next")
 
 
 class Finding(str):  # noqa: SLOT000

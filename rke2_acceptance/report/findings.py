@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 from rke2_acceptance.applylog.escaping import escape_invisible, to_single_line
 from rke2_acceptance.inventory.verdicts import Verdict
-from rke2_acceptance.queries.findings import Finding, mentions_all
+from rke2_acceptance.queries.findings import HINT_TYPES, Finding, mentions_all
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -40,7 +40,9 @@ def get_record_findings(record: GateRecord) -> list[Finding]:
     found = [
         Finding(
             **{name: to_single_line(str(each.get(key, ""))) for name, key in _LOG_KEYS.items()},
-            hint="\n".join(map(to_single_line, str(each.get("look", "")).split("\n"))),
+            hint=HINT_TYPES.get(str(each.get("hint_label")), str)(
+                "\n".join(map(to_single_line, str(each.get("look", "")).split("\n")))
+            ),
             details=(
                 escape_invisible(str(row)).replace("\n", " ").strip()
                 for row in as_list(each.get("rows"))

@@ -10,7 +10,12 @@ from rke2_acceptance.applylog.record import GateRecord
 from rke2_acceptance.applylog.redaction.redact import REDACTOR
 from rke2_acceptance.applylog.state.undos import UNDO_SUFFIX, UNDO_TITLE
 from rke2_acceptance.inventory.verdicts import Verdict
-from rke2_acceptance.queries.findings import Finding, FindingsMessage, format_findings
+from rke2_acceptance.queries.findings import (
+    Finding,
+    FindingsMessage,
+    format_findings,
+    get_hint_label,
+)
 from rke2_acceptance.queries.requests import CommandResult, ExecResult, HttpResponse
 from rke2_acceptance.queries.withholding import withhold_user_fields
 from rke2_acceptance.session.outcomes import GateAttempt, decide_verdict, format_failure_reason
@@ -84,6 +89,7 @@ def _serialize_finding(finding: Finding) -> dict[str, Any]:
         where=finding.where,
         right=finding.expected,
         look=finding.hint,
+        hint_label=get_hint_label(finding.hint) if finding.hint else "",
         cause=finding.cause,
         rows=finding.details[:_MAX_LOGGED_ITEMS],
         seen=finding.observed,

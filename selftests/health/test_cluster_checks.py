@@ -180,7 +180,8 @@ def test_any_text_is_a_quantity_or_a_value_error(text):
 
 
 def test_a_busy_cluster_has_only_the_warnings_that_it_should_have(lab):
-    findings = find_all(lab, SCENARIOS / "health/busy-cluster.yaml")
+    results = lab.run_all(["H5", "H6", *CHECKS], SCENARIOS / "health/busy-cluster.yaml")
+    findings = [finding for result in results.values() for finding in result.findings]
     assert {finding.level for finding in findings} == {"WARN"}
     codes = [finding.code for finding in findings]
-    assert codes == ["H16.unlisted", "H20.released", "H32.cron-job", "H36.terminating"]
+    assert codes == ["H6.token", "H16.unlisted", "H20.released", "H32.cron-job", "H36.terminating"]

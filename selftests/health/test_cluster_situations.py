@@ -23,6 +23,8 @@ from selftests.health.harness import delete, fault
 
 OOM = {"terminated": {"reason": "OOMKilled", "exitCode": 137, "finishedAt": "now-1h"}}
 OLD_OOM = {"terminated": OOM["terminated"] | {"finishedAt": "now-25h"}}
+NO_CHART = delete("HelmChart", namespace="kube-system", name="rke2-coredns")
+DISABLE_COREDNS = '["server", "--disable", "rke2-coredns"]'
 CRASH = {"terminated": {"exitCode": 1, "startedAt": "now-70s", "finishedAt": "now-60s"}}
 REBOOT = {"terminated": {"exitCode": 255, "startedAt": "now-9d", "finishedAt": "now-60s"}}
 NO_PROXY = {"annotations": {"rke2.io/node-args": '["server","--disable-kube-proxy","true"]'}}
@@ -123,6 +125,13 @@ CASES = {
         "H19",
         "failed FAIL",
         put("HelmChart", "kube-system/a", status=condition("Failed", "True")),
+    ),
+    "no chart": ("H19", "missing FAIL", NO_CHART),
+    "all charts disabled": (
+        "H19",
+        "",
+        NO_CHART,
+        put("Node", "rke-cp01", {"annotations": {"rke2.io/node-args": DISABLE_COREDNS}}),
     ),
     "stuck installer": (
         "H19",

@@ -1,8 +1,10 @@
 # Everything here is normal on a working day, so `health` exits 0. Only the last part gives warnings.
+# A running drill is not included: it needs a second live run, which a scenario cannot describe.
 name: a busy cluster
 phase: g
 faults:
   - node-stranger: {name: rke-new01}
+  - file-on-host: {host: rke-cp01, path: /var/lib/rancher/rke2/server/db/snapshots/before-the-rotation, text: snapshot, mode: "0600"}
   # The lab shortens its timeouts for scenarios. A loaded machine needs the usual ones.
   - limit: {name: connect, value: 10}
   - limit: {name: command, value: 15}
@@ -102,7 +104,7 @@ objects:
         sync: {status: OutOfSync}
         health: {status: Progressing, lastTransitionTime: now-3m}
         operationState: {phase: Running, startedAt: now-1s}
-  # Warnings: three Applications, a CronJob, a namespace, a volume, and the node above.
+  # Warnings: three Applications, a CronJob, a namespace, a volume, a snapshot, and the node above.
   - {kind: Application, namespace: argocd, name: manual, merge: {spec: {}, status: {reconciledAt: now-1m, sync: {status: OutOfSync}, health: {status: Healthy}}}}
   - {kind: Application, namespace: argocd, name: paused, merge: {spec: {}, status: {reconciledAt: now-1m, sync: {status: Synced}, health: {status: Suspended}}}}
   - kind: Application
@@ -124,3 +126,15 @@ objects:
       status: {startTime: now-2h, conditions: [{type: Failed, status: "True"}]}
   - {kind: Namespace, name: old, merge: {metadata: {deletionTimestamp: now-3h}, status: {phase: Terminating}}}
   - {kind: PersistentVolume, name: released, merge: {spec: {persistentVolumeReclaimPolicy: Delete}, status: {phase: Released, lastPhaseTransitionTime: now-3h}}}
+  # The token was rotated. The newest snapshots use the current token, and an old one does not.
+  - {kind: ETCDSnapshotFile, labels: {etcd.rke2.cattle.io/snapshot-storage-node: rke-cp01}, merge: &current-token {metadata: {annotations: {etcd.rke2.cattle.io/snapshot-token-hash: bbbbbbbbbbbb}}}}
+  - {kind: ETCDSnapshotFile, labels: {etcd.rke2.cattle.io/snapshot-storage-node: rke-cp02}, merge: *current-token}
+  - {kind: ETCDSnapshotFile, labels: {etcd.rke2.cattle.io/snapshot-storage-node: rke-cp03}, merge: *current-token}
+  - kind: ETCDSnapshotFile
+    name: local-before-the-rotation
+    merge:
+      metadata:
+        labels: {etcd.rke2.cattle.io/snapshot-storage-node: rke-cp01}
+        annotations: {etcd.rke2.cattle.io/snapshot-token-hash: aaaaaaaaaaaa}
+      spec: {snapshotName: before-the-rotation, nodeName: rke-cp01, location: "file:///var/lib/rancher/rke2/server/db/snapshots/before-the-rotation"}
+      status: {size: "8", readyToUse: true, creationTime: now-2d}

@@ -32,7 +32,9 @@ if TYPE_CHECKING:
 
 HUBBLE_PORT: Final = 4244
 """TCP: the relay asks the agents for their flows there."""
-_PROBE_LINE = re.compile(r"(?P<address>[0-9.]{7,15}) (?P<rc>\d{1,3})(?: (?P<text>.*))?")
+_PROBE_LINE = re.compile(
+    r"(?P<address>[0-9.]{7,15}(?:/\d{1,5})?) (?P<rc>\d{1,3})(?: (?P<text>.*))?"
+)
 _TIMEOUT_STATUS: Final = "124"
 _MAX_LISTED_NODES: Final = 6
 _VXLAN_PORT: Final = 8472

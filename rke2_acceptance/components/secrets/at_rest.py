@@ -153,6 +153,15 @@ class SecretsAtRest(Observer):
         return parse_stdout(output, parse_secret_version)
 
     @query
+    def read_prefix(self, secret: SecretRef) -> Query[RawEtcdValue]:
+        """Return the first bytes of the stored value, which are empty if there is no Secret."""
+        return parse_stdout(
+            require_success((yield _build_raw_value_command(self.cluster, secret))),
+            parse_raw_etcd_value,
+            quote=False,
+        )
+
+    @query
     def stored_secret(self, secret: SecretRef) -> Query[StoredSecret]:
         """The beginning of its stored value, and what it was before and after that was read."""
         before = yield self.version.subquery(secret)

@@ -3,36 +3,47 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from rke2_acceptance.applylog.health.results import API_CAUSE, Level, Measurement, Urgency
+from rke2_acceptance.applylog.health.results import (
+    API_CAUSE,
+    Finding,
+    Level,
+    Measurement,
+    Urgency,
+    node_cause,
+)
+from rke2_acceptance.components.secrets.at_rest import SecretRef, SecretsAtRest, StorageFormat
 from rke2_acceptance.components.secrets.encryption import Encryption, check_encryption_enabled
-from rke2_acceptance.health.causes import etcd_member_cause
+from rke2_acceptance.health.causes import ETCD_QUORUM_CAUSE, etcd_member_cause
 from rke2_acceptance.health.queries import installation
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from rke2_acceptance.applylog.health.results import Finding
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.queries.requests import Request
+
+# RKE2 creates this Secret in every cluster, so it serves as a sample of what etcd stores.
+_SAMPLE: Final = SecretRef("kube-system", "rke2-serving")
 
 
 def list_requests(cluster: Cluster) -> Iterable[Request]:
     """Return the first requests of this check."""
     requests = [
         *Encryption.cluster_status.first_requests(cluster),
+        *SecretsAtRest.read_prefix.first_requests(cluster, _SAMPLE),
         *installation.list_settings_requests(cluster),
     ]
     return [installation.localize_request(cluster, request) for request in requests]
 
 
 def check_encryption(ctx: HealthContext) -> Iterator[Finding]:
-    """Yield what gate G.3 would find, but with each server's own provider."""
+    """Yield what gate G.3 would find, but with each server's own provider, and plaintext."""
     servers, providers = ctx.cluster.control_planes, {}
     for node in servers:
         # A server that cannot be reached has no status either, which is reported below.
@@ -52,3 +63,25 @@ def check_encryption(ctx: HealthContext) -> Iterator[Finding]:
     ):
         outages = (*finding.symptom_of, API_CAUSE, etcd_member_cause(finding.subject))
         yield replace(finding, symptom_of=outages if finding.level is Level.UNKNOWN else ())
+    if enabled == len(servers):
+        first = ctx.cluster.first_control_plane.name
+        outages = (API_CAUSE, ETCD_QUORUM_CAUSE, etcd_member_cause(first), node_cause(first))
+        yield from ctx.isolate(first, _check_sample(ctx), symptom_of=outages)
+
+
+def _check_sample(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield a finding if etcd stores a Secret as plaintext although encryption is enabled."""
+    if (
+        installation.query_localized(ctx, SecretsAtRest).read_prefix(_SAMPLE).storage_format
+        is StorageFormat.PLAIN
+    ):
+        first = ctx.cluster.first_control_plane.name
+        yield Finding(
+            "H29.plaintext",
+            "encryption",
+            f"encryption is enabled, but etcd stores {_SAMPLE} as plaintext",
+            urgency=Urgency.AT_RISK,
+            diagnose=(f"on {first}: sudo rke2 secrets-encrypt status",),
+            fix=("Take a snapshot, and then rotate the keys, which encrypts all data again.",),
+            cause="encryption",
+        )

@@ -15,6 +15,7 @@ from rke2_acceptance.health.api_findings import (
     seconds_since,
     workload_cause,
 )
+from rke2_acceptance.health.queries.nodes import KubeNode, get_nodes
 from rke2_acceptance.health.queries.objects import (
     Object,
     Reference,
@@ -86,7 +87,7 @@ class _CronJob(Object, frozen=True):
 
 def list_requests(cluster: Cluster) -> Iterable[Request]:
     """Return the first requests of these checks."""
-    return request_lists(cluster, HelmChart, _Job, _CronJob)
+    return request_lists(cluster, HelmChart, _Job, _CronJob, KubeNode)
 
 
 @needs_api
@@ -94,6 +95,14 @@ def check_charts(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the charts whose installation failed or is stuck. RKE2 itself does not report it."""
     charts = get_objects(ctx, HelmChart)
     ctx.record(Measurement("charts", len(charts)))
+    if not charts and not _is_coredns_disabled(ctx):
+        yield Finding(
+            "H19.missing",
+            "cluster",
+            "there is no HelmChart, although RKE2's bundled charts are not disabled",
+            expected="expected at least rke2-coredns",
+            diagnose=("kubectl -n kube-system get addons,helmcharts",),
+        )
     for chart in charts:
         if failure := chart.status.find("Failed", "True"):
             installer = f"{chart.metadata.namespace}/{_HELM_JOB_PREFIX}{chart.metadata.name}"
@@ -116,6 +125,13 @@ def check_charts(ctx: HealthContext) -> Iterator[Finding]:
                 diagnose=(logs,),
                 cause=workload_cause(job.metadata),
             )
+
+
+def _is_coredns_disabled(ctx: HealthContext) -> bool:
+    """Return whether a server disables rke2-coredns, as a cluster without any chart must."""
+    # The chart's name can only be the value of `--disable`, which also takes a list.
+    nodes = get_nodes(ctx).values()
+    return any("rke2-coredns" in argument for node in nodes for argument in node.arguments)
 
 
 @needs_api

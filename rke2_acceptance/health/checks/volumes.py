@@ -1,4 +1,4 @@
-"""H20: volumes are bound, attached and not full, and the Ceph driver is running."""
+"""H20: volumes are bound, attached and not full, and Ceph is reachable."""
 
 from __future__ import annotations
 
@@ -26,6 +26,7 @@ from rke2_acceptance.health.api_findings import (
     seconds_since,
     workload_cause,
 )
+from rke2_acceptance.health.checks.addons import ceph
 from rke2_acceptance.health.queries.nodes import KubeNode, query_kubelets
 from rke2_acceptance.health.queries.objects import (
     Object,
@@ -52,6 +53,7 @@ _DRIVER: Final = "ceph-csi-rbd"
 _DRIVER_CAUSES: Final = tuple(
     workload_cause(f"kube-system/{_DRIVER}-{part}") for part in ("provisioner", "nodeplugin")
 )
+_STORAGE_CAUSES: Final = (*_DRIVER_CAUSES, ceph.MONITORS_CAUSE)
 
 
 class _StorageClass(Object, frozen=True):
@@ -116,6 +118,7 @@ def list_requests(cluster: Cluster) -> Iterable[Request]:
         *request_lists(cluster, _StorageClass, _Claim, _Volume, _Attachment, KubeNode),
         request_list(cluster, PODS),
         *Components.csi.first_requests(cluster),
+        *ceph.list_requests(cluster),
     ]
 
 
@@ -132,7 +135,7 @@ def check_volumes(ctx: HealthContext) -> Iterator[Finding]:
             has_consumer = "volume.kubernetes.io/selected-node" in name.annotations
             is_overdue = has_consumer and has_lasted(ctx, f"{name} is being provisioned")
         if is_overdue or phase == "Lost":
-            fields = {"cause": f"claim {name}", "symptom_of": _DRIVER_CAUSES}
+            fields = {"cause": f"claim {name}", "symptom_of": _STORAGE_CAUSES}
             yield _report("H20.claim", "pvc", name, f"the claim is {phase}", **fields)
     for volume in get_objects(ctx, _Volume):
         yield from _check_volume(ctx, volume)
@@ -144,7 +147,7 @@ def check_volumes(ctx: HealthContext) -> Iterator[Finding]:
                 "volumeattachment",
                 attachment.metadata,
                 f"the volume cannot be {verb}: {error.message}",
-                symptom_of=(node_cause(attachment.spec.node_name), *_DRIVER_CAUSES),
+                symptom_of=(node_cause(attachment.spec.node_name), *_STORAGE_CAUSES),
             )
 
 
@@ -163,7 +166,7 @@ def _check_volume(ctx: HealthContext, volume: _Volume) -> Iterator[Finding]:
 
 @needs_api
 def check_ceph_driver(ctx: HealthContext) -> Iterator[Finding]:
-    """Yield what is wrong with the Ceph driver's pods, if the cluster uses that driver."""
+    """Yield the problems of the Ceph driver's pods and connections, if the cluster uses it."""
     pods = ctx.query(Components).csi().pods
     if not pods and all(
         c.provisioner != "rbd.csi.ceph.com" for c in get_objects(ctx, _StorageClass)
@@ -193,6 +196,10 @@ def check_ceph_driver(ctx: HealthContext) -> Iterator[Finding]:
             lambda: check_csi_pods_running(PodList(current), ctx.cluster),
             symptom_of=_DRIVER_CAUSES,
         )
+    users = {pod.node for pod in current}
+    yield from ctx.for_each_node(
+        (node for node in ctx.cluster.nodes if node.name in users), ceph.check_monitors
+    )
 
 
 @needs_api

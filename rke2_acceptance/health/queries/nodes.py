@@ -46,14 +46,19 @@ class KubeNode(Object, frozen=True):
         """Whether its Ready condition is true."""
         return self.status.find("Ready", "True") is not None
 
+    @property
+    def arguments(self) -> list[str]:
+        """The arguments that RKE2 was started with on it, including those from config.yaml."""
+        recorded = self.metadata.annotations.get("rke2.io/node-args", "[]")
+        return msgspec.json.decode(recorded, type=list[str])
+
     def has_role(self, role: str) -> bool:
         """Return whether it has the role `etcd` or `control-plane`."""
         return f"node-role.kubernetes.io/{role}" in self.metadata.labels
 
     def disables(self, component: str) -> bool:
         """Return whether RKE2 was started on it with the flag `--disable-<component>`."""
-        recorded = self.metadata.annotations.get("rke2.io/node-args", "[]")
-        arguments, flag = msgspec.json.decode(recorded, type=list[str]), f"--disable-{component}"
+        arguments, flag = self.arguments, f"--disable-{component}"
         return any(
             argument in {flag, f"{flag}=true"} and following != "false"
             for argument, following in zip(arguments, [*arguments[1:], ""], strict=False)

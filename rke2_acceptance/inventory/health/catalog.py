@@ -59,12 +59,12 @@ CHECKS: Final = (
     ),
     Check("H17", "pods", "pods", "crash-loop not-ready terminating restarts static-pod"),
     Check("H18", "leader-leases", "control_plane", "no-leader"),
-    Check("H19", "charts", "jobs", "failed incomplete"),
+    Check("H19", "charts", "jobs", "missing failed incomplete"),
     Check(
         "H20",
         "volumes",
         "volumes",
-        "claim volume released attachment driver ended-pod space inodes",
+        "claim volume released attachment driver monitors ended-pod space inodes",
     ),
     Check("H21", "webhooks", "control_plane", "no-endpoint ca-bundle"),
     Check("H22", "api-services", "control_plane", "unavailable"),
@@ -73,7 +73,8 @@ CHECKS: Final = (
         "H25",
         "cilium",
         "addons.cilium",
-        "missing error warning addresses identities pod-network probes-disabled",
+        "missing error warning addresses identities pod-network probes-disabled "
+        "other-cni node pod-cidr policies hubble-port",
     ),
     Check("H26", "hubble", "addons.cilium", "lost-events"),
     Check(
@@ -83,7 +84,7 @@ CHECKS: Final = (
         "not-installed missing stale deleting error warning unhealthy suspended out-of-sync "
         "sync-stuck sync-failed",
     ),
-    Check("H29", "secrets-encryption", "encryption", "encryption"),
+    Check("H29", "secrets-encryption", "encryption", "encryption plaintext"),
     Check("H30", "controllers", "workloads", "unavailable generation rollout misscheduled add-on"),
     Check("H31", "dns", "workloads", "no-endpoint"),
     Check("H32", "jobs", "jobs", "failed running cron-job"),

@@ -86,9 +86,7 @@ class ReversePathFilter(Observer):
         after = self.or_placeholder(lambda: _read_drop_count(second), placeholder=1)
         if after <= before:
             return RpFilterDrops(before, after, echoes)
-        took = self.or_placeholder(
-            (second.timestamp - first.at).total_seconds, self.cluster.limits.ping
-        )
+        took = self.or_placeholder((second.at - first.at).total_seconds, self.cluster.limits.ping)
         pause = max(1, ceil(took))
         command = f"sleep {pause} && {counter.command}"
         third = yield Uncached(HostCommand(counter.host, command, counter.limit + pause))

@@ -17,6 +17,7 @@ from rke2_acceptance.components.cilium import status as cli
 from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG, list_joined_nodes
 from rke2_acceptance.components.cilium.status import AGENT_DAEMONSET, CiliumStatus
 from rke2_acceptance.components.cilium.status_report import iter_error_messages
+from rke2_acceptance.health.checks.addons import cilium_network
 from rke2_acceptance.health.queries.cilium import (
     AgentStatus,
     CiliumCluster,
@@ -54,11 +55,17 @@ def list_requests(cluster: Cluster) -> Iterator[Request]:
     yield from CiliumCluster.system_pods.first_requests(cluster)
     yield from CiliumCluster.count_identities.first_requests(cluster)
     yield from CiliumCluster.probes.first_requests(cluster)
+    yield from cilium_network.list_requests(cluster)
 
 
 def check_cilium(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the findings about Cilium's components, addresses, identities and pod network."""
-    for check in (_check_status, _check_identities, _check_pod_network):
+    for check in (
+        _check_status,
+        _check_identities,
+        _check_pod_network,
+        cilium_network.check_network,
+    ):
         yield from ctx.isolate("cilium", check(ctx), symptom_of=_EXPLAINED_BY)
 
 

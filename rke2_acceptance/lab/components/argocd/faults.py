@@ -1,5 +1,8 @@
 """Faults of Argo CD: its repository, what it does about drift, its command line, its manifest."""
 
+from datetime import timedelta
+
+from rke2_acceptance.lab.api.builders import format_timestamp
 from rke2_acceptance.lab.components.argocd import gitops
 from rke2_acceptance.lab.components.argocd.manifest import ARGOCD_MANIFEST_PATH
 from rke2_acceptance.lab.components.preconditions.bastion import CHECKOUT_DIR
@@ -19,10 +22,18 @@ def inject_gitops_repository_state(
     message: str = "",
     cached: bool = False,
     dateless: bool = False,
+    noticed: bool = False,
 ) -> None:
-    """`cached`: even a hard refresh does not try it anew. `dateless`: nobody knows when it did."""
+    """`cached`: even a hard refresh does not try it anew. `dateless`: nobody knows when it did.
+
+    With `noticed`, the controller has failed to compare the Application since. On a real cluster
+    that happens within three minutes.
+    """
     world.gitops.connection_state = (state, message)
     world.gitops.connection_cached, world.gitops.omits_attempt_time = cached, dateless
+    if noticed:
+        error = {"type": "ComparisonError", "message": f"Failed to load target state: {message}"}
+        gitops.set_status(world, conditions=[error], sync={"status": "Unknown"})
 
 
 @fault("gitops-logged-out", "the operator's session with Argo CD is over")
@@ -33,8 +44,9 @@ def inject_gitops_logged_out(world: World) -> None:
 
 @fault("gitops-stalled", "Argo CD's controller compares nothing any more; its pod looks healthy")
 def inject_gitops_stalled(world: World) -> None:
-    """What the Application says is what it last wrote."""
+    """Leave the Application with the status that the controller wrote an hour ago."""
     world.gitops.reconciles = False
+    gitops.set_status(world, reconciledAt=format_timestamp(world.now() - timedelta(hours=1)))
 
 
 @fault("gitops-version", "client or server of Argo CD is of another version")

@@ -148,7 +148,7 @@ def add_tracked_configmap(world: World) -> None:
     item["data"] = {"region": "gra", "tier": "platform"}
     world.gitops.tracked_configmap = copy_json(item)
     world.objects.put(item)
-    _patch_application_status(world, resources=[_CONFIGMAP_RESOURCE | {"status": "Synced"}])
+    set_status(world, resources=[_CONFIGMAP_RESOURCE | {"status": "Synced"}])
 
 
 def _build_resource_statuses(world: World, status: str) -> list[KubeObject]:
@@ -164,6 +164,9 @@ def _build_resource_statuses(world: World, status: str) -> list[KubeObject]:
 def start_drift_detection(world: World) -> None:
     """Compare from now on."""
     world.objects.watch(partial(_on_object_changed, world))
+    # A scenario may have changed the ConfigMap before the controller began to watch it.
+    if world.gitops.tracked_configmap and world.gitops.reconciles and world.gitops.detects_drift:
+        _reconcile(world)
 
 
 def _on_object_changed(world: World, before: KubeObject | None, after: KubeObject | None) -> None:
@@ -187,7 +190,7 @@ def _build_desired_configmap(world: World, live: KubeObject) -> KubeObject:
 def _reconcile(world: World) -> None:
     if not _has_drifted(world):
         return
-    _patch_application_status(
+    set_status(
         world, resources=_build_resource_statuses(world, "OutOfSync"), sync={"status": "OutOfSync"}
     )
     if world.gitops.self_heals:
@@ -220,12 +223,13 @@ def _self_heal(world: World) -> None:
             },
         )
         world.gitops.has_new_commit = False
-    _patch_application_status(
+    set_status(
         world, resources=_build_resource_statuses(world, "Synced"), sync={"status": "Synced"}
     )
 
 
-def _patch_application_status(world: World, **status: object) -> None:
+def set_status(world: World, **status: object) -> None:
+    """Change these fields of the root Application's status."""
     _patch_application(world, {"status": status})
 
 

@@ -1,14 +1,18 @@
 """Faults of the way to Ceph, of the storage and its driver, and of Secrets as etcd keeps them."""
 
 from base64 import b64encode
+from collections.abc import Mapping
+from datetime import timedelta
 from functools import partial
 
+from rke2_acceptance.lab.api.builders import build_object, format_timestamp
 from rke2_acceptance.lab.components.ceph import network as ceph_lan
 from rke2_acceptance.lab.components.ceph import tofu_plan
-from rke2_acceptance.lab.components.ceph.storage import CSI_SECRET
+from rke2_acceptance.lab.components.ceph.storage import CSI_SECRET, STORAGE_CLASS
 from rke2_acceptance.lab.components.fault_helpers import register_simple_fault, require_choice
 from rke2_acceptance.lab.faults.registry import FaultError, fault
 from rke2_acceptance.lab.model import layout
+from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.world import World
 
 _STORAGE_FORMATS = ("aescbc", "empty", "json", "kms", "plaintext", "secretbox")
@@ -37,12 +41,6 @@ _register_network_fault(
 )
 _register_network_fault(
     "nat-everywhere", "the gateway masquerades on every interface", nat_everywhere=True
-)
-_register_storage_fault(
-    "volumes-not-provisioned", "claims stay Pending: Ceph does not answer", can_provision=False
-)
-_register_storage_fault(
-    "volumes-not-mounted", "no node can map an image: Bound is not mountable", can_mount=False
 )
 _register_storage_fault(
     "volumes-forget", "what was written to a volume is lost with the pod", loses_data=True
@@ -78,6 +76,41 @@ _register_storage_fault(
 )
 
 
+@fault("volumes-not-provisioned", "claims stay Pending: Ceph does not answer")
+def volumes_not_provisioned(world: World) -> None:
+    """Stop provisioning. A finished cluster also has a claim that has waited for an hour."""
+    world.storage.can_provision = False
+    spec = {"accessModes": ["ReadWriteOnce"], "storageClassName": STORAGE_CLASS}
+    _add_waiting(world, "PersistentVolumeClaim", spec, {})
+
+
+@fault("volumes-not-mounted", "no node can map an image: Bound is not mountable")
+def volumes_not_mounted(world: World) -> None:
+    """Stop mounting. A finished cluster also has a pod that has waited for an hour."""
+    world.storage.can_mount = False
+    mounts = [{"name": "data", "mountPath": "/data"}]
+    spec = {
+        "nodeName": (world.layout.workers or world.layout.control_planes)[0].name,
+        "containers": [{"name": "app", "image": "nginx:alpine", "volumeMounts": mounts}],
+        "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "database"}}],
+    }
+    since = format_timestamp(world.now() - timedelta(hours=1))
+    waiting = {"waiting": {"reason": "ContainerCreating"}}
+    status = {
+        "conditions": [{"type": "Ready", "status": "False", "lastTransitionTime": since}],
+        "containerStatuses": [{"name": "app", "ready": False, "restartCount": 0, "state": waiting}],
+    }
+    _add_waiting(world, "Pod", spec, status)
+
+
+def _add_waiting(world: World, kind: str, spec: object, status: Mapping[str, object]) -> None:
+    """Add the object default/database, which has been Pending for an hour, from phase G on."""
+    if world.phase.has_reached(Phase.G):
+        created, uid = world.now() - timedelta(hours=1), world.seed.derive_uuid(kind, "database")
+        item = build_object(kind, "default", "database", created, uid, labels={})
+        world.objects.put(item | {"spec": spec, "status": {"phase": "Pending", **status}})
+
+
 @fault("ceph-not-flipped", "the reviewed line does not switch the gateway's Ceph routing on yet")
 def inject_ceph_routing_disabled(world: World) -> None:
     """Nothing was made either."""
@@ -85,8 +118,11 @@ def inject_ceph_routing_disabled(world: World) -> None:
 
 
 @fault("ceph-address-claimed", "another machine answers ARP for the gateway's address")
-def inject_ceph_address_conflict(world: World, mac: str = "bc:24:11:66:66:66") -> None:
-    """It was not free."""
+def inject_ceph_address_conflict(
+    world: World, mac: str = "bc:24:11:66:66:66", *, wins: bool = False
+) -> None:
+    """Add a second owner of the address. If it `wins`, the monitors send their replies to it."""
+    world.ceph_lan.has_return_route &= not wins
     world.ceph_lan.conflicting_mac = mac
 
 

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
 from functools import partial
 
+from rke2_acceptance.lab.components.cilium.cilium import CILIUM_CONFIGMAP, SYSTEM_NAMESPACE
 from rke2_acceptance.lab.components.cilium.connectivity import CONNECTIVITY_TESTS
 from rke2_acceptance.lab.components.fault_helpers import register_simple_fault
 from rke2_acceptance.lab.faults.registry import FaultError, fault, require_host
@@ -103,7 +104,14 @@ def inject_network_policy_delay(world: World, seconds: float = 1.0) -> None:
     world.faults.policy_delay = float(seconds)
 
 
-register_simple_fault(
-    "faults", "policies-ignored", "nobody enforces NetworkPolicies", policy_delay=math.inf
-)
+@fault("policies-ignored", "nobody enforces NetworkPolicies")
+def policies_ignored(world: World) -> None:
+    """Turn policy enforcement off in Cilium's configuration."""
+    world.faults.policy_delay = math.inf
+    if world.objects.peek("ConfigMap", SYSTEM_NAMESPACE, CILIUM_CONFIGMAP):
+        world.objects.merge(
+            "ConfigMap", SYSTEM_NAMESPACE, CILIUM_CONFIGMAP, {"data": {"enable-policy": "never"}}
+        )
+
+
 register_simple_fault("flows", "flows-empty", "the agents count flows, and keep none", empty=True)

@@ -7,6 +7,7 @@ from typing import Any, Final
 from rke2_acceptance.lab.api import builders
 from rke2_acceptance.lab.api.objects import RESOURCE_TYPES
 from rke2_acceptance.lab.components.etcd.databases import SNAPSHOTS_DIR
+from rke2_acceptance.lab.components.secrets.kube_secret import build_secret, encode_base64
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.world import World
@@ -52,6 +53,9 @@ def set_up_steady_state(world: World) -> None:
         status=_build_condition_status("Available", "True"),
     )
     _put_object(world, "CiliumIdentity", "4711")
+    if world.phase.has_reached(Phase.G):
+        data = {"tls.key": encode_base64("lab-only-no-key-at-all")}
+        world.objects.put(build_secret(world, "kube-system", "rke2-serving", data))
 
 
 def populate_unlisted_node(world: World, name: str) -> None:

@@ -1,0 +1,62 @@
+"""Part of H20: the nodes that run the Ceph driver can reach Ceph's monitors."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.applylog.health.results import Finding, Level
+from rke2_acceptance.health.queries.ports import Ports
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from rke2_acceptance.health.context import HealthContext
+    from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.queries.requests import Request
+
+MONITORS_CAUSE: Final = "ceph monitors"
+
+
+def list_requests(cluster: Cluster) -> Iterator[Request]:
+    """Yield a probe for every node, because it is not yet known which nodes run the driver."""
+    if targets := _list_targets(cluster):
+        for node in cluster.nodes:
+            yield from Ports.find_closed.first_requests(
+                cluster, node.name, targets, cluster.limits.ceph_port
+            )
+
+
+def _list_targets(cluster: Cluster) -> tuple[str, ...]:
+    ceph = cluster.ceph
+    return tuple(f"{host}/{port}" for host in ceph.monitors for port in ceph.ports) if ceph else ()
+
+
+def check_monitors(ctx: HealthContext, node: Node) -> Iterator[Finding]:
+    """Yield a failure if the node reaches no monitor on some port, or a warning if only some.
+
+    Ceph's clients need only one monitor, and fall back to another one by themselves.
+    """
+    ceph, targets = ctx.cluster.ceph, _list_targets(ctx.cluster)
+    if ceph is None or not targets:
+        return
+    closed = ctx.query(Ports).find_closed(node.name, targets, ctx.limits.ceph_port)
+    if not closed:
+        return
+    blocked = [
+        str(port)
+        for port in ceph.ports
+        if all(f"{host}/{port}" in closed for host in ceph.monitors)
+    ]
+    first = next(iter(closed)).replace("/", " ")
+    yield Finding(
+        "H20.monitors",
+        node.name,
+        f"no Ceph monitor is reachable on port {' or '.join(blocked)}"
+        if blocked
+        else "some of the Ceph monitors are unreachable",
+        Level.FAIL if blocked else Level.WARN,
+        details=tuple(f"{target.replace('/', ':')}: {why}" for target, why in closed.items()),
+        diagnose=(f"on {node.name}: nc -vz -w {ctx.limits.ceph_port:g} {first}",),
+        fix=("Check the monitors, and the gateway's link, routes and rules for the Ceph network.",),
+        cause=MONITORS_CAUSE if blocked else "some ceph monitors",
+    )

@@ -1,0 +1,148 @@
+"""Part of H25: network problems that `cilium status` does not report."""
+
+from __future__ import annotations
+
+import re
+from ipaddress import IPv4Network, ip_network
+from itertools import pairwise
+from typing import TYPE_CHECKING, Any, ClassVar, Final
+
+import msgspec
+
+from rke2_acceptance.applylog.health.results import Finding, node_cause
+from rke2_acceptance.components.cilium.agents import OPERATOR_LOGS, SHOW_CILIUM_CONFIG
+from rke2_acceptance.components.cilium.ciliumnodes import POD_POOL_HINT
+from rke2_acceptance.components.cilium.lan import HUBBLE_PORT
+from rke2_acceptance.components.cilium.status import AGENT_DAEMONSET, RELAY_DEPLOYMENT
+from rke2_acceptance.health.queries.cilium import CiliumCluster, is_component_pod
+from rke2_acceptance.health.queries.objects import (
+    Object,
+    Struct,
+    decode,
+    get_objects,
+    request_lists,
+)
+from rke2_acceptance.health.queries.ports import Ports
+from rke2_acceptance.queries.kube import objects
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterator
+
+    from rke2_acceptance.health.context import HealthContext
+    from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.queries.requests import Request
+
+_CONFIG_PATH: Final = "/api/v1/namespaces/kube-system/configmaps/cilium-config"
+# Multus and kube-router are left out, because they are commonly run together with Cilium.
+_OTHER_CNI: Final = re.compile(r"\b(canal|flannel|calico-node|weave-net|antrea-agent|kube-ovn)\b")
+
+
+class _DaemonSet(Object, frozen=True):
+    path: ClassVar[str] = "/apis/apps/v1/daemonsets"
+
+
+class _Ipam(Struct, frozen=True):
+    pod_cidrs: tuple[str, ...] = msgspec.field(name="podCIDRs", default=())
+
+
+class _Spec(Struct, frozen=True):
+    ipam: _Ipam = _Ipam()
+
+
+class _CiliumNode(Object, frozen=True):
+    path: ClassVar[str] = "/apis/cilium.io/v2/ciliumnodes"
+    spec: _Spec = _Spec()
+
+
+class _ConfigMap(Struct, frozen=True):
+    data: dict[str, str]
+
+
+def list_requests(cluster: Cluster) -> Iterator[Request]:
+    """Yield the first requests of this part."""
+    yield from request_lists(cluster, _DaemonSet, _CiliumNode)
+    yield objects.build_list_request(cluster, _CONFIG_PATH)
+    for source in _list_probing_nodes(cluster):
+        targets = tuple(_list_hubble_targets(cluster, source))
+        yield from Ports.find_closed.first_requests(
+            cluster, source.name, targets, cluster.limits.connect
+        )
+
+
+def check_network(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the problems of nodes whose agent is Ready, and of Cilium's configuration."""
+    pods = [pod for pod in ctx.query(CiliumCluster).system_pods().values() if pod.healthy]
+    if not (nodes := {pod.node for pod in pods if is_component_pod(AGENT_DAEMONSET, pod)}):
+        # Without any Ready agent, `cilium status` has already reported the cause.
+        return
+    yield from _check_other_cni(ctx)
+    yield from _check_pod_cidrs(ctx, nodes)
+    yield from _check_policy_enforcement(ctx)
+    if any(is_component_pod(RELAY_DEPLOYMENT, pod) for pod in pods):
+        yield from ctx.for_each_node(
+            _list_probing_nodes(ctx.cluster), lambda _, node: _check_hubble_port(ctx, node, nodes)
+        )
+
+
+def _check_other_cni(ctx: HealthContext) -> Iterator[Finding]:
+    for name in (daemon_set.metadata for daemon_set in get_objects(ctx, _DaemonSet)):
+        if _OTHER_CNI.search(name.name):
+            message = "this DaemonSet is a second CNI, which conflicts with Cilium"
+            yield _report("other-cni", str(name), message, name.kubectl("describe", "daemonset"))
+
+
+def _check_pod_cidrs(ctx: HealthContext, nodes: Collection[str]) -> Iterator[Finding]:
+    cidrs = {item.metadata.name: item.spec.ipam.pod_cidrs for item in get_objects(ctx, _CiliumNode)}
+    for node in sorted(set(nodes) - cidrs.keys()):
+        message = "the node has no CiliumNode, so other nodes have no route to its pods"
+        yield _report("node", node, message, OPERATOR_LOGS, symptom_of=(node_cause(node),))
+    networks = sorted(
+        (network, node)
+        for node in cidrs.keys() & nodes
+        for network in map(ip_network, cidrs[node])
+        if isinstance(network, IPv4Network)
+    )
+    for network, node in networks:
+        if not network.subnet_of(pods := ctx.cluster.network.pods):
+            message = f"Cilium gives its pods addresses from {network}, which is outside {pods}"
+            yield _report("pod-cidr", node, message, POD_POOL_HINT, cause="cilium pool")
+    for (first, owner), (second, node) in pairwise(networks):
+        if first.overlaps(second):
+            message = f"its pod CIDR {second} overlaps {first} of {owner}"
+            yield _report("pod-cidr", node, message, OPERATOR_LOGS)
+
+
+def _check_policy_enforcement(ctx: HealthContext) -> Iterator[Finding]:
+    (answer,) = ctx.client.send([objects.build_list_request(ctx.cluster, _CONFIG_PATH)]).values()
+    config = objects.parse_response(answer, lambda text: decode(text, _ConfigMap)).data
+    if config.get("enable-policy") == "never":
+        message = "NetworkPolicies are not enforced, because `enable-policy` is `never`"
+        yield _report("policies", "cilium", message, f"{SHOW_CILIUM_CONFIG} | grep enable-policy")
+
+
+def _list_probing_nodes(cluster: Cluster) -> tuple[Node, ...]:
+    """Return two nodes, so that every node is probed from another one at a linear cost."""
+    return tuple(cluster.nodes[:2]) if len(cluster.nodes) > 1 else ()
+
+
+def _list_hubble_targets(cluster: Cluster, source: Node) -> dict[str, str]:
+    """Return the names of the nodes that this node probes, by `address/port`."""
+    first, *others = cluster.nodes
+    return {f"{n.address}/{HUBBLE_PORT}": n.name for n in (others if source == first else [first])}
+
+
+def _check_hubble_port(
+    ctx: HealthContext, source: Node, nodes: Collection[str]
+) -> Iterator[Finding]:
+    targets = _list_hubble_targets(ctx.cluster, source)
+    closed = ctx.query(Ports).find_closed(source.name, tuple(targets), ctx.limits.connect)
+    for target, why in closed.items():
+        if (node := targets[target]) in nodes:
+            message = f"Hubble's port {HUBBLE_PORT} is unreachable from {source.name}: {why}"
+            diagnose = f"on {source.name}: nc -vz -w 3 {target.replace('/', ' ')}"
+            yield _report("hubble-port", node, message, diagnose, symptom_of=(node_cause(node),))
+
+
+def _report(kind: str, subject: str, message: str, diagnose: str, **fields: Any) -> Finding:
+    fields |= {"diagnose": (diagnose,), "waivable_as": (("H25", "cilium"),)}
+    return Finding(f"H25.{kind}", subject, message, **fields)

@@ -73,6 +73,7 @@ class Finding(str):  # noqa: SLOT000
     expected: str
     hint: str
     cause: str
+    code: str
     details: tuple[str, ...]
 
     def __new__(
@@ -83,6 +84,7 @@ class Finding(str):  # noqa: SLOT000
         expected: str = "",
         hint: str = "",
         cause: str = "",
+        code: str = "",
         details: Iterable[str] = (),
     ) -> Self:
         """Of a `observed` that is a finding itself, the parts that are not given are kept."""
@@ -91,6 +93,7 @@ class Finding(str):  # noqa: SLOT000
             "expected": expected,
             "hint": hint,
             "cause": cause,
+            "code": code,
             "details": tuple(details),
         }
         kept = (

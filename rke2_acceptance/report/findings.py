@@ -32,7 +32,13 @@ class OmittedRow(str):  # noqa: SLOT000
         return row
 
 
-_LOG_KEYS = {"observed": "seen", "where": "where", "expected": "right", "cause": "cause"}
+_LOG_KEYS = {
+    "observed": "seen",
+    "where": "where",
+    "expected": "right",
+    "cause": "cause",
+    "code": "code",
+}
 
 
 def get_record_findings(record: GateRecord) -> list[Finding]:

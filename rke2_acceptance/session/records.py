@@ -91,6 +91,7 @@ def _serialize_finding(finding: Finding) -> dict[str, Any]:
         look=finding.hint,
         hint_label=get_hint_label(finding.hint) if finding.hint else "",
         cause=finding.cause,
+        code=str(finding.code),
         rows=finding.details[:_MAX_LOGGED_ITEMS],
         seen=finding.observed,
     )

@@ -1,0 +1,22 @@
+"""Codes for the findings that the suite itself reacts to, so that it never depends on their text."""
+
+from enum import StrEnum
+
+
+class FindingCode(StrEnum):
+    """What a finding means to the suite. The values are stored in the apply log."""
+
+    SKIPPED = "skipped"
+    """The test skipped itself, so it said nothing about the cluster."""
+    NO_RESTORE = "no-restore"
+    """The gate checks the state after a restore, and the log has no restore."""
+    PREREQUISITE = "prerequisite"
+    """The gate is blocked only because earlier gates have not passed."""
+    SIGN_OFF_REQUIRED = "sign-off-required"
+    """The gate needs an attestation, and none was given."""
+    ATTESTATION_REJECTED = "attestation-rejected"
+    """The attestation that was given does not say what the gate needs."""
+    NOT_AUTHORIZED = "not-authorized"
+    """The gate is a drill, and `--authorize` was not given."""
+    LOCKED = "locked"
+    """Another run's lock or a latch forbids the drill."""

@@ -82,17 +82,19 @@ def _accept_keywords(owner: Any, name: str, keywords: Mapping[str, str | None]) 
     """Replace a function with one that also accepts its old keyword arguments."""
     member = inspect.getattr_static(owner, name)
     if isinstance(member, classmethod | staticmethod):
-        setattr(owner, name, type(member)(_with_keywords(member.__func__, keywords)))
+        setattr(owner, name, type(member)(accept_old_keywords(member.__func__, keywords)))
     elif hasattr(member, "method"):
         # This is a `@question`. Its signature decides what goes into a batch, so it must stay.
-        member.method = _with_keywords(member.method, keywords, in_signature=False)
+        member.method = accept_old_keywords(member.method, keywords, in_signature=False)
     else:
-        setattr(owner, name, _with_keywords(member, keywords))
+        setattr(owner, name, accept_old_keywords(member, keywords))
 
 
-def _with_keywords(
+def accept_old_keywords(
     function: Callable[..., Any], keywords: Mapping[str, str | None], *, in_signature: bool = True
 ) -> Callable[..., Any]:
+    """Return a function that also accepts the old names of its keyword arguments."""
+
     @wraps(function)
     def call(*args: Any, **kwargs: Any) -> Any:
         __tracebackhide__ = True

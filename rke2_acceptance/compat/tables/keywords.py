@@ -3,6 +3,7 @@
 from typing import Final
 
 KEYWORDS: Final[dict[str, dict[str, str | None]]] = {
+    "compat.adapters.health:Look.__init__": {"asker": "client"},
     "components.argocd.application:Application.__init__": {
         "read": "read_interval",
         "requested": "sync_requested",
@@ -48,7 +49,10 @@ KEYWORDS: Final[dict[str, dict[str, str | None]]] = {
         "stated": "get_statement",
         "tell": "notify",
     },
-    "components.secrets.probe_secret:ProbeSecret.__init__": {"asker": "client"},
+    "components.secrets.probe_secret:ProbeSecret.__init__": {
+        "_made": "_may_exist",
+        "asker": "client",
+    },
     "components.vip.failover:VipFailover.__init__": {"scene": "context"},
     "components.vip.keepalived_syntax:ConfigStatement.__init__": {"words": "tokens"},
     "components.vip.vip:VipStatus.__init__": {"standings": "nodes"},
@@ -61,7 +65,22 @@ KEYWORDS: Final[dict[str, dict[str, str | None]]] = {
     "drills.availability.allowance:check_api_availability": {"begin": "fault_time"},
     "drills.availability.gaps:SlotState.__init__": {"known": "completed_at"},
     "drills.availability.monitor:AvailabilityMonitor.__init__": {"make": "create_sampler"},
-    "drills.context:DrillContext.__init__": {"untold": "pending_message"},
+    "drills.context:DrillContext.__init__": {
+        "_fires": "_undo_deadlines",
+        "_made": "_step_units",
+        "_numbers": "_step_numbers",
+        "_recovers_until": "_recovery_deadline",
+        "asker": "client",
+        "deviate": "record_deviation",
+        "flags": "locks",
+        "forget": "clear_cache",
+        "note": "add_note",
+        "on_interrupt": "interrupt_message",
+        "pending": "get_pending_signal",
+        "say": "show_progress",
+        "show": "show_line",
+        "untold": "pending_message",
+    },
     "drills.context:DrillContext.arm": {"said": "message"},
     "drills.context:DrillContext.change": {"again": "is_retry"},
     "drills.context:DrillContext.remove_step_units": {"patience": "timeout"},
@@ -124,7 +143,12 @@ KEYWORDS: Final[dict[str, dict[str, str | None]]] = {
     "queries.query:run_query": {"anew": "refresh"},
     "queries.settling:WaitPolicy.__init__": {"holds": "stable_for"},
     "sandbox.dry_run:DryRunSandbox.poll_last_result": {"what": "description"},
-    "sandbox.sandbox:Sandbox.__init__": {"asker": "client", "forget": "clear_cache"},
+    "sandbox.sandbox:Sandbox.__init__": {
+        "_adopted": "_adoptions",
+        "_space": "_created_namespace",
+        "asker": "client",
+        "forget": "clear_cache",
+    },
     "sandbox.sandbox:Sandbox.build_idle_pod_spec": {"on": "node_selector"},
     "sandbox.sandbox:Sandbox.poll_last_result": {"what": "description"},
 }

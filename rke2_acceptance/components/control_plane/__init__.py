@@ -1,1 +1,1 @@
-"""The control planes together: their health, and the drill that stops one."""
+"""The health of the control plane, and the drill that stops one of its servers."""

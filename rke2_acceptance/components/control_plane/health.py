@@ -1,4 +1,4 @@
-"""What must be true of the control planes before a drill, and again after it."""
+"""The health check of the control plane that runs before and after a drill."""
 
 from __future__ import annotations
 
@@ -18,15 +18,19 @@ if TYPE_CHECKING:
 
 
 def check_control_plane_health(cluster: Cluster, client: Client) -> Findings:
-    """What speaks against quorum, one right holder, keepalived everywhere and a ready API."""
+    """Return findings about etcd quorum, the VIP's holder, keepalived and API readiness.
+
+    Every server must have a voting etcd member and a running keepalived, the preferred server alone
+    must hold the VIP, and the API must be ready through the VIP.
+    """
     units = Units(cluster, client)
 
-    def keepalived(node: Node) -> Findings:
+    def check_keepalived(node: Node) -> Findings:
         return check_unit_running(units.keepalived(node), node.name)
 
     return check_all(
         lambda: check_etcd_voter_on_every_server(Etcd(cluster, client).membership(), cluster),
         lambda: check_vip_on_preferred_server(Vip(cluster, client).status(), cluster),
-        *((lambda node=node: keepalived(node)) for node in cluster.control_planes),
+        *((lambda node=node: check_keepalived(node)) for node in cluster.control_planes),
         lambda: check_api_ready(Api(cluster, client).readyz_through_vip()),
     )

@@ -1,4 +1,4 @@
-"""What is mounted on a node, to find volumes that must not lose their server (design, Drills)."""
+"""Queries of a node's mounts, to find volumes that stopping its containers would break."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.inventory.text import format_count
-from rke2_acceptance.queries.findings import Finding, Findings
+from rke2_acceptance.queries.findings import Finding, Findings, Fix
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.results import ParseError, excerpt, parse_stdout, require_success
 
@@ -33,24 +33,24 @@ class Mount:
 
 @dataclass(frozen=True, slots=True)
 class NodeMounts:
-    """A node's mounts, in the kernel's order."""
+    """The mounts of one node, in the order in which the kernel lists them."""
 
     node: str
     mounts: tuple[Mount, ...]
 
 
 class Mounts(Observer):
-    """The mounts of nodes."""
+    """Queries of the file systems that are mounted on nodes."""
 
     @query
     def for_node(self, node: Node) -> Query[NodeMounts]:
-        """Everything mounted on that node."""
-        answer = yield self.command_on(node.name, "cat /proc/mounts")
-        return NodeMounts(node.name, parse_stdout(require_success(answer), parse_mounts))
+        """Return every file system that is mounted on the node."""
+        result = yield self.command_on(node.name, "cat /proc/mounts")
+        return NodeMounts(node.name, parse_stdout(require_success(result), parse_mounts))
 
 
 def parse_mounts(text: str) -> tuple[Mount, ...]:
-    """`/proc/mounts`."""
+    """Parse the contents of `/proc/mounts`."""
     mounts = tuple(_parse_mount_line(line) for line in text.splitlines())
     if not any(mount.target == "/" for mount in mounts):
         raise ParseError("no root file system")
@@ -60,21 +60,31 @@ def parse_mounts(text: str) -> tuple[Mount, ...]:
 def _parse_mount_line(line: str) -> Mount:
     parts = line.split(" ")
     if len(parts) != 6 or not all(parts):
-        raise ParseError("a line is not six fields")
+        raise ParseError("a line does not have six fields")
     return Mount(
         *(_OCTAL_ESCAPE.sub(lambda octal: chr(int(octal[1], 8)), part) for part in parts[:3])
     )
 
 
 def check_no_volumes_mounted(node_mounts: NodeMounts) -> Findings:
-    """No CSI, RBD or CephFS volume is mounted: `rke2-killall.sh` would tear it from its pod."""
-    rows = [
-        excerpt(f"{each.source} on {each.target}")
-        for each in node_mounts.mounts
-        if _VOLUME_DEVICE_PATTERN.match(each.source)
-        or _VOLUME_MOUNT_POINT_PATTERN.search(each.target)
-        or each.kind in _CEPH_FILESYSTEM_TYPES
+    """Return a finding if a CSI, RBD or CephFS volume is mounted on the node.
+
+    `rke2-killall.sh` would unmount such a volume from under its pod.
+    """
+    volumes = [
+        excerpt(f"{mount.source} on {mount.target}")
+        for mount in node_mounts.mounts
+        if _VOLUME_DEVICE_PATTERN.match(mount.source)
+        or _VOLUME_MOUNT_POINT_PATTERN.search(mount.target)
+        or mount.kind in _CEPH_FILESYSTEM_TYPES
     ]
-    seen = f"rke2-killall.sh is not run on a node with {format_count(len(rows), 'volume')} mounted"
-    look = f"move the pods that use them off {node_mounts.node}"
-    return (Finding(seen, where=node_mounts.node, details=rows[:5], hint=look),) if rows else ()
+    observed = (
+        f"refusing to run rke2-killall.sh on a node with {format_count(len(volumes), 'volume')} "
+        f"mounted"
+    )
+    hint = Fix(f"move the pods that use them off {node_mounts.node}")
+    return (
+        (Finding(observed, where=node_mounts.node, details=volumes[:5], hint=hint),)
+        if volumes
+        else ()
+    )

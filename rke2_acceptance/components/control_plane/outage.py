@@ -1,4 +1,4 @@
-"""C.6 and F6-2: one control plane is taken away, and the API through the VIP survives."""
+"""The drill that stops one server and checks that the API stays available (C.6, F6-2)."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ _KILLALL_SCRIPT = "/usr/local/bin/rke2-killall.sh"
 
 
 def build_server_stop_steps(node: Node, cluster: Cluster) -> list[Step]:
-    """The changes that take a server away, by the inventory's stop method."""
+    """Return the steps that stop a server, using the inventory's `stop_method`."""
     limit = cluster.limits.server_stop
     steps = [Step("stop rke2-server", node, f"systemctl stop {RKE2_SERVER_UNIT}", limit)]
     if cluster.stop_method is StopMethod.KILLALL:
@@ -52,25 +52,30 @@ def build_server_stop_steps(node: Node, cluster: Cluster) -> list[Step]:
 
 
 def build_server_start_step(node: Node, cluster: Cluster) -> Step:
-    """The change that starts a server; its start is waited for apart."""
+    """Return the step that starts a server without waiting for it to come up."""
     argv = f"systemctl --no-block start {RKE2_SERVER_UNIT}"
     return Step("start rke2-server", node, argv, cluster.limits.command)
 
 
 def check_killall_is_safe(node: Node, cluster: Cluster, client: Client) -> Findings:
-    """The volumes that forbid this stop method: killall would tear them from their pods."""
+    """Return a finding if the stop method is `killall` and the node has volumes mounted.
+
+    The script would unmount them from under their pods.
+    """
     if cluster.stop_method is not StopMethod.KILLALL:
         return ()
     return check_no_volumes_mounted(Mounts(cluster, client).for_node(node))
 
 
 class ControlPlaneOutage(Drill):
-    """Runbook, gate C: on one CP that does not own the VIP, stop rke2-server; readyz through the
-    VIP must still be ok and the member list still names three; start it again.
+    """The drill that stops rke2-server on one control-plane node and starts it again.
+
+    The runbook's gate C asks for a node that does not hold the VIP. While it is down, `/readyz`
+    through the VIP must still be ok and the etcd member list must still have three members.
 
     Args:
-        name: the control plane to take away (F6-2); else the first that does not own the VIP.
-    """  # noqa: D205
+        name: The node to stop (F6-2). The default is the first one that does not hold the VIP.
+    """
 
     def __init__(self, context: DrillContext, name: str | None = None) -> None:
         super().__init__(context)
@@ -82,12 +87,12 @@ class ControlPlaneOutage(Drill):
         self.target: Node
 
     def prepare(self) -> Node:
-        """The control plane to take away, once quorum, ports and volumes allow it."""
+        """Choose and return the node to stop, after checking quorum, ports and volumes."""
         cluster = self.context.cluster
-        named = [node for node in cluster.control_planes if node.name == self.target_name]
+        requested = [node for node in cluster.control_planes if node.name == self.target_name]
         self.target = (
-            named[0]
-            if named
+            requested[0]
+            if requested
             else self.context.or_placeholder(
                 self._find_node_without_vip, make_placeholder_node("target")
             )
@@ -96,13 +101,13 @@ class ControlPlaneOutage(Drill):
             lambda: check_etcd_tolerates_member_loss(self.etcd.membership(), cluster),
             lambda: check_server_ports_open(self.ports.for_node(self.target)),
             lambda: check_killall_is_safe(self.target, cluster, self.context.client),
-            failure_message="the drill is not begun",
+            failure_message="the drill was not started",
         )
         name = self.target.name
         self.messages = DrillMessages(
-            survived=f"the API answers through the VIP without {name}",
+            survived=f"the API is available through the VIP without {name}",
             undone=f"rke2-server runs on {name}, {self.recovered_message}",
-            undo_failed=f"rke2-server is not seen back in the cluster on {name}",
+            undo_failed=f"could not confirm that rke2-server on {name} rejoined the cluster",
         )
         return self.target
 
@@ -113,38 +118,42 @@ class ControlPlaneOutage(Drill):
 
     @property
     def deviation(self) -> str | None:
-        """With `stop_method: killall` more is run than the runbook's command."""
+        """Return how `stop_method: killall` deviates from the runbook, or None without it."""
         if self.context.cluster.stop_method is StopMethod.KILLALL:
             return f"{KILL_MODE_EXPLANATION}; so {_KILLALL_SCRIPT} is run after it"
         return None
 
     def undo(self) -> Undo:
-        """Starts rke2-server again on the target."""
+        """Return the undo that starts rke2-server on the target again."""
         return self.undo_by_starting(
             RKE2_SERVER_UNIT, self.target, self.context.cluster.limits.undo_outage
         )
 
     def fault_steps(self) -> Sequence[Step]:
-        """The server stops, as the inventory says."""
+        """Return the steps that stop the target's server with the inventory's stop method."""
         return build_server_stop_steps(self.target, self.context.cluster)
 
     def recovery_steps(self) -> Sequence[Step]:
-        """The server starts."""
+        """Return the step that starts the target's server."""
         return [build_server_start_step(self.target, self.context.cluster)]
 
     def confirm_fault(self) -> str:
-        """2379 and 6443 of the target refuse, and nothing listens there any more."""
+        """Wait until the target's etcd and API ports are closed, and return a summary."""
         self.context.wait_until_passes(
             lambda: check_server_ports_closed(self.ports.for_node(self.target)),
-            f"etcd and API of {self.target.name} are gone",
+            f"etcd and the API server on {self.target.name} are down",
             within=self.context.cluster.limits.server_stop,
         )
-        return f"2379 and 6443 of {self.target.name} refuse, and nothing listens there"
+        return f"2379 and 6443 of {self.target.name} refuse connections, and nothing listens there"
 
     def check_during_fault(self) -> Findings:
-        """The API goes on through the VIP, and the others still name every member."""
+        """Watch the outage, then return findings about the API, the members and the ports.
+
+        The API must be ready through the VIP, the other servers must still list every etcd member,
+        and the target's ports must still be closed.
+        """
         limits = self.context.cluster.limits
-        self.context.pause(limits.outage_watch, f"{self.target.name} is away, the API is watched")
+        self.context.pause(limits.outage_watch, f"{self.target.name} is down; watching the API")
         self.context.clear_cache()
         return check_all(
             lambda: check_api_ready(self.api.readyz_through_vip()),
@@ -153,19 +162,22 @@ class ControlPlaneOutage(Drill):
         )
 
     def _check_member_count(self) -> Findings:
-        wanted = len(self.context.cluster.control_planes)
-        views = [v for v in self.etcd.membership().views if v.node != self.target.name]
+        """Return a finding for each other server that lists a wrong number of etcd members."""
+        expected_count = len(self.context.cluster.control_planes)
+        views = [view for view in self.etcd.membership().views if view.node != self.target.name]
         finding = partial(
-            Finding, expected=f"must be {wanted}", hint="tell the lead; remove no member"
+            Finding,
+            expected=f"expected {expected_count}",
+            hint="tell the lead; do not remove a member",
         )
         return tuple(
             finding(f"etcd lists {count} members", where=view.node)
             for view in views
-            if (count := len(require_known(view.member_list).members)) != wanted
+            if (count := len(require_known(view.member_list).members)) != expected_count
         )
 
     def wait_for_recovery(self) -> None:
-        """The target votes and has caught up; keepalived and VIP are as before."""
+        """Wait until the target has rejoined etcd and keepalived and the VIP are as before."""
         limits = self.context.cluster.limits
         self.context.wait_until_passes(
             lambda: check_all(self.check_health, self._check_target_rejoined),
@@ -174,6 +186,10 @@ class ControlPlaneOutage(Drill):
         )
 
     def _check_target_rejoined(self) -> Findings:
+        """Return findings unless the target's ports are open and etcd has caught up.
+
+        Every server must also report that it is a voting member.
+        """
         cluster = self.context.cluster
         return check_all(
             lambda: check_server_ports_open(self.ports.for_node(self.target)),
@@ -184,7 +200,7 @@ class ControlPlaneOutage(Drill):
         )
 
     def allowances(self, fault: float, recovery: float) -> Sequence[AllowedGap]:
-        """At most one gap, at the beginning."""
+        """Return the one API outage that is allowed, which begins when the server stops."""
         del recovery
         limits = self.context.cluster.limits
         cause = f"the stop of {self.target.name}"

@@ -1,1 +1,1 @@
-"""The real restore (F6-3): preflight, reset, rejoin, the journals after it."""
+"""The etcd restore drill (F6-3): preflight checks, reset, rejoin and journal checks."""

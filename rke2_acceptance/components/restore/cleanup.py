@@ -1,4 +1,4 @@
-"""After F6-2R: what the restore left for safety is removed, by its exact name and only that."""
+"""Removal, by exact name, of what the restore kept as a precaution. It follows F6-2R."""
 
 from __future__ import annotations
 
@@ -21,10 +21,11 @@ _OLD_DATABASE_PATH = re.compile(rf"{re.escape(SERVER_DB_DIR)}\.before-[A-Za-z0-9
 
 
 def clean_up_after_restore(context: DrillContext) -> None:
-    """Remove the peers' old databases, both markers, and the reset's unit.
+    """Remove the peers' old databases, both markers and the reset's systemd unit.
 
     Raises:
-        InconclusiveError: something may still be there; the restore itself is proved already.
+        InconclusiveError: Something may not have been removed. The restore itself is already
+            verified.
     """
     for peer in context.cluster.control_planes[1:]:
         context.change_all(list(_build_removal_steps(context, peer)))
@@ -35,11 +36,12 @@ def clean_up_after_restore(context: DrillContext) -> None:
 
 
 def _build_removal_steps(context: DrillContext, peer: Node) -> Iterator[Step]:
+    """Yield a step that deletes each old database directory that is found on the peer."""
     limit = context.cluster.limits.command
-    folder, _, name = SERVER_DB_DIR.rpartition("/")
+    directory, _, name = SERVER_DB_DIR.rpartition("/")
     request = HostCommand(
-        peer.name, f"sudo -n find {folder} -maxdepth 1 -name '{name}.before-*'", limit
+        peer.name, f"sudo -n find {directory} -maxdepth 1 -name '{name}.before-*'", limit
     )
-    found = context.read_stdout(request, placeholder=f"{SERVER_DB_DIR}.before-{context.run}")
-    for path in filter(_OLD_DATABASE_PATH.fullmatch, found.split("\n")):
+    listing = context.read_stdout(request, placeholder=f"{SERVER_DB_DIR}.before-{context.run}")
+    for path in filter(_OLD_DATABASE_PATH.fullmatch, listing.split("\n")):
         yield Step("remove the old database", peer, f"rm -rf {path}", limit, display_text="")

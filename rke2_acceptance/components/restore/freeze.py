@@ -1,4 +1,7 @@
-"""FREEZE: after a reset began, trouble means start nothing, kill nothing, latch, and tell."""
+"""FREEZE: the response to any error after the cluster reset has begun.
+
+Nothing is started or killed. The latch blocks other drills, and the operator is told the state.
+"""
 
 from __future__ import annotations
 
@@ -25,19 +28,19 @@ if TYPE_CHECKING:
 _FROZEN_HEADING = "FROZEN, touch nothing, do NOT retry"
 _RECOVERY_HINT = (
     "the runbook's recovery options (F6-3, 'Only documented, version-supported recovery', 1 to 4) "
-    "are the lead's decision; a normal start can come up as an empty cluster that says ok"
+    "are the lead's decision; a normal start can bring up an empty cluster that reports ok"
 )
 
 
 class FreezeOnError:
-    """Inside, whatever goes wrong freezes the cluster as it is.
+    """A context manager that leaves the cluster untouched (FROZEN) if its block raises.
 
-    The latch on the bastion is set before, so that it is there even if this process is killed; the
-    mark on the control plane is set by the reset's own unit.
+    The latch on the bastion is set beforehand, so that it exists even if this process is killed.
+    The mark on the server is set by the reset's own systemd unit.
 
     Attributes:
-        remaining_steps: the steps of the procedure that were not done, for the message.
-        latched: the latch on the bastion was set.
+        remaining_steps: The steps of the procedure that have not been done, for the error message.
+        latched: Whether the latch on the bastion was set.
     """
 
     def __init__(self, context: DrillContext, node: Node) -> None:
@@ -47,72 +50,79 @@ class FreezeOnError:
         self.latched = False
 
     def latch(self) -> None:
-        """Forbid every other drill before the reset begins.
+        """Set the latch on the bastion, which blocks all other drills, before the reset begins.
 
         Raises:
-            InconclusiveError: it could not be set, or not be recorded; then there is no reset.
+            InconclusiveError: The latch could not be set or logged. The reset must not run then.
         """
         context, host = self._context, self._context.cluster.bastion.name
-        why = f"{context.gate} of run {context.run} has not ended"
-        context.announce("latch", host, why=why)
+        reason = f"{context.gate} of run {context.run} has not ended"
+        context.announce("latch", host, why=reason)
         self.latched = True
-        context.locks.set_latch(why)
+        context.locks.set_latch(reason)
         context.log("latch", state="done", host=host)
 
     def unlatch(self) -> None:
-        """The cluster is whole: take the latch away."""
+        """Clear the latch if it was set. Call this once the cluster has recovered."""
         if self.latched:
             self._context.locks.clear_latch()
             self._context.log("latch", host=self._context.cluster.bastion.name, state="cleared")
 
     def __enter__(self) -> Self:
-        """From here on nothing is undone."""
+        """Enter the part of the restore in which nothing is undone."""
         return self
 
     def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
-        """Tell what froze and what is left to do; only a measured no stays a `CheckFailedError`."""
+        """After an error, log the FREEZE and raise with the state and the remaining steps.
+
+        Raises:
+            CheckFailedError: The error was a failed check.
+            InconclusiveError: The error was anything else.
+        """
         if error is None:
             return
         context, cluster = self._context, self._context.cluster
-        why = get_error_message(error) or type(error).__name__
-        left = Finding(
+        reason = get_error_message(error) or type(error).__name__
+        remaining = Finding(
             f"not done: {self.remaining_steps}",
             where=", ".join(node.name for node in cluster.control_planes),
             details=[
                 "nothing was started or killed since",
-                f"servers whose turn had not come refuse to start (marks in {SEAL_DIR})",
+                f"servers not yet restarted refuse to start (marks in {SEAL_DIR})",
                 f"latched on {cluster.bastion.name}",
             ],
             hint=_RECOVERY_HINT,
         )
-        context.log("freeze", state="frozen", why=why, remaining=self.remaining_steps)
+        context.log("freeze", state="frozen", why=reason, remaining=self.remaining_steps)
         with context.recovering(cluster.limits.command, "the record of what is FROZEN"):
-            context.latch(format_findings([why, left], _FROZEN_HEADING))
-            seen = self._collect_observed_state()
-        context.log("the observed state", state="done", host=self._node.name, output=seen)
-        observed = Finding(f"observed on {self._node.name}", where=self._node.name, details=seen)
-        kind = CheckFailedError if is_check_failure(error) else InconclusiveError
-        raise kind(format_findings([why, left, observed], _FROZEN_HEADING)) from error
+            context.latch(format_findings([reason, remaining], _FROZEN_HEADING))
+            observations = self._collect_observed_state()
+        context.log("the observed state", state="done", host=self._node.name, output=observations)
+        observed = Finding(
+            f"observed on {self._node.name}", where=self._node.name, details=observations
+        )
+        error_type = CheckFailedError if is_check_failure(error) else InconclusiveError
+        raise error_type(format_findings([reason, remaining, observed], _FROZEN_HEADING)) from error
 
     def _collect_observed_state(self) -> list[str]:
-        """What the runbook wants recorded before anybody touches anything; it only looks."""
+        """Read the state that the runbook wants recorded before anybody touches the cluster."""
         cluster, client, node = self._context.cluster, self._context.client, self._node
         request = HostCommand(node.name, f"sudo -n ls -1 {SERVER_DB_DIR}", cluster.limits.command)
 
-        def there(pattern: str) -> str:
+        def describe_presence(pattern: str) -> str:
             names = require_success(client.send([request])[request]).text.split()
-            found = fnmatch.filter(names, pattern)
-            return f"present, {excerpt(' '.join(found))}" if found else "absent"
+            matches = fnmatch.filter(names, pattern)
+            return f"present, {excerpt(' '.join(matches))}" if matches else "absent"
 
-        def members() -> str:
+        def describe_members() -> str:
             listing = get_member_list(Etcd(cluster, client).membership(), node)
-            return excerpt(", ".join(each.name or "unstarted" for each in listing.members))
+            return excerpt(", ".join(member.name or "unstarted" for member in listing.members))
 
         self._context.clear_cache()
-        seen = {
-            "db/reset-flag": value_or_unknown(lambda: there("reset-flag")),
-            "db/etcd-old-*": value_or_unknown(lambda: there("etcd-old-*")),
-            "member list": value_or_unknown(members),
+        observations = {
+            "db/reset-flag": value_or_unknown(lambda: describe_presence("reset-flag")),
+            "db/etcd-old-*": value_or_unknown(lambda: describe_presence("etcd-old-*")),
+            "member list": value_or_unknown(describe_members),
             "/readyz": value_or_unknown(
                 lambda: (
                     format_findings(check_api_ready(Api(cluster, client).readyz_through_vip()))
@@ -120,6 +130,8 @@ class FreezeOnError:
                 )
             ),
         }
-        # Advice that fits a gate is wrong here.
-        told = {what: getattr(each, "reason", str(each)) for what, each in seen.items()}
-        return [f"{what}: {each.partition('; ')[0]}" for what, each in told.items()]
+        # Hints are cut off, because advice meant for a gate is wrong on a FROZEN cluster.
+        texts = {
+            label: getattr(value, "reason", str(value)) for label, value in observations.items()
+        }
+        return [f"{label}: {text.partition('; ')[0]}" for label, text in texts.items()]

@@ -1,7 +1,7 @@
-"""Whether the journals of a restored control plane are clean (gate F6-3.journal).
+"""Checks of the logs of a restored server (gate F6-3.journal).
 
-A line is an error by its own level, never by what it quotes. Errors of a peer that rejoins are
-normal as long as they cease.
+A line counts as an error by its own log level, never by text that it quotes. A peer normally logs
+errors while it rejoins, which is acceptable as long as they stop.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from rke2_acceptance.inventory.text import format_times
-from rke2_acceptance.queries.findings import Finding, combine_findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, combine_findings
 from rke2_acceptance.queries.log_lines import LogLevel, parse_log_line
 from rke2_acceptance.queries.results import Unknown, excerpt
 
@@ -30,7 +30,7 @@ _DAMAGE_IN_ERROR: Final = re.compile(
     r"|\bnewer than datastore\b|\bduplicate node name\b",
     re.IGNORECASE | re.DOTALL,
 )
-# etcd tells of these at level warn; "no corruption" and its flags have the bare words too.
+# etcd logs these as warnings. Single words would also match "no corruption" and etcd's flags.
 _DAMAGE_AT_ANY_LEVEL: Final = re.compile(
     r"\bis corrupt\b|\bcorrupted\b|\b(?:crc|hash) mismatch\b|\bbroken snap|"
     r"\bdifferent hash|\bdata inconsistency\b|(?<!no )\bcorruption (?:detected|found)\b",
@@ -42,26 +42,31 @@ _PERSIST_FAILURE: Final = "failed to start persisting"
 _NUMBERS_AND_IDS: Final = re.compile(r"0x[0-9a-f]+|\b[0-9a-f]{8,}\b|\d+", re.IGNORECASE)
 _ERROR_KEY_LENGTH = 160
 _POLL_COUNT: Final = 10
-"""So many times an error that has not ceased is looked for again."""
-_STOP_HINT = "STOP, no second restore; the runbook's step 6 and its recovery options"
+"""How many times the logs are read again while waiting for errors to stop."""
+_STOP_HINT = "STOP, do not restore again; see the runbook's step 6 and its recovery options"
 _ParsedLines: TypeAlias = "list[tuple[str, LogEntry, LogLine]]"
 
 
 def check_journal_clean(journal: Journal, limits: Limits, initial_restarts: int) -> Findings:
-    """No sign of damage, no more `initial_restarts` than when the drill began; other errors have ceased.
+    """Return a finding for each sign of data corruption, crash or restart in the logs.
 
-    Undecided if an error may still recur, the unit wrote nothing, or a part could not be read.
+    `initial_restarts` is the unit's restart count when the drill began. Other errors are accepted
+    if they have stopped.
+
+    Raises:
+        InconclusiveError: An error may still recur, the unit logged nothing, or part of the logs
+            could not be read.
     """
     lines, host = _parse_lines(journal), journal.node
-    look = f"on {host}: sudo journalctl -u rke2-server --since @{journal.since:.0f}"
+    hint = Diagnose(f"on {host}: sudo journalctl -u rke2-server --since @{journal.since:.0f}")
     return combine_findings(
         (
-            Finding(why, where=host, hint=_STOP_HINT)
-            for why in _check_no_damage_or_restart(journal, lines, limits, initial_restarts)
+            Finding(reason, where=host, hint=_STOP_HINT)
+            for reason in _check_no_damage_or_restart(journal, lines, limits, initial_restarts)
         ),
         (
-            Finding(why, where=host, hint=look)
-            for why in _list_inconclusive_reasons(journal, lines, limits)
+            Finding(reason, where=host, hint=hint)
+            for reason in _list_inconclusive_reasons(journal, lines, limits)
         ),
     )
 
@@ -69,30 +74,41 @@ def check_journal_clean(journal: Journal, limits: Limits, initial_restarts: int)
 def check_journal_becomes_clean(
     read_journal: Callable[[], Journal], wait: Wait, limits: Limits, initial_restarts: int
 ) -> Findings:
-    """Clean, once its errors have had the time to cease: a restore ends amid those of its peers.
+    """Wait for logged errors to stop, then return the findings of `check_journal_clean`.
 
-    Damage is told at once. What does not cease is undecided, as `check_journal_clean` has it.
+    Peers are still logging errors when a restore ends. Corruption is reported without waiting, and
+    errors that do not stop make the check inconclusive.
     """
     last = read_journal()
 
-    def calm(journal: Journal) -> bool:
+    def is_settled(journal: Journal) -> bool:
         nonlocal last
         last, lines = journal, _parse_lines(journal)
-        # Nothing at all is written yet: that, too, may need its time.
+        # An empty journal is also worth waiting for, because the first lines may be late.
         return bool(journal.server) and (
             any(_check_no_damage_or_restart(journal, lines, limits, initial_restarts))
             or not any(_check_errors_stopped(journal, lines, limits.journal_quiet))
         )
 
-    if not calm(last):
-        quiet, what = limits.journal_quiet, f"the errors in the journals of {last.node} have ceased"
-        # The last look is judged, calm or not.
+    if not is_settled(last):
+        quiet, description = (
+            limits.journal_quiet,
+            f"the errors in the journals of {last.node} have stopped",
+        )
+        # The last reading is checked below, even if the wait timed out.
         with suppress(AssertionError):
-            wait(read_journal, calm, within=quiet, every=quiet / _POLL_COUNT, description=what)
+            wait(
+                read_journal,
+                is_settled,
+                within=quiet,
+                every=quiet / _POLL_COUNT,
+                description=description,
+            )
     return check_journal_clean(last, limits, initial_restarts)
 
 
 def _parse_lines(journal: Journal) -> _ParsedLines:
+    """Return the source, the entry and the parsed text of each rke2-server and etcd line."""
     etcd = () if isinstance(journal.etcd, Unknown) else journal.etcd
     sources = {"rke2-server": journal.server, "etcd": etcd}
     return [
@@ -106,19 +122,21 @@ def _parse_lines(journal: Journal) -> _ParsedLines:
 def _check_no_damage_or_restart(
     journal: Journal, lines: _ParsedLines, limits: Limits, initial_restarts: int
 ) -> Iterator[str]:
+    """Yield a finding for a restart, each kind of corruption or crash, and late persist errors."""
     if journal.restarts != initial_restarts:
-        counted = f"NRestarts is {journal.restarts}, it was {initial_restarts} when the drill began"
-        yield Finding("systemd restarted rke2-server by itself", details=[counted])
-    told: dict[str, list[str]] = {}
+        detail = f"NRestarts is {journal.restarts}, it was {initial_restarts} when the drill began"
+        yield Finding("systemd restarted rke2-server by itself", details=[detail])
+    texts_by_problem: dict[str, list[str]] = {}
     for source, _, line in lines:
-        if why := _describe_damage(line):
-            told.setdefault(f"{source}: {why}", []).append(line.text)
-    for what, texts in told.items():
-        yield Finding(f"{what}, {format_times(len(texts))}", details=[excerpt(texts[0])])
+        if damage := _describe_damage(line):
+            texts_by_problem.setdefault(f"{source}: {damage}", []).append(line.text)
+    for problem, texts in texts_by_problem.items():
+        yield Finding(f"{problem}, {format_times(len(texts))}", details=[excerpt(texts[0])])
     yield from _check_no_late_persist_failure(journal, limits)
 
 
 def _describe_damage(line: LogLine) -> str:
+    """Describe the crash or corruption that a log line reports, or return an empty string."""
     if line.level is LogLevel.PANIC:
         return "a crash"
     if line.is_error and (match := _DAMAGE_IN_ERROR.search(line.text)):
@@ -127,30 +145,43 @@ def _describe_damage(line: LogLine) -> str:
         return "a warning of a checksum mismatch"
     if match := _DAMAGE_AT_ANY_LEVEL.search(line.text):
         return f"a line that says {excerpt(match[0].lower())}"
-    # So older releases take an ordinary stop; an end of its own shows in NRestarts.
-    stopped = _NORMAL_SHUTDOWN.fullmatch(line.message)
-    return "a fatal error" if line.level is LogLevel.FATAL and not stopped else ""
+    # Older releases log a normal stop as fatal. An unexpected exit shows up in NRestarts.
+    is_normal_stop = _NORMAL_SHUTDOWN.fullmatch(line.message)
+    return "a fatal error" if line.level is LogLevel.FATAL and not is_normal_stop else ""
 
 
 def _check_no_log_gaps(journal: Journal, limits: Limits) -> Iterator[str]:
-    """What was dropped or rotated away may have told of damage."""
+    """Yield a message for each part of the logs that was dropped or rotated away.
+
+    The missing lines may have reported corruption.
+    """
     if not journal.server:
         return
-    begins = journal.server[0].timestamp - journal.since
-    told = [(each.text or "", each.timestamp) for each in journal.server]
-    soon = journal.since + limits.undo_outage
-    stop = any(text.startswith("Stopping rke2") and at <= soon for text, at in told)
-    if begins > limits.server_stop and not stop:
-        yield f"its journal begins {begins:.0f} s after the restore: what came before is gone"
+    start_delay = journal.server[0].timestamp - journal.since
+    entries = [(entry.text or "", entry.timestamp) for entry in journal.server]
+    stop_deadline = journal.since + limits.undo_outage
+    has_stop_entry = any(
+        text.startswith("Stopping rke2") and timestamp <= stop_deadline
+        for text, timestamp in entries
+    )
+    if start_delay > limits.server_stop and not has_stop_entry:
+        yield (
+            f"its journal begins {start_delay:.0f} s after the restore: earlier entries are missing"
+        )
     latest = journal.since + limits.cluster_reset + limits.api_port_open + 2 * limits.peer_rejoin
-    if journal.etcd_log_start > next((at for text, at in told if "up and running" in text), latest):
-        yield "etcd's log begins after the restore: what came before is rotated away"
-    for text in [text for text, _ in told if _SUPPRESSED.match(text)][:1]:
+    if journal.etcd_log_start > next(
+        (timestamp for text, timestamp in entries if "up and running" in text), latest
+    ):
+        yield "etcd's log begins after the restore: earlier entries were rotated away"
+    for text in [text for text, _ in entries if _SUPPRESSED.match(text)][:1]:
         yield f"journald dropped lines ({excerpt(text)}): a crash may be among them"
 
 
 def _check_no_late_persist_failure(journal: Journal, limits: Limits) -> Iterator[str]:
-    """The runbook allows it for about two minutes after the node's start."""
+    """Yield a finding if `failed to start persisting` is logged too long after a start.
+
+    The runbook allows that message for about two minutes.
+    """
     starts: dict[str, float] = {}
     late: list[float] = []
     for entry in journal.server:
@@ -164,38 +195,44 @@ def _check_no_late_persist_failure(journal: Journal, limits: Limits) -> Iterator
         ):
             late.append(entry.timestamp - start)
     if late:
-        seen = f"rke2-server still says `{_PERSIST_FAILURE}` {late[-1]:.0f} s after its start"
-        yield Finding(seen, expected=f"allowed {limits.persist_failure:g} s")
+        observed = f"rke2-server still logs `{_PERSIST_FAILURE}` {late[-1]:.0f} s after its start"
+        yield Finding(observed, expected=f"allowed {limits.persist_failure:g} s")
 
 
 def _list_inconclusive_reasons(
     journal: Journal, lines: _ParsedLines, limits: Limits
 ) -> Iterator[str]:
+    """Yield each reason why the logs cannot show that the server is healthy."""
     if not any(entry.is_from_unit for entry in journal.server):
-        yield "rke2-server wrote not one line in the drill: an empty journal proves nothing"
+        yield "rke2-server logged nothing during the drill: an empty journal proves nothing"
     if isinstance(journal.etcd, Unknown):
-        why = Finding(journal.etcd.reason)
-        yield Finding("etcd's own log is unknown", details=[why.observed, *why.details])
+        reason = Finding(journal.etcd.reason)
+        yield Finding(
+            "etcd's own log could not be read", details=[reason.observed, *reason.details]
+        )
     elif not journal.etcd:
-        yield "etcd wrote not one line since the drill began; look at its pod's log there"
+        yield "etcd logged nothing since the drill began; check its pod's log on that node"
     yield from _check_no_log_gaps(journal, limits)
     if unread := sum(entry.text is None for entry in journal.server):
-        yield f"{format_times(unread)} a line too long to be read"
+        yield f"a line was too long to read, {format_times(unread)}"
     yield from _check_errors_stopped(journal, lines, limits.journal_quiet)
 
 
 def _check_errors_stopped(
     journal: Journal, lines: _ParsedLines, quiet_seconds: float
 ) -> Iterator[str]:
-    """Errors that differ only in numbers are one kind."""
+    """Yield a finding for each kind of error that was logged in the last `quiet_seconds`.
+
+    Errors that differ only in numbers and IDs count as one kind.
+    """
     kinds: dict[tuple[str, str], list[tuple[float, str]]] = {}
     for source, entry, line in lines:
         if line.is_error:
             kind = source, _NUMBERS_AND_IDS.sub("#", line.text)[:_ERROR_KEY_LENGTH]
             kinds.setdefault(kind, []).append((entry.timestamp, line.text))
     for (source, _), errors in kinds.items():
-        at, text = max(errors)
-        if (ago := journal.now - at) < quiet_seconds:
+        timestamp, text = max(errors)
+        if (ago := journal.now - timestamp) < quiet_seconds:
             yield Finding(
                 f"{source} still logs an error, {format_times(len(errors))}",
                 expected=f"must be quiet for {quiet_seconds:g} s",

@@ -1,4 +1,4 @@
-"""Before the first stop of a restore: everything that could make it fail half-way is looked at."""
+"""Checks, before any server is stopped, for whatever could make a restore fail halfway."""
 
 from __future__ import annotations
 
@@ -50,17 +50,21 @@ if TYPE_CHECKING:
 
 
 def require_restore_preconditions(context: DrillContext, snapshot: Snapshot) -> None:
-    """Markers, configuration, token, encryption, space, volumes, leftovers; it changes nothing."""
+    """Raise unless the cluster meets every precondition of a restore. Nothing is changed.
+
+    This checks the snapshot's path, the markers, configuration, token, encryption, disk space, VM
+    snapshots, mounted volumes and leftovers of earlier drills.
+    """
     cluster, client = context.cluster, context.client
     first, nodes = cluster.first_control_plane, cluster.control_planes
     context.clear_cache()
     markers, encryption = Markers(cluster, client), Encryption(cluster, client)
     setup = ServerSetups(cluster, client)
 
-    def left(node: Node) -> Findings:
+    def check_leftovers(node: Node) -> Findings:
         return check_no_leftover_units(context.units.leftovers(node), node)
 
-    def space() -> Findings:
+    def check_space() -> Findings:
         files = SnapshotFiles(cluster, client)
         free = {node.name: files.free_bytes(node.name, SERVER_DB_DIR) for node in nodes}
         return check_space_for_databases(
@@ -80,91 +84,106 @@ def require_restore_preconditions(context: DrillContext, snapshot: Snapshot) -> 
         lambda: check_encryption_unchanged(
             snapshot.encryption, encryption.cluster_status(), cluster
         ),
-        space,
+        check_space,
         lambda: check_vm_snapshots_predate_rke2(
             Proxmox(cluster, client).snapshots(), cluster.limits
         ),
         *(partial(_check_node_can_be_sealed, context, node) for node in nodes),
-        *(partial(left, node) for node in nodes),
+        *(partial(check_leftovers, node) for node in nodes),
         *(partial(check_killall_is_safe, node, cluster, client) for node in nodes),
-        failure_message="the restore is not begun",
+        failure_message="the restore was not started",
     )
 
 
 def _check_node_can_be_sealed(context: DrillContext, node: Node) -> Findings:
-    """Its database can be moved aside, and its server comes back by itself."""
+    """Return findings unless the database can be moved and the server can restart unattended.
+
+    Marks left by an unfinished restore are reported too.
+    """
     cluster, client = context.cluster, context.client
-    missing = "for t in curl flock ss timeout; do command -v $t >/dev/null || echo $t; done"
-    tools = HostCommand(node.name, f"sudo -n sh -c '{missing}'", cluster.limits.command)
-    answers, marks = client.send([tools]), ServerSeal(context).check_no_unfinished_restore(node)
+    list_missing = "for t in curl flock ss timeout; do command -v $t >/dev/null || echo $t; done"
+    request = HostCommand(node.name, f"sudo -n sh -c '{list_missing}'", cluster.limits.command)
+    results, mark_findings = (
+        client.send([request]),
+        ServerSeal(context).check_no_unfinished_restore(node),
+    )
     server = context.units.services(node).server
-    mounted, remains = (
+    mounted, remnants = (
         Mounts(cluster, client).for_node(node),
         Machines(cluster, client).etcd_remnants(node),
     )
     return (
-        *marks,
+        *mark_findings,
         *check_database_movable(
-            mounted, remains.db, is_first_server=node == cluster.first_control_plane
+            mounted, remnants.db, is_first_server=node == cluster.first_control_plane
         ),
-        *check_server_can_restart(node, server, require_success(answers[tools]).text),
+        *check_server_can_restart(node, server, require_success(results[request]).text),
     )
 
 
 def check_restore_path(path: str) -> Findings:
-    """The restore path is absolute, plain, below RKE2's data folder, and not compressed.
+    """Return a finding unless the path is a normalized, non-zip path in RKE2's data directory.
 
-    With an empty one the reset would be a bare one: it says it succeeded and restores nothing.
+    With an empty path the reset would report success and restore nothing.
     """
     if is_normalized_subpath(path, RKE2_DATA_DIR) and not path.endswith(".zip"):
         return ()
-    seen = f"the restore path is {excerpt(path)}"
+    observed = f"the restore path is {excerpt(path)}"
     return build_review_findings(
-        "", [Finding(seen, expected=f"must be a plain path below {RKE2_DATA_DIR}")]
+        "", [Finding(observed, expected=f"expected a normalized path under {RKE2_DATA_DIR}")]
     )
 
 
 def check_database_movable(
     mounted: NodeMounts, resolved_db_path: str, *, is_first_server: bool
 ) -> Findings:
-    """No mount point can be renamed; what is mounted in a peer's database would go with it."""
-    folder = f"{SERVER_DB_DIR}/etcd/" if is_first_server else f"{SERVER_DB_DIR}/"
-    found = [
-        f"{excerpt(each.target)} is a mount of its own"
-        for each in mounted.mounts
-        if each.target == SERVER_DB_DIR or f"{each.target}/".startswith(folder)
+    """Return a finding for each mount or symlink that prevents moving the database aside.
+
+    A mount point cannot be renamed, and a mount inside a peer's database would move with it.
+    """
+    directory = f"{SERVER_DB_DIR}/etcd/" if is_first_server else f"{SERVER_DB_DIR}/"
+    problems = [
+        f"{excerpt(mount.target)} is a mount point"
+        for mount in mounted.mounts
+        if mount.target == SERVER_DB_DIR or f"{mount.target}/".startswith(directory)
     ]
     if resolved_db_path != SERVER_DB_DIR and not is_first_server:
-        found.append(f"{SERVER_DB_DIR} leads to {excerpt(resolved_db_path)}")
+        problems.append(f"{SERVER_DB_DIR} resolves to {excerpt(resolved_db_path)}")
     return build_review_findings(
-        mounted.node, (f"{why}, and cannot be moved aside" for why in found)
+        mounted.node, (f"{problem}, and cannot be moved aside" for problem in problems)
     )
 
 
 def check_server_can_restart(node: Node, server: Unit, missing_commands: str) -> Findings:
-    """The timer has its programs, and a reboot, which loses the timer, starts the server."""
-    found = [f"{excerpt(each)} is not installed" for each in missing_commands.split()]
+    """Return a finding for each command that the undo timer lacks, and for a disabled unit.
+
+    A reboot removes the timer, so the server must then start at boot.
+    """
+    problems = [f"{excerpt(command)} is not installed" for command in missing_commands.split()]
     if server.file_state != "enabled":
-        found.append(f"{server.name} is {excerpt(server.file_state)}, must be enabled")
-    return build_review_findings(node.name, found)
+        problems.append(f"{server.name} is {excerpt(server.file_state)}, expected enabled")
+    return build_review_findings(node.name, problems)
 
 
 def check_space_for_databases(
     free_bytes: Mapping[str, int], member_progress: Iterable[NodeStatusView], cluster: Cluster
 ) -> Findings:
-    """Each control plane has bytes `free_bytes` for its database a few times over: the old is kept."""
+    """Return a finding for each server that lacks space for several copies of the database.
+
+    The space is needed because the restore keeps the old database.
+    """
     sizes = [
         status.db_size
-        for each in member_progress
-        if not isinstance(each.cluster_status, Unknown)
-        for status in each.cluster_status.statuses
+        for view in member_progress
+        if not isinstance(view.cluster_status, Unknown)
+        for status in view.cluster_status.statuses
     ]
     if not sizes:
-        silent = "no member of etcd tells how large its database is"
-        raise InconclusiveError(Finding(silent, hint="etcd's status (F6-1)"))
+        observed = "no etcd member reports its database size"
+        raise InconclusiveError(Finding(observed, hint="check etcd's status (F6-1)"))
     needed = int(max(sizes) * cluster.limits.free_space_factor)
     return tuple(
-        each
+        finding
         for host in free_bytes
-        for each in check_enough_space(free_bytes[host], needed, host, SERVER_DB_DIR)
+        for finding in check_enough_space(free_bytes[host], needed, host, SERVER_DB_DIR)
     )

@@ -1,7 +1,8 @@
-"""Whether a cluster reset succeeded, failed and how, or still runs (gate F6-3).
+"""Queries and evaluation of `rke2 server --cluster-reset` (gate F6-3).
 
-Success is rc 0 *and* the final sentence, at whatever level: current versions print it as an error.
-Errors before it mean nothing; a prefix that introduces it introduces failures, too.
+A reset has succeeded if it exits 0 *and* logs its success message. The level of that message does
+not matter, because current versions log it as an error. Earlier errors are ignored, and so is the
+message's prefix, which failures share.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.drills.units import DrillUnits, UnitProgress
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.findings import Diagnose, Finding
 from rke2_acceptance.queries.host.files import is_file_missing
 from rke2_acceptance.queries.log_lines import LogLevel, parse_log_line
 from rke2_acceptance.queries.query import Observer, Query, query
@@ -32,7 +33,7 @@ MAX_OUTPUT_BYTES: Final = 2_000_000
 
 @dataclass(frozen=True, slots=True)
 class ResetRun:
-    """One reset, running or ended: its unit, and the end of its stderr."""
+    """A running or finished reset: its systemd unit and the last lines of its stderr."""
 
     node: str
     unit: TransientUnit
@@ -40,43 +41,45 @@ class ResetRun:
 
 
 def get_reset_unit_name(run: str) -> str:
-    """The unit's name, without suffix."""
+    """Return the name of the reset's systemd unit, without the `.service` suffix."""
     return f"rke2-reset-{run}"
 
 
 def get_reset_stderr_path(run: str) -> str:
-    """Where it writes its stderr on the node: success and failure are both told there."""
+    """Return the path of the reset's stderr on the node, where it logs success or failure."""
     return f"{NODE_STATE_DIR}/reset-{run}.err"
 
 
 class ClusterResets(Observer):
-    """The cluster resets of this suite."""
+    """Queries of the cluster resets that this suite started."""
 
     @query
     def reset_run(self, node: Node, run: str) -> Query[ResetRun]:
-        """That run's reset on that node; no output file means that none was written yet."""
+        """Return the unit and output of a run's reset. A missing output file counts as empty."""
         tail = self.command_on(
             node.name, f"sudo -n tail -c {MAX_OUTPUT_BYTES} {get_reset_stderr_path(run)}"
         )
-        unit, answer = yield (
+        unit, result = yield (
             self.observer_for(DrillUnits).step_unit.subquery(node, get_reset_unit_name(run)),
             tail,
         )
-        if is_file_missing(output := require_executed(answer)):
+        if is_file_missing(output := require_executed(result)):
             return ResetRun(node.name, unit, ())
         if output.rc != 0 or output.cut:
-            seen = f"the reset's output cannot be read whole ({format_exit_status(output)})"
+            observed = (
+                f"the reset's output cannot be read completely ({format_exit_status(output)})"
+            )
             raise InconclusiveError(
-                Finding(seen, where=node.name, hint=f"on {node.name}: {tail.command}")
+                Finding(observed, where=node.name, hint=Diagnose(f"on {node.name}: {tail.command}"))
             )
         lines = output.stdout.decode("utf-8", errors="replace").splitlines()
         return ResetRun(
-            node.name, unit, tuple(parse_log_line(each) for each in lines if each.strip())
+            node.name, unit, tuple(parse_log_line(line) for line in lines if line.strip())
         )
 
 
 class ResetState(StrEnum):
-    """Where a reset stands."""
+    """The state of a reset."""
 
     RUNNING = "running"
     SUCCEEDED = "succeeded"
@@ -85,7 +88,7 @@ class ResetState(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class ResetVerdict:
-    """What is said of a reset; of a failure also what became of the database."""
+    """The state of a reset and the reason, which for a failure includes the database's state."""
 
     state: ResetState
     reason: str
@@ -104,33 +107,33 @@ DB_MOVED_ASIDE: Final = "the old database was moved aside"
 DB_RESTORED_WITH_FLAG: Final = (
     "the snapshot was restored and the reset-flag written before it failed"
 )
-DB_STATE_UNKNOWN: Final = "what became of the database must be looked at"
+DB_STATE_UNKNOWN: Final = "the state of the database must be inspected"
 
 
 _KNOWN_FAILURES = (
     ("the snapshot is not at that path", r"snapshot path does not exist: ", DB_UNTOUCHED),
-    ("the path is a folder", r"must be a file, not a directory", DB_UNTOUCHED),
+    ("the path is a directory", r"must be a file, not a directory", DB_UNTOUCHED),
     (
         "a compressed snapshot cannot be restored from an absolute path",
         r"open \S+\.zip: no such file or directory",
         DB_UNTOUCHED,
     ),
-    ("the snapshot is damaged", r"expected sha256 \[", DB_MOVED_ASIDE),
+    ("the snapshot is corrupt", r"expected sha256 \[", DB_MOVED_ASIDE),
     (
-        "the snapshot was cut, or is a database without its hash",
+        "the snapshot is truncated, or is a database without its hash",
         r"snapshot missing hash but --skip-hash-check=false",
         DB_MOVED_ASIDE,
     ),
-    ("the snapshot is empty or no snapshot", r"seek \S+: invalid argument", DB_MOVED_ASIDE),
+    ("the snapshot is empty or is not a snapshot", r"seek \S+: invalid argument", DB_MOVED_ASIDE),
     ("the target is not empty", r"data-dir \S+ not empty", DB_STATE_UNKNOWN),
     ("there is no database to move aside", r"rename \S+ \S+: no such file", DB_STATE_UNKNOWN),
     (
-        "the token is not the snapshot's",
+        "the token does not match the snapshot",
         r"bootstrap data already found and encrypted with different token",
         DB_RESTORED_WITH_FLAG,
     ),
     (
-        "the token is not the snapshot's",
+        "the token does not match the snapshot",
         r"failed to (?:decrypt|validate)[^\n]* token|token mismatch|decryption[^\n]* failed",
         DB_STATE_UNKNOWN,
     ),
@@ -155,75 +158,84 @@ _KNOWN_FAILURES = (
         DB_UNTOUCHED,
     ),
     (
-        "the server, or a leftover of it, still runs",
+        "the server, or a leftover process, is still running",
         r"bind: address already in use",
         DB_STATE_UNKNOWN,
     ),
-    ("static pods did not go away", r"static pod cleanup timed out", DB_STATE_UNKNOWN),
-    ("a folder cannot be made", r"can not mkdir |permission denied", DB_UNTOUCHED),
-    ("no space is left", r"no space left on device", DB_STATE_UNKNOWN),
+    ("the removal of static pods timed out", r"static pod cleanup timed out", DB_STATE_UNKNOWN),
+    ("a directory cannot be created", r"can not mkdir |permission denied", DB_UNTOUCHED),
+    ("the disk is full", r"no space left on device", DB_STATE_UNKNOWN),
     ("its mark could not be set", r"mv: cannot ", DB_UNTOUCHED),
-    ("there is no rke2 there", r"rke2: (?:not found|No such file)", DB_UNTOUCHED),
+    ("the rke2 command was not found", r"rke2: (?:not found|No such file)", DB_UNTOUCHED),
 )
 
 
 def evaluate_reset(run: ResetRun) -> ResetVerdict:
-    """Where the reset stands; anything but success, and running within the limit, means FREEZE.
+    """Return whether the reset is still running, has succeeded or has failed.
+
+    Anything other than success, or running within the time limit, leads to a FREEZE.
 
     Raises:
-        InconclusiveError: its unit is not there: it was never started, or the node was started anew.
+        InconclusiveError: The unit does not exist, because it was never started or the node
+            rebooted.
     """
-    course = run.unit.progress
-    if course is UnitProgress.ABSENT:
-        seen = "the reset never began, or the node was rebooted"
-        rows = [f"{run.unit.name} is not there", DB_STATE_UNKNOWN]
-        raise InconclusiveError(Finding(seen, where=run.node, details=rows, hint="start nothing"))
-    told = any(is_reset_success_line(line) for line in run.lines)
-    if course in {UnitProgress.WAITING, UnitProgress.RUNNING}:
-        rows = [f"last line: {excerpt(line.text)}" for line in run.lines[-1:]]
-        runs = Finding("the reset still runs", where=run.node, details=rows)
-        return ResetVerdict(ResetState.RUNNING, runs)
-    if course is UnitProgress.DONE and told:
-        return ResetVerdict(ResetState.SUCCEEDED, f"{run.node}: rc 0 and the final sentence")
-    return ResetVerdict(ResetState.FAILED, _describe_failure(run, logged_success=told))
+    progress = run.unit.progress
+    if progress is UnitProgress.ABSENT:
+        observed = "the reset never began, or the node was rebooted"
+        details = [f"{run.unit.name} does not exist", DB_STATE_UNKNOWN]
+        raise InconclusiveError(
+            Finding(observed, where=run.node, details=details, hint="start nothing")
+        )
+    logged_success = any(is_reset_success_line(line) for line in run.lines)
+    if progress in {UnitProgress.WAITING, UnitProgress.RUNNING}:
+        details = [f"last line: {excerpt(line.text)}" for line in run.lines[-1:]]
+        finding = Finding("the reset is still running", where=run.node, details=details)
+        return ResetVerdict(ResetState.RUNNING, finding)
+    if progress is UnitProgress.DONE and logged_success:
+        return ResetVerdict(
+            ResetState.SUCCEEDED, f"{run.node}: exited 0 and logged its success message"
+        )
+    return ResetVerdict(ResetState.FAILED, _describe_failure(run, logged_success=logged_success))
 
 
 def is_reset_success_line(line: LogLine) -> bool:
-    """Whether a line is the final sentence itself, not one that quotes or resembles it."""
+    """Return whether the line is the reset's success message itself, not a quotation of it."""
     return line.level is not None and _SUCCESS_MESSAGE.fullmatch(line.message) is not None
 
 
 def _describe_failure(run: ResetRun, *, logged_success: bool) -> str:
-    name, database = _classify_failure(run)
-    how = _describe_exit(run)
+    """Return a finding with the cause of a failed reset and the state of the database."""
+    cause, database = _classify_failure(run)
+    exit_description = _describe_exit(run)
     if run.unit.progress is UnitProgress.DONE:
-        how += " without its final sentence"
+        exit_description += " without its success message"
         if any("Running kube-apiserver" in line.message for line in run.lines):
-            how += "; it started as an ordinary server, the flag had no effect"
+            exit_description += "; it started as an ordinary server, the flag had no effect"
     elif logged_success:
-        how += " although it printed its final sentence"
+        exit_description += " although it printed its success message"
     moved = (line.message.startswith("Pre-restore etcd database moved to ") for line in run.lines)
     if database in {DB_UNTOUCHED, DB_STATE_UNKNOWN} and any(moved):
         database = DB_MOVED_ASIDE
     last = next(_rank_failure_lines(run), None)
-    said = f"it said {excerpt(last.text) if last else 'nothing of a failure'}"
+    last_error = f"it logged {excerpt(last.text) if last else 'no error'}"
     return Finding(
-        f"{name}; {database}",
+        f"{cause}; {database}",
         where=run.node,
-        details=[f"the reset on {run.node} {how}", said],
+        details=[f"the reset on {run.node} {exit_description}", last_error],
         hint="start nothing, never repeat it blindly",
     )
 
 
 def _describe_exit(run: ResetRun) -> str:
+    """Return a phrase that says how the reset's unit exited."""
     status = "no exit status" if run.unit.status is None else f"status {run.unit.status}"
     if run.unit.result in {"", "success", "exit-code"}:
-        return f"ended with {status}"
-    return f"was ended by {run.unit.result} ({status})"
+        return f"exited with {status}"
+    return f"was terminated by {run.unit.result} ({status})"
 
 
 def _classify_failure(run: ResetRun) -> tuple[str, str]:
-    """The first known failure that a telling line names, and what it does to the database."""
+    """Return the first known cause of failure in the output, and its effect on the database."""
     for line in _rank_failure_lines(run):
         for name, pattern, database in _KNOWN_FAILURES:
             if re.search(pattern, line.text):
@@ -232,12 +244,14 @@ def _classify_failure(run: ResetRun) -> tuple[str, str]:
 
 
 def _rank_failure_lines(run: ResetRun) -> Iterator[LogLine]:
-    """Lines that may say why, most telling first: crashes, fatal ones, shutdowns, the rest."""
-    late = [line for line in reversed(run.lines) if not is_reset_success_line(line)]
-    yield from (line for line in late if line.level is LogLevel.PANIC)
-    fatal = [line for line in late if line.level is LogLevel.FATAL]
+    """Yield the lines that may explain a failure: panics, fatal errors, shutdowns, the rest."""
+    newest_first = [line for line in reversed(run.lines) if not is_reset_success_line(line)]
+    yield from (line for line in newest_first if line.level is LogLevel.PANIC)
+    fatal = [line for line in newest_first if line.level is LogLevel.FATAL]
     yield from (line for line in fatal if line.message != "context canceled")
-    yield from (line for line in late if line.message.startswith("Shutdown request received: "))
+    yield from (
+        line for line in newest_first if line.message.startswith("Shutdown request received: ")
+    )
     yield from fatal
-    yield from (line for line in late if line.level is LogLevel.ERROR)
-    yield from (line for line in late if line.level is None)
+    yield from (line for line in newest_first if line.level is LogLevel.ERROR)
+    yield from (line for line in newest_first if line.level is None)

@@ -1,4 +1,4 @@
-"""The cluster reset of F6-3: started once, never killed or repeated, judged by its own words."""
+"""The cluster reset of F6-3, which is started once and is never killed or repeated."""
 
 from __future__ import annotations
 
@@ -30,10 +30,11 @@ _MAX_LOGGED_LINES = 400
 
 
 def build_reset_command(node: Node, cluster: Cluster, run: str, snapshot_path: str) -> HostCommand:
-    """Starts the reset in a unit of its own and returns at once.
+    """Return the command that starts the reset in a transient unit without waiting for it.
 
-    The unit has the server's own environment files and no time limit; it leaves its mark before
-    it touches anything, so that no later run can mistake what it left for a cluster to drill on.
+    The unit reads the server's environment files and has no time limit. It sets its mark before it
+    changes anything, so that no later run can mistake a half-restored cluster for one that is fit
+    for a drill.
     """
     reset = f"{RKE2} server --cluster-reset --cluster-reset-restore-path={snapshot_path}"
     script = f"{seal.build_seal_command('commit', run)} && exec {reset}"
@@ -45,7 +46,7 @@ def build_reset_command(node: Node, cluster: Cluster, run: str, snapshot_path: s
         f"StandardOutput=append:{get_reset_stderr_path(run).removesuffix('.err')}.out",
         f"StandardError=append:{get_reset_stderr_path(run)}",
     ]
-    options = " ".join(f"--property={each}" for each in properties)
+    options = " ".join(f"--property={setting}" for setting in properties)
     command = (
         f"sudo -n systemd-run --quiet --no-block --unit={get_reset_unit_name(run)} {options} -- "
         f"/bin/sh -c {shlex.quote(script)}"
@@ -54,7 +55,7 @@ def build_reset_command(node: Node, cluster: Cluster, run: str, snapshot_path: s
 
 
 class ResetStep:
-    """One reset on the first control plane, to the snapshot at that absolute path there."""
+    """One reset of the first server to the snapshot at an absolute path on that server."""
 
     def __init__(self, context: DrillContext, node: Node, snapshot_path: str) -> None:
         self._context = context
@@ -63,32 +64,34 @@ class ResetStep:
         self._log_fields = {"host": node.name, "command": self._request.command}
 
     def announce(self) -> None:
-        """Look a last time whether it may begin, and record that it does.
+        """Check one last time that changes are allowed, and log that the reset begins.
 
         Raises:
-            Stopped, Undecided: it may not; nothing was reset.
+            StopRequestedError: A signal arrived. Nothing was reset.
+            InconclusiveError: The reset may not begin for another reason. Nothing was reset.
         """
         context = self._context
         context.require_change_allowed()
         context.interrupt_message = "does not undo: it FREEZES"
-        said = build_display_fields(
+        display_fields = build_display_fields(
             f"etcd on {self._node.name} to the snapshot; no undo from here on", "RESET"
         )
-        # `stales`: from here on nothing earlier counts, whatever becomes of the reset.
-        context.announce(RESET, stales=True, **self._log_fields, **said)
+        # `stales` makes all earlier results stale, whatever the outcome of the reset.
+        context.announce(RESET, stales=True, **self._log_fields, **display_fields)
 
     def run(self) -> InconclusiveError | None:
-        """Start it and wait for its end; a signal ends the waiting, never the reset.
+        """Start the reset and wait for it. A signal stops the waiting but never the reset.
 
         Returns:
-            Why it never began, if its node refused it; then all can be undone.
+            None on success. If the node refused to begin, an error that says why; everything can
+            then still be undone.
 
         Raises:
-            CheckFailedError: it failed, or has not ended within the limit.
-            InconclusiveError: its state is not known.
-            StopRequestedError: a signal arrived while it was waited for.
+            CheckFailedError: The reset failed or timed out.
+            InconclusiveError: The state of the reset is unknown.
+            StopRequestedError: A signal arrived during the wait.
         """
-        context, about = self._context, self._log_fields
+        context, log_fields = self._context, self._log_fields
         context.client.send([self._request])
         verdict = context.or_placeholder(
             self._wait_until_finished, ResetVerdict(ResetState.SUCCEEDED, "")
@@ -97,26 +100,30 @@ class ResetStep:
             verdict.state is ResetState.FAILED
             and self._fetch_reset_run().unit.status in seal.REFUSED_STATUSES
         ):
-            # The marks have the last word, not an exit status that rke2 could have given too.
+            # rke2 could exit with the same status, so the marks on the node decide whether it
+            # began.
             seal.ServerSeal(context).start_on_old_database(self._node, reset_sent=True)
-            why = f"{self._node.name} refused the reset: its server was started meanwhile"
-            context.log(RESET, state=StepOutcome.NOT_SENT, why=why, **about)
-            return InconclusiveError(why)
+            reason = f"{self._node.name} refused the reset: its server was started meanwhile"
+            context.log(RESET, state=StepOutcome.NOT_SENT, why=reason, **log_fields)
+            return InconclusiveError(reason)
         state = "done" if verdict.state is ResetState.SUCCEEDED else "failed"
-        context.log(RESET, state=state, why=verdict.reason, output=self._read_output(), **about)
+        context.log(
+            RESET, state=state, why=verdict.reason, output=self._read_output(), **log_fields
+        )
         if verdict.state is not ResetState.SUCCEEDED:
             raise CheckFailedError(verdict.reason)
         return None
 
     def _wait_until_finished(self) -> ResetVerdict:
         limit = self._context.cluster.limits.cluster_reset
-        verdict = ResetVerdict(ResetState.RUNNING, "nothing was seen of it yet")
+        verdict = ResetVerdict(ResetState.RUNNING, "it has not been observed yet")
 
         def still_running() -> tuple[str, ...]:
             nonlocal verdict
             verdict = evaluate_reset(self._fetch_reset_run())
             if verdict.state is not ResetState.RUNNING:
-                # Its words may have been read just before its last ones, its state just after.
+                # Read again: the output may have been read just before the exit, and the state just
+                # after.
                 verdict = evaluate_reset(self._fetch_reset_run())
             return (verdict.reason,) if verdict.state is ResetState.RUNNING else ()
 

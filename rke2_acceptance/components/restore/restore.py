@@ -1,4 +1,7 @@
-"""F6-3: the real restore. Undone only before its reset; afterwards every trouble means FREEZE."""
+"""The etcd restore drill (F6-3).
+
+An error before the cluster reset is undone. Any error after it leads to a FREEZE.
+"""
 
 from __future__ import annotations
 
@@ -44,11 +47,11 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.host.machine import MachineIdentity
 
 BEGIN_RESTORE_STEP = "begin the restore"
-"""The step whose line tells each node's clock and restarts before the first stop."""
+"""The step whose log line records each node's clock and restart count before the stop."""
 
 
 class RestoreDrill:
-    """The runbook's restore procedure, step by step, on a cluster of control planes only."""
+    """The runbook's restore procedure, for a cluster that has only control-plane nodes."""
 
     def __init__(self, context: DrillContext, snapshot: Snapshot) -> None:
         self.context = context
@@ -64,49 +67,49 @@ class RestoreDrill:
         self.guarded_nodes: list[Node] = []
 
     def run(self) -> None:
-        """Restore, and see the restored cluster whole.
+        """Restore the snapshot and verify that the cluster has recovered.
 
         Raises:
-            CheckFailedError: something of it does not hold.
-            InconclusiveError: something of it is not known.
-            DrillRefusedError: another run has the lock; nothing was changed.
-            UndoFailedError: there was no reset, and the cluster is not back as it was.
+            CheckFailedError: A check failed.
+            InconclusiveError: A check could not be completed.
+            DrillRefusedError: Another run holds the lock. Nothing was changed.
+            UndoFailedError: The reset did not run, but the cluster could not be brought back.
         """
         self.context.lock()
         self._run_preflight()
         self._record_initial_state()
-        freezing = FreezeOnError(self.context, self.first_server)
+        freeze = FreezeOnError(self.context, self.first_server)
         reset = ResetStep(self.context, self.first_server, self.snapshot.path)
-        undo = partial(self._undo_before_reset, freezing)
+        undo = partial(self._undo_before_reset, freeze)
         with self.context.undo_on_error(undo, "anything fails before the reset"):
             self._stop_servers()
-            freezing.latch()
+            freeze.latch()
             reset.announce()
-        with freezing:
-            freezing.remaining_steps = "the reset on cp01, its start, both peers one by one"
-            refused = reset.run()
-        if refused:
-            undo(refused)
-            raise refused
-        with freezing:
-            freezing.remaining_steps = f"start {self.first_server.name}, then both peers one by one"
+        with freeze:
+            freeze.remaining_steps = "the reset on cp01, its start, both peers one by one"
+            refusal = reset.run()
+        if refusal:
+            undo(refusal)
+            raise refusal
+        with freeze:
+            freeze.remaining_steps = f"start {self.first_server.name}, then both peers one by one"
             self._start_first_server()
             for number, peer in enumerate(self.peers, start=1):
-                freezing.remaining_steps = (
-                    f"rejoin {', '.join(n.name for n in self.peers[number - 1 :])}"
+                freeze.remaining_steps = (
+                    f"rejoin {', '.join(node.name for node in self.peers[number - 1 :])}"
                 )
                 self._rejoin_peer(peer, number)
-            freezing.remaining_steps = "check membership, pods, VIP and units"
-            self._wait_for(self._check_cluster_recovered, "the restored cluster is whole")
+            freeze.remaining_steps = "check membership, pods, VIP and units"
+            self._wait_for(self._check_cluster_recovered, "the restored cluster has recovered")
         self.context.log("health after", state="done")
         with self.context.recovering(self.cluster.limits.undo_outage, "the guard's removal"):
             self.seal.remove_guards(Recovery(self.context), self.guarded_nodes)
-        freezing.unlatch()
-        whole = f"{len(self.guarded_nodes)} control planes serve the snapshot, safety net removed"
-        self.context.log(RESTORED, state="done", whole=whole)
+        freeze.unlatch()
+        summary = f"{len(self.guarded_nodes)} control planes serve the snapshot, safety net removed"
+        self.context.log(RESTORED, state="done", whole=summary)
 
     def _run_preflight(self) -> None:
-        """P1 just now, everything else that a restore needs, and both copies equal now."""
+        """Raise unless the cluster is healthy, all preconditions hold and both snapshots match."""
         require_healthy(self.context, self._check_health, "before", "the restore")
         require_restore_preconditions(self.context, self.snapshot)
         verify_snapshot_copies(self.context, self.snapshot)
@@ -115,7 +118,7 @@ class RestoreDrill:
         return check_control_plane_health(self.cluster, self.context.client)
 
     def _record_initial_state(self) -> None:
-        """Record what must be found again: units, machines, member names."""
+        """Record the units, machine IDs, etcd member names and clocks for later comparison."""
         for node in self.cluster.control_planes:
             self.services[node.name] = self.context.units.services.refresh(node)
             self.machines[node.name] = self.hosts.identity.refresh(node)
@@ -130,13 +133,13 @@ class RestoreDrill:
             BEGIN_RESTORE_STEP,
             state="ready",
             clocks=clocks,
-            restarts={name: each.server.restarts or 0 for name, each in self.services.items()},
+            restarts={name: units.server.restarts or 0 for name, units in self.services.items()},
             members=sorted(self.old_member_names),
-            machines={name: each.machine_id for name, each in self.machines.items()},
+            machines={name: machine.machine_id for name, machine in self.machines.items()},
             authorization=self.context.authorization.name,
             expected=self._describe_expected_impact(),
             **build_display_fields(
-                f"{len(clocks)} control planes healthy, both copies of the snapshot sound"
+                f"{len(clocks)} control planes healthy, both copies of the snapshot intact"
             ),
         )
 
@@ -145,29 +148,32 @@ class RestoreDrill:
         limit = self.cluster.limits.cluster_reset
         return [
             f"no API from the first stop until {until}; the reset may take {limit:g} s",
-            "from the reset on nothing is undone: trouble means FREEZE",
+            "from the reset on nothing is undone: any error means FREEZE",
         ]
 
     def _read_clock(self, node: Node) -> int:
-        """The node's own clock: its journal is read from here on."""
+        """Return the node's current epoch time, from which its journal is read later."""
         request = build_timestamp_command(self.cluster, node.name)
-        answers = self.context.client.refresh([request])
+        results = self.context.client.refresh([request])
         return self.context.or_placeholder(
-            lambda: int(parse_stdout(require_success(answers[request]), parse_epoch_timestamp)),
+            lambda: int(parse_stdout(require_success(results[request]), parse_epoch_timestamp)),
             EPOCH_PLACEHOLDER,
         )
 
     def _stop_servers(self) -> None:
-        """Stop all three, see them closed, seal the peers; timers undo it if we cannot."""
+        """Stop all servers, wait for their ports to close, and move the peers' databases aside.
+
+        Timers on the nodes undo this if the suite cannot.
+        """
         for node in self.cluster.control_planes:
             self.seal.install_script(node)
             self.guarded_nodes.append(node)
             self.seal.arm_restart_timer(node)
-        said = f"rke2-server on {', '.join(node.name for node in self.guarded_nodes)}"
+        display_text = f"rke2-server on {', '.join(node.name for node in self.guarded_nodes)}"
         for node in self.cluster.control_planes:
             for step in build_server_stop_steps(node, self.cluster):
-                self.context.change(replace(self.seal.fence_step(step), display_text=said))
-                said = ""
+                self.context.change(replace(self.seal.fence_step(step), display_text=display_text))
+                display_text = ""
         prove_fault(self.context, self._wait_for_closed_ports, claimed=False)
         for peer in self.peers:
             self.context.require(partial(self._check_peer_can_be_sealed, peer))
@@ -177,49 +183,56 @@ class RestoreDrill:
         ports, nodes = Ports(self.cluster, self.context.client), self.cluster.control_planes
         self.context.wait_until_passes(
             lambda: check_all(
-                *((lambda n=n: check_server_ports_closed(ports.for_node(n))) for n in nodes)
+                *(
+                    (lambda node=node: check_server_ports_closed(ports.for_node(node)))
+                    for node in nodes
+                )
             ),
             "all three APIs and etcd are closed",
             within=self.cluster.limits.server_stop,
         )
-        return "2379 and 6443 of all three refuse, and nothing listens there"
+        return "2379 and 6443 of all three refuse connections, and nothing listens there"
 
     def _check_peer_can_be_sealed(self, peer: Node) -> Findings:
-        now, services = self.hosts.identity.refresh(peer), self.context.units.services.refresh(peer)
-        remains = self.hosts.etcd_remnants.refresh(peer)
+        """Query the peer again and return findings unless its database can be moved safely."""
+        machine, services = (
+            self.hosts.identity.refresh(peer),
+            self.context.units.services.refresh(peer),
+        )
+        remnants = self.hosts.etcd_remnants.refresh(peer)
         return verification.check_safe_to_move_database(
-            peer, self.machines[peer.name], now, services, remains
+            peer, self.machines[peer.name], machine, services, remnants
         )
 
     def _undo_before_reset(self, freeze: FreezeOnError, failure: BaseException | None) -> None:
-        """The undo before the reset: the databases are untouched.
+        """Start all servers on their old databases, which are intact before the reset.
 
         Raises:
-            UndoFailedError: something of it failed.
+            UndoFailedError: A step of the undo failed.
         """
         context, limit = self.context, self.cluster.limits.undo_outage
         names = ", ".join(node.name for node in self.guarded_nodes)
-        owed = Finding(
+        undo_failed = Finding(
             f"rke2-server may be stopped on {names or 'no node'}; there was no reset",
             where=names,
             hint=format_manual_unseal_hint(self.cluster, context.run),
         )
-        recovery = Recovery(context, failure_message=owed)
+        recovery = Recovery(context, failure_message=undo_failed)
         with context.recovering(limit):
             self.seal.start_all_on_old_databases(recovery, self.guarded_nodes)
             if not recovery.errors:
-                end = partial(self.seal.remove_guards, recovery, self.guarded_nodes)
-                recovery.attempt(self._wait_until_healthy, end, freeze.unlatch)
+                remove_guards = partial(self.seal.remove_guards, recovery, self.guarded_nodes)
+                recovery.attempt(self._wait_until_healthy, remove_guards, freeze.unlatch)
             count = len(self.cluster.control_planes)
-            runs = f"rke2-server runs on {count} of {count}"
-            recovery.finish(failure, f"{runs}, the databases untouched, safety net removed")
+            summary = f"rke2-server runs on {count} of {count}"
+            recovery.finish(failure, f"{summary}, the databases untouched, safety net removed")
 
     def _wait_until_healthy(self) -> None:
         self._wait_for(self._check_health, "all three control planes are back", is_first_start=True)
         self.context.log("health after", state="done")
 
     def _start_first_server(self) -> None:
-        """The restored node alone: the snapshot's objects, one new member, the VIP."""
+        """Start the restored server and wait until it serves the snapshot and holds the VIP."""
         self.seal.start_after_reset(self.first_server)
         self._wait_for(
             self._check_first_server_restored,
@@ -228,6 +241,7 @@ class RestoreDrill:
         )
 
     def _check_first_server_restored(self) -> Findings:
+        """Return findings about the markers, etcd member, cluster identity, VIP and API."""
         client, run = self.context.client, self.context.run
         markers = Markers(self.cluster, client)
         return check_all(
@@ -248,7 +262,7 @@ class RestoreDrill:
         )
 
     def _rejoin_peer(self, peer: Node, number: int) -> None:
-        """Start the peer without a database, and see it vote before the next."""
+        """Start the peer without a database and wait until it is a voting etcd member."""
         verify_snapshot_copies(self.context, self.snapshot)
         self.seal.start_after_reset(peer)
         voters = [self.first_server, *self.peers[:number]]
@@ -256,19 +270,23 @@ class RestoreDrill:
             lambda: verification.check_voting_members(
                 self.etcd.membership(), self.first_server, voters
             ),
-            f"{peer.name} votes",
+            f"{peer.name} is a voting etcd member",
         )
 
     def _check_cluster_recovered(self) -> Findings:
-        """Three new voters in one cluster, pods as the nodes run them, VIP and units as before."""
+        """Return findings unless etcd, the VIP, the API, units and pods have all recovered.
+
+        etcd must have three new voters in one cluster, the pods in the API must match those on the
+        nodes, and the VIP and the units must be as before.
+        """
         client = self.context.client
 
-        def unit(node: Node) -> Findings:
+        def check_units(node: Node) -> Findings:
             return verification.check_services_unchanged(
                 node.name, self.services[node.name], self.context.units.services(node)
             )
 
-        def pods(node: Node) -> Findings:
+        def check_pods(node: Node) -> Findings:
             running = ContainerRuntime(self.cluster, client).pod_sandboxes(node)
             return check_runtime_matches_api(
                 node.name, running, Pods(self.cluster, client).via_kubectl()
@@ -281,13 +299,14 @@ class RestoreDrill:
             ),
             lambda: check_vip_on_preferred_server(self.vip.status(), self.cluster),
             lambda: check_api_ready(self.api.readyz_through_vip()),
-            *(partial(unit, node) for node in nodes),
-            *(partial(pods, node) for node in nodes),
+            *(partial(check_units, node) for node in nodes),
+            *(partial(check_pods, node) for node in nodes),
         )
 
     def _wait_for(
         self, check: Callable[[], Findings], description: str, *, is_first_start: bool = False
     ) -> None:
+        """Wait until the check passes, within the time limit for a first start or for a rejoin."""
         limits = self.cluster.limits
         within = limits.api_port_open if is_first_start else limits.peer_rejoin
         self.context.wait_and_report(check, description, within=within)

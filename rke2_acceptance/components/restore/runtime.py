@@ -1,4 +1,4 @@
-"""What a node's container runtime really runs, to be held against the API (facts, trap N3)."""
+"""A comparison of the pods in a node's container runtime with the pods in the API."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 from msgspec import Meta
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings
 from rke2_acceptance.queries.json_models import JsonModel, as_json, convert_json
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.results import excerpt, parse_stdout, require_success
@@ -31,19 +31,19 @@ class _Metadata(JsonModel, frozen=True):
 
 
 class PodSandbox(JsonModel, frozen=True):
-    """One pod as the runtime knows it."""
+    """One pod as the container runtime lists it."""
 
     metadata: _Metadata
     state: Literal["SANDBOX_READY", "SANDBOX_NOTREADY"]
 
     @property
     def uid(self) -> str:
-        """The kubelet's UID of the pod; of a static pod, the hash of its manifest."""
+        """Return the kubelet's UID of the pod, which for a static pod is its manifest's hash."""
         return self.metadata.uid
 
     @property
     def ready(self) -> bool:
-        """Whether it runs; else it is only remembered."""
+        """Return whether the sandbox is running, as opposed to stopped but still listed."""
         return self.state == "SANDBOX_READY"
 
     def __str__(self) -> str:
@@ -55,45 +55,48 @@ class _Listing(JsonModel, frozen=True):
 
 
 def parse_pod_sandboxes(text: str) -> tuple[PodSandbox, ...]:
-    """`crictl pods -o json`; a list without items is an answer."""
+    """Parse the output of `crictl pods -o json`. An empty list is valid."""
     return convert_json(as_json(_Listing)(text).items or [], tuple[PodSandbox, ...])
 
 
 class ContainerRuntime(Observer):
-    """The container runtime of nodes."""
+    """Queries of the container runtime on nodes."""
 
     @query
     def pod_sandboxes(self, node: Node) -> Query[tuple[PodSandbox, ...]]:
-        """The sandboxes on that node."""
-        answer = yield self.command_on(node.name, f"{_CRICTL_PODS} -o json")
-        return parse_stdout(require_success(answer), parse_pod_sandboxes)
+        """Return the pod sandboxes on the node."""
+        result = yield self.command_on(node.name, f"{_CRICTL_PODS} -o json")
+        return parse_stdout(require_success(result), parse_pod_sandboxes)
 
 
 def check_runtime_matches_api(
     host: str, sandboxes: Sequence[PodSandbox], pods: PodList
 ) -> Findings:
-    """Every sandbox is a pod of the API on that node, and every pod that runs there has a sandbox.
+    """Return findings if the node's runtime and the API disagree on which pods run there.
 
-    Pods are told apart by the UID the kubelet knows them by: names come again after a restore.
+    Pods are compared by the kubelet's UID, because names are reused after a restore.
     """
-    look = f"delete nothing; on {host}: {_CRICTL_PODS}"
-    here, ready = pods.on_node(host), [each for each in sandboxes if each.ready]
+    hint = Diagnose(f"delete nothing; on {host}: {_CRICTL_PODS}")
+    api_pods, ready = pods.on_node(host), [sandbox for sandbox in sandboxes if sandbox.ready]
     if not ready:
-        seen, right = "the runtime lists no pod that runs", "must list etcd and kube-apiserver"
-        raise InconclusiveError(Finding(seen, where=host, expected=right, hint=look))
-    known, run = {pod.kubelet_uid for pod in here}, {each.uid for each in ready}
-    strangers = [f"{each} ({each.uid})" for each in ready if each.uid not in known]
+        observed, expected = "the runtime lists no running pod", "expected etcd and kube-apiserver"
+        raise InconclusiveError(Finding(observed, where=host, expected=expected, hint=hint))
+    api_uids, running_uids = (
+        {pod.kubelet_uid for pod in api_pods},
+        {sandbox.uid for sandbox in ready},
+    )
+    unexpected = [f"{sandbox} ({sandbox.uid})" for sandbox in ready if sandbox.uid not in api_uids]
     missing = [
         f"{pod} ({pod.kubelet_uid})"
-        for pod in here
-        if pod.phase == "Running" and not pod.deleting and pod.kubelet_uid not in run
+        for pod in api_pods
+        if pod.phase == "Running" and not pod.deleting and pod.kubelet_uid not in running_uids
     ]
     differences = {
-        f"{host} runs what the API does not know there": strangers,
-        f"the API says that {host} runs what it does not": missing,
+        f"{host} runs pods that the API does not list on that node": unexpected,
+        f"the API lists pods on {host} that are not running there": missing,
     }
     return tuple(
-        Finding(seen, where=host, details=[excerpt(", ".join(sorted(names)))], hint=look)
-        for seen, names in differences.items()
+        Finding(observed, where=host, details=[excerpt(", ".join(sorted(names)))], hint=hint)
+        for observed, names in differences.items()
         if names
     )

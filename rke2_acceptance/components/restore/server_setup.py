@@ -1,7 +1,7 @@
-"""What else tells rke2-server how to start: its unit, its environment files, its token.
+"""Checks of the systemd unit, environment files and token that rke2-server starts with.
 
-The reset's transient unit reads config.yaml and the server's environment files, and nothing else:
-what the unit file or a drop-in adds would be lost on it.
+The reset's transient unit reads only config.yaml and the server's environment files. It would miss
+any setting that the unit file or a drop-in adds.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.components.restore.snapshot.files import require_pipeline_success
 from rke2_acceptance.inventory import small_file
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Findings, check_all
+from rke2_acceptance.queries.findings import Finding, Findings, Fix, check_all
 from rke2_acceptance.queries.host.files import parse_sha256sum
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import WORKSTATION
@@ -45,8 +45,7 @@ ENVIRONMENT_FILES = (
 )
 
 FORBIDDEN_CONFIG_KEYS: Final = ("server", "etcd-s3")
-"""Keys of config.yaml under which the runbook's reset is another one: it would join a cluster, or
-look for its snapshot elsewhere."""
+"""The keys of config.yaml that would make the reset join a cluster or use a remote snapshot."""
 
 _RKE2_VARIABLE_PREFIXES = ("RKE2_", "K3S_", "AWS_")
 _FORBIDDEN_VARIABLE_PREFIXES = (
@@ -62,12 +61,12 @@ _FILE_NOT_FOUND = re.compile(r"sed: can't read (?P<path>\S+): No such file or di
 
 @dataclass(frozen=True, slots=True)
 class ServerSetup:
-    """How one server is started, beside its config files.
+    """The settings that one server starts with, apart from its configuration files.
 
     Attributes:
-        unit: text of the unit and its drop-ins.
-        variables: names set in its environment files; their values stay on the host.
-        token_sha256: SHA-256 of the secret part of its token, in hex.
+        unit: The text of the unit file and its drop-ins.
+        variables: The names of the variables in its environment files. The values stay on the host.
+        token_sha256: The SHA-256 of the secret part of its token, in hex.
     """
 
     node: str
@@ -77,38 +76,49 @@ class ServerSetup:
 
 
 class ServerSetups(Observer):
-    """How servers are started."""
+    """Queries of how servers are started."""
 
     @query
     def on_node(self, node: Node) -> Query[ServerSetup]:
-        """Unit, environment and token of that node's server."""
-        # Only names and a digest leave the host: the files hold the token.
+        """Return the unit file, variable names and token digest of the node's server."""
+        # Only names and a digest leave the host, because the files contain the token.
         commands = (
             "systemctl cat rke2-server.service",
             f"sudo -n sed -nE 's/^([A-Za-z_][A-Za-z0-9_]*)=.*/\\1/p' {' '.join(ENVIRONMENT_FILES)}",
             f"sudo -n cut -d: -f4 {TOKEN_PATH} | tr -d '\\n' | sha256sum",
         )
-        unit, environment, token = yield [self.command_on(node.name, each) for each in commands]
-        named = require_executed(environment)
-        if named.rc not in {0, 2} or not all(map(_FILE_NOT_FOUND.fullmatch, named.stderr_lines)):
-            seen = f"the environment files of rke2-server cannot be read (rc {named.rc})"
-            raise InconclusiveError(Finding(seen, where=node.name, details=[stderr_reason(named)]))
+        unit, environment, token = yield [
+            self.command_on(node.name, command) for command in commands
+        ]
+        variables = require_executed(environment)
+        if variables.rc not in {0, 2} or not all(
+            map(_FILE_NOT_FOUND.fullmatch, variables.stderr_lines)
+        ):
+            observed = (
+                f"the environment files of rke2-server cannot be read (exit status {variables.rc})"
+            )
+            raise InconclusiveError(
+                Finding(observed, where=node.name, details=[stderr_reason(variables)])
+            )
         digest = parse_stdout(require_pipeline_success(token), parse_sha256sum)
         return ServerSetup(
-            node.name, require_success(unit).text, frozenset(named.text.split()), digest
+            node.name, require_success(unit).text, frozenset(variables.text.split()), digest
         )
 
 
 def build_review_findings(host: str, problems: Iterable[str]) -> Findings:
-    """What forbids a restore on that host, as findings."""
-    look = "do not begin; have the configuration reviewed"
-    return tuple(Finding(seen, where=host, hint=look) for seen in problems)
+    """Turn problems that forbid a restore into findings that ask for a configuration review."""
+    hint = "do not begin; have the configuration reviewed"
+    return tuple(Finding(problem, where=host, hint=hint) for problem in problems)
 
 
 def check_setup_allows_reset(
     configuration: Rke2ClusterConfig, setup: ServerSetup, node: Node
 ) -> Findings:
-    """Nothing in files, variables, unit or drop-ins makes the reset another one."""
+    """Return a finding for each setting that would make the reset differ from the runbook's.
+
+    This covers the configuration files, the environment files, the unit and its drop-ins.
+    """
     return check_all(
         lambda: build_review_findings(node.name, _check_environment(setup)),
         lambda: build_review_findings(node.name, _check_config(configuration, node)),
@@ -117,15 +127,21 @@ def check_setup_allows_reset(
 
 
 def _check_environment(setup: ServerSetup) -> Iterator[str]:
-    """The reset reads these files, too, so that only what makes it another one matters."""
-    if named := sorted(
+    """Yield a message if the environment files set variables that change what the reset does.
+
+    Other variables are harmless, because the reset reads the same files.
+    """
+    if forbidden := sorted(
         name for name in setup.variables if name.startswith(_FORBIDDEN_VARIABLE_PREFIXES)
     ):
-        yield f"its environment files set {excerpt(', '.join(named))}"
+        yield f"its environment files set {excerpt(', '.join(forbidden))}"
 
 
 def _check_config(configuration: Rke2ClusterConfig, node: Node) -> Iterator[str]:
-    settings = next((each for each in configuration.settings if each.node == node.name), None)
+    """Yield a message for each key in config.yaml that changes what the reset does."""
+    settings = next(
+        (candidate for candidate in configuration.settings if candidate.node == node.name), None
+    )
     if settings is None:
         raise InconclusiveError(Finding("its configuration was not read", where=node.name))
     for key in FORBIDDEN_CONFIG_KEYS:
@@ -134,7 +150,7 @@ def _check_config(configuration: Rke2ClusterConfig, node: Node) -> Iterator[str]
 
 
 def _parse_unit_setting(unit: str, key: str) -> list[str]:
-    """As systemd reads a unit and its drop-ins: an empty assignment takes back what came before."""
+    """Return the values of a key in a unit's text. As in systemd, an empty value clears them."""
     values: list[str] = []
     for line in unit.replace("\\\n", " ").splitlines():
         name, separator, value = line.strip().partition("=")
@@ -144,49 +160,71 @@ def _parse_unit_setting(unit: str, key: str) -> list[str]:
 
 
 def _check_unit_file(setup: ServerSetup) -> Iterator[str]:
-    assigned = partial(_parse_unit_setting, setup.unit)
-    unread = Finding("the unit file of rke2-server cannot be read", where=setup.node)
+    """Yield a message for each argument or variable of the unit that the reset would not get."""
+    get_values = partial(_parse_unit_setting, setup.unit)
+    unreadable = Finding("the unit file of rke2-server cannot be read", where=setup.node)
     try:
-        starts = [" ".join(shlex.split(each.lstrip("-@:+!"))) for each in assigned("ExecStart")]
-        words = [word for each in assigned("Environment") for word in shlex.split(each)]
+        start_commands = [
+            " ".join(shlex.split(value.lstrip("-@:+!"))) for value in get_values("ExecStart")
+        ]
+        assignments = [
+            assignment for value in get_values("Environment") for assignment in shlex.split(value)
+        ]
     except ValueError:
-        raise InconclusiveError(Finding(unread, details=["a quote is not closed"])) from None
-    if not starts:
-        raise InconclusiveError(Finding(unread, details=["nothing in it starts anything"]))
-    if len(starts) != 1 or not starts[0].endswith("/rke2 server"):
+        raise InconclusiveError(Finding(unreadable, details=["a quote is not closed"])) from None
+    if not start_commands:
+        raise InconclusiveError(Finding(unreadable, details=["it has no ExecStart"]))
+    if len(start_commands) != 1 or not start_commands[0].endswith("/rke2 server"):
         yield Finding(
-            f"its unit starts {excerpt('; '.join(starts))}", expected="must be `rke2 server` alone"
+            f"its unit starts {excerpt('; '.join(start_commands))}",
+            expected="expected only `rke2 server`",
         )
     if lost := sorted(
-        {word.partition("=")[0] for word in words if word.startswith(_RKE2_VARIABLE_PREFIXES)}
+        {
+            assignment.partition("=")[0]
+            for assignment in assignments
+            if assignment.startswith(_RKE2_VARIABLE_PREFIXES)
+        }
     ):
         yield f"its unit file sets {excerpt(', '.join(lost))}, which the reset would not get"
-    files = {each.lstrip("-").replace("%N", "rke2-server") for each in assigned("EnvironmentFile")}
+    files = {
+        value.lstrip("-").replace("%N", "rke2-server") for value in get_values("EnvironmentFile")
+    }
     if others := sorted(files - set(ENVIRONMENT_FILES)):
         yield f"its unit reads {excerpt(', '.join(others))}, which the reset would not"
 
 
 def check_token_matches(setup: ServerSetup, token_path: Path | None) -> Findings:
-    """Server and controller have the same token: with another one a reset fails half-way."""
+    """Return a finding unless the server has the same join token as the workstation.
+
+    With a different token, a reset fails halfway.
+    """
     if setup.token_sha256 == hashlib.sha256(b"").hexdigest():
         return build_review_findings(setup.node, ["its token file is empty"])
     if setup.token_sha256 == _hash_token_file(token_path):
         return ()
     return build_review_findings(
-        setup.node, ["its token is not the controller's, by the SHA-256 of both"]
+        setup.node, ["its token differs from the workstation's (compared by SHA-256)"]
     )
 
 
 def _hash_token_file(token_path: Path | None) -> str:
-    """SHA-256 of the secret part, the last of `K10<hash>::server:<secret>`, or the whole."""
+    """Return the SHA-256 of the secret in a token file.
+
+    The secret is the last part of `K10<hash>::server:<secret>`, or all of a short token.
+    """
     if token_path is None:
-        seen = "the inventory names no `controller: node_token` to compare tokens with"
-        raise InconclusiveError(Finding(seen, hint="add the path of the join token there"))
-    unread = partial(Finding, where=WORKSTATION, hint="see what gate 0.4 says of the join token")
+        observed = "the inventory names no `controller: node_token` to compare tokens with"
+        raise InconclusiveError(Finding(observed, hint=Fix("add the path of the join token there")))
+    build_finding = partial(
+        Finding, where=WORKSTATION, hint="see what gate 0.4 reports about the join token"
+    )
     try:
         text = small_file.read_small_file(token_path).data.decode("utf-8").strip()
     except small_file.UnreadableFileError as error:
-        raise InconclusiveError(unread(f"{token_path} {error}")) from None
+        raise InconclusiveError(build_finding(f"{token_path} {error}")) from None
     except UnicodeDecodeError:
-        raise InconclusiveError(unread(f"{token_path} cannot be read: it is not text")) from None
+        raise InconclusiveError(
+            build_finding(f"{token_path} cannot be read: it is not text")
+        ) from None
     return hashlib.sha256(text.split(":", 3)[-1].encode()).hexdigest()

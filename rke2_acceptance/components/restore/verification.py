@@ -1,7 +1,7 @@
-"""Whether a restore brought back the snapshot's cluster, and only that (gate F6-3).
+"""Checks that a restore brought back the snapshot's cluster and nothing else (gate F6-3).
 
-A new cluster id proves nothing either way (facts, section Restore, 12): the markers, the new member
-names and one common cluster id do.
+A new etcd cluster ID proves nothing either way. The evidence is the markers, the new member names
+and one cluster ID that all members share.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import re
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.components.etcd.etcd import check_etcd_voter_on_every_server, get_member_list
-from rke2_acceptance.queries.findings import Finding, check_all
+from rke2_acceptance.queries.findings import Diagnose, Finding, check_all
 from rke2_acceptance.queries.host.machine import SERVER_DB_DIR, EtcdRemnants, MachineIdentity
 from rke2_acceptance.queries.results import Unknown, excerpt
 
@@ -26,12 +26,15 @@ if TYPE_CHECKING:
 
 
 def _build_stop_finding(observed: str, *details: str, where: str = "") -> Finding:
-    look = "STOP, start nothing more; runbook F6-3, recovery options"
-    return Finding(observed, where=where, details=details, hint=look)
+    hint = "STOP, start nothing more; runbook F6-3, recovery options"
+    return Finding(observed, where=where, details=details, hint=hint)
 
 
 def check_both_markers_exist(first: Marker | None, second: Marker | None) -> Findings:
-    """Both markers are read back before the stop: else their later absence proves nothing."""
+    """Return a finding for each marker that is missing before the servers are stopped.
+
+    If a marker is already missing, its absence after the restore proves nothing.
+    """
     return tuple(
         Finding(f"marker {number} is gone before the restore", hint="find out who removed it")
         for number, marker in ((1, first), (2, second))
@@ -42,84 +45,95 @@ def check_both_markers_exist(first: Marker | None, second: Marker | None) -> Fin
 def check_markers_restored(
     original: Marker, first: Marker | None, second: Marker | None
 ) -> Findings:
-    """Marker 1 is the very object from `original` the snapshot, marker 2 is gone."""
-    found = []
+    """Return findings unless marker 1 has the UID of `original` and marker 2 is gone.
+
+    Marker 1 was created before the snapshot, and marker 2 after it.
+    """
+    findings = []
     if first is None:
-        gone = f"marker {original.name} from before the snapshot is gone"
-        found.append(
+        missing_detail = f"marker {original.name} from before the snapshot is gone"
+        findings.append(
             _build_stop_finding(
-                "the cluster is not the snapshot's, it may have started empty", gone
+                "the cluster is not the snapshot's, it may have started empty", missing_detail
             )
         )
     elif first.uid != original.uid:
-        other = f"{original.name} has UID {excerpt(first.uid)}, not {excerpt(original.uid)}"
-        found.append(_build_stop_finding("somebody made the snapshot's marker again", other))
+        uid_detail = f"{original.name} has UID {excerpt(first.uid)}, not {excerpt(original.uid)}"
+        findings.append(_build_stop_finding("the snapshot's marker was recreated", uid_detail))
     if second is not None:
-        stays = f"marker {second.name} from after the snapshot is still there"
-        found.append(
+        leftover_detail = f"marker {second.name} from after the snapshot still exists"
+        findings.append(
             _build_stop_finding(
-                "the snapshot was not restored, as by a reset without its restore path", stays
+                "the snapshot was not restored, as happens in a reset without its restore path",
+                leftover_detail,
             )
         )
-    return tuple(found)
+    return tuple(findings)
 
 
 def check_same_cluster_identity(before: str | None, after: str | None) -> Findings:
-    """Server CA and the UID of kube-system are those from before the restore."""
+    """Return a finding unless the server CA and the UID of kube-system are unchanged."""
     if before is not None and before == after:
         return ()
     was, now = excerpt(before or "unreadable"), excerpt(after or "unreadable")
-    return (_build_stop_finding("this is another cluster", f"its identity is {now}, it was {was}"),)
+    return (
+        _build_stop_finding("this is a different cluster", f"its identity is {now}, it was {was}"),
+    )
 
 
 def check_single_new_member(
     membership: Membership, node: Node, old_names: frozenset[str]
 ) -> Findings:
-    """On the restored node etcd has one member, its own, voting, under no name from `old_names`."""
+    """Return a finding unless etcd's only member is this node's, votes and has a new name."""
     members = get_member_list(membership, node).members
     if len(members) != 1:
-        seen = f"etcd has {len(members)} members, must have its own alone"
+        observed = f"etcd has {len(members)} members, expected only this node's"
     elif not members[0].started or members[0].learner:
-        seen = "the only member has not started as a voter"
+        observed = "the only member has not started as a voter"
     elif not re.fullmatch(rf"{re.escape(node.name)}-[0-9a-f]{{8}}", members[0].name):
-        seen = "the only member is not this node's"
+        observed = "the only member is not this node's"
     elif members[0].name in old_names:
-        seen = "etcd was not reset: the only member still has its old name"
+        observed = "etcd was not reset: the only member still has its old name"
     else:
         return ()
-    return (_build_stop_finding(seen, _format_members(members), where=node.name),)
+    return (_build_stop_finding(observed, _format_members(members), where=node.name),)
 
 
 def check_voting_members(
     membership: Membership, queried_node: Node, expected_nodes: Sequence[Node]
 ) -> Findings:
-    """Seen from that node, exactly these nodes have a started voter."""
-    members, wanted = (
+    """Return a finding unless `queried_node` lists exactly the expected nodes, all as voters."""
+    members, expected_names = (
         get_member_list(membership, queried_node).members,
         {node.name for node in expected_nodes},
     )
-    voters = [each.name for each in members if each.started and not each.learner]
+    voters = [member.name for member in members if member.started and not member.learner]
     voting = {re.sub(r"-[0-9a-f]{8}$", "", name) for name in voters}
-    if voting == wanted and len(members) == len(expected_nodes):
+    if voting == expected_names and len(members) == len(expected_nodes):
         return ()
-    seen = f"{len(voters)} of {len(members)} etcd members vote"
-    right = f"must be those of {', '.join(sorted(wanted))}"
+    observed = f"{len(voters)} of {len(members)} etcd members vote"
+    expected = f"expected those of {', '.join(sorted(expected_names))}"
     return (
-        Finding(seen, where=queried_node.name, expected=right, details=[_format_members(members)]),
+        Finding(
+            observed, where=queried_node.name, expected=expected, details=[_format_members(members)]
+        ),
     )
 
 
 def _format_members(members: Sequence[Member]) -> str:
-    names = (f"{m.name or 'unstarted'}{' (learner)' if m.learner else ''}" for m in members)
+    names = (
+        f"{member.name or 'unstarted'}{' (learner)' if member.learner else ''}"
+        for member in members
+    )
     return excerpt(", ".join(names))
 
 
 def check_members_rejoined(
     membership: Membership, old_names: frozenset[str], cluster: Cluster
 ) -> Findings:
-    """Three living voters in one cluster, all under new names.
+    """Return findings unless every server has a voter with a new name, all in one cluster.
 
-    Two clusters that both look healthy differ in nothing but the cluster id.
+    Two separate clusters can both look healthy and differ only in their cluster ID.
     """
     return check_all(
         lambda: check_etcd_voter_on_every_server(membership, cluster),
@@ -144,13 +158,16 @@ def _check_member_names_changed(membership: Membership, old_names: frozenset[str
 
 
 def check_services_unchanged(host: str, before: ServerServices, after: ServerServices) -> Findings:
-    """Both services run and are enabled as they were; nothing is masked any more."""
+    """Return a finding if keepalived or rke2-server is not in its state from before the drill.
+
+    This includes whether the unit is enabled or masked.
+    """
     return tuple(
         Finding(
             f"{new.name} is {excerpt(_format_unit_state(new))}",
             where=host,
             details=[f"before the drill {excerpt(_format_unit_state(old))}"],
-            hint=f"on {host}: systemctl status {new.name}",
+            hint=Diagnose(f"on {host}: systemctl status {new.name}"),
         )
         for old, new in ((before.keepalived, after.keepalived), (before.server, after.server))
         if _format_unit_state(old) != _format_unit_state(new)
@@ -168,20 +185,25 @@ def check_safe_to_move_database(
     services: ServerServices,
     remains: EtcdRemnants,
 ) -> Findings:
-    """It is that peer, its server is stopped, no etcd lives, and the path is what it says."""
-    found: list[str] = []
+    """Return a finding for each reason not to move the peer's database.
+
+    It must be the same machine as before, its server must be stopped, no etcd process may be
+    running, and the database path must not be a symlink.
+    """
+    problems: list[str] = []
     if current != before:
-        found.append(
+        problems.append(
             f"machine {excerpt(current.machine_id)} ({excerpt(current.hostname)}) answers, "
             f"before the drill it was {before.machine_id} ({before.hostname})"
         )
     if services.server.active not in {"inactive", "failed"}:
-        found.append(f"rke2-server is {services.server.active}")
+        problems.append(f"rke2-server is {services.server.active}")
     if remains.processes:
-        seen = excerpt("; ".join(remains.processes))
-        found.append(f"an etcd process still lives ({seen})")
+        processes = excerpt("; ".join(remains.processes))
+        problems.append(f"an etcd process is still running ({processes})")
     if remains.db != SERVER_DB_DIR:
-        found.append(f"{SERVER_DB_DIR} leads to {excerpt(remains.db)}: a symlink")
+        problems.append(f"{SERVER_DB_DIR} is a symlink to {excerpt(remains.db)}")
     return tuple(
-        Finding(each, where=node.name, details=["its database is left alone"]) for each in found
+        Finding(problem, where=node.name, details=["its database was not touched"])
+        for problem in problems
     )

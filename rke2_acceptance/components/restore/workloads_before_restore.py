@@ -1,4 +1,4 @@
-"""What lives on the cluster beside its control planes: before a restore there must be nothing."""
+"""Checks that the cluster has nothing but its control plane before a restore."""
 
 from __future__ import annotations
 
@@ -27,8 +27,11 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.requests import Result
 
 BUILT_IN_NAMESPACES: Final = frozenset({"default", "kube-node-lease", "kube-public", "kube-system"})
-"""The namespaces of RKE2 v1.36 with `cni: none`: Kubernetes' own four. Its CIS profile names
-others (`cis-operator-system`, `tigera-operator`) as exempt from pod security, but makes none."""
+"""The namespaces of RKE2 v1.36 with `cni: none`, which are the four of Kubernetes itself.
+
+The CIS profile exempts others (`cis-operator-system`, `tigera-operator`) from pod security, but
+does not create them.
+"""
 
 _MAX_LISTED_NAMES = 8
 _CNI_DIRECTORIES = ("/etc/cni/", "/opt/cni/")
@@ -61,7 +64,7 @@ class _Volume(JsonModel, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class ClusterContents:
-    """The names of what the API holds, each part known or not by itself."""
+    """The names of the objects in the cluster, by kind. Each kind can be unknown separately."""
 
     nodes: frozenset[str] | Unknown
     cni_daemonsets: frozenset[str] | Unknown
@@ -71,19 +74,19 @@ class ClusterContents:
 
 
 def parse_object_names(text: str) -> frozenset[str]:
-    """A list of any objects."""
+    """Parse a kubectl JSON list of any objects into `Kind namespace/name` strings."""
     return frozenset(_format_object_name(item) for item in kube.parse_list_items(text))
 
 
 def parse_cni_daemonsets(text: str) -> frozenset[str]:
-    """The DaemonSets of a CNI, told by their name or by the host's CNI folders that they mount."""
+    """Return the CNI DaemonSets in a kubectl JSON list, found by name or by CNI host mounts."""
     return frozenset(
         _format_object_name(item) for item in kube.parse_list_items(text) if _is_cni_daemonset(item)
     )
 
 
 def parse_namespace_names(text: str) -> frozenset[str]:
-    """`kubectl get namespaces -o json`; kube-system is always there."""
+    """Parse `kubectl get namespaces -o json` into names, which must include kube-system."""
     names = frozenset(kube.get_object_name(item) for item in kube.parse_list_items(text))
     if "kube-system" not in names:
         raise ParseError("namespace kube-system is not in the list")
@@ -91,9 +94,9 @@ def parse_namespace_names(text: str) -> frozenset[str]:
 
 
 def _format_object_name(item: fields.JsonObject) -> str:
-    row = convert_json(item, _Object)
-    where = row.metadata.namespace and f"{row.metadata.namespace}/"
-    return f"{row.kind} {where}{kube.get_object_name(item)}"
+    parsed = convert_json(item, _Object)
+    prefix = parsed.metadata.namespace and f"{parsed.metadata.namespace}/"
+    return f"{parsed.kind} {prefix}{kube.get_object_name(item)}"
 
 
 def _is_cni_daemonset(item: fields.JsonObject) -> bool:
@@ -101,24 +104,27 @@ def _is_cni_daemonset(item: fields.JsonObject) -> bool:
         kube.get_object_field(kube.get_object_field(item, "spec"), "template"), "spec"
     )
     volumes = convert_json(spec.get("volumes", []), list[_Volume])
-    mounts = any(f"{each.host_path.path}/".startswith(_CNI_DIRECTORIES) for each in volumes)
-    return bool(_CNI_NAMES.search(kube.get_object_name(item))) or mounts
+    mounts_cni_directory = any(
+        f"{volume.host_path.path}/".startswith(_CNI_DIRECTORIES) for volume in volumes
+    )
+    return bool(_CNI_NAMES.search(kube.get_object_name(item))) or mounts_cni_directory
 
 
 def _parse_ciliumnode_names(result: Result) -> frozenset[str]:
+    """Return the names of the CiliumNodes, or none if that resource type does not exist."""
     output = require_executed(result)
-    said = "\n".join(kube.filter_kubectl_stderr(output, _CILIUM_API_GROUP))
-    if output.rc == 1 and not output.stdout.strip() and _NO_SUCH_TYPE.fullmatch(said):
+    stderr = "\n".join(kube.filter_kubectl_stderr(output, _CILIUM_API_GROUP))
+    if output.rc == 1 and not output.stdout.strip() and _NO_SUCH_TYPE.fullmatch(stderr):
         return frozenset()
     return kube.parse_kubectl_result(result, parse_object_names)
 
 
 class ClusterWorkloads(Observer):
-    """What lives on the cluster."""
+    """Queries of the nodes and workloads in the cluster."""
 
     @query
     def contents(self, node: Node) -> Query[ClusterContents]:
-        """What that control plane's API holds."""
+        """Return the nodes, CNI, namespaces and volumes that the node's API server lists."""
         storage = "persistentvolumes,persistentvolumeclaims -A"
         kinds = "nodes", "daemonsets -A", "namespaces", storage, f"ciliumnodes.{_CILIUM_API_GROUP}"
         requests = [kube.build_kubectl_get(self.cluster, kind, node.name) for kind in kinds]
@@ -141,17 +147,22 @@ class ClusterWorkloads(Observer):
 def check_only_control_planes(
     contents: ClusterContents, cluster: Cluster, allowed_namespaces: frozenset[str] = frozenset()
 ) -> Findings:
-    """Only control planes and this run's `allowed_namespaces` namespaces are here; a finding BLOCKS the drill."""
-    ours = frozenset(node.name for node in cluster.control_planes)
+    """Return findings unless the cluster has only its servers and the expected namespaces.
+
+    Other nodes, a CNI, volumes, and namespaces that are neither built in nor in
+    `allowed_namespaces` are all reported. Any finding blocks the drill.
+    """
+    expected_nodes = frozenset(node.name for node in cluster.control_planes)
     return check_all(
         lambda: _check_empty(
-            "registered beside the control planes", require_known(contents.nodes) - ours
+            "nodes registered besides the control planes",
+            require_known(contents.nodes) - expected_nodes,
         ),
         lambda: _check_empty(
-            "control planes that are not registered", ours - require_known(contents.nodes)
+            "control planes that are not registered", expected_nodes - require_known(contents.nodes)
         ),
         lambda: _check_empty("a CNI is installed", require_known(contents.cni_daemonsets)),
-        lambda: _check_empty("Cilium knows nodes", require_known(contents.cilium_nodes)),
+        lambda: _check_empty("CiliumNode objects exist", require_known(contents.cilium_nodes)),
         lambda: _check_empty("there is storage in use", require_known(contents.volumes)),
         lambda: _check_empty(
             "namespaces beyond RKE2's own",
@@ -161,7 +172,16 @@ def check_only_control_planes(
 
 
 def _check_empty(description: str, names: frozenset[str]) -> Findings:
-    seen = f"{description}: {format_first_names([*map(excerpt, sorted(names))], _MAX_LISTED_NAMES)}"
+    """Return a finding that lists the names after the description, unless there are none."""
+    observed = (
+        f"{description}: {format_first_names([*map(excerpt, sorted(names))], _MAX_LISTED_NAMES)}"
+    )
     return (
-        (Finding(seen, hint="no drill stops servers then, whatever the options"),) if names else ()
+        (
+            Finding(
+                observed, hint="no drill stops the servers of such a cluster, whatever the options"
+            ),
+        )
+        if names
+        else ()
     )

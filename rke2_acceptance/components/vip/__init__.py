@@ -1,1 +1,1 @@
-"""The VIP and keepalived, and the drill that moves it."""
+"""Checks of the VIP and keepalived, and the drill that fails the VIP over."""

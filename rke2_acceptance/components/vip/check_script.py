@@ -1,4 +1,4 @@
-"""keepalived's check script probes what the runbook says (phase B, design facts)."""
+"""Static analysis of keepalived's check script against the runbook's design (phase B)."""
 
 from __future__ import annotations
 
@@ -23,7 +23,10 @@ _MAX_SCRIPT_LENGTH = 64 * 1024
 
 
 def find_check_script_defects(text: str, network: Network) -> tuple[list[str], bool]:
-    """What a script lacks, a phrase each; and whether for certain, all its variables followed."""
+    """Return a phrase for each defect of the script, and whether that result is certain.
+
+    It is certain only if every variable in the script could be resolved.
+    """
     if len(text) > _MAX_SCRIPT_LENGTH:
         return ["is too long to be a check script"], False
     code = _normalize_script(text)
@@ -31,10 +34,11 @@ def find_check_script_defects(text: str, network: Network) -> tuple[list[str], b
 
 
 def _list_defects(code: str, network: Network) -> Iterator[str]:
+    """Yield a phrase for each required probe that the script omits or runs insecurely."""
     if not re.search(rf"https://{_LOCALHOST_PATTERN}:{network.api_port}/readyz(?![\w/?])", code):
         yield f"does not probe https://127.0.0.1:{network.api_port}/readyz"
     options = ("--cacert", "--cert", "--key")
-    if missing := [each for each in options if not re.search(rf"{each}[\s=]", code)]:
+    if missing := [option for option in options if not re.search(rf"{option}[\s=]", code)]:
         yield f"probes without {', '.join(missing)}"
     if any(_is_insecure_curl(line) for line in code.splitlines()):
         yield "probes without verifying the certificate"
@@ -44,16 +48,17 @@ def _list_defects(code: str, network: Network) -> Iterator[str]:
 
 
 def _is_insecure_curl(line: str) -> bool:
-    """Whether curl is told not to verify: `--insecure`, or `k` among its short options."""
-    words = line.partition("curl")[2].split()
+    """Return whether the line runs curl with `--insecure` or with `k` among its short options."""
+    arguments = line.partition("curl")[2].split()
     return any(
-        word == "--insecure" or (word[:1] == "-" and word[1:].isalpha() and "k" in word)
-        for word in words
+        argument == "--insecure"
+        or (argument[:1] == "-" and argument[1:].isalpha() and "k" in argument)
+        for argument in arguments
     )
 
 
 def _normalize_script(text: str) -> str:
-    """The script without comment lines, continued lines joined, plain variables put in."""
+    """Return the script with comments removed, lines joined and simple variables expanded."""
     joined = text.replace("\\\n", " ")
     code = "\n".join(line for line in joined.splitlines() if not line.lstrip().startswith("#"))
     values: dict[str, str] = {}

@@ -1,4 +1,4 @@
-"""C.5: keepalived stops on the owner, and the VIP moves to the best healthy peer and back."""
+"""The drill that stops keepalived on the VIP's owner so that the VIP fails over (C.5)."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from rke2_acceptance.drills.run_drill import Drill, DrillMessages
 from rke2_acceptance.drills.step import Step
 from rke2_acceptance.drills.units import KEEPALIVED_UNIT
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, check_all
+from rke2_acceptance.queries.findings import Diagnose, Finding, check_all
 from rke2_acceptance.queries.host.units import Units
 from rke2_acceptance.queries.results import Unknown
 
@@ -28,9 +28,12 @@ if TYPE_CHECKING:
 
 
 class VipFailover(Drill):
-    """Runbook, gate C: stop keepalived on the current owner; expect the highest-priority healthy
-    peer to take the VIP within about 10 s; start it again; the owner reclaims it.
-    """  # noqa: D205
+    """The drill that moves the VIP to another server and back (runbook, gate C).
+
+    It stops keepalived on the current owner and expects the healthy peer with the highest priority
+    to take the VIP within about 10 s. It then starts keepalived again, and the owner must reclaim
+    the VIP.
+    """
 
     def __init__(self, context: DrillContext) -> None:
         super().__init__(context)
@@ -41,45 +44,45 @@ class VipFailover(Drill):
         self.successor: Node
 
     def prepare(self) -> Node:
-        """The owner, once one healthy holder with a healthy heir is seen."""
-        on_paper = make_placeholder_node("vip-owner"), make_placeholder_node("heir")
+        """Find the VIP's owner and a healthy successor, and return the owner."""
+        placeholders = make_placeholder_node("vip-owner"), make_placeholder_node("successor")
         self.owner, self.successor = self.context.or_placeholder(
-            self._find_owner_and_successor, on_paper
+            self._find_owner_and_successor, placeholders
         )
         self.messages = DrillMessages(
             ready=f"VIP on {self.owner.name}",
             survived=f"VIP moved to {self.successor.name}",
-            undo_failed=f"{self.owner.name} is not seen back with keepalived and the VIP",
+            undo_failed=f"could not confirm that {self.owner.name} has keepalived and the VIP back",
         )
         return self.owner
 
     def _find_owner_and_successor(self) -> tuple[Node, Node]:
-        holding = self.vip.status()
-        if not holding.holders:
+        status = self.vip.status()
+        if not status.holders:
             raise InconclusiveError("no control plane is known to hold the VIP")
-        owner = self.context.cluster.node(holding.holders[0])
-        able = {
-            each.node
-            for each in holding.nodes
-            if not isinstance(each.readyz, Unknown) and each.readyz.ready
+        owner = self.context.cluster.node(status.holders[0])
+        ready_names = {
+            node_status.node
+            for node_status in status.nodes
+            if not isinstance(node_status.readyz, Unknown) and node_status.readyz.ready
         }
         nodes = self.context.cluster.control_planes
-        heirs = [node for node in nodes if node.name in able and node is not owner]
-        if not heirs:
+        candidates = [node for node in nodes if node.name in ready_names and node is not owner]
+        if not candidates:
             raise InconclusiveError(f"no control plane besides {owner.name} could take the VIP")
-        return owner, max(heirs, key=lambda node: node.vip_priority or 0)
+        return owner, max(candidates, key=lambda node: node.vip_priority or 0)
 
     def undo(self) -> Undo:
-        """Starts keepalived again on the owner."""
+        """Return the undo that starts keepalived on the owner again."""
         after = self.context.cluster.limits.undo_failover
         return self.undo_by_starting(KEEPALIVED_UNIT, self.owner, after)
 
     def fault_steps(self) -> Sequence[Step]:
-        """Keepalived stops on the owner."""
+        """Return the step that stops keepalived on the owner."""
         return [self._build_keepalived_step("stop")]
 
     def recovery_steps(self) -> Sequence[Step]:
-        """Keepalived starts on the owner."""
+        """Return the step that starts keepalived on the owner."""
         return [self._build_keepalived_step("start")]
 
     def _build_keepalived_step(self, verb: str) -> Step:
@@ -87,27 +90,27 @@ class VipFailover(Drill):
         return Step(f"{verb} keepalived", self.owner, f"systemctl {verb} {KEEPALIVED_UNIT}", limit)
 
     def confirm_fault(self) -> str:
-        """Keepalived is stopped and the owner has lost the address."""
+        """Wait until keepalived is stopped and the owner has lost the VIP; return a summary."""
         self._wait_until_passes(
             lambda: check_all(self._check_keepalived_stopped, self._check_vip_released),
-            f"{self.owner.name} gives the VIP up",
+            f"{self.owner.name} releases the VIP",
         )
         vip = self.context.cluster.network.vip
         return f"keepalived is stopped and {vip} is gone from {self.owner.name}"
 
     def _check_keepalived_stopped(self) -> Findings:
         unit = self.units.keepalived(self.owner)
-        runs = Finding(f"keepalived is {unit.active} after its stop", where=self.owner.name)
-        return () if unit.active in {"inactive", "failed"} else (runs,)
+        finding = Finding(f"keepalived is {unit.active} after its stop", where=self.owner.name)
+        return () if unit.active in {"inactive", "failed"} else (finding,)
 
     def _check_vip_released(self) -> Findings:
-        holding = self.vip.status()
-        if self.owner.name not in holding.holders:
+        status = self.vip.status()
+        if self.owner.name not in status.holders:
             return ()
-        return (_build_misplaced_vip_finding(holding, "must leave", self.owner),)
+        return (_build_misplaced_vip_finding(status, "must leave", self.owner),)
 
     def check_during_fault(self) -> Findings:
-        """The heir alone takes the VIP in time; the API and ping go through it."""
+        """Wait for the successor to take the VIP, then return findings if the API or ping fails."""
         self._wait_until_passes(
             self._check_vip_on_successor, f"{self.successor.name} alone holds the VIP"
         )
@@ -118,24 +121,24 @@ class VipFailover(Drill):
         )
 
     def _check_vip_on_successor(self) -> Findings:
-        holding = self.vip.status()
-        if holding.holders == (self.successor.name,):
+        status = self.vip.status()
+        if status.holders == (self.successor.name,):
             return ()
-        return (_build_misplaced_vip_finding(holding, "must be only on", self.successor),)
+        return (_build_misplaced_vip_finding(status, "must be only on", self.successor),)
 
     def allowances(self, fault: float, recovery: float) -> Sequence[AllowedGap]:
-        """One gap while the VIP moves, one while it comes back."""
+        """Return the two allowed API outages: one for the failover and one for the failback."""
         limits = self.context.cluster.limits
         return [
-            AllowedGap(cause, at, limits.outage_window, limits.outage_longest)
-            for cause, at in (
+            AllowedGap(cause, start, limits.outage_window, limits.outage_longest)
+            for cause, start in (
                 (f"the stop of keepalived on {self.owner.name}", fault),
                 (f"its start on {self.owner.name}", recovery),
             )
         ]
 
     def wait_for_recovery(self) -> None:
-        """Keepalived runs on the owner again, and the VIP is where it belongs."""
+        """Wait until keepalived runs on the owner again and the preferred server holds the VIP."""
         self._wait_until_passes(self.check_health, "the VIP is back and every keepalived runs")
         count, holders = len(self.context.cluster.control_planes), self.vip.status().holders
         self.messages.undone = f"keepalived runs on {count} of {count}, VIP on {', '.join(holders)}"
@@ -153,5 +156,5 @@ def _build_misplaced_vip_finding(status: VipStatus, expectation: str, node: Node
         where=holders,
         expected=f"{expectation} {node.name}",
         details=format_vip_locations(status),
-        hint=f"on {node.name}: sudo journalctl -u keepalived -n 50",
+        hint=Diagnose(f"on {node.name}: sudo journalctl -u keepalived -n 50"),
     )

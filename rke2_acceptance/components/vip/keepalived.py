@@ -1,4 +1,4 @@
-"""Keepalived as each control plane has it: configuration, check script, and what it says now."""
+"""Queries of each server's keepalived configuration, check script and script result."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from rke2_acceptance.components.vip.keepalived_syntax import (
 )
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import KEEPALIVED_CONF
-from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.findings import Diagnose, Finding
 from rke2_acceptance.queries.host import files
 from rke2_acceptance.queries.host.partial_results import unexpected_result_error
 from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
@@ -43,7 +43,8 @@ if TYPE_CHECKING:
 _DEFAULT_USER = "keepalived_script"
 _GLOB_CHARACTERS = set("*?[{")
 _MAX_INCLUDED_FILES = 64
-# `keepalived -t` ends so for harmless remarks as well (a long auth_pass): its words decide.
+# `keepalived -t` also exits with these for harmless warnings, such as a long auth_pass, so its
+# output decides.
 _CONFIG_PROBLEM_EXIT_CODES = {4, 5, 6}
 _IGNORED_CONFIG_PATTERN = re.compile(
     r"ignoring|disabling|insecure|unsafe|not found|doesn't exist|invalid|missing|skipping",
@@ -53,37 +54,41 @@ _IGNORED_CONFIG_PATTERN = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class InstalledCheckScript:
-    """The check script on the host; `file` and `text` are None if it is not there."""
+    """The check script on a host. `file` and `text` are None if it does not exist."""
 
-    user: str | Unknown  # whom keepalived runs it as
+    user: str | Unknown  # The user that keepalived runs it as.
     file: files.FileStat | Unknown | None
     text: str | Unknown | None
-    run: CommandResult | Unknown | None  # None where it was not safe to run
+    run: CommandResult | Unknown | None  # None if it was not safe to run.
 
 
 @dataclass(frozen=True, slots=True)
 class KeepalivedNodeConfig:
-    """One control plane's keepalived, and its own API to compare the script's answer with."""
+    """The keepalived setup of one server.
+
+    Attributes:
+        config: The parsed configuration, or None if the file does not exist.
+        script: The check script, or None if the configuration does not name the designed one.
+        readyz: The readiness of the local API server, to compare with the script's result.
+    """
 
     node: str
-    config: KeepalivedConfig | Unknown | None  # None if there is no file
-    script: (
-        InstalledCheckScript | None
-    )  # None where the configuration does not name the designed one
+    config: KeepalivedConfig | Unknown | None
+    script: InstalledCheckScript | None
     readyz: Readyz | Unknown
     config_errors: tuple[str, ...] | Unknown
 
 
 @dataclass(frozen=True, slots=True)
 class KeepalivedClusterConfig:
-    """The settings of every control plane that RKE2 is applied to, in inventory order."""
+    """The keepalived setup of every server on which RKE2 is applied, in inventory order."""
 
     settings: tuple[KeepalivedNodeConfig, ...]
     applied: AppliedServers
 
 
 def build_keepalived_commands(cluster: Cluster, host: str) -> list[HostCommand]:
-    """What is asked of each applied control plane at once."""
+    """Return the commands that read one server's keepalived setup in a single round trip."""
     script, limit = cluster.keepalived.script, cluster.limits.command
     return [
         files.build_cat_request(cluster, host, KEEPALIVED_CONF),
@@ -96,20 +101,28 @@ def build_keepalived_commands(cluster: Cluster, host: str) -> list[HostCommand]:
 
 
 class Keepalived(Observer):
-    """Keepalived on the control planes."""
+    """Queries of keepalived on the servers."""
 
     @query
     def configuration(self) -> Query[KeepalivedClusterConfig]:
-        """Configuration and check script wherever RKE2 is applied."""
+        """Return the configuration and check script of every server on which RKE2 is applied."""
         return KeepalivedClusterConfig(
             *(yield self.observer_for(Rke2).query_applied_servers(self._query_node_config))
         )
 
     def _query_node_config(self, node: str) -> Query[KeepalivedNodeConfig]:
+        """Read one server's keepalived setup, and run its check script if that is safe."""
         conf, api, stat, text, getent, tested = yield build_keepalived_commands(self.cluster, node)
         config = yield or_unknown(self._load_config(node, conf))
         scripts = config.scripts if isinstance(config, KeepalivedConfig) else ()
-        script = next((e for e in scripts if e.path == self.cluster.keepalived.script), None)
+        script = next(
+            (
+                candidate
+                for candidate in scripts
+                if candidate.path == self.cluster.keepalived.script
+            ),
+            None,
+        )
         user = (
             script.user
             if script and script.user
@@ -119,7 +132,7 @@ class Keepalived(Observer):
             value_or_unknown(lambda: files.read_file_stat(stat)),
             value_or_unknown(lambda: files.read_file_content(text)),
         )
-        # To run, as root, what others can write is the very danger that keepalived guards against.
+        # Like keepalived, refuse to run a script as root if other users can write to it.
         safe = script and isinstance(file, files.FileStat) and is_safe_to_run_as_root(file)
         runner = self.or_placeholder(lambda: user if safe and isinstance(user, str) else "", "root")
         run = yield or_unknown(self._run_check_script(node, runner)) if runner else None
@@ -134,94 +147,107 @@ class Keepalived(Observer):
         )
 
     def _run_check_script(self, node: str, user: str) -> Query[CommandResult]:
-        """As keepalived runs it; a tool that the script misses is the script's failure."""
+        """Run the check script as keepalived does. A missing command counts as its failure."""
         script = shlex.quote(self.cluster.keepalived.script)
         as_user = "" if user == "root" else f"-u {shlex.quote(user)} "
-        answer = yield self.command_on(node, f"sudo -n {as_user}{script}")
+        result = yield self.command_on(node, f"sudo -n {as_user}{script}")
         return (
-            answer
-            if isinstance(answer, CommandResult) and answer.rc in {126, 127}
-            else require_executed(answer)
+            result
+            if isinstance(result, CommandResult) and result.rc in {126, 127}
+            else require_executed(result)
         )
 
     def _load_config(self, node: str, result: Result) -> Query[KeepalivedConfig | None]:
+        """Parse keepalived.conf and the files that it includes, or return None if it is missing."""
         if (content := files.read_file_content(result)) is None:
             return None
         texts, matches = {KEEPALIVED_CONF: content}, dict[tuple[str, str], tuple[str, ...]]()
         try:
-            waiting = [(KEEPALIVED_CONF, each) for each in list_include_patterns(content)]
-            while waiting:
-                including, pattern = waiting.pop()
-                whole = posixpath.join(posixpath.dirname(including), pattern)
+            pending = [(KEEPALIVED_CONF, include) for include in list_include_patterns(content)]
+            while pending:
+                including, pattern = pending.pop()
+                full_pattern = posixpath.join(posixpath.dirname(including), pattern)
                 matches[including, pattern] = yield from self._read_included_files(
-                    node, whole, texts
+                    node, full_pattern, texts
                 )
                 for path in matches[including, pattern]:
-                    waiting += [
-                        (path, e)
-                        for e in list_include_patterns(texts[path])
-                        if (path, e) not in matches
+                    pending += [
+                        (path, include)
+                        for include in list_include_patterns(texts[path])
+                        if (path, include) not in matches
                     ]
             return parse_keepalived_config(
                 parse_config_statements(KEEPALIVED_CONF, texts, matches, node)
             )
-        except ParseError as misread:
-            seen = "keepalived.conf cannot be read with certainty"
-            look = f"compare with the runbook, on {node}: sudo cat {KEEPALIVED_CONF}"
+        except ParseError as error:
+            observed = "keepalived.conf cannot be parsed reliably"
+            hint = Diagnose(f"compare with the runbook, on {node}: sudo cat {KEEPALIVED_CONF}")
             raise InconclusiveError(
-                Finding(seen, where=node, details=[str(misread)], hint=look)
+                Finding(observed, where=node, details=[str(error)], hint=hint)
             ) from None
 
     def _read_included_files(
         self, node: str, pattern: str, texts: dict[str, str]
     ) -> Query[tuple[str, ...]]:
-        """The files a pattern names, read into `texts`; keepalived skips an absent one too."""
+        """Read the files that match an include pattern into `texts`, and return their paths.
+
+        A missing file is skipped, as keepalived does.
+        """
         paths = (
             (yield from self._expand_glob(node, pattern))
             if _GLOB_CHARACTERS & set(pattern)
             else [pattern]
         )
-        read = yield {
-            e: files.build_cat_request(self.cluster, node, e) for e in paths if e not in texts
+        results = yield {
+            path: files.build_cat_request(self.cluster, node, path)
+            for path in paths
+            if path not in texts
         }
-        for path, answer in read.items():
-            if (content := files.read_file_content(answer)) is not None:
+        for path, result in results.items():
+            if (content := files.read_file_content(result)) is not None:
                 texts[path] = content
         if len(texts) > _MAX_INCLUDED_FILES:
             raise ParseError(f"it includes more than {_MAX_INCLUDED_FILES} files")
         return tuple(path for path in paths if path in texts)
 
     def _expand_glob(self, node: str, pattern: str) -> Query[list[str]]:
-        folder, name = posixpath.split(pattern)
-        if _GLOB_CHARACTERS & set(folder) or "{" in name:
-            raise ParseError("an include with wildcards in the folder, or braces, is not followed")
-        command = f"sudo -n find {shlex.quote(folder)} -maxdepth 1 -name {shlex.quote(name)}"
+        directory, name = posixpath.split(pattern)
+        if _GLOB_CHARACTERS & set(directory) or "{" in name:
+            raise ParseError(
+                "an include with wildcards in the directory, or braces, is not supported"
+            )
+        command = f"sudo -n find {shlex.quote(directory)} -maxdepth 1 -name {shlex.quote(name)}"
         paths, hidden = (
             files.read_found_paths((yield self.command_on(node, command))),
             name.startswith("."),
         )
-        return [e for e in paths if e != folder and posixpath.basename(e).startswith(".") == hidden]
+        return [
+            path
+            for path in paths
+            if path != directory and posixpath.basename(path).startswith(".") == hidden
+        ]
 
 
 def _read_config_errors(result: CommandResult) -> tuple[str, ...]:
-    """What keepalived itself says it will not do of its file."""
+    """Return the lines in which `keepalived -t` reports an invalid or ignored setting."""
     if result.rc not in _CONFIG_PROBLEM_EXIT_CODES or not result.stderr_lines:
         require_success(result)
     return tuple(line for line in result.stderr_lines if _IGNORED_CONFIG_PATTERN.search(line))
 
 
 def _read_default_script_user(getent_result: CommandResult) -> str:
+    """Return `keepalived_script` if `getent` found that user, or else `root`."""
     if getent_result.rc == 0 and getent_result.text.startswith(f"{_DEFAULT_USER}:"):
         return _DEFAULT_USER
     if getent_result.rc == 2 and not getent_result.stdout.strip():
         return "root"
     raise unexpected_result_error(
-        getent_result, "getent does not tell whom the check script runs as"
+        getent_result, "getent does not show which user runs the check script"
     )
 
 
 def is_safe_to_run_as_root(file: files.FileStat) -> bool:
-    """A regular executable of root that nobody else can write."""
+    """Return whether the file is a regular executable that root owns and only root can write."""
     writable_by_others = file.mode & 0o002 or (file.mode & 0o020 and file.group != "root")
     return (
         file.kind == "regular file"

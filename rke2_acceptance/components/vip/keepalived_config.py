@@ -21,7 +21,7 @@ D = TypeVar("D")
 
 @dataclass(frozen=True, slots=True)
 class CheckScript:
-    """One `vrrp_script`, with keepalived's defaults where nothing is said."""
+    """One `vrrp_script` block, with keepalived's defaults for settings that it omits."""
 
     name: str
     path: str
@@ -29,13 +29,13 @@ class CheckScript:
     fall: int
     rise: int
     weight: int
-    user: str  # empty if neither the block nor `global_defs` names one
-    command: str = ""  # the path and its arguments
-    block_user: str = ""  # the user, if the block itself names one
+    user: str  # Empty if neither the block nor `global_defs` names one.
+    command: str = ""  # The path and its arguments.
+    block_user: str = ""  # The user, if the block itself names one.
 
 
 class TrackedScript(NamedTuple):
-    """A script that an instance tracks; `weight` is None unless the instance overrides it."""
+    """A script that an instance tracks. `weight` is None unless the instance overrides it."""
 
     name: str
     weight: int | None = None
@@ -43,7 +43,7 @@ class TrackedScript(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class VrrpInstance:
-    """One `vrrp_instance`; None where nothing is said."""
+    """One `vrrp_instance` block. An omitted setting without a default is None."""
 
     name: str
     interface: str | None
@@ -55,27 +55,35 @@ class VrrpInstance:
     source: str | None
     peers: tuple[str, ...]
     addresses: tuple[IPv4Interface | IPv6Interface, ...]
-    tracked: tuple[TrackedScript, ...]  # a script, and a weight that overrides its own
+    tracked: tuple[TrackedScript, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class KeepalivedConfig:
-    """A whole configuration."""
+    """A complete keepalived configuration."""
 
     instances: tuple[VrrpInstance, ...]
     scripts: tuple[CheckScript, ...]
-    script_user: str = ""  # from `global_defs`
+    script_user: str = ""  # This comes from `global_defs`.
 
 
 def parse_keepalived_config(statements: tuple[ConfigStatement, ...]) -> KeepalivedConfig:
-    """Read the statements; a malformed value, or the same thing said twice, is `ParseError`."""
-    blocks = [each for each in statements if each.body is not None]
+    """Build the configuration from its statements.
+
+    Raises:
+        ParseError: A value is malformed, or a setting or a block name is duplicated.
+    """
+    blocks = [block for block in statements if block.body is not None]
     user = _get_value(_list_block_statements(blocks, "global_defs"), "script_user", str, "")
-    instances = tuple(_parse_vrrp_instance(each) for each in blocks if each.key == "vrrp_instance")
-    scripts = tuple(_parse_vrrp_script(each, user) for each in blocks if each.key == "vrrp_script")
-    for what, named in (("vrrp_instance", instances), ("vrrp_script", scripts)):
-        if len({each.name for each in named}) != len(named):
-            raise ParseError(f"two {what} blocks have one name")
+    instances = tuple(
+        _parse_vrrp_instance(block) for block in blocks if block.key == "vrrp_instance"
+    )
+    scripts = tuple(
+        _parse_vrrp_script(block, user) for block in blocks if block.key == "vrrp_script"
+    )
+    for keyword, parsed_blocks in (("vrrp_instance", instances), ("vrrp_script", scripts)):
+        if len({block.name for block in parsed_blocks}) != len(parsed_blocks):
+            raise ParseError(f"two {keyword} blocks have the same name")
     return KeepalivedConfig(instances, scripts, user)
 
 
@@ -92,7 +100,9 @@ def _parse_vrrp_script(block: ConfigStatement, default_user: str) -> CheckScript
         rise=_get_value(body, "rise", _parse_integer, 1),
         weight=_get_value(body, "weight", _parse_integer, 0),
         user=block_user or default_user,
-        command=" ".join(next(row for row in body if row.key == "script").tokens[1:]),
+        command=" ".join(
+            next(statement for statement in body if statement.key == "script").tokens[1:]
+        ),
         block_user=block_user,
     )
 
@@ -108,17 +118,19 @@ def _parse_vrrp_instance(block: ConfigStatement) -> VrrpInstance:
         priority=_get_value(body, "priority", _parse_integer, None),
         advert_int=_get_value(body, "advert_int", _parse_seconds, 1.0),
         preempt_delay=_get_value(body, "preempt_delay", _parse_seconds, 0.0) if backup else 0.0,
-        nopreempt=backup and any(each.key == "nopreempt" for each in body),
+        nopreempt=backup and any(statement.key == "nopreempt" for statement in body),
         source=_get_value(body, "unicast_src_ip", _parse_address, None),
         peers=tuple(
-            _parse_address(each.key) for each in _list_block_statements(body, "unicast_peer")
+            _parse_address(statement.key)
+            for statement in _list_block_statements(body, "unicast_peer")
         ),
         addresses=tuple(
-            _convert_value(ip_interface, e.key)
-            for e in _list_block_statements(body, "virtual_ipaddress")
+            _convert_value(ip_interface, statement.key)
+            for statement in _list_block_statements(body, "virtual_ipaddress")
         ),
         tracked=tuple(
-            _parse_tracked_script(each) for each in _list_block_statements(body, "track_script")
+            _parse_tracked_script(statement)
+            for statement in _list_block_statements(body, "track_script")
         ),
     )
 
@@ -129,44 +141,45 @@ def _parse_tracked_script(statement: ConfigStatement) -> TrackedScript:
             return TrackedScript(name)
         case [name, "weight", weight, *_]:
             return TrackedScript(name, _parse_integer(weight))
-    raise ParseError("a tracked script has something else than a weight")
+    raise ParseError("a tracked script has an option other than a weight")
 
 
 def _get_block_name(block: ConfigStatement) -> str:
     if len(block.tokens) != 2:
-        raise ParseError(f"a {block.key} block has not exactly one name")
+        raise ParseError(f"a {block.key} block does not have exactly one name")
     return block.tokens[1]
 
 
 def _list_block_statements(body: list[ConfigStatement], key: str) -> list[ConfigStatement]:
-    blocks = [each for each in body if each.key == key]
-    if any(each.body is None for each in blocks):
+    """Return the statements inside all blocks that have the given keyword."""
+    blocks = [statement for statement in body if statement.key == key]
+    if any(statement.body is None for statement in blocks):
         raise ParseError(f"{key} has no braces")
-    return [row for block in blocks for row in block.body or ()]
+    return [statement for block in blocks for statement in block.body or ()]
 
 
 def _get_value(
     body: list[ConfigStatement], key: str, parse: Callable[[str], T], default: D
 ) -> T | D:
-    """The word after a keyword."""
-    if not (found := [each for each in body if each.key == key]):
+    """Return the parsed value that follows a keyword, or the default if it is absent."""
+    if not (matches := [statement for statement in body if statement.key == key]):
         return default
-    if len(found) > 1:
-        raise ParseError(f"{key} is there twice in one block")
-    if found[0].body is not None or len(found[0].tokens) < 2:
+    if len(matches) > 1:
+        raise ParseError(f"{key} appears twice in one block")
+    if matches[0].body is not None or len(matches[0].tokens) < 2:
         raise ParseError(f"{key} has no value")
-    return parse(found[0].tokens[1])
+    return parse(matches[0].tokens[1])
 
 
 def _parse_integer(text: str) -> int:
     if not re.fullmatch("[-+]?[0-9]{1,6}", text):
-        raise ParseError("a number is none")
+        raise ParseError("a number is invalid")
     return int(text)
 
 
 def _parse_seconds(text: str) -> float:
     if not 0 <= (value := _convert_value(float, text)) < math.inf:
-        raise ParseError("a time is none")
+        raise ParseError("a duration is invalid")
     return value
 
 
@@ -175,7 +188,8 @@ def _parse_address(text: str) -> str:
 
 
 def _convert_value(convert: Callable[[str], T], text: str) -> T:
+    """Apply `convert` to the text, turning a ValueError into a ParseError."""
     try:
         return convert(text)
     except ValueError:
-        raise ParseError("a time or an address is none") from None
+        raise ParseError("a duration or an address is invalid") from None

@@ -1,9 +1,10 @@
-"""The language of keepalived.conf: lines, quotes, comments, conditions, blocks, includes.
+"""A parser for the syntax of keepalived.conf: quotes, comments, conditions, blocks, includes.
 
-Only what can change what a statement means is followed. Definitions (`$NAME=`, `~SEQ`), the
-predefined parameters and line continuation are refused rather than guessed (keepalived.conf(5)).
-keepalived replaces only names that are defined, so any other `$` or `~` is an ordinary character.
-`keepalived -t` tells no values, and the bare keys mislead beside an `include` or an `@host` line.
+It handles only what can change the meaning of a statement. Definitions (`$NAME=`, `~SEQ`),
+predefined parameters and line continuation are rejected rather than guessed at; see
+keepalived.conf(5). keepalived replaces only defined names, so any other `$` or `~` is an ordinary
+character. The parser is needed because `keepalived -t` prints no values, and searching for keys is
+misleading if there is an `include` or an `@host` line.
 """
 
 from __future__ import annotations
@@ -19,9 +20,10 @@ if TYPE_CHECKING:
 
 _INCLUDE_KEYWORDS = {"include", "includer", "includem", "includew", "includeb", "includea"}
 _ESCAPE = r"""\\[\\"' ]"""
-# Of a word: an escape, a plain character, or a text in either quotes.
 _BRACED_VARIABLE = r"\$\{\w*\}"
-_TOKEN_PART = rf"""{_ESCAPE}|{_BRACED_VARIABLE}|[^\s{{}}#!"'\\]|"(?:{_ESCAPE}|[^"\\])*"|'(?:{_ESCAPE}|[^'\\])*'"""
+_QUOTED_STRING = rf""""(?:{_ESCAPE}|[^"\\])*"|'(?:{_ESCAPE}|[^'\\])*'"""
+# A token is made of escapes, braced variables, plain characters and quoted strings.
+_TOKEN_PART = rf"""{_ESCAPE}|{_BRACED_VARIABLE}|[^\s{{}}#!"'\\]|{_QUOTED_STRING}"""
 _TOKEN = re.compile(rf"[#!].*|(?P<word>[{{}}]|(?:{_TOKEN_PART})+)|(?P<odd>\S)")
 _PREDEFINED_PARAMETER = r"_(?:PWD|INSTANCE|RANDOM|ENV|HASH|BANG)"
 _UNSUPPORTED_EXPANSION = re.compile(
@@ -34,32 +36,32 @@ _MAX_FILE_LENGTH = 1024 * 1024
 
 @dataclass(frozen=True, slots=True)
 class ConfigStatement:
-    """A line's words, and what stands between its braces; None without braces."""
+    """The tokens of a line and the statements in its braces. Without braces, `body` is None."""
 
     tokens: tuple[str, ...]
     body: tuple[ConfigStatement, ...] | None = None
 
     @property
     def key(self) -> str:
-        """The keyword."""
+        """Return the statement's keyword, which is its first token."""
         return self.tokens[0]
 
 
 @dataclass(frozen=True, slots=True)
 class Token:
-    """One token; a brace counts only when it was not quoted."""
+    """One token. A brace has a syntactic meaning only if it is not quoted."""
 
     text: str
     quoted: bool = False
 
     @property
     def brace(self) -> str:
-        """`{` or `}`, or empty."""
+        """Return `{` or `}` if the token is an unquoted brace, or else an empty string."""
         return self.text if not self.quoted and self.text in {"{", "}"} else ""
 
 
 def list_include_patterns(text: str) -> tuple[str, ...]:
-    """The file patterns a text includes, as they are written."""
+    """Return the file patterns of the text's include lines, as they are written."""
     if len(text) > _MAX_FILE_LENGTH:
         raise ParseError("a file is too long to be a configuration")
     return tuple(
@@ -75,53 +77,57 @@ def parse_config_statements(
     include_matches: Mapping[tuple[str, str], tuple[str, ...]],
     host_id: str,
 ) -> tuple[ConfigStatement, ...]:
-    """The statements of a file with everything it includes, on the host of that `host_id`.
+    """Parse a file and everything that it includes, as it applies to the host `host_id`.
 
-    `include_matches` gives, by including file and pattern, the paths of `files` that match, in order.
+    `include_matches` maps an including file and a pattern to the matching paths in `files`, in
+    order.
     """
     count = 0
 
-    def lines(of: str, depth: int) -> Iterator[list[Token]]:
+    def read_lines(file_path: str, depth: int) -> Iterator[list[Token]]:
         nonlocal count
         if depth > _MAX_INCLUDE_DEPTH:
             raise ParseError(f"includes are nested deeper than {_MAX_INCLUDE_DEPTH}")
-        for line in files[of].split("\n"):
+        for line in files[file_path].split("\n"):
             count += 1
             if count > _MAX_TOTAL_LINES:
                 raise ParseError(
                     f"with everything included it has more than {_MAX_TOTAL_LINES} lines"
                 )
-            words = tokenize_line(line)
-            if pattern := _get_include_pattern(words):
-                for each in include_matches[of, pattern]:
-                    yield from lines(each, depth + 1)
+            tokens = tokenize_line(line)
+            if pattern := _get_include_pattern(tokens):
+                for included in include_matches[file_path, pattern]:
+                    yield from read_lines(included, depth + 1)
             else:
-                yield _apply_host_condition(words, host_id)
+                yield _apply_host_condition(tokens, host_id)
 
-    return _build_statement_tree(lines(path, 0))
+    return _build_statement_tree(read_lines(path, 0))
 
 
 def tokenize_line(line: str) -> list[Token]:
-    """The words of one line, without its comment."""
-    words: list[Token] = []
-    found = list(_TOKEN.finditer(line))
-    has_comment = found and found[-1].lastgroup is None
-    if _UNSUPPORTED_EXPANSION.search(line[: found[-1].start()] if has_comment else line):
+    """Split one line into tokens, leaving out its comment."""
+    tokens: list[Token] = []
+    matches = list(_TOKEN.finditer(line))
+    has_comment = matches and matches[-1].lastgroup is None
+    if _UNSUPPORTED_EXPANSION.search(line[: matches[-1].start()] if has_comment else line):
         raise ParseError(
-            "a definition, a repetition or a predefined parameter ($NAME=, ~SEQ, $_PWD)"
+            "unsupported syntax: a definition, a repetition or a predefined parameter "
+            "($NAME=, ~SEQ, $_PWD)"
         )
-    for token in found:
+    for token in matches:
         if token["odd"]:
-            raise ParseError("an open quote, a continued line or an escape")
+            raise ParseError("unsupported syntax: an open quote, a continued line or an escape")
         if token["word"]:
             parts = re.findall(_TOKEN_PART, token["word"]) or [token["word"]]
-            bare = [each[1:-1] if each[0] in "\"'" else each for each in parts]
-            words.append(Token(re.sub(r"\\(.)", r"\1", "".join(bare)), quoted=bare != parts))
-    return words
+            unquoted = [part[1:-1] if part[0] in "\"'" else part for part in parts]
+            tokens.append(
+                Token(re.sub(r"\\(.)", r"\1", "".join(unquoted)), quoted=unquoted != parts)
+            )
+    return tokens
 
 
 def _get_include_pattern(line_tokens: list[Token]) -> str:
-    """What an include line names; empty for any other line."""
+    """Return the file pattern of an include line, or an empty string for any other line."""
     if not line_tokens or line_tokens[0].quoted or line_tokens[0].text not in _INCLUDE_KEYWORDS:
         return ""
     if len(line_tokens) != 2 or not line_tokens[1].text or line_tokens[1].brace:
@@ -130,38 +136,38 @@ def _get_include_pattern(line_tokens: list[Token]) -> str:
 
 
 def _apply_host_condition(line_tokens: list[Token], host_id: str) -> list[Token]:
-    """A line's words, without its condition (`@id`, `@^id`); none if that excludes this host."""
+    """Strip a line's `@id` or `@^id` condition, or return no tokens if it excludes this host."""
     if not line_tokens or line_tokens[0].quoted or not line_tokens[0].text.startswith("@"):
         return line_tokens
     condition = line_tokens[0].text[1:]
-    wanted = condition.removeprefix("^")
-    if not wanted:
+    condition_id = condition.removeprefix("^")
+    if not condition_id:
         raise ParseError("a condition names no id")
-    return line_tokens[1:] if (wanted == host_id) != condition.startswith("^") else []
+    return line_tokens[1:] if (condition_id == host_id) != condition.startswith("^") else []
 
 
 def _build_statement_tree(lines: Iterable[list[Token]]) -> tuple[ConfigStatement, ...]:
-    """Statements from lines: a line ends a statement, `{` opens the last one's body."""
+    """Build nested statements: a line ends a statement, and `{` opens the last one's body."""
     stack: list[list[ConfigStatement]] = [[]]
-    heads: list[tuple[str, ...]] = []
+    headers: list[tuple[str, ...]] = []
     for line in lines:
-        words: list[str] = []
-        for word in line:
-            if word.brace == "{":
-                heads.append(_take_block_header(words, stack[-1]))
+        tokens: list[str] = []
+        for token in line:
+            if token.brace == "{":
+                headers.append(_take_block_header(tokens, stack[-1]))
                 stack.append([])
-            elif word.brace == "}":
-                if not heads:
+            elif token.brace == "}":
+                if not headers:
                     raise ParseError("a closing brace without its opening one")
-                stack[-1].extend(_build_line_statements(words))
+                stack[-1].extend(_build_line_statements(tokens))
                 body = stack.pop()
-                stack[-1].append(ConfigStatement(heads.pop(), tuple(body)))
+                stack[-1].append(ConfigStatement(headers.pop(), tuple(body)))
             else:
-                words.append(word.text)
+                tokens.append(token.text)
                 continue
-            words = []
-        stack[-1].extend(_build_line_statements(words))
-    if heads:
+            tokens = []
+        stack[-1].extend(_build_line_statements(tokens))
+    if headers:
         raise ParseError("an opening brace is never closed")
     return tuple(stack[0])
 
@@ -171,7 +177,10 @@ def _build_line_statements(line_tokens: list[str]) -> list[ConfigStatement]:
 
 
 def _take_block_header(line_tokens: list[str], preceding: list[ConfigStatement]) -> tuple[str, ...]:
-    """What a brace belongs to: its own line's words, else the line before."""
+    """Return the header of a block: the tokens before its brace, or else the previous line.
+
+    In the second case the previous line is removed from `preceding`.
+    """
     if line_tokens:
         return tuple(line_tokens)
     if not preceding or preceding[-1].body is not None:

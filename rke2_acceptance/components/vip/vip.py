@@ -1,4 +1,4 @@
-"""Exactly the right control plane holds the VIP: the best whose own API is ready (B.3, C.3)."""
+"""Checks that only the highest-priority server with a ready API holds the VIP (B.3, C.3)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from rke2_acceptance.components.nodes.api import (
 )
 from rke2_acceptance.components.nodes.rke2 import AppliedServers, Rke2
 from rke2_acceptance.inventory.text import sanitize
-from rke2_acceptance.queries.findings import Finding, Findings, Wait, combine_findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Wait, combine_findings
 from rke2_acceptance.queries.host.partial_results import list_unknown_reasons
 from rke2_acceptance.queries.host.units import format_unit_hint
 from rke2_acceptance.queries.json_models import JsonModel, as_json, convert_json
@@ -60,7 +60,7 @@ class InterfaceAddress:
 
 @dataclass(frozen=True, slots=True)
 class NodeVipStatus:
-    """Where a control plane has the VIP's address, with any prefix; and its own API."""
+    """The interfaces on which a server has the VIP, with any prefix, and its API's readiness."""
 
     node: str
     vip: tuple[InterfaceAddress, ...] | Unknown
@@ -69,133 +69,162 @@ class NodeVipStatus:
 
 @dataclass(frozen=True, slots=True)
 class VipStatus:
-    """Every control plane's part, in inventory order, and where RKE2 is applied."""
+    """The VIP status of every server, in inventory order, and where RKE2 is applied."""
 
     nodes: tuple[NodeVipStatus, ...]
     applied: AppliedServers
 
     @property
     def holders(self) -> tuple[str, ...]:
-        """The control planes known to have the address."""
-        return tuple(e.node for e in self.nodes if isinstance(e.vip, tuple) and e.vip)
+        """Return the names of the servers that are known to have the VIP."""
+        return tuple(
+            status.node for status in self.nodes if isinstance(status.vip, tuple) and status.vip
+        )
 
 
 class Vip(Observer):
-    """The VIP."""
+    """Queries of which nodes hold the VIP."""
 
     @query
     def status(self) -> Query[VipStatus]:
-        """Addresses and own API of every control plane; a silent one is `Unknown`, never empty."""
-        each = tuple(self._query_node_status(node.name) for node in self.cluster.control_planes)
-        applied, standings = yield self.observer_for(Rke2).applied_servers.subquery(), each
-        return VipStatus(standings, applied)
+        """Return every server's VIP addresses and API readiness, or `Unknown` if unreachable."""
+        node_queries = tuple(
+            self._query_node_status(node.name) for node in self.cluster.control_planes
+        )
+        applied, statuses = yield self.observer_for(Rke2).applied_servers.subquery(), node_queries
+        return VipStatus(statuses, applied)
 
     @query
     def worker_addresses(self) -> Query[dict[str, tuple[InterfaceAddress, ...] | Unknown]]:
-        """Where each worker has it; none may."""
+        """Return the interfaces on which each worker has the VIP. No worker should have it."""
         return dict(
             (
                 yield {
-                    n.name: or_unknown(self._query_vip_addresses(n.name))
-                    for n in self.cluster.workers
+                    worker.name: or_unknown(self._query_vip_addresses(worker.name))
+                    for worker in self.cluster.workers
                 }
             )
         )
 
     def _query_node_status(self, node: str) -> Query[NodeVipStatus]:
-        held, readyz = yield (
+        addresses, readyz = yield (
             or_unknown(self._query_vip_addresses(node)),
             build_local_readyz_command(self.cluster, node),
         )
-        return NodeVipStatus(node, held, value_or_unknown(lambda: read_local_readyz(readyz)))
+        return NodeVipStatus(node, addresses, value_or_unknown(lambda: read_local_readyz(readyz)))
 
     def _query_vip_addresses(self, node: str) -> Query[tuple[InterfaceAddress, ...]]:
-        answer = yield self.command_on(node, "ip -j -4 addr show")
-        held = parse_stdout(require_success(answer), parse_interface_addresses)
-        return tuple(each for each in held if each.address == self.cluster.network.vip)
+        result = yield self.command_on(node, "ip -j -4 addr show")
+        addresses = parse_stdout(require_success(result), parse_interface_addresses)
+        return tuple(entry for entry in addresses if entry.address == self.cluster.network.vip)
 
 
 def parse_interface_addresses(text: str) -> tuple[InterfaceAddress, ...]:
-    """`ip -j -4 addr show`: filtered-out links are empty, and a running host has an address."""
-    links = [convert_json(each, _Link) for each in as_json(list[dict[str, Any]])(text) if each]
-    held = [InterfaceAddress(e.ifname, a.local, a.prefixlen) for e in links for a in e.addr_info]
-    if not held:
-        raise ParseError("not one address")
-    return tuple(held)
+    """Parse the output of `ip -j -4 addr show` into addresses.
+
+    Links that `ip` filtered out appear as empty objects. A running host has at least one address.
+    """
+    links = [convert_json(item, _Link) for item in as_json(list[dict[str, Any]])(text) if item]
+    addresses = [
+        InterfaceAddress(link.ifname, address.local, address.prefixlen)
+        for link in links
+        for address in link.addr_info
+    ]
+    if not addresses:
+        raise ParseError("no address is listed")
+    return tuple(addresses)
 
 
 def format_vip_locations(status: VipStatus) -> list[str]:
-    """Where the VIP was seen, with prefix and interface, and who could not be asked."""
+    """Return a line for each interface that has the VIP and each server that is unknown."""
     return [
-        f"{each.node}: {where}"
-        for each in status.nodes
-        for where in (("unknown",) if isinstance(each.vip, Unknown) else each.vip)
+        f"{node_status.node}: {location}"
+        for node_status in status.nodes
+        for location in (("unknown",) if isinstance(node_status.vip, Unknown) else node_status.vip)
     ]
 
 
 def check_vip_on_preferred_server(status: VipStatus, cluster: Cluster) -> Findings:
-    """One control plane has the VIP, and it is the highest-priority one whose API is ready."""
-    vip, unknown = cluster.network.vip, list_unknown_reasons(*(each.vip for each in status.nodes))
+    """Return findings unless only the highest-priority server with a ready API has the VIP."""
+    vip, unknown = (
+        cluster.network.vip,
+        list_unknown_reasons(*(node_status.vip for node_status in status.nodes)),
+    )
     priority = {node.name: node.vip_priority or 0 for node in cluster.control_planes}
-    unready = {each.node: _get_unready_reason(each, status.applied) for each in status.nodes}
+    unready = {
+        node_status.node: _get_unready_reason(node_status, status.applied)
+        for node_status in status.nodes
+    }
     best = max(
         (name for name in unready if not unready[name]), key=priority.__getitem__, default=""
     )
     if len(status.holders) > 1:
         return (_build_multiple_holders_finding(status, best, cluster),)
     if not status.holders:
-        look = format_unit_hint(best or "each control plane", "keepalived")
-        nobody = Finding(f"no control plane holds the VIP {vip}", expected="1 must", hint=look)
-        return combine_findings([] if unknown else [nobody], unknown)
-    (holder,), found = status.holders, []
-    holds = f"{holder} holds the VIP {vip}"
-    if isinstance(why := unready[holder], str) and why:
-        seen, look = (
-            f"{holds} while its own API is not ready",
+        hint = format_unit_hint(best or "each control plane", "keepalived")
+        no_holder = Finding(
+            f"no control plane holds the VIP {vip}", expected="expected 1", hint=hint
+        )
+        return combine_findings([] if unknown else [no_holder], unknown)
+    (holder,), findings = status.holders, []
+    holder_message = f"{holder} holds the VIP {vip}"
+    if isinstance(reason := unready[holder], str) and reason:
+        observed, hint = (
+            f"{holder_message} while its own API is not ready",
             format_unit_hint(holder, "keepalived"),
         )
-        found.append(Finding(seen, where=holder, details=[why], hint=look))
-    better = [name for name in unready if priority[name] > priority[holder]]
-    if best in better:
-        rows = [
+        findings.append(Finding(observed, where=holder, details=[reason], hint=hint))
+    higher_priority = [name for name in unready if priority[name] > priority[holder]]
+    if best in higher_priority:
+        details = [
             f"{holder}  priority {priority[holder]}",
             f"{best}  priority {priority[best]}, API ready",
         ]
-        look = format_unit_hint(best, "keepalived")
-        found.append(
-            Finding(holds, where=holder, expected=f"must be {best}", details=rows, hint=look)
+        hint = format_unit_hint(best, "keepalived")
+        findings.append(
+            Finding(
+                holder_message,
+                where=holder,
+                expected=f"expected {best}",
+                details=details,
+                hint=hint,
+            )
         )
     return combine_findings(
-        found, unknown + list_unknown_reasons(*(unready[name] for name in (*better, holder)))
+        findings,
+        unknown + list_unknown_reasons(*(unready[name] for name in (*higher_priority, holder))),
     )
 
 
 def _build_multiple_holders_finding(
     status: VipStatus, preferred_node: str, cluster: Cluster
 ) -> Finding:
-    rows = []
-    for each in status.nodes:
-        priority = cluster.node(each.node).vip_priority
-        place = "must not be here"
-        if each.node == preferred_node:
-            place = f"belongs here (priority {priority}, API ready)"
-        elif isinstance(each.readyz, Unknown):
-            place = f"priority {priority}, API not known"
-        if isinstance(each.vip, Unknown):
-            rows.append(f"{each.node}  not known")
+    details = []
+    for node_status in status.nodes:
+        priority = cluster.node(node_status.node).vip_priority
+        note = "must not be here"
+        if node_status.node == preferred_node:
+            note = f"belongs here (priority {priority}, API ready)"
+        elif isinstance(node_status.readyz, Unknown):
+            note = f"priority {priority}, API not known"
+        if isinstance(node_status.vip, Unknown):
+            details.append(f"{node_status.node}  not known")
         else:
-            rows += [f"{each.node}  {held}   {place}" for held in each.vip]
-    seen = f"{len(status.holders)} nodes hold the VIP {cluster.network.vip}"
-    look = format_unit_hint(
+            details += [f"{node_status.node}  {address}   {note}" for address in node_status.vip]
+    observed = f"{len(status.holders)} nodes hold the VIP {cluster.network.vip}"
+    hint = format_unit_hint(
         ", ".join(name for name in status.holders if name != preferred_node), "keepalived"
     )
     return Finding(
-        seen, where=", ".join(status.holders), expected="must be 1", details=rows, hint=look
+        observed, where=", ".join(status.holders), expected="expected 1", details=details, hint=hint
     )
 
 
 def _get_unready_reason(node_status: NodeVipStatus, applied: AppliedServers) -> str | Unknown:
-    """Empty if its API is ready; where RKE2 is not applied none can be."""
+    """Return why the node's API is not ready, or an empty string if it is ready.
+
+    The API cannot be ready on a node on which RKE2 is not applied.
+    """
     if not isinstance(node_status.readyz, Unknown):
         return "" if node_status.readyz.ready else str(node_status.readyz)
     if node_status.node in applied:
@@ -207,28 +236,47 @@ def _get_unready_reason(node_status: NodeVipStatus, applied: AppliedServers) -> 
 def check_no_worker_has_vip(
     addresses_by_worker: Mapping[str, tuple[InterfaceAddress, ...] | Unknown],
 ) -> Findings:
-    """None of those that answered has the address."""
+    """Return a finding for each reachable worker that has the VIP."""
     return tuple(
-        Finding(f"{name}, a worker, has the VIP {held[0]}", where=name, hint=f"on {name}: ip addr")
-        for name, held in addresses_by_worker.items()
-        if not isinstance(held, Unknown) and held
+        Finding(
+            f"{name}, a worker, has the VIP {addresses[0]}",
+            where=name,
+            hint=Diagnose(f"on {name}: ip addr"),
+        )
+        for name, addresses in addresses_by_worker.items()
+        if not isinstance(addresses, Unknown) and addresses
     )
 
 
 def check_vip_stable(vip: Vip, wait: Wait, record: Callable[[str, object], None]) -> Findings:
-    """No worker has the address as well, and its holder keeps it for as long as it is watched."""
-    cluster, first, workers = vip.cluster, ", ".join(vip.status().holders), vip.worker_addresses()
-    # Before phase D a worker may be switched off; then it holds nothing.
-    if silent := [name for name, held in workers.items() if isinstance(held, Unknown)]:
-        record("workers not asked for the VIP", silent)
+    """Watch the VIP and return findings if it moves or if a worker also has it."""
+    cluster, initial_holders, workers = (
+        vip.cluster,
+        ", ".join(vip.status().holders),
+        vip.worker_addresses(),
+    )
+    # Before phase D a worker may be powered off, in which case it cannot hold the VIP.
+    if unreachable := [
+        name for name, addresses in workers.items() if isinstance(addresses, Unknown)
+    ]:
+        record("workers not asked for the VIP", unreachable)
 
-    def changed() -> Findings:
-        holding = vip.status.refresh()
-        now, look = ", ".join(holding.holders), format_unit_hint(first, "keepalived")
-        moved = Finding(f"the VIP moved from {first} to {now}", where=first, hint=look)
-        return check_vip_on_preferred_server(holding, cluster) or (() if now == first else (moved,))
+    def check_unchanged() -> Findings:
+        status = vip.status.refresh()
+        current_holders, hint = (
+            ", ".join(status.holders),
+            format_unit_hint(initial_holders, "keepalived"),
+        )
+        moved = Finding(
+            f"the VIP moved from {initial_holders} to {current_holders}",
+            where=initial_holders,
+            hint=hint,
+        )
+        return check_vip_on_preferred_server(status, cluster) or (
+            () if current_holders == initial_holders else (moved,)
+        )
 
-    lag = WaitPolicy("vip", cluster.limits.vip_holds, cluster.limits.vip_poll)
+    policy = WaitPolicy("vip", cluster.limits.vip_holds, cluster.limits.vip_poll)
     return check_no_worker_has_vip(workers) or check_consistently(
-        changed, wait, lag, "the VIP has stayed where it is"
+        check_unchanged, wait, policy, "the VIP has stayed where it is"
     )

@@ -1,1 +1,1 @@
-"""Workers: how they joined, and the drills that drain and reboot one."""
+"""Checks that workers joined correctly, and the drills that drain and reboot a worker."""

@@ -1,4 +1,4 @@
-"""Whether workers have joined as the design wants them (gates D.1 to D.4, D.6, D2.labels)."""
+"""Checks that workers joined the cluster as designed (gates D.1 to D.4, D.6, D2.labels)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.components.nodes.readiness import build_unregistered_finding
 from rke2_acceptance.components.nodes.registration import check_node_matches_inventory
 from rke2_acceptance.inventory.text import sanitize
-from rke2_acceptance.queries.findings import Finding, Findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.queries.host.files import FileStat, read_file_stat
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.results import excerpt
@@ -22,33 +22,33 @@ if TYPE_CHECKING:
 
 KUBELET_KUBECONFIG_PATH: Final = "/var/lib/rancher/rke2/agent/kubelet.kubeconfig"
 _MAX_TEXT_LENGTH: Final = 80
-_PLAYBOOK_HINT: Final = "read what `rke2-workers.yml` said of it"
+_PLAYBOOK_HINT: Final = "check the output of `rke2-workers.yml` for this node"
 
 
 class Agents(Observer):
-    """RKE2's agents."""
+    """Queries of the RKE2 agents on nodes."""
 
     @query
     def kubeconfig(self, node: Node) -> Query[FileStat | None]:
-        """Owner and mode of the kubelet's kubeconfig on that node; None if there is none."""
-        answer = yield self.command_on(
+        """Return the owner and mode of the node's kubelet kubeconfig, or None if it is missing."""
+        result = yield self.command_on(
             node.name, f"sudo -n stat -c '%a %U %G %F' {KUBELET_KUBECONFIG_PATH}"
         )
-        return read_file_stat(answer)
+        return read_file_stat(result)
 
 
 def build_node_finding(node: Node, observed: str, expected: str = "", *, hint: str = "") -> Finding:
-    """A finding whose subject is that node."""
+    """Return a finding that begins with the node's name, followed by `observed`."""
     return Finding(f"{node.name} {observed}", where=node.name, expected=expected, hint=hint)
 
 
 def format_agent_journal_hint(node: Node) -> str:
-    """Where its agent says what keeps it."""
-    return f"on {node.name}: sudo journalctl -u rke2-agent -n 50"
+    """Return the hint that shows the end of the node's rke2-agent journal."""
+    return Diagnose(f"on {node.name}: sudo journalctl -u rke2-agent -n 50")
 
 
 def check_kubelet_kubeconfig_private(file_facts: FileStat | None, node: Node) -> Findings:
-    """The kubelet's kubeconfig is there, a regular file that root alone can read."""
+    """Return a finding unless the kubelet's kubeconfig is a regular file of root, mode 0600."""
     if file_facts is None:
         return (
             build_node_finding(
@@ -57,22 +57,34 @@ def check_kubelet_kubeconfig_private(file_facts: FileStat | None, node: Node) ->
         )
     if (file_facts.kind, file_facts.user, file_facts.mode) == ("regular file", "root", 0o600):
         return ()
-    said = f"kubelet.kubeconfig is {sanitize(str(file_facts), _MAX_TEXT_LENGTH)}"
-    look = f"who changed the node's credential? On {node.name}: sudo stat {KUBELET_KUBECONFIG_PATH}"
-    return (Finding(said, where=node.name, expected="must be root's file, mode 0600", hint=look),)
+    observed = f"kubelet.kubeconfig is {sanitize(str(file_facts), _MAX_TEXT_LENGTH)}"
+    hint = Diagnose(
+        f"who changed the node's credential? On {node.name}: sudo stat {KUBELET_KUBECONFIG_PATH}"
+    )
+    return (
+        Finding(
+            observed,
+            where=node.name,
+            expected="expected a file owned by root, mode 0600",
+            hint=hint,
+        ),
+    )
 
 
 def check_worker_joined(
     registered_node: RegisteredNode | None, node: Node, cluster: Cluster
 ) -> Findings:
-    """It is registered under its own name, with exactly its address; IPv6 beside it is ignored."""
+    """Return findings unless the worker is registered with its inventory name and address.
+
+    An additional IPv6 address is ignored.
+    """
     if registered_node is None:
         return (build_unregistered_finding(node),)
-    if not any(ip_address(each).version == 4 for each in registered_node.addresses):
+    if not any(ip_address(address).version == 4 for address in registered_node.addresses):
         # The cloud controller writes it a moment after the kubelet has registered.
         return (
             build_node_finding(
-                node, "has no InternalIP", f"must have {node.address}", hint=_PLAYBOOK_HINT
+                node, "has no InternalIP", f"expected {node.address}", hint=_PLAYBOOK_HINT
             ),
         )
     return check_node_matches_inventory(registered_node, node, cluster)
@@ -81,67 +93,81 @@ def check_worker_joined(
 def check_worker_joins_through_vip(
     config_values: ConfigValues, node: Node, cluster: Cluster
 ) -> Findings:
-    """It joins by the VIP: a control plane's own address works only until that one is gone."""
-    wanted = f"https://{cluster.network.vip}:{cluster.network.supervisor_port}"
-    if (server := ", ".join(config_values.get("server", ())).removesuffix("/")) == wanted:
+    """Return a finding unless the worker's `server` setting points at the VIP.
+
+    The address of a single server works only while that server is up.
+    """
+    expected_url = f"https://{cluster.network.vip}:{cluster.network.supervisor_port}"
+    if (server := ", ".join(config_values.get("server", ())).removesuffix("/")) == expected_url:
         return ()
-    look = f"on {node.name}: sudo grep -r ^server: /etc/rancher/rke2"
+    hint = Diagnose(f"on {node.name}: sudo grep -r ^server: /etc/rancher/rke2")
     return (
-        build_node_finding(node, f"has server {excerpt(server)}", f"must be {wanted}", hint=look),
+        build_node_finding(
+            node, f"has server {excerpt(server)}", f"expected {expected_url}", hint=hint
+        ),
     )
 
 
 def check_worker_label(
     registered_node: RegisteredNode | None, node: Node, cluster: Cluster
 ) -> Findings:
-    """It has the worker's label, exactly."""
+    """Return a finding unless the node has the worker label with exactly the expected value."""
     label = cluster.worker_label
     if registered_node is None:
         return (build_unregistered_finding(node),)
     if (value := registered_node.get_label(label.key)) == label.value:
         return ()
-    # In quotes: a space at its end would be seen by nobody.
-    has = (
+    # The label is quoted so that a trailing space is visible.
+    observed_label = (
         f"no label {label.key}"
         if value is None
         else f"`{label.key}={sanitize(value, _MAX_TEXT_LENGTH)}`"
     )
-    look = f"on {node.name}: sudo grep -r {label.key} /etc/rancher/rke2"
+    hint = Diagnose(f"on {node.name}: sudo grep -r {label.key} /etc/rancher/rke2")
     return (
-        build_node_finding(node, f"has {has}", f"must be {label.key}={label.value}", hint=look),
+        build_node_finding(
+            node, f"has {observed_label}", f"expected {label.key}={label.value}", hint=hint
+        ),
     )
 
 
 def check_exactly_workers_labelled(registered_nodes: NodeList, cluster: Cluster) -> Findings:
-    """Exactly the platform workers of the inventory carry the worker's label."""
+    """Return a finding for each worker without the worker label and each other node with it."""
     label, workers = cluster.worker_label, {node.name: node for node in cluster.workers}
-    found = [
-        e
+    findings = [
+        finding
         for name, node in workers.items()
-        for e in check_worker_label(registered_nodes.find_node(name), node, cluster)
+        for finding in check_worker_label(registered_nodes.find_node(name), node, cluster)
     ]
-    look = "find out who labelled it, before workload lands there"
+    hint = "find out who labelled it, before workloads are scheduled there"
     for other in registered_nodes.nodes:
         if other.name not in workers and label in other.labels:
             name = sanitize(other.name, _MAX_TEXT_LENGTH)
-            said = f"{name} has the label {label.key}={label.value} and is no platform worker"
-            found.append(Finding(said, where=name, hint=look))
-    return tuple(found)
+            observed = (
+                f"{name} has the label {label.key}={label.value} but is not a platform worker"
+            )
+            findings.append(Finding(observed, where=name, hint=hint))
+    return tuple(findings)
 
 
 def check_control_planes_tainted(registered_nodes: NodeList, cluster: Cluster) -> Findings:
-    """Each control plane has exactly that taint; others may stand beside it."""
-    wanted, found = cluster.control_plane_taint, list[str]()
-    look = "play 2 of `rke2-workers.yml`; until then workload may land there"
+    """Return a finding for each server that lacks the control-plane taint. Others are allowed."""
+    expected_taint, findings = cluster.control_plane_taint, list[str]()
+    hint = Fix("run play 2 of `rke2-workers.yml`; until then workloads may be scheduled there")
     for node in cluster.control_planes:
         if (registered := registered_nodes.find_node(node.name)) is None:
-            found.append(build_unregistered_finding(node))
-        elif wanted not in registered.taints:
-            lacks = build_node_finding(node, f"lacks the taint {_format_taint(wanted)}", hint=look)
-            found.append(
-                Finding(lacks, details=(f"it has {_format_taint(e)}" for e in registered.taints))
+            findings.append(build_unregistered_finding(node))
+        elif expected_taint not in registered.taints:
+            finding = build_node_finding(
+                node, f"lacks the taint {_format_taint(expected_taint)}", hint=hint
             )
-    return tuple(found)
+            findings.append(
+                Finding(
+                    finding,
+                    details=(f"it has {_format_taint(taint)}" for taint in registered.taints),
+                )
+            )
+    return tuple(findings)
 
 
 def check_node_untainted(
@@ -149,14 +175,17 @@ def check_node_untainted(
     node: Node,
     is_relevant: Callable[[Taint], bool] = lambda _: True,
 ) -> Findings:
-    """No taint that counts is left on a worker; Cilium's own goes once its agent serves."""
+    """Return a finding if the node has a taint for which `is_relevant` is true.
+
+    Cilium removes its own taint once its agent is ready.
+    """
     if registered_node is None:
         return (build_unregistered_finding(node),)
     taints = ", ".join(
         _format_taint(taint) for taint in registered_node.taints if is_relevant(taint)
     )
-    look = f"find out what set it: kubectl describe node {node.name}"
-    return (build_node_finding(node, f"has the taint {taints}", hint=look),) if taints else ()
+    hint = Diagnose(f"find out what set it: kubectl describe node {node.name}")
+    return (build_node_finding(node, f"has the taint {taints}", hint=hint),) if taints else ()
 
 
 def _format_taint(taint: Taint) -> str:

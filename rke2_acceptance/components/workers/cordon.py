@@ -1,4 +1,4 @@
-"""Whether a node takes pods (drills of phase W)."""
+"""Checks of whether a node is cordoned or schedulable, for the drills of phase W."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.nodes.readiness import build_unregistered_finding
 from rke2_acceptance.components.workers.agents import build_node_finding, check_node_untainted
+from rke2_acceptance.queries.findings import Fix
 
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Node
@@ -16,7 +17,7 @@ UNSCHEDULABLE_TAINT: Final = "node.kubernetes.io/unschedulable"
 
 
 def check_node_cordoned(registered_node: RegisteredNode | None, node: Node) -> Findings:
-    """It is unschedulable, and has the taint that says so to the scheduler."""
+    """Return a finding unless the node is unschedulable and has the matching taint."""
     if registered_node is None:
         return (build_unregistered_finding(node),)
     if not registered_node.unschedulable:
@@ -29,10 +30,12 @@ def check_node_cordoned(registered_node: RegisteredNode | None, node: Node) -> F
 
 
 def check_node_schedulable(registered_node: RegisteredNode | None, node: Node) -> Findings:
-    """It is neither cordoned nor tainted so that ordinary pods stay away."""
+    """Return a finding if the node is cordoned or has a NoSchedule or NoExecute taint."""
     if registered_node and registered_node.unschedulable:
-        look = f"find out who cordoned it; then, on a control plane: kubectl uncordon {node.name}"
-        return (build_node_finding(node, "is cordoned", hint=look),)
+        hint = Fix(
+            f"find out who cordoned it; then, on a control plane: kubectl uncordon {node.name}"
+        )
+        return (build_node_finding(node, "is cordoned", hint=hint),)
     return check_node_untainted(
         registered_node, node, lambda taint: taint.effect in {"NoSchedule", "NoExecute"}
     )

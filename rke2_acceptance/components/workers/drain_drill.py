@@ -1,4 +1,4 @@
-"""W-1: one worker is drained, what was evicted comes back elsewhere, and it is uncordoned."""
+"""The drill that drains one worker, waits for its pods to move, and uncordons it (W-1)."""
 
 from __future__ import annotations
 
@@ -48,15 +48,15 @@ _IN_PROGRESS_STATES = frozenset({UnitProgress.WAITING, UnitProgress.RUNNING})
 
 
 def build_uncordon_step(node: Node, cluster: Cluster) -> Step:
-    """The change that lets a node take pods again; it may be made twice."""
+    """Return the step that uncordons the node. It is safe to repeat."""
     argv = f"{UNIT_KUBECTL} uncordon {node.name}"
     return Step(f"uncordon {node.name}", cluster.first_control_plane, argv, cluster.limits.kubectl)
 
 
 def build_uncordon_undo(node: Node, cluster: Cluster, run: str, gate: str) -> Undo:
-    """The timer on the first control plane that uncordons a node, and tries until it has.
+    """Return the undo timer, on the first server, that uncordons the node and retries.
 
-    A drain that it had to stop would be left as a failed unit.
+    It also runs `reset-failed`, because a drain that it had to stop would remain as a failed unit.
     """
     limits, steps = cluster.limits, format_step_unit_glob(run, gate)
     return Undo(
@@ -72,10 +72,14 @@ def build_uncordon_undo(node: Node, cluster: Cluster, run: str, gate: str) -> Un
 
 
 class WorkerDrain(WorkerDrill):
-    """Runbook W-1: `kubectl drain` in time, pods rescheduled; uncordoned, it is Ready again."""
+    """The drain drill (runbook W-1).
+
+    `kubectl drain` must finish in time and the pods must be rescheduled. Once uncordoned, the node
+    must be Ready.
+    """
 
     worker_index = 0
-    # Every pod that an aborted drain still evicts is one too many.
+    # An aborted drain is stopped at once, so that it evicts no more pods.
     step_timeout: ClassVar[float | None] = 0.0
 
     def __init__(self, context: DrillContext, record: Callable[[str, Any], None]) -> None:
@@ -89,7 +93,7 @@ class WorkerDrain(WorkerDrill):
         self.deadline: Deadline
 
     def prepare(self) -> Node:
-        """The target, once others can take its pods and each pod would be made again."""
+        """Check that the target's pods can be recreated on other workers, and return the target."""
         context, target = self.context, self.target
         self.require_preconditions(
             self._check_other_workers_available,
@@ -102,56 +106,67 @@ class WorkerDrain(WorkerDrill):
         self.pods_to_evict = list_evictable_pods(
             context.or_placeholder(lambda: self.pods.on_node(target), self.pods_to_evict)
         )
-        pods, lost = (
+        pods, emptydir_pods = (
             sorted(map(str, self.pods_to_evict)),
             describe_pods_with_emptydir(self.pods_to_evict),
         )
         self.record("evicted", pods)
-        self.record("emptyDir", lost)
-        context.log("pods to be evicted", host=target.name, state="ready", pods=pods, emptydir=lost)
+        self.record("emptyDir", emptydir_pods)
+        context.log(
+            "pods to be evicted", host=target.name, state="ready", pods=pods, emptydir=emptydir_pods
+        )
         if not pods:
             context.add_note(
-                f"{context.gate}: {target.name} has no pod that a drain evicts: trivial"
+                f"{context.gate}: {target.name} has no pods to evict, so the drain is trivial"
             )
         self.messages = DrillMessages(
             ready=f"pods to evict from {target.name}: {len(pods)}",
-            undone=f"{target.name} takes pods again, every node is healthy",
-            undo_failed=f"{target.name} is not seen to take pods again",
+            undone=f"{target.name} is schedulable again, every node is healthy",
+            undo_failed=f"could not confirm that {target.name} is schedulable again",
         )
         return target
 
     def _check_other_workers_available(self) -> Findings:
-        signs = self.heartbeats.for_all_nodes().heartbeats
-        others = {n.name: n for n in self.context.cluster.workers if n is not self.target}
+        heartbeats = self.heartbeats.for_all_nodes().heartbeats
+        others = {
+            worker.name: worker
+            for worker in self.context.cluster.workers
+            if worker is not self.target
+        }
         if not others:
             raise InconclusiveError(
                 Finding("the inventory has no other worker that could take the pods")
             )
-        seen = {sign.name: sign.node for sign in signs}
+        registered = {heartbeat.name: heartbeat.node for heartbeat in heartbeats}
         return check_all(
             lambda: check_nodes_ready(
-                [sign for sign in signs if sign.name in others], self._limits
+                [heartbeat for heartbeat in heartbeats if heartbeat.name in others], self._limits
             ),
             *(
-                partial(check_node_schedulable, seen.get(name), node)
+                partial(check_node_schedulable, registered.get(name), node)
                 for name, node in others.items()
             ),
         )
 
     def undo(self) -> Undo:
-        """Uncordons the target."""
+        """Return the undo that uncordons the target."""
         return build_uncordon_undo(
             self.target, self.context.cluster, self.context.run, self.context.gate
         )
 
     def fault_steps(self) -> Sequence[Step]:
-        """The drain begins on the first control plane, with a time limit."""
+        """Return the step that starts the drain on the first server, and start its deadline."""
         options = f"--ignore-daemonsets --delete-emptydir-data --timeout={self._limits.drain:g}s"
         argv = f"{UNIT_KUBECTL} drain {self.target.name} {options}"
         self.deadline = Deadline.after(self._limits.drain)
-        said = f"the drain of {self.target.name}"
+        display_text = f"the drain of {self.target.name}"
         self.drain_step = Step(
-            DRAINING, self.first_server, argv, self._limits.command, StepMode.BACKGROUND, said
+            DRAINING,
+            self.first_server,
+            argv,
+            self._limits.command,
+            StepMode.BACKGROUND,
+            display_text,
         )
         return [self.drain_step]
 
@@ -159,7 +174,7 @@ class WorkerDrain(WorkerDrill):
         return self.drains.for_unit(self.first_server, self.context.get_step_unit(self.drain_step))
 
     def confirm_fault(self) -> str:
-        """The API has the target unschedulable, and tainted so."""
+        """Wait until the target is cordoned and tainted, and return a summary."""
         name, limit = self.target.name, self._limits.kubectl
         self.context.wait_until_passes(self._check_cordoned, f"{name} is cordoned", within=limit)
         return f"{name} is cordoned and tainted {UNSCHEDULABLE_TAINT}"
@@ -170,18 +185,18 @@ class WorkerDrain(WorkerDrill):
             check_node_cordoned(self.nodes.node_object(self.target), self.target),
         )
         if findings and run.unit.progress is UnitProgress.FAILED:
-            said = f"kubectl drain has ended and said {excerpt(''.join(run.lines[-1:]))}"
-            return tuple(Finding(each, details=[said]) for each in findings)
+            detail = f"kubectl drain exited and printed {excerpt(''.join(run.lines[-1:]))}"
+            return tuple(Finding(finding, details=[detail]) for finding in findings)
         return findings
 
     def check_during_fault(self) -> Findings:
-        """The drain ends in time, every evicted pod is gone, and its controller made it again."""
+        """Wait for the drain to finish and its pods to be replaced, and return any findings."""
         context, limits, node = self.context, self._limits, self.target
-        # One that does not end is judged by what it has said.
+        # A drain that times out is evaluated below from its output.
         with suppress(AssertionError):
             context.wait_until_passes(
                 lambda: (
-                    ("kubectl drain is at work",)
+                    ("kubectl drain is still running",)
                     if self._get_drain_run().unit.progress in _IN_PROGRESS_STATES
                     else ()
                 ),
@@ -207,35 +222,39 @@ class WorkerDrain(WorkerDrill):
             f"every controller that lost a pod on {node.name} has its replicas again",
             within=limits.replicas_back,
         )
-        if lost := check_node_cordoned(self.nodes.node_object(node), node):
+        if cordon_findings := check_node_cordoned(self.nodes.node_object(node), node):
             raise InconclusiveError(
-                format_findings(lost, "somebody uncordoned it, so the drill proves nothing")
+                format_findings(
+                    cordon_findings, "someone else uncordoned the node, so the drill proves nothing"
+                )
             )
         return ()
 
     def _check_and_log_drain(self) -> Findings:
         run, uids = self._get_drain_run(), {pod.uid for pod in self.pods_to_evict}
-        left = [pod for pod in self.pods.on_node(self.target) if pod.uid in uids]
-        found = check_drain_succeeded(run, self.target, left, self.budgets.all_budgets())
-        state, said = "failed" if found else "done", list(run.lines[-_MAX_LOGGED_LINES:])
+        remaining = [pod for pod in self.pods.on_node(self.target) if pod.uid in uids]
+        findings = check_drain_succeeded(run, self.target, remaining, self.budgets.all_budgets())
+        state, output = "failed" if findings else "done", list(run.lines[-_MAX_LOGGED_LINES:])
         host = self.first_server.name
-        self.context.log("drain", host=host, state=state, why=format_findings(found), output=said)
-        return found
+        self.context.log(
+            "drain", host=host, state=state, why=format_findings(findings), output=output
+        )
+        return findings
 
     def recovery_steps(self) -> Sequence[Step]:
-        """The target is uncordoned."""
+        """Return the step that uncordons the target."""
         return [build_uncordon_step(self.target, self.context.cluster)]
 
     def wait_for_recovery(self) -> None:
-        """The target takes pods again, and is Ready."""
+        """Wait until the target is schedulable and Ready."""
         node, limits = self.target, self._limits
 
-        def not_back() -> Findings:
-            sign = self.heartbeats.for_node(node)
+        def check_recovered() -> Findings:
+            heartbeat = self.heartbeats.for_node(node)
             return check_all(
-                lambda: check_node_schedulable(sign.node, node),
-                lambda: check_nodes_ready([sign], limits),
+                lambda: check_node_schedulable(heartbeat.node, node),
+                lambda: check_nodes_ready([heartbeat], limits),
             )
 
-        what = f"{node.name} is schedulable and Ready"
-        self.context.wait_until_passes(not_back, what, within=limits.kubectl)
+        description = f"{node.name} is schedulable and Ready"
+        self.context.wait_until_passes(check_recovered, description, within=limits.kubectl)

@@ -1,4 +1,4 @@
-"""Whether a machine was really rebooted, and what of it is as before (drill W-2)."""
+"""Checks that a machine really rebooted and kept its identity (drill W-2)."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from rke2_acceptance.drills.units import (
 )
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.queries.host.machine import (
     MachineIdentity,
     build_boot_id_request,
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class BootIdentity:
-    """A machine before its reboot: the ids of that boot, of itself and of its Node object."""
+    """The boot ID, the machine ID and the Node object's UID of a machine before its reboot."""
 
     id: str
     machine_id: str
@@ -46,18 +46,18 @@ class BootIdentity:
 
 @dataclass(frozen=True, slots=True)
 class RebootRun:
-    """A machine's present boot, and the unit that asks for another: absent in the next one."""
+    """A machine's current boot ID and the unit that requests the reboot, which a reboot removes."""
 
     boot_id: str
     unit: TransientUnit
 
 
 class Reboots(Observer):
-    """The reboots of this suite."""
+    """Queries of the reboots that this suite requested."""
 
     @query
     def for_unit(self, node: Node, unit_name: str) -> Query[RebootRun]:
-        """That machine, and the unit of that name, without suffix."""
+        """Return the node's boot ID and the state of the unit, named without its suffix."""
         show = build_transient_unit_request(self.cluster, node.name, unit_name)
         boot, units = yield build_boot_id_request(self.cluster, node), by_request([show])
         boot_id = parse_stdout(require_success(boot), parse_boot_id)
@@ -65,61 +65,69 @@ class Reboots(Observer):
 
 
 def check_unit_enabled_at_boot(unit: Unit, node: Node) -> Findings:
-    """The agent is started at boot."""
-    seen = f"would not start {unit.name} after a reboot: it is {unit.file_state or unit.load}"
-    look = f"on {node.name}: sudo systemctl enable {unit.name}"
-    return () if unit.enabled else (build_node_finding(node, seen, hint=look),)
+    """Return a finding unless the unit is enabled, so that it starts at boot."""
+    observed = f"would not start {unit.name} after a reboot: it is {unit.file_state or unit.load}"
+    hint = Fix(f"on {node.name}: sudo systemctl enable {unit.name}")
+    return () if unit.enabled else (build_node_finding(node, observed, hint=hint),)
 
 
 def check_node_reports_boot_id(
     registered_node: RegisteredNode | None, boot_id: str, node: Node
 ) -> Findings:
-    """The Node object tells of the machine's present boot."""
+    """Return a finding unless the Node object has the machine's current boot ID."""
     if registered_node is None:
         return (build_unregistered_finding(node),)
-    said = build_node_finding(node, "has not reported this boot, or another machine answers")
-    ids = (
+    finding = build_node_finding(node, "has not reported this boot, or another machine answers")
+    detail = (
         f"the API has boot id {sanitize(registered_node.boot_id, 80) or 'none'}, the machine "
         f"{boot_id}"
     )
     return (
         ()
         if registered_node.boot_id == boot_id
-        else (Finding(said, hint=format_agent_journal_hint(node), details=[ids]),)
+        else (Finding(finding, hint=format_agent_journal_hint(node), details=[detail]),)
     )
 
 
 def check_node_reports_new_boot(
     registered_node: RegisteredNode | None, previous_boot: BootIdentity, node: Node
 ) -> Findings:
-    """The kubelet has told the API of another boot."""
+    """Return a finding unless the kubelet has reported a new boot ID to the API.
+
+    Raises:
+        InconclusiveError: The boot ID is unchanged but the node is still Ready.
+    """
     if registered_node is None:
         return (build_unregistered_finding(node),)
     if registered_node.boot_id and registered_node.boot_id != previous_boot.id:
         return ()
     if registered_node.ready_status == "True":
-        # Whether it was rebooted only the machine itself can tell.
+        # The API may lag behind, so only the machine itself can show whether it rebooted.
         raise InconclusiveError(
             build_node_finding(node, "has reported no new boot, and still counts as Ready")
         )
-    said = f"has reported no new boot, and is not Ready ({registered_node.ready_status})"
-    return (build_node_finding(node, said, hint=format_agent_journal_hint(node)),)
+    observed = f"has reported no new boot, and is not Ready ({registered_node.ready_status})"
+    return (build_node_finding(node, observed, hint=format_agent_journal_hint(node)),)
 
 
 def was_reboot_never_requested(run: RebootRun, previous_boot: BootIdentity) -> bool:
-    """It is in the boot of before, where the unit that asks for another is there if it was made."""
+    """Return whether the boot ID is unchanged and the reboot's unit was never created."""
     return run.boot_id == previous_boot.id and run.unit.progress is UnitProgress.ABSENT
 
 
 def check_machine_rebooted(run: RebootRun, previous_boot: BootIdentity, node: Node) -> Findings:
-    """The machine itself is in another boot; undecided if nobody has told it to."""
+    """Return a finding if the machine still has its previous boot ID.
+
+    Raises:
+        InconclusiveError: The reboot was never requested.
+    """
     if was_reboot_never_requested(run, previous_boot):
         raise InconclusiveError(build_node_finding(node, "was never told to reboot"))
-    look = f"on {node.name}: systemctl list-jobs; systemd-inhibit --list"
-    same = build_node_finding(
-        node, f"was not rebooted: its boot id is still {previous_boot.id}", hint=look
+    hint = Diagnose(f"on {node.name}: systemctl list-jobs; systemd-inhibit --list")
+    finding = build_node_finding(
+        node, f"was not rebooted: its boot id is still {previous_boot.id}", hint=hint
     )
-    return (same,) if run.boot_id == previous_boot.id else ()
+    return (finding,) if run.boot_id == previous_boot.id else ()
 
 
 def check_node_identity_preserved(
@@ -129,17 +137,17 @@ def check_node_identity_preserved(
     node: Node,
     cluster: Cluster,
 ) -> Findings:
-    """It is the same machine with the same Node object, and it has the worker's label."""
-    found = []
+    """Return findings unless the machine ID, Node UID and worker label survived the reboot."""
+    findings = []
     if machine.machine_id != previous_boot.machine_id:
-        found.append(Finding("another machine answers than before the reboot", where=node.name))
+        findings.append(Finding("the machine ID changed during the reboot", where=node.name))
     if registered_node and registered_node.uid != previous_boot.uid:
-        found.append(
-            build_node_finding(node, "was registered anew: its Node object has another UID")
+        findings.append(
+            build_node_finding(node, "was registered again: its Node object has a new UID")
         )
-    return (*found, *check_worker_label(registered_node, node, cluster))
+    return (*findings, *check_worker_label(registered_node, node, cluster))
 
 
 def check_no_not_ready_taints(registered_node: RegisteredNode | None, node: Node) -> Findings:
-    """None of the taints of a node that is not Ready is left."""
+    """Return a finding if the node still has a taint that marks it as not Ready."""
     return check_node_untainted(registered_node, node, lambda taint: taint.key in NOT_READY_TAINTS)

@@ -1,4 +1,4 @@
-"""W-2: one worker is rebooted, and comes back Ready with its label and its Cilium agent."""
+"""The drill that reboots one worker and waits for it to come back (W-2)."""
 
 from __future__ import annotations
 
@@ -34,7 +34,11 @@ if TYPE_CHECKING:
 
 
 class WorkerReboot(WorkerDrill):
-    """Runbook W-2: Ready within 10 min of a reboot, with label and agent; no residue after 5."""
+    """The reboot drill (runbook W-2).
+
+    The worker must be Ready within 10 minutes, with its label and its Cilium agent. After 5 more
+    minutes no NotReady taint may remain.
+    """
 
     worker_index = 1
     claims_fault: ClassVar[bool] = True
@@ -49,7 +53,7 @@ class WorkerReboot(WorkerDrill):
         self._ready_period: tuple[float, datetime | None] | None = None
 
     def prepare(self) -> Node:
-        """The target, once its agent starts at boot and the API knows its present boot."""
+        """Check the target's agent, label and boot ID, record its identity, and return it."""
         target = self.target
         self.require_preconditions(
             lambda: check_unit_running(self.units.rke2(target), target.name),
@@ -68,18 +72,26 @@ class WorkerReboot(WorkerDrill):
         return target
 
     def _read_boot_identity(self) -> reboot.BootIdentity:
-        seen, machine = self.nodes.node_object(self.target), self.machines.identity(self.target)
-        if seen is None:
+        registered_node, machine = (
+            self.nodes.node_object(self.target),
+            self.machines.identity(self.target),
+        )
+        if registered_node is None:
             raise InconclusiveError(build_node_finding(self.target, "is not registered any more"))
-        return reboot.BootIdentity(self.machines.boot_id(self.target), machine.machine_id, seen.uid)
+        return reboot.BootIdentity(
+            self.machines.boot_id(self.target), machine.machine_id, registered_node.uid
+        )
 
     def undo(self) -> NoUndo:
-        """There is none."""
-        why = "a reboot cannot be taken back, the machine comes up by itself"
-        return NoUndo(why, self._limits.reboot)
+        """Return a `NoUndo`, because a reboot cannot be undone."""
+        reason = "a reboot cannot be undone; the machine comes up by itself"
+        return NoUndo(reason, self._limits.reboot)
 
     def fault_steps(self) -> Sequence[Step]:
-        """The machine reboots; what its command says decides nothing."""
+        """Return the step that reboots the target, and start the deadline.
+
+        The result of the command is ignored, because the connection may drop.
+        """
         self.deadline, limit = Deadline.after(self._limits.reboot), self._limits.command
         self.reboot_step = Step(
             "reboot", self.target, "systemctl reboot", limit, StepMode.DISCONNECTING
@@ -91,17 +103,23 @@ class WorkerReboot(WorkerDrill):
         return self.reboots.for_unit(self.target, self.context.get_step_unit(self.reboot_step))
 
     def confirm_fault(self) -> str:
-        """Machine and API tell of another boot; that it is Ready says nothing."""
+        """Wait until both the machine and the API report a new boot ID, and return a summary.
+
+        Being Ready does not show that a node has rebooted.
+        """
         context, name = self.context, self.target.name
-        # Only then need nothing be waited for; one that is silent may have been told.
+        # Skip the wait only if the reboot was certainly never requested. An unreachable machine may
+        # be rebooting.
         run = value_or_unknown(lambda: context.retry_once(self._get_reboot_run))
         if not isinstance(run, Unknown) and reboot.was_reboot_never_requested(
             run, self.previous_boot
         ):
             raise InconclusiveError(build_node_finding(self.target, "was never told to reboot"))
-        what = f"{name} is up again, in another boot"
+        description = f"{name} is up again with a new boot id"
         context.wait_until_passes(
-            lambda: self._check_rebooted(self._get_reboot_run), what, within=self._limits.reboot
+            lambda: self._check_rebooted(self._get_reboot_run),
+            description,
+            within=self._limits.reboot,
         )
         boot = context.or_placeholder(lambda: self.machines.boot_id(self.target), "another")
         self.record("boot id after", boot)
@@ -119,7 +137,11 @@ class WorkerReboot(WorkerDrill):
         return check_one_ready_pod_per_node(self.pods.via_api(), CILIUM_AGENT, [self.target])
 
     def check_during_fault(self) -> Findings:
-        """It is Ready in time and stays so, with label, identity and agent, and without residue."""
+        """Wait until the node is stably Ready, then return findings about its state and identity.
+
+        It must keep its label and identity, its Cilium agent must be Ready, and no NotReady taint
+        may remain.
+        """
         context, limits, node = self.context, self._limits, self.target
         context.wait_and_report(
             self._check_ready_long_enough,
@@ -131,51 +153,53 @@ class WorkerReboot(WorkerDrill):
                 lambda: reboot.check_no_not_ready_taints(self.nodes.node_object(node), node),
                 self._check_cilium_agent_ready,
             ),
-            f"{node.name} has no NotReady residue and its Cilium agent is Ready",
+            f"{node.name} has no NotReady taints and its Cilium agent is Ready",
             within=limits.reboot_residue,
         )
         context.clear_cache()
-        sign, machine = self.heartbeats.for_node(node), self.machines.identity(node)
+        heartbeat, machine = self.heartbeats.for_node(node), self.machines.identity(node)
         return check_all(
-            lambda: check_nodes_ready([sign], limits),
+            lambda: check_nodes_ready([heartbeat], limits),
             lambda: reboot.check_node_identity_preserved(
-                sign.node, machine, self.previous_boot, node, context.cluster
+                heartbeat.node, machine, self.previous_boot, node, context.cluster
             ),
         )
 
     def _check_ready_long_enough(self) -> Findings:
-        """Not Ready, or not for as long as it must stay so; a spell ends where it was not seen.
+        """Return a finding unless the node has been Ready without interruption for long enough.
 
-        Taints may last longer than that, and are looked at afterwards.
+        The period restarts whenever a check does not observe it as Ready. Taints may last longer
+        and are checked afterwards.
         """
         before, self._ready_period = self._ready_period, None
-        sign, limits = self.heartbeats.for_node(self.target), self.context.cluster.limits
-        if sign.node:
-            sign = replace(sign, node=replace(sign.node, taints=()))
-        if findings := check_nodes_ready([sign], limits):
+        heartbeat, limits = self.heartbeats.for_node(self.target), self.context.cluster.limits
+        if heartbeat.node:
+            heartbeat = replace(heartbeat, node=replace(heartbeat.node, taints=()))
+        if findings := check_nodes_ready([heartbeat], limits):
             return findings
-        condition = sign.node.get_condition("Ready") if sign.node else None
+        condition = heartbeat.node.get_condition("Ready") if heartbeat.node else None
         since, now = condition.since if condition else None, time.monotonic()
         self._ready_period = before if before and before[1] == since else (now, since)
         lasted = now - self._ready_period[0]
         if lasted >= limits.ready_holds:
             return ()
-        right = f"must stay so for {limits.ready_holds:g} s"
-        return (build_node_finding(self.target, f"is Ready for {lasted:.0f} s", right),)
+        expected = f"must stay Ready for {limits.ready_holds:g} s"
+        return (build_node_finding(self.target, f"has been Ready for {lasted:.0f} s", expected),)
 
     def recovery_steps(self) -> Sequence[Step]:
-        """None: what cannot be undone is only waited for."""
+        """Return no steps, because the machine comes back by itself."""
         return ()
 
     def wait_for_recovery(self) -> None:
-        """A reboot that is under way has ended, and the target is Ready with its agent."""
+        """Wait until any reboot has finished and the target and its Cilium agent are Ready."""
         context, node = self.context, self.target
-        # Just after it was told to, a machine looks as if nothing were to happen, and the API has
-        # it as Ready for longer. One that never reboots is judged as that, not as one that is lost.
+        # Right after the request, a machine still looks normal, and the API reports it as Ready
+        # for even longer. A timeout is ignored, so that a machine that never reboots is reported
+        # as not rebooted rather than as lost.
         with suppress(AssertionError):
-            what = f"a reboot of {node.name} that is under way has ended"
+            description = f"a reboot of {node.name} that is under way has ended"
             context.wait_until_passes(
-                self._check_no_reboot_in_progress, what, within=ceil(self.deadline.remaining)
+                self._check_no_reboot_in_progress, description, within=ceil(self.deadline.remaining)
             )
         context.wait_until_passes(
             lambda: check_all(

@@ -1,4 +1,4 @@
-"""What the drills on a worker share: whom they hurt, and what must be true before and after."""
+"""The base class of the worker drills, which picks the target and checks cluster health."""
 
 from __future__ import annotations
 
@@ -31,11 +31,12 @@ if TYPE_CHECKING:
 
 
 class WorkerDrill(Drill):
-    """A drill on one worker: no user of the API may feel it.
+    """A drill on one worker, during which the API must have no outage.
 
     Attributes:
-        record: puts a fact into the gate's record.
-        worker_index: the target's among the inventory's workers, from 0; the last where there are fewer.
+        record: A function that adds a fact to the gate's record.
+        worker_index: The target's zero-based index among the inventory's workers. If there are
+            fewer workers, the last one is used.
     """
 
     worker_index: ClassVar[int]
@@ -50,55 +51,60 @@ class WorkerDrill(Drill):
 
     @property
     def target(self) -> Node:
-        """The worker that is hurt; undecided if the inventory has none."""
+        """Return the worker to disrupt, or raise `InconclusiveError` if the inventory has none."""
         if not (workers := self.context.cluster.workers):
             raise InconclusiveError(Finding("the inventory names no worker for the drill"))
         return workers[min(self.worker_index, len(workers) - 1)]
 
     @property
     def other_nodes(self) -> Sequence[Node]:
-        """The target."""
+        """Return the target, which is involved in the drill in addition to the servers."""
         return (self.target,)
 
     def check_health(self) -> Findings:
-        """The control planes, D2.nodes and D2.agents as they are now, for however short a time."""
+        """Return the current findings about the control plane, the nodes and the Cilium agents.
+
+        These are the checks of D2.nodes and D2.agents, without waiting for them to be stable.
+        """
         cluster = self.context.cluster
 
-        def nodes() -> Findings:
-            seen = self.heartbeats.for_all_nodes()
+        def check_nodes() -> Findings:
+            nodes = self.heartbeats.for_all_nodes()
             return check_all(
-                lambda: check_no_unexpected_nodes(seen.registered_names, cluster),
-                lambda: check_nodes_ready(seen.heartbeats, cluster.limits),
+                lambda: check_no_unexpected_nodes(nodes.registered_names, cluster),
+                lambda: check_nodes_ready(nodes.heartbeats, cluster.limits),
             )
 
-        def agents() -> Findings:
-            seen = self.pods.via_api()
+        def check_agents() -> Findings:
+            pods = self.pods.via_api()
             return check_all(
-                lambda: check_one_ready_pod_per_node(seen, CILIUM_AGENT, cluster.nodes),
-                lambda: check_no_pods_on_unknown_nodes(seen, CILIUM_AGENT, cluster),
+                lambda: check_one_ready_pod_per_node(pods, CILIUM_AGENT, cluster.nodes),
+                lambda: check_no_pods_on_unknown_nodes(pods, CILIUM_AGENT, cluster),
             )
 
         return check_all(
             lambda: check_control_plane_health(cluster, self.context.client),
-            nodes,
+            check_nodes,
             lambda: check_all_units_running(self.units.rke2_by_node()),
-            agents,
+            check_agents,
         )
 
     def require_preconditions(self, *checks: Callable[[], Findings]) -> None:
-        """Nobody has cordoned the target, and none of these finds anything."""
+        """Raise if the target is already cordoned or if any of the checks returns a finding."""
         self.context.or_placeholder(self._require_not_cordoned, None)
         require_no_findings(
-            self.context.evaluate(lambda: check_all(*checks)), "the drill is not begun"
+            self.context.evaluate(lambda: check_all(*checks)), "the drill was not started"
         )
 
     def _require_not_cordoned(self) -> None:
-        """Bringing back a node that somebody has cordoned would undo a decision."""
-        if (seen := self.nodes.node_object(self.target)) and seen.unschedulable:
-            (finding,) = check_node_schedulable(seen, self.target)
+        """Refuse the drill if the target is cordoned, since uncordoning would overrule someone."""
+        if (
+            registered_node := self.nodes.node_object(self.target)
+        ) and registered_node.unschedulable:
+            (finding,) = check_node_schedulable(registered_node, self.target)
             raise DrillRefusedError(Finding(finding, expected="and the drill would uncordon it"))
 
     def allowances(self, fault: float, recovery: float) -> Sequence[AllowedGap]:
-        """None: a worker serves no part of the API."""
+        """Return no allowed outages, because a worker serves no part of the API."""
         del fault, recovery
         return ()

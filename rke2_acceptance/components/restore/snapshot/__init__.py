@@ -1,1 +1,1 @@
-"""What comes before a restore (P1 to P3): quorum, the snapshot, its copy."""
+"""The prerequisites of a restore (P1 to P3): quorum, a snapshot and an off-node copy."""

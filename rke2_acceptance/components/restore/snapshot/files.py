@@ -1,7 +1,7 @@
-"""Snapshot files as the hosts that hold them see them, each measured by its own host.
+"""Queries and checks of snapshot files. Each host measures its own file.
 
-etcd ends a snapshot with the SHA-256 of everything before it, so that a sound file is some whole
-pages of 512 bytes and 32 more.
+etcd ends a snapshot with the SHA-256 of everything before it, so an intact file is a whole number
+of 512-byte pages followed by 32 bytes.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Findings
+from rke2_acceptance.queries.findings import Finding, Findings, Fix
 from rke2_acceptance.queries.host.files import (
     FileStat,
     is_file_missing,
@@ -53,16 +53,16 @@ _REGULAR_FILE_KINDS = frozenset({"regular file", "regular empty file"})
 
 @dataclass(frozen=True, slots=True)
 class SnapshotFile:
-    """One file, measured on its host.
+    """The metadata and digests of one file, as computed on its host.
 
     Attributes:
-        kind: stat's words: `regular file`, `regular empty file`, `symbolic link`, …
-        size: bytes.
-        modified: seconds since 1970 on that host's clock.
-        sha256: of the whole file, in hex; this and what follows is empty of anything but a
-            regular file.
-        body_sha256: of all but the last 32 bytes.
-        trailer: the last 32 bytes in hex; fewer if the file is shorter.
+        kind: The file type that `stat` prints, such as `regular file` or `symbolic link`.
+        size: The size in bytes.
+        modified: The modification time in epoch seconds, on that host's clock.
+        sha256: The hex digest of the whole file. This and the next two fields are empty unless it
+            is a regular file.
+        body_sha256: The hex digest of all but the last 32 bytes.
+        trailer: The last 32 bytes in hex, or fewer if the file is shorter.
     """
 
     host: str
@@ -77,7 +77,7 @@ class SnapshotFile:
 
 @dataclass(frozen=True, slots=True)
 class CopyPermissions:
-    """Who may read a copy: the facts of its folder and of the file; None if it is not there."""
+    """The owner and mode of a snapshot copy and of its directory, each None if it is missing."""
 
     host: str
     path: str
@@ -86,40 +86,48 @@ class CopyPermissions:
 
 
 def parse_snapshot_stat(text: str) -> tuple[str, int, int]:
-    """Kind, size and time of change by `stat -c '%F %s %Y'`."""
+    """Parse `stat -c '%F %s %Y'` into the file type, the size and the modification time."""
     if (match := _STAT_OUTPUT.fullmatch(text)) is None:
         raise ParseError("not kind, size and time")
     return match["kind"], int(match["size"]), int(match["modified"])
 
 
 def parse_trailer(text: str) -> str:
-    """Bytes by `od -An -tx1`, as hex; none of an empty file."""
-    words = " ".join(text.split())
-    if (words and not _HEX_BYTES.fullmatch(words)) or len(words) > 3 * TRAILER_BYTES:
+    """Parse the output of `od -An -tx1` into a hex string, which is empty for an empty file."""
+    hex_bytes = " ".join(text.split())
+    if (hex_bytes and not _HEX_BYTES.fullmatch(hex_bytes)) or len(hex_bytes) > 3 * TRAILER_BYTES:
         raise ParseError("not at most 32 bytes in hex")
-    return words.replace(" ", "")
+    return hex_bytes.replace(" ", "")
 
 
 def parse_available_bytes(text: str) -> int:
-    """Bytes by `df -B1 --output=avail`; the heading is in the host's language."""
+    """Parse `df -B1 --output=avail` into bytes, ignoring the heading, which is localized."""
     if (match := _DF_OUTPUT.fullmatch(text)) is None:
         raise ParseError("not a heading and a number of bytes")
     return int(match["bytes"])
 
 
 def require_pipeline_success(result: Result) -> CommandResult:
-    """The answer of a pipe: its rc is its last command's, so only stderr tells of the first."""
+    """Return the result of a shell pipeline, raising if it failed or wrote to stderr.
+
+    A pipeline's exit status is that of its last command, so an earlier failure shows only on
+    stderr.
+    """
     output = require_success(result)
     if output.stderr_lines:
-        rows = [format_request(result.request), stderr_reason(output)]
+        details = [format_request(result.request), stderr_reason(output)]
         raise InconclusiveError(
-            Finding("a command of the pipe complains", where=output.request.host, details=rows)
+            Finding(
+                "a command in the pipeline wrote to stderr",
+                where=output.request.host,
+                details=details,
+            )
         )
     return output
 
 
 class SnapshotFiles(Observer):
-    """Snapshot files on any host; `host` is an inventory name."""
+    """Queries of snapshot files on any host, which is given by its inventory name."""
 
     def _build_command(self, host: str, command: str, limit: float | None = None) -> HostCommand:
         sudo = "" if host == self.cluster.bastion.name else "sudo -n "
@@ -127,9 +135,9 @@ class SnapshotFiles(Observer):
 
     @query
     def file_details(self, host: str, path: str) -> Query[SnapshotFile | None]:
-        """The file's facts and digests, computed there; None if there is no such file."""
+        """Return the file's metadata and digests, or None if it does not exist."""
         name, limit = quote_path(path), self.cluster.limits.snapshot_save
-        stat, whole, trailer, body = yield (
+        stat, checksum, trailer, body = yield (
             self._build_command(host, f"stat -c '%F %s %Y' {name}"),
             self._build_command(host, f"sha256sum {name}", limit),
             self._build_command(host, f"tail -c {TRAILER_BYTES} {name} | od -An -tx1", limit),
@@ -141,120 +149,152 @@ class SnapshotFiles(Observer):
         if kind not in _REGULAR_FILE_KINDS:
             return SnapshotFile(host, path, kind, size, modified, "", "", "")
         digests = (
-            parse_stdout(require_success(whole), parse_sha256sum),
+            parse_stdout(require_success(checksum), parse_sha256sum),
             parse_stdout(require_pipeline_success(body), parse_sha256sum),
         )
-        end = parse_stdout(require_pipeline_success(trailer), parse_trailer)
-        return SnapshotFile(host, path, kind, size, modified, *digests, end)
+        trailer_hex = parse_stdout(require_pipeline_success(trailer), parse_trailer)
+        return SnapshotFile(host, path, kind, size, modified, *digests, trailer_hex)
 
     @query
     def free_bytes(self, host: str, path: str) -> Query[int]:
-        """Bytes available on the file system that holds `path`."""
-        answer = yield self._build_command(host, f"df -B1 --output=avail {quote_path(path)}")
-        return parse_stdout(require_success(answer), parse_available_bytes)
+        """Return the bytes available on the file system that contains `path`."""
+        result = yield self._build_command(host, f"df -B1 --output=avail {quote_path(path)}")
+        return parse_stdout(require_success(result), parse_available_bytes)
 
     @query
     def permissions(self, host: str, directory: str, name: str) -> Query[CopyPermissions]:
-        """Owner and mode of a copy and of its folder."""
+        """Return the owner and mode of a snapshot copy and of its directory."""
         paths = directory, f"{directory}/{name}"
-        answers = yield [
-            self._build_command(host, f"stat -c '%a %U %G %F' {quote_path(each)}") for each in paths
+        results = yield [
+            self._build_command(host, f"stat -c '%a %U %G %F' {quote_path(path)}") for path in paths
         ]
-        return CopyPermissions(host, paths[1], *map(read_file_stat, answers))
+        return CopyPermissions(host, paths[1], *map(read_file_stat, results))
 
     @query
     def leftovers_in_tmp(self, node: Node, name_prefix: str) -> Query[tuple[str, ...]]:
-        """What lies in that node's /tmp under a snapshot's name; nothing is the good answer."""
+        """Return the paths in the node's /tmp whose names start with the snapshot's prefix."""
         command = f"sudo -n find /tmp -maxdepth 2 -name {shlex.quote(f'{name_prefix}*')}"
-        answer = yield self.command_on(node.name, command)
-        return parse_path_list(require_success(answer).text)
+        result = yield self.command_on(node.name, command)
+        return parse_path_list(require_success(result).text)
 
 
 def check_snapshot_intact(file: SnapshotFile | None, host: str, path: str) -> Findings:
-    """The file is a whole etcd snapshot: pages, then the SHA-256 of everything before it."""
-    look = "do not restore it; save and copy another one"
+    """Return findings unless the file is a complete etcd snapshot with a correct checksum."""
+    hint = Fix("do not restore it; save and copy another one")
     return tuple(
         Finding(
-            f"the snapshot {seen}", where=host, details=[f"at {excerpt(path)}", *rows], hint=look
+            f"the snapshot {observed}",
+            where=host,
+            details=[f"at {excerpt(path)}", *details],
+            hint=hint,
         )
-        for seen, *rows in (_list_snapshot_defects(file) if file else [("is not there",)])
+        for observed, *details in (_list_snapshot_defects(file) if file else [("does not exist",)])
     )
 
 
 def _list_snapshot_defects(file: SnapshotFile) -> Iterator[tuple[str, ...]]:
+    """Yield a description, followed by its details, for each defect of a snapshot file."""
     if file.path.endswith(".zip"):
         yield (COMPRESSED_MESSAGE,)
     if file.kind != "regular file":
-        yield (f"is a {excerpt(file.kind)}, must be a regular file with content",)
+        yield (f"is a {excerpt(file.kind)}, expected a non-empty regular file",)
     elif file.size % PAGE_BYTES != TRAILER_BYTES:
-        size = f"{file.size} bytes are not whole pages of {PAGE_BYTES} and {TRAILER_BYTES} more"
-        yield "was cut, or is a database without its hash", size
+        size = f"{file.size} bytes is not a multiple of {PAGE_BYTES} plus {TRAILER_BYTES}"
+        yield "is truncated, or is a database without its hash", size
     elif not file.trailer or file.trailer != file.body_sha256:
-        ends, rest = excerpt(file.trailer), excerpt(file.body_sha256)
-        yield "fails its SHA-256: it is damaged", f"it ends with {ends}", f"the rest gives {rest}"
+        stored, computed = excerpt(file.trailer), excerpt(file.body_sha256)
+        yield (
+            "is corrupt: its SHA-256 does not match",
+            f"it ends with {stored}",
+            f"the content hashes to {computed}",
+        )
 
 
 def check_copy_matches(original: SnapshotFile, copy: SnapshotFile) -> Findings:
-    """Both hosts computed the same SHA-256 by themselves."""
+    """Return a finding unless the snapshot and its copy have the same size and SHA-256."""
     if original.sha256 and original.sha256 == copy.sha256 and original.size == copy.size:
         return ()
-    rows = [f"{e.host}: SHA-256 {excerpt(e.sha256)} of {e.size:,} bytes" for e in (original, copy)]
-    look = "copy again and compare before anything else"
-    return (Finding("the snapshot and its copy differ", where=copy.host, details=rows, hint=look),)
+    details = [
+        f"{file.host}: SHA-256 {excerpt(file.sha256)} of {file.size:,} bytes"
+        for file in (original, copy)
+    ]
+    hint = Fix("copy again and compare before anything else")
+    return (
+        Finding("the snapshot and its copy differ", where=copy.host, details=details, hint=hint),
+    )
 
 
 def check_copy_is_private(permissions: CopyPermissions) -> Findings:
-    """The copy is 0600 in a folder that is 0700, both of one owner: it holds every Secret."""
-    folder, file = permissions.directory, permissions.file
-    if folder is None or file is None:
+    """Return a finding unless the copy has mode 0600 in a 0700 directory of the same owner.
+
+    A snapshot contains every Secret.
+    """
+    directory, file = permissions.directory, permissions.file
+    if directory is None or file is None:
         return (
             Finding(
-                f"{permissions.path} is not there", where=permissions.host, hint="copy it again"
+                f"{permissions.path} does not exist",
+                where=permissions.host,
+                hint=Fix("copy it again"),
             ),
         )
-    found = []
-    if folder.kind != "directory" or folder.mode != 0o700:
-        found.append(f"its folder is {folder}, must be 0700 (directory)")
+    problems = []
+    if directory.kind != "directory" or directory.mode != 0o700:
+        problems.append(f"its directory is {directory}, expected 0700 (directory)")
     if file.kind != "regular file" or file.mode != 0o600:
-        found.append(f"it is {file}, must be 0600 (regular file)")
-    if folder.user != file.user:
-        found.append(f"it belongs to {excerpt(file.user)}, its folder to {excerpt(folder.user)}")
-    seen, look = "the snapshot's copy is not private", "`chmod`, or find out who made it"
-    rows = [permissions.path, *found]
-    return (Finding(seen, where=permissions.host, details=rows, hint=look),) if found else ()
+        problems.append(f"it is {file}, expected 0600 (regular file)")
+    if directory.user != file.user:
+        problems.append(
+            f"it belongs to {excerpt(file.user)}, its directory to {excerpt(directory.user)}"
+        )
+    observed, hint = (
+        "the snapshot's copy is not private",
+        Fix("`chmod` it, or find out who created it"),
+    )
+    details = [permissions.path, *problems]
+    return (
+        (Finding(observed, where=permissions.host, details=details, hint=hint),) if problems else ()
+    )
 
 
 def check_bastion_is_not_server(cluster: Cluster) -> Findings:
-    """The bastion, which takes the copy, is no control plane."""
+    """Return a finding if the bastion, which stores the copy, is also a control-plane node."""
     target = cluster.bastion
     return tuple(
-        f"{target.name} is {node.name}, a control plane: a copy there does not survive it"
+        f"{target.name} is {node.name}, a control plane: a copy there would be lost with it"
         for node in cluster.control_planes
         if target.name == node.name or target.lan_address == node.address
     )
 
 
 def get_colocation_warning(cluster: Cluster) -> str:
-    """The runbook prefers another Proxmox node than cp01's: what is to be said if it is not."""
+    """Return a warning if the bastion may share the first server's Proxmox node, or else "".
+
+    The runbook prefers to keep the copy on a different Proxmox node.
+    """
     source, target = cluster.first_control_plane, cluster.bastion
     if not (source.vm and target.vm):
-        return "the copy may lie on the snapshot's own Proxmox node: `proxmox_node` is not set"
+        return "the copy may be on the snapshot's own Proxmox node: `proxmox_node` is not set"
     if source.vm.proxmox_node != target.vm.proxmox_node:
         return ""
     return f"{target.name} keeps the copy and runs on {source.vm.proxmox_node}, like {source.name}"
 
 
 def check_enough_space(free_bytes: int, needed_bytes: int, host: str, path: str) -> Findings:
-    """There is as much free space as is needed."""
-    seen, right = f"{path} has {free_bytes:,} bytes free", f"{needed_bytes:,} are needed"
+    """Return a finding if fewer bytes are free than are needed."""
+    observed, expected = f"{path} has {free_bytes:,} bytes free", f"{needed_bytes:,} are needed"
     return (
         ()
         if free_bytes >= needed_bytes
-        else (Finding(seen, where=host, expected=right, hint="make room"),)
+        else (Finding(observed, where=host, expected=expected, hint=Fix("free some disk space")),)
     )
 
 
 def check_no_snapshot_in_tmp(paths: Iterable[str], host: str) -> Findings:
-    """No snapshot lies in that host's /tmp."""
-    seen, left = "a snapshot holds every Secret and lies in /tmp", ", ".join(paths)
-    return (Finding(seen, where=host, details=[excerpt(left)], hint="remove it"),) if left else ()
+    """Return a finding if any snapshot files were found in the host's /tmp."""
+    observed, leftovers = "a snapshot, which contains every Secret, is in /tmp", ", ".join(paths)
+    return (
+        (Finding(observed, where=host, details=[excerpt(leftovers)], hint=Fix("remove it")),)
+        if leftovers
+        else ()
+    )

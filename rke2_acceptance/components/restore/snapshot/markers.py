@@ -1,4 +1,4 @@
-"""Objects made before and after a snapshot: the only positive proof that a restore did anything."""
+"""ConfigMaps created before and after a snapshot, the only proof that a restore worked."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _KUBECTL = f"{KUBECTL} -n default"
 
 @dataclass(frozen=True, slots=True)
 class Marker:
-    """A run's ConfigMap in namespace default; `created` is by its control plane's clock."""
+    """A run's ConfigMap in the default namespace. `created` is on the server's clock."""
 
     name: str
     uid: str
@@ -55,7 +55,7 @@ class _ConfigMap(JsonModel, frozen=True):
 
 
 def get_marker_name(run: str, number: Literal[1, 2]) -> str:
-    """The marker's name; object names are lower case."""
+    """Return the name of a run's marker, in lower case as Kubernetes requires."""
     if not _RUN_ID.fullmatch(run):
         raise ValueError(f"not a run id: {run!r}")
     return f"rke2-acceptance-marker-{number}-{run}".lower().rstrip("-")
@@ -64,7 +64,7 @@ def get_marker_name(run: str, number: Literal[1, 2]) -> str:
 def build_create_marker_command(
     cluster: Cluster, node: Node, run: str, number: Literal[1, 2]
 ) -> HostCommand:
-    """The command that makes a marker; read its answer with `parse_created_marker`."""
+    """Return the command that creates a marker. `parse_created_marker` reads its result."""
     name = get_marker_name(run, number)
     return _build_kubectl_command(
         cluster, node, f"create configmap {name} --from-literal=run={run} -o json"
@@ -74,23 +74,23 @@ def build_create_marker_command(
 def build_delete_marker_command(
     cluster: Cluster, node: Node, run: str, number: Literal[1, 2]
 ) -> HostCommand:
-    """The command that removes a marker; rc 0 also if it is not there."""
+    """Return the command that deletes a marker. It exits 0 even if the marker is missing."""
     return _build_kubectl_command(
         cluster, node, f"delete configmap {get_marker_name(run, number)} --ignore-not-found"
     )
 
 
 def parse_created_marker(results: Mapping[Request, Result], request: HostCommand) -> Marker:
-    """Read the answer to `build_create_marker_command`."""
+    """Return the marker from the result of `build_create_marker_command`."""
     return parse_stdout(require_success(results[request]), parse_marker)
 
 
 def parse_marker(text: str) -> Marker:
-    """One ConfigMap as JSON."""
+    """Parse the JSON of a marker's ConfigMap."""
     item = as_json(_ConfigMap)(text)
     meta = item.metadata
     if not _MARKER_NAME.fullmatch(meta.name) or not meta.uid:
-        raise ParseError("it is no marker, or has no UID")
+        raise ParseError("it is not a marker, or has no UID")
     return Marker(
         meta.name, meta.uid, _parse_timestamp(meta.creation_timestamp), item.data.get("run", "")
     )
@@ -100,7 +100,7 @@ def _parse_timestamp(text: str) -> datetime:
     try:
         return datetime.strptime(text, "%Y-%m-%dT%H:%M:%SZ").replace(tzinfo=UTC)
     except ValueError:
-        raise ParseError("creationTimestamp is no UTC time") from None
+        raise ParseError("creationTimestamp is not a UTC time") from None
 
 
 def _build_kubectl_command(cluster: Cluster, node: Node, arguments: str) -> HostCommand:
@@ -108,11 +108,11 @@ def _build_kubectl_command(cluster: Cluster, node: Node, arguments: str) -> Host
 
 
 class Markers(Observer):
-    """The markers of a run."""
+    """Queries of a run's markers."""
 
     @query
     def marker(self, node: Node, run: str, number: Literal[1, 2]) -> Query[Marker | None]:
-        """The marker as that control plane's API has it; None if it answers that there is none."""
+        """Return the marker from the node's API server, or None if that reports NotFound."""
         name = get_marker_name(run, number)
         output = require_executed(
             (yield _build_kubectl_command(self.cluster, node, f"get configmap {name} -o json"))

@@ -1,4 +1,4 @@
-"""P1: quorum and a ready API, just now; no server is stopped on an old answer."""
+"""Gate P1: etcd has quorum and the API is ready. No server is stopped on a stale result."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ if TYPE_CHECKING:
 
 
 def verify_quorum(etcd: Etcd, api: Api, state: RestoreState) -> None:
-    """Ask anew, whatever the batch knows, and remember when that was."""
-    # An answer is as old as its question.
+    """Check quorum and API readiness without the cache, and record the time in `state`."""
+    # The age of a result counts from when the query was sent.
     now = time.monotonic()
     findings = check_all(
         lambda: check_etcd_voter_on_every_server(etcd.membership.refresh(), etcd.cluster),
@@ -27,7 +27,7 @@ def verify_quorum(etcd: Etcd, api: Api, state: RestoreState) -> None:
 
 
 def reverify_quorum_if_stale(context: DrillContext, state: RestoreState) -> None:
-    """Prove it again when P1 is too old to stop a server on."""
+    """Repeat the check of P1 if its result is too old to justify stopping a server."""
     etcd, api = Etcd(context.cluster, context.client), Api(context.cluster, context.client)
     context.reverify_if_stale(
         "quorum and API (P1)",

@@ -1,4 +1,4 @@
-"""What one gate of a run leaves to the next ones: measured in this run, never loaded."""
+"""The state that the restore gates of one run share. It is never loaded from a log."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class RestoreBaseline:
-    """One node when the restore began: seconds since 1970 on its clock, restarts of its unit."""
+    """A node's clock, in epoch seconds, and its server's restart count when the restore began."""
 
     clock: int
     restarts: int
@@ -19,12 +19,12 @@ class RestoreBaseline:
 
 @dataclass
 class RestoreState:
-    """The run's own findings.
+    """The results that earlier gates of this run pass on to later ones.
 
     Attributes:
-        quorum_verified_at: monotonic time at which quorum and API were last asked for and seen to hold, by P1
-            or since; None before.
-        snapshot: what P2 saved and copied; None before.
+        quorum_verified_at: The monotonic time at which the last passing check of quorum and API
+            began, or None before P1.
+        snapshot: The snapshot that P2 saved and copied, or None before P2.
     """
 
     quorum_verified_at: float | None = None

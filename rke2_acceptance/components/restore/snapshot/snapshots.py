@@ -1,7 +1,7 @@
-"""etcd snapshots as `rke2 etcd-snapshot` tells of them (facts, section Snapshots).
+"""Commands, parsers and checks for `rke2 etcd-snapshot`.
 
-The tool's answer is on stderr, among one warning for each value of config.yaml that the subcommand
-does not know. It can fail without an error: rc 0 and no `saved.` line.
+The tool reports on stderr, along with one warning for each value in config.yaml that the subcommand
+does not know. It can fail silently, by exiting 0 without a `saved.` line.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from rke2_acceptance.components.restore.snapshot.files import COMPRESSED_MESSAGE
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries import fields
 from rke2_acceptance.queries.commands import RKE2
-from rke2_acceptance.queries.findings import Finding, Findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.queries.json_models import JsonModel, convert_json
 from rke2_acceptance.queries.kube import kubectl as kube
 from rke2_acceptance.queries.log_lines import LogLevel, parse_log_line
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 RKE2_DATA_DIR: Final = "/var/lib/rancher/rke2"
 
 _SAVED_MESSAGE = re.compile(r"Snapshot (?P<name>\S+) saved\.")
-# Whether a snapshot was written is not known after these: nobody was asked, or nobody waited.
+# These errors say nothing about saving itself: the request was denied or timed out.
 _INCONCLUSIVE_ERRORS = ("Client.Timeout exceeded", "permission denied", "not authorized")
 _LIST_COMMAND = f"sudo -n {RKE2} etcd-snapshot ls"
 _FILE_SCHEME = "file://"
@@ -54,7 +54,7 @@ _BYTES_PER_UNIT: dict[str | None, int] = {
 
 @dataclass(frozen=True, slots=True)
 class SnapshotName:
-    """A snapshot's name read apart: `<base>-<node>-<seconds on that node's clock>[.zip]`."""
+    """The parts of a snapshot's name: `<base>-<node>-<epoch seconds on that node>[.zip]`."""
 
     name: str
     base: str
@@ -65,7 +65,13 @@ class SnapshotName:
 
 @dataclass(frozen=True, slots=True)
 class SaveResult:
-    """One `build_save_command` under a `base` name: the `names` it says it saved, what it `error_message` of a failure."""
+    """The result of one `etcd-snapshot save`.
+
+    Attributes:
+        base: The base name that was requested.
+        names: The snapshots that the command reported as saved.
+        error_message: The error that it reported, if any.
+    """
 
     node: str
     base: str
@@ -75,18 +81,18 @@ class SaveResult:
 
     @property
     def snapshot(self) -> SnapshotName | None:
-        """The one snapshot of this run, if its name is the one that was asked for."""
-        read = [
+        """Return the saved snapshot, or None unless it is the only one and named as requested."""
+        parsed = [
             saved
             for name in self.names
             if (saved := parse_snapshot_name(name, self.base, self.node))
         ]
-        return read[0] if len(self.names) == len(read) == 1 else None
+        return parsed[0] if len(self.names) == len(parsed) == 1 else None
 
 
 @dataclass(frozen=True, slots=True)
 class ListedSnapshot:
-    """One snapshot of a list; its location is `file:///…`, `s3://…`, or empty if it failed."""
+    """One listed snapshot. Its location is `file:///…` or `s3://…`, or empty if it failed."""
 
     name: str
     node: str
@@ -97,7 +103,7 @@ class ListedSnapshot:
 
     @property
     def path(self) -> str | None:
-        """Where the file is on its node; None if it is not a local file."""
+        """Return the file's path on its node, or None if it is not a local file."""
         return (
             self.location.removeprefix(_FILE_SCHEME)
             if self.location.startswith(_FILE_SCHEME)
@@ -130,7 +136,7 @@ class _LegacyEntry(JsonModel, frozen=True):
 
 
 def parse_snapshot_name(name: str, base: str, node: str) -> SnapshotName | None:
-    """The parts of a snapshot's name; None if it is another one's."""
+    """Split a snapshot's name into its parts, or return None if the base or the node differs."""
     match = re.fullmatch(
         rf"{re.escape(base)}-{re.escape(node)}-(?P<seconds>\d{{1,12}})(?P<zip>\.zip)?", name
     )
@@ -138,7 +144,7 @@ def parse_snapshot_name(name: str, base: str, node: str) -> SnapshotName | None:
 
 
 def parse_save_output(output: CommandResult, node: str, base: str) -> SaveResult:
-    """The answer to `etcd-snapshot save`, whatever its rc."""
+    """Parse the output of `etcd-snapshot save`, whatever its exit status."""
     lines = [parse_log_line(line) for line in output.stderr_text.splitlines()]
     names = tuple(
         match["name"]
@@ -146,16 +152,16 @@ def parse_save_output(output: CommandResult, node: str, base: str) -> SaveResult
         if line.level is LogLevel.INFO and (match := _SAVED_MESSAGE.fullmatch(line.message))
     )
     fatal = [line.message for line in lines if line.level is LogLevel.FATAL]
-    said = fatal[-1] if fatal else stderr_reason(output) if output.rc else ""
-    # With etcd-s3 each name is told twice: saved here, and saved there.
-    return SaveResult(node, base, output.rc, tuple(dict.fromkeys(names)), said)
+    error_message = fatal[-1] if fatal else stderr_reason(output) if output.rc else ""
+    # With etcd-s3, each name is logged twice: once for the local file and once for S3.
+    return SaveResult(node, base, output.rc, tuple(dict.fromkeys(names)), error_message)
 
 
 def parse_snapshot_list(text: str) -> tuple[ListedSnapshot, ...]:
-    """`etcd-snapshot ls -o json`: a list of objects, or the flat list of older releases."""
-    answer = fields.parse_json(text)
-    if isinstance(answer, list):
-        return tuple(map(_parse_legacy_entry, answer))
+    """Parse `etcd-snapshot ls -o json`: a Kubernetes list, or the flat list of older releases."""
+    document = fields.parse_json(text)
+    if isinstance(document, list):
+        return tuple(map(_parse_legacy_entry, document))
     return tuple(_parse_snapshot_object(item) for item in kube.parse_list_items(text))
 
 
@@ -169,27 +175,27 @@ def _parse_snapshot_object(item: fields.JsonObject) -> ListedSnapshot:
 
 
 def _parse_legacy_entry(item: fields.JsonObject) -> ListedSnapshot:
-    row = convert_json(item, _LegacyEntry)
-    ready = row.status == "successful"
-    error = "" if ready else convert_json(item.get("message", row.status), str)
-    return ListedSnapshot(row.name, row.nodename, row.location, row.size, ready, error)
+    entry = convert_json(item, _LegacyEntry)
+    ready = entry.status == "successful"
+    error = "" if ready else convert_json(item.get("message", entry.status), str)
+    return ListedSnapshot(entry.name, entry.nodename, entry.location, entry.size, ready, error)
 
 
 def parse_byte_quantity(value: object) -> int:
-    """A Kubernetes quantity of bytes: `651296`, `4608Ki`, `4M`."""
+    """Convert a Kubernetes quantity such as `651296`, `4608Ki` or `4M` to bytes."""
     match = _QUANTITY.fullmatch(convert_json(value, str))
     if match is None:
-        raise ParseError("size is no quantity of bytes")
+        raise ParseError("size is not a quantity of bytes")
     return int(match["number"]) * _BYTES_PER_UNIT[match["unit"]]
 
 
 def get_snapshot_base_name(cluster: Cluster) -> str:
-    """What the runbook calls the snapshot before the add-ons."""
+    """Return the base name of the snapshot that the runbook takes before the add-ons."""
     return cluster.names.get("etcd_snapshot", "pre-addons-fase6")
 
 
 def build_save_command(cluster: Cluster) -> HostCommand:
-    """The command that saves a snapshot on the first control plane; read it with `get_save_result`."""
+    """Return the command that saves a snapshot on the first server; see `get_save_result`."""
     return HostCommand(
         cluster.first_control_plane.name,
         f"sudo -n {RKE2} etcd-snapshot save --name {get_snapshot_base_name(cluster)}",
@@ -198,10 +204,11 @@ def build_save_command(cluster: Cluster) -> HostCommand:
 
 
 def get_save_result(cluster: Cluster, results: Mapping[Request, Result]) -> SaveResult:
-    """Read the answer to `build_save_command`.
+    """Return the parsed result of `build_save_command`.
 
     Raises:
-        InconclusiveError: it was not run, or not answered: a snapshot may have been saved all the same.
+        InconclusiveError: The command did not run or gave no result. A snapshot may still have been
+            saved.
     """
     request = build_save_command(cluster)
     return parse_save_output(
@@ -210,7 +217,7 @@ def get_save_result(cluster: Cluster, results: Mapping[Request, Result]) -> Save
 
 
 def is_normalized_subpath(path: str, directory: str) -> bool:
-    """Whether a path is absolute, plain, and below that folder."""
+    """Return whether the path is absolute, normalized and inside the directory."""
     parts = PurePosixPath(path)
     return (
         parts.is_absolute()
@@ -221,62 +228,71 @@ def is_normalized_subpath(path: str, directory: str) -> bool:
 
 
 class Snapshots(Observer):
-    """The snapshots of control planes."""
+    """Queries of the etcd snapshots on servers."""
 
     @query
     def on_node(self, node: Node) -> Query[tuple[ListedSnapshot, ...]]:
-        """The snapshots that the supervisor on that node lists; it needs no quorum."""
-        answer = yield self.command_on(node.name, f"{_LIST_COMMAND} -o json")
-        return parse_stdout(require_success(answer), parse_snapshot_list)
+        """Return the snapshots that the node's supervisor lists. This works without quorum."""
+        result = yield self.command_on(node.name, f"{_LIST_COMMAND} -o json")
+        return parse_stdout(require_success(result), parse_snapshot_list)
 
 
 def check_snapshot_saved(result: SaveResult) -> Findings:
-    """The save ended well and names exactly one snapshot, the one that was asked for."""
-    host, rows = result.node, [excerpt(result.error_message)]
-    seen = f"`etcd-snapshot save` ended with rc {result.rc}"
-    look = f"on {host}: sudo df {RKE2_DATA_DIR}; sudo journalctl -u rke2-server -n 50"
+    """Return a finding unless the save succeeded and wrote exactly the requested snapshot.
+
+    A compressed snapshot is also a finding, because it cannot be restored from an absolute path.
+    """
+    host, details = result.node, [excerpt(result.error_message)]
+    observed = f"`etcd-snapshot save` exited with status {result.rc}"
+    hint: str = Diagnose(
+        f"on {host}: sudo df {RKE2_DATA_DIR}; sudo journalctl -u rke2-server -n 50"
+    )
     if result.rc == 0:
         if (snapshot := result.snapshot) is not None:
-            look = "turn `etcd-snapshot-compress` off, and save another one"
+            hint = Fix("turn `etcd-snapshot-compress` off, and save another one")
             zipped = Finding(
-                f"the snapshot {COMPRESSED_MESSAGE}", where=host, details=[snapshot.name], hint=look
+                f"the snapshot {COMPRESSED_MESSAGE}", where=host, details=[snapshot.name], hint=hint
             )
             return (zipped,) if snapshot.compressed else ()
         saved = f"it saved {excerpt(', '.join(result.names))}"
-        rows = [
-            f"{saved}, must be one {result.base}-{host}-<seconds>",
+        details = [
+            f"{saved}, expected one {result.base}-{host}-<seconds>",
             "is the disk full, or read-only?",
         ]
     elif any(text in result.error_message for text in _INCONCLUSIVE_ERRORS):
-        seen = "whether the snapshot was saved is not known"
+        observed = "whether the snapshot was saved is not known"
         raise InconclusiveError(
-            Finding(seen, where=host, details=rows, hint=f"on {host}: {_LIST_COMMAND}")
+            Finding(
+                observed, where=host, details=details, hint=Diagnose(f"on {host}: {_LIST_COMMAND}")
+            )
         )
-    return (Finding(seen, where=host, details=rows, hint=look),)
+    return (Finding(observed, where=host, details=details, hint=hint),)
 
 
 def check_snapshot_listed(entries: Iterable[ListedSnapshot], snapshot: SnapshotName) -> Findings:
-    """The list has that snapshot once as a local file with content, below RKE2's data folder.
+    """Return findings unless the snapshot is listed once, as a usable local file.
 
-    What the list says of readiness is no proof: it says it of empty and half-written files, too.
+    The file must not be empty and must be in RKE2's data directory. Being listed as ready proves
+    nothing, because empty and half-written files are listed as ready too.
     """
     host, local = (
         snapshot.node,
-        [e for e in entries if e.name == snapshot.name and e.path is not None],
+        [entry for entry in entries if entry.name == snapshot.name and entry.path is not None],
     )
-    found = [f"has {len(local)} local files in the list, must have 1"]
+    wrong_count = [f"has {len(local)} local files in the list, expected 1"]
     return tuple(
         Finding(
-            f"the snapshot {why}",
+            f"the snapshot {problem}",
             where=host,
             details=[snapshot.name],
-            hint=f"on {host}: {_LIST_COMMAND}",
+            hint=Diagnose(f"on {host}: {_LIST_COMMAND}"),
         )
-        for why in (_check_list_entry(local[0], snapshot) if len(local) == 1 else found)
+        for problem in (_check_list_entry(local[0], snapshot) if len(local) == 1 else wrong_count)
     )
 
 
 def _check_list_entry(entry: ListedSnapshot, snapshot: SnapshotName) -> Iterator[str]:
+    """Yield a phrase for each problem with the entry's node, size, readiness or path."""
     if entry.node != snapshot.node:
         yield f"is listed for node {excerpt(entry.node)}"
     if entry.size == 0:
@@ -286,11 +302,15 @@ def _check_list_entry(entry: ListedSnapshot, snapshot: SnapshotName) -> Iterator
             f"is not ready to use: {excerpt(entry.error)}" if entry.error else "is not ready to use"
         )
     if not is_normalized_subpath(entry.path or "", RKE2_DATA_DIR):
-        yield f"is at {excerpt(entry.location)}, must be a plain path below {RKE2_DATA_DIR}"
+        yield f"is at {excerpt(entry.location)}, expected a normalized path under {RKE2_DATA_DIR}"
 
 
 def check_taken_after_marker(snapshot: SnapshotName, marker: Marker) -> Findings:
-    """The snapshot is not older than marker 1; both times are of the same node's clock."""
-    early = int(marker.created.timestamp()) - snapshot.timestamp
-    seen = f"{snapshot.name} is {early} s older than the marker that it must hold"
-    return (Finding(seen, where=snapshot.node, hint="save another one"),) if early > 0 else ()
+    """Return a finding if the snapshot is older than the marker, by the same node's clock."""
+    seconds_early = int(marker.created.timestamp()) - snapshot.timestamp
+    observed = f"{snapshot.name} is {seconds_early} s older than the marker that it must contain"
+    return (
+        (Finding(observed, where=snapshot.node, hint=Fix("save another one")),)
+        if seconds_early > 0
+        else ()
+    )

@@ -1,4 +1,4 @@
-"""P2 and P3: a snapshot between two markers, and its copy outside cp01's failure domain."""
+"""Gates P2 and P3: take a snapshot between two markers and copy it off the first server."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from rke2_acceptance.components.secrets.encryption import Encryption
 from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.drills.read_only_context import INTERRUPT_WITHOUT_UNDO
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, format_findings, require_no_findings
+from rke2_acceptance.queries.findings import Finding, Fix, format_findings, require_no_findings
 
 if TYPE_CHECKING:
     from rke2_acceptance.components.secrets.encryption import ClusterEncryption
@@ -29,42 +29,44 @@ if TYPE_CHECKING:
 
 _SAFE_PATH = re.compile(r"(?:~/|/)[A-Za-z0-9._/-]*[A-Za-z0-9._-]")
 DEFAULT_SNAPSHOT_DIR = f"{snapshots.RKE2_DATA_DIR}/server/db/snapshots"
-"""Where a control plane keeps its own, unless its configuration says otherwise."""
+"""The directory in which a server keeps its snapshots unless it is configured otherwise."""
 
 
 def get_bastion_snapshot_dir(cluster: Cluster) -> str:
-    """Where the bastion keeps its copy: `operations: snapshots` of the inventory."""
-    folder = cluster.operations.get("snapshots", "~/rke2-snapshots")
-    if not _SAFE_PATH.fullmatch(folder):
-        seen = f"operations.snapshots is {folder!r}"
-        look = f"in {cluster.source.name}, write one such as ~/rke2-snapshots or /srv/snapshots"
-        raise InconclusiveError(Finding(seen, expected="must be a plain path", hint=look))
-    return folder
+    """Return the bastion's directory for snapshot copies (`operations.snapshots`)."""
+    directory = cluster.operations.get("snapshots", "~/rke2-snapshots")
+    if not _SAFE_PATH.fullmatch(directory):
+        observed = f"operations.snapshots is {directory!r}"
+        hint = Fix(
+            f"in {cluster.source.name}, set a path such as ~/rke2-snapshots or /srv/snapshots"
+        )
+        raise InconclusiveError(Finding(observed, expected="must be a plain path", hint=hint))
+    return directory
 
 
 class Copier(Protocol):
-    """Copies a file from one host to another, through us."""
+    """A function that copies a file from one host to another through the workstation."""
 
     def __call__(
-        self, *, source: str, path: str, size: int, target: str, folder: str, name: str
+        self, *, source: str, path: str, size: int, target: str, directory: str, name: str
     ) -> None:
-        """Copy it; goes on where a cut link left off."""
+        """Copy the file, resuming after a dropped connection."""
         ...
 
 
 @dataclass
 class Snapshot:
-    """The snapshot of this run: never taken from another run's log.
+    """The snapshot that this run took. It is never loaded from another run's log.
 
     Attributes:
-        name: of the file, on both hosts.
-        path: on the first control plane.
-        copy_path: its path on the bastion.
-        marker_before: the marker made before it.
-        marker_after: the marker made after it.
-        cluster_identity: the cluster's identity when it was made.
-        encryption: how Secrets were encrypted then.
-        verified_at: monotonic time at which both digests were last seen equal; None before.
+        name: The file name, which is the same on both hosts.
+        path: The path on the first server.
+        copy_path: The path on the bastion.
+        marker_before: The marker that was created before the snapshot.
+        marker_after: The marker that was created after it.
+        cluster_identity: The cluster's identity when the snapshot was taken.
+        encryption: The encryption status of Secrets at that time.
+        verified_at: The monotonic time at which both digests last matched, or None.
     """
 
     name: str
@@ -77,7 +79,7 @@ class Snapshot:
     verified_at: float | None = None
 
     def summarize(self) -> dict[str, str]:
-        """What the report shows of it."""
+        """Return the snapshot's name, paths and markers for the report."""
         return {
             "name": self.name,
             "path": self.path,
@@ -88,15 +90,15 @@ class Snapshot:
 
 
 def take_snapshot(context: DrillContext, copier: Copier) -> Snapshot:
-    """Make marker 1, save, copy off the control plane, make marker 2."""
+    """Create marker 1, save a snapshot, copy it to the bastion, and create marker 2."""
     cluster = context.cluster
     context.interrupt_message = INTERRUPT_WITHOUT_UNDO
     source = cluster.first_control_plane
-    folder = get_bastion_snapshot_dir(cluster)
+    directory = get_bastion_snapshot_dir(cluster)
     require_no_findings(files.check_bastion_is_not_server(cluster))
-    if remark := files.get_colocation_warning(cluster):
-        context.record_deviation(remark)
-        context.add_note(f"{context.gate}: {remark}")
+    if warning := files.get_colocation_warning(cluster):
+        context.record_deviation(warning)
+        context.add_note(f"{context.gate}: {warning}")
     first = _create_marker(context, 1)
     saved, path, size = _save_snapshot(context, first)
     _require_space_on_bastion(context, size)
@@ -106,16 +108,17 @@ def take_snapshot(context: DrillContext, copier: Copier) -> Snapshot:
         path=path,
         size=size,
         target=cluster.bastion.name,
-        folder=folder,
+        folder=directory,
         name=saved,
     )
-    disks = SnapshotFiles(cluster, context.client)
+    snapshot_files = SnapshotFiles(cluster, context.client)
     context.require(
         lambda: files.check_copy_is_private(
-            disks.permissions.refresh(cluster.bastion.name, folder, saved)
+            snapshot_files.permissions.refresh(cluster.bastion.name, directory, saved)
         ),
         lambda: files.check_no_snapshot_in_tmp(
-            disks.leftovers_in_tmp(source, snapshots.get_snapshot_base_name(cluster)), source.name
+            snapshot_files.leftovers_in_tmp(source, snapshots.get_snapshot_base_name(cluster)),
+            source.name,
         ),
     )
     second = _create_marker(context, 2)
@@ -125,17 +128,20 @@ def take_snapshot(context: DrillContext, copier: Copier) -> Snapshot:
             Finding("the cluster has no identity, so no restore can be proved", where=source.name)
         )
     encrypted = Encryption(cluster, context.client).cluster_status()
-    copy = f"{folder}/{saved}"
+    copy = f"{directory}/{saved}"
     return Snapshot(saved, path, copy, first, second, identity, encrypted)
 
 
 def verify_snapshot_copies(context: DrillContext, snapshot: Snapshot) -> None:
-    """Each host computes digest and trailer by itself; both are sound, and equal."""
+    """Raise unless the snapshot and its copy are intact and identical, and record the time.
+
+    Each host computes the digest of the file that it stores.
+    """
     cluster = context.cluster
-    disks = SnapshotFiles(cluster, context.client)
+    snapshot_files = SnapshotFiles(cluster, context.client)
     source, target = cluster.first_control_plane.name, cluster.bastion.name
-    original = disks.file_details.refresh(source, snapshot.path)
-    copy = disks.file_details.refresh(target, snapshot.copy_path)
+    original = snapshot_files.file_details.refresh(source, snapshot.path)
+    copy = snapshot_files.file_details.refresh(target, snapshot.copy_path)
     context.require(
         lambda: files.check_snapshot_intact(original, source, snapshot.path),
         lambda: files.check_snapshot_intact(copy, target, snapshot.copy_path),
@@ -145,7 +151,7 @@ def verify_snapshot_copies(context: DrillContext, snapshot: Snapshot) -> None:
 
 
 def reverify_copies_if_stale(context: DrillContext, snapshot: Snapshot) -> None:
-    """Prove it again when the last proof is too old to stop a server on."""
+    """Verify both copies again if the last result is too old to justify stopping a server."""
     context.reverify_if_stale(
         "both copies of the snapshot (P3)",
         lambda: verify_snapshot_copies(context, snapshot),
@@ -155,11 +161,11 @@ def reverify_copies_if_stale(context: DrillContext, snapshot: Snapshot) -> None:
 
 
 def _save_snapshot(context: DrillContext, marker: Marker) -> tuple[str, str, int]:
-    """Name, path and size of the snapshot that this save wrote."""
+    """Save a snapshot and return its name, path and size."""
     request = snapshots.build_save_command(context.cluster)
     _announce_change(context, "save the snapshot", request)
-    on_paper = SnapshotName(make_placeholder("snapshot"), "", request.host, 0, compressed=False)
-    saved = context.or_placeholder(lambda: _run_save(context, request), on_paper)
+    placeholder = SnapshotName(make_placeholder("snapshot"), "", request.host, 0, compressed=False)
+    saved = context.or_placeholder(lambda: _run_save(context, request), placeholder)
     context.log("save the snapshot", state="done", host=request.host, snapshot=saved.name)
     path = context.or_placeholder(
         lambda: _find_snapshot_path(context, saved, marker), f"{DEFAULT_SNAPSHOT_DIR}/{saved.name}"
@@ -175,14 +181,15 @@ def _run_save(context: DrillContext, request: HostCommand) -> SnapshotName:
 
 
 def _find_snapshot_path(context: DrillContext, snapshot: SnapshotName, marker: Marker) -> str:
-    rows = Snapshots(context.cluster, context.client).on_node.refresh(
+    """Return the snapshot's path, raising unless it is listed and not older than the marker."""
+    entries = Snapshots(context.cluster, context.client).on_node.refresh(
         context.cluster.first_control_plane
     )
     require_no_findings(
-        snapshots.check_snapshot_listed(rows, snapshot)
+        snapshots.check_snapshot_listed(entries, snapshot)
         + snapshots.check_taken_after_marker(snapshot, marker)
     )
-    return next(row.path for row in rows if row.name == snapshot.name and row.path)
+    return next(entry.path for entry in entries if entry.name == snapshot.name and entry.path)
 
 
 def _verify_and_get_size(context: DrillContext, path: str) -> int:
@@ -195,12 +202,12 @@ def _verify_and_get_size(context: DrillContext, path: str) -> int:
 
 def _require_space_on_bastion(context: DrillContext, size_bytes: int) -> None:
     bastion = context.cluster.bastion.name
-    disks = SnapshotFiles(context.cluster, context.client)
-    # The folder itself may yet have to be made.
-    beside = f"{get_bastion_snapshot_dir(context.cluster).rpartition('/')[0]}/"
+    snapshot_files = SnapshotFiles(context.cluster, context.client)
+    # The directory itself may not exist yet, so its parent is measured.
+    parent = f"{get_bastion_snapshot_dir(context.cluster).rpartition('/')[0]}/"
     context.require(
         lambda: files.check_enough_space(
-            disks.free_bytes.refresh(bastion, beside), size_bytes, bastion, beside
+            snapshot_files.free_bytes.refresh(bastion, parent), size_bytes, bastion, parent
         )
     )
 
@@ -210,24 +217,24 @@ def _create_marker(context: DrillContext, number: Literal[1, 2]) -> Marker:
     node = cluster.first_control_plane
     request = markers.build_create_marker_command(cluster, node, context.run, number)
     _announce_change(context, f"make marker {number}", request)
-    on_paper = Marker(
+    placeholder = Marker(
         markers.get_marker_name(context.run, number), "", datetime.now(UTC), context.run
     )
-    made = context.or_placeholder(
-        lambda: markers.parse_created_marker(context.client.send([request]), request), on_paper
+    created = context.or_placeholder(
+        lambda: markers.parse_created_marker(context.client.send([request]), request), placeholder
     )
     context.clear_cache()
-    seen = Markers(cluster, context.client).marker(node, context.run, number)
-    if seen != made:
+    read_back = Markers(cluster, context.client).marker(node, context.run, number)
+    if read_back != created:
         raise InconclusiveError(
-            Finding(f"marker {made.name} cannot be read back as it was made", where=node.name)
+            Finding(f"marker {created.name} cannot be read back as it was created", where=node.name)
         )
-    context.log(f"make marker {number}", state="done", host=node.name, uid=made.uid)
-    return made
+    context.log(f"make marker {number}", state="done", host=node.name, uid=created.uid)
+    return created
 
 
 def remove_markers(context: DrillContext) -> None:
-    """Remove both markers; they are this run's own."""
+    """Delete both markers of this run and confirm that they are gone."""
     numbers: tuple[Literal[1, 2], ...] = (1, 2)
     for number in numbers:
         node = context.cluster.first_control_plane
@@ -247,10 +254,10 @@ def _check_marker_removed(context: DrillContext, number: Literal[1, 2]) -> Findi
     if Markers(context.cluster, context.client).marker(node, context.run, number) is None:
         return ()
     name = markers.get_marker_name(context.run, number)
-    return (Finding(f"configmap {name} in namespace default is still there", where=node.name),)
+    return (Finding(f"configmap {name} in namespace default still exists", where=node.name),)
 
 
 def _announce_change(context: DrillContext, title: str, request: HostCommand) -> None:
-    """Look once more whether it may be done, and record it, before it is sent."""
+    """Check that changes are still allowed, and log the command before it is sent."""
     context.require_change_allowed()
     context.announce(title, request.host, command=request.command)

@@ -1,1 +1,1 @@
-"""Question, answer, finding; the waits. Nothing here opens a connection."""
+"""Requests, results, findings and polling. No module in this package opens a connection."""

@@ -1,4 +1,4 @@
-"""How far a host's clock is ahead of this machine's."""
+"""Measurement of the clock skew between a host and the workstation."""
 
 from __future__ import annotations
 
@@ -12,32 +12,36 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.requests import Result
 
 CLOCK_COMMAND = "date -u +%s.%N"
-"""The command that `measured_skew` reads."""
+"""The command whose output `parse_skew` parses."""
 
 _EPOCH = re.compile(rb"\s*(\d{9,11}(?:\.\d{1,9})?)\s*")
 
 
 @dataclass(frozen=True, slots=True)
 class Skew:
-    """How far a host's clock is ahead of this machine's: seconds, and how exactly that is known.
+    """The offset of a host's clock from the workstation's clock.
 
-    Measured against the middle of the command's round trip, hence within half of it.
+    The offset is measured against the midpoint of the command's round trip.
+
+    Attributes:
+        ahead: The number of seconds by which the host's clock is ahead.
+        within: The measurement uncertainty in seconds, which is half of the round-trip time.
     """
 
     ahead: float
     within: float
 
     def exceeds(self, limit: float) -> bool:
-        """Whether it is certain that the clocks differ by more than `limit`."""
+        """Return whether the skew exceeds `limit` seconds even after allowing for uncertainty."""
         return abs(self.ahead) - self.within > limit
 
 
 def parse_skew(result: Result) -> Skew | None:
-    """The clock of the host that answered `date -u +%s.%N`, None if that is no time."""
+    """Return the skew from the result of `CLOCK_COMMAND`, or None if it has no timestamp."""
     if not isinstance(result, CommandResult) or result.rc != 0:
         return None
     epoch = _EPOCH.fullmatch(result.stdout)
     if epoch is None:
         return None
-    half = result.seconds / 2
-    return Skew(float(epoch[1]) - (result.at.timestamp() + half), half)
+    half_round_trip = result.seconds / 2
+    return Skew(float(epoch[1]) - (result.at.timestamp() + half_round_trip), half_round_trip)

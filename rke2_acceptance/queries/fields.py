@@ -1,4 +1,7 @@
-"""Strict access to parsed JSON: the wrong type is `ParseError`, never a guess."""
+"""Strict accessors for parsed JSON. A value of the wrong type raises `ParseError`.
+
+The `description` argument of each accessor names the value in the error message.
+"""
 
 from __future__ import annotations
 
@@ -15,15 +18,15 @@ from rke2_acceptance.queries.results import ParseError
 JsonObject: TypeAlias = dict[str, Any]
 T = TypeVar("T")
 
-_KEY = 80
-_TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,9})?Z", re.ASCII)
+_MAX_KEY_LENGTH = 80
+_TIMESTAMP_PATTERN = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,9})?Z", re.ASCII)
 
 
 def parse_json(text: str) -> object:
-    """The JSON value of a text.
+    """Parse a JSON document.
 
     Raises:
-        ParseError: it is not JSON.
+        ParseError: The text is not valid JSON.
     """
     try:
         value: object = json.loads(text)
@@ -33,47 +36,54 @@ def parse_json(text: str) -> object:
 
 
 def require_object(value: object, description: str) -> JsonObject:
-    """`value` as a JSON object."""
+    """Return `value` if it is a JSON object, and raise `ParseError` otherwise."""
     return _require_type(value, dict, description)
 
 
 def require_array(value: object, description: str) -> list[Any]:
-    """`value` as a JSON array."""
+    """Return `value` if it is a JSON array, and raise `ParseError` otherwise."""
     return _require_type(value, list, description)
 
 
 def require_text(value: object, description: str) -> str:
-    """`value` as a string."""
+    """Return `value` if it is a string, and raise `ParseError` otherwise."""
     return _require_type(value, str, description)
 
 
 def require_text_map(value: object, description: str) -> dict[str, str]:
-    """`value` as an object whose values are strings (labels, annotations, selectors)."""
+    """Return `value` if it maps strings to strings, as labels do, or raise `ParseError`."""
     return {
-        key: require_text(each, f"{description}.{sanitize(key, _KEY)}")
-        for key, each in require_object(value, description).items()
+        key: require_text(entry, f"{description}.{sanitize(key, _MAX_KEY_LENGTH)}")
+        for key, entry in require_object(value, description).items()
     }
 
 
 def require_address(value: object, description: str) -> str:
-    """`value` as an IPv4 or IPv6 address, in its canonical text."""
+    """Return the canonical form of an IPv4 or IPv6 address, or raise `ParseError`."""
     try:
         return str(ip_address(require_text(value, description)))
     except ValueError:
-        raise ParseError(f"{description} is not an address") from None
+        raise ParseError(f"{description} is not an IP address") from None
 
 
 def require_time(value: object, description: str) -> datetime:
-    """`value` as the API writes a moment: UTC, in seconds or parts of them; Go's zero is none."""
+    """Parse a Kubernetes API timestamp, which is in UTC and may have fractional seconds.
+
+    Raises:
+        ParseError: The value is not such a timestamp, or it is before 1970, like Go's zero time.
+    """
     text = require_text(value, description)
-    if text >= "1970" and _TIME.fullmatch(text):
+    if text >= "1970" and _TIMESTAMP_PATTERN.fullmatch(text):
         with suppress(ValueError):
             return datetime.fromisoformat(text)
-    raise ParseError(f"{description} is not a time")
+    raise ParseError(f"{description} is not a timestamp")
 
 
 def parse_optional_time(value: object) -> datetime | None:
-    """The same; None for anything else, where nothing is decided by it alone."""
+    """Parse a Kubernetes API timestamp, or return None if the value is not one.
+
+    Use this only where no verdict depends on the timestamp alone.
+    """
     with suppress(ParseError):
         return require_time(value, "")
     return None
@@ -81,8 +91,8 @@ def parse_optional_time(value: object) -> datetime | None:
 
 def _require_type(value: object, expected: type[T], description: str) -> T:
     if not isinstance(value, expected):
-        raise ParseError(f"{description} is not {_NAMES[expected]}")
+        raise ParseError(f"{description} is not {_JSON_TYPE_NAMES[expected]}")
     return value
 
 
-_NAMES: dict[type[Any], str] = {dict: "an object", list: "an array", str: "a string"}
+_JSON_TYPE_NAMES: dict[type[Any], str] = {dict: "an object", list: "an array", str: "a string"}

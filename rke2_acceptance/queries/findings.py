@@ -1,4 +1,4 @@
-"""What a judgement is: the findings against a claim, none if it holds."""
+"""Findings, which are the problems that a check reports. A check without findings passes."""
 
 from __future__ import annotations
 
@@ -16,27 +16,30 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 Findings: TypeAlias = "tuple[str, ...]"
-"""Sentences for the person on call: host, seen, expected, next step. Empty: the claim holds."""
+"""The messages that a check returns for the operator. An empty tuple means that it passed."""
 
 
 def mentions_all(text: str, where: str) -> bool:
-    """Whether the text names each of these places, and not only within a path or longer name."""
-    places = filter(None, where.split(", "))
-    return all(re.search(rf"(?<![\w/-]){re.escape(each)}(?![\w-])", text) for each in places)
+    """Return whether the text mentions every name in the comma-separated list `where`.
 
-
-def _escape_quoted_newlines(advice: str, observed: str) -> str:
-    """Spell out the newlines that the advice copies from what was observed, as in an object's name.
-
-    Every other newline in the advice starts its next step, which the operator may copy and run.
+    A name that appears only as part of a path or of a longer name does not count.
     """
-    if "\n" not in advice:
-        return advice
-    kind = type(advice) if isinstance(advice, Diagnose | Fix) else str
+    names = filter(None, where.split(", "))
+    return all(re.search(rf"(?<![\w/-]){re.escape(name)}(?![\w-])", text) for name in names)
+
+
+def _escape_quoted_newlines(hint: str, observed: str) -> str:
+    """Escape the newlines that a hint copies from observed text, such as an object's name.
+
+    Every other newline in the hint starts its next step, which the operator may copy and run.
+    """
+    if "\n" not in hint:
+        return hint
+    hint_type = type(hint) if isinstance(hint, Diagnose | Fix) else str
     for quoted in set(re.findall(r"\S?(?:\n|\\n)+\w{0,3}", observed)):
         raw = quoted.replace("\\n", "\n")
-        advice = advice.replace(raw, raw.replace("\n", "\\n"))
-    return kind(advice)
+        hint = hint.replace(raw, raw.replace("\n", "\\n"))
+    return hint_type(hint)
 
 
 class Diagnose(str):  # noqa: SLOT000
@@ -57,15 +60,21 @@ def get_hint_label(hint: str) -> str:
 
 
 class Finding(str):  # noqa: SLOT000
-    """What speaks against a claim, or leaves it open: one sentence that still has its parts.
+    """A problem that makes a check fail or inconclusive.
+
+    A finding is a string that contains the complete message. It also keeps the parts of the message
+    as attributes, so that reports can lay them out.
 
     Attributes:
-        observed: what is so: `2 nodes hold the VIP 10.72.0.20`.
-        where: the host or object, or several with commas; said first unless `observed` names it.
-        expected: what would be right, as it follows a comma: `must be 1`.
-        hint: what to look at or to do, with commands that can be copied whole.
-        cause: what several gates may suffer from, the same words in each: it is told once.
-        details: the details, a line each.
+        observed: What was observed, for example `2 nodes hold the VIP 10.72.0.20`.
+        where: The host or object, or a comma-separated list of them. The message starts with it
+            unless `observed` or `details` already mention it.
+        expected: What was expected. It follows `observed` after a comma, as in `expected 1`.
+        hint: What to do next, with commands that can be copied whole. Wrap it in `Diagnose` if it
+            only reads, or in `Fix` if it changes something.
+        cause: A root cause that may affect several gates. Findings with an equal cause are reported
+            once.
+        details: Supporting information, one line per item.
     """
 
     observed: str
@@ -87,8 +96,8 @@ class Finding(str):  # noqa: SLOT000
         code: str = "",
         details: Iterable[str] = (),
     ) -> Self:
-        """Of a `observed` that is a finding itself, the parts that are not given are kept."""
-        given = {
+        """Create a finding. If `observed` is a finding, the omitted parts are copied from it."""
+        arguments = {
             "where": where,
             "expected": expected,
             "hint": hint,
@@ -96,39 +105,47 @@ class Finding(str):  # noqa: SLOT000
             "code": code,
             "details": tuple(details),
         }
-        kept = (
+        inherited = (
             vars(observed) if isinstance(observed, Finding) else {"observed": str.__str__(observed)}
         )
-        parts: dict[str, Any] = given | kept | {name: each for name, each in given.items() if each}
-        told = " ".join([parts["observed"], *parts["details"]])
-        parts["hint"] = _escape_quoted_newlines(parts["hint"], f"{parts['where']} {told}")
-        named = mentions_all(told, parts["where"])
+        parts: dict[str, Any] = (
+            arguments | inherited | {name: value for name, value in arguments.items() if value}
+        )
+        observed_text = " ".join([parts["observed"], *parts["details"]])
+        parts["hint"] = _escape_quoted_newlines(parts["hint"], f"{parts['where']} {observed_text}")
+        mentions_location = mentions_all(observed_text, parts["where"])
         pieces = (
-            "" if named else f"{parts['where']}: ",
+            "" if mentions_location else f"{parts['where']}: ",
             parts["observed"],
             parts["expected"] and f", {parts['expected']}",
             f" ({'; '.join(parts['details'])})" if parts["details"] else "",
             parts["hint"] and f"; next: {parts['hint']}",
         )
-        found = super().__new__(cls, "".join(pieces))
-        vars(found).update(parts)
-        return found
+        finding = super().__new__(cls, "".join(pieces))
+        vars(finding).update(parts)
+        return finding
 
     def __str__(self) -> str:
-        # So it stays whole as the text of an exception.
+        # Returning self preserves the attributes when the finding is the text of an exception.
         return self
 
 
 class PermanentFinding(Finding):
-    """A finding that no waiting changes."""
+    """A finding that cannot resolve by itself, so `check_eventually` does not wait for it."""
 
 
 class ProvisionalFinding(Finding):
-    """A finding that holds only because its watch is not over: nothing else speaks against it."""
+    """A finding that only says that a healthy state has not yet lasted long enough."""
 
 
 class FindingsMessage(str):  # noqa: SLOT000
-    """Several findings as one text; the screen tells them one by one."""
+    """Several findings joined into one string, which the console can still list separately.
+
+    Attributes:
+        findings: The individual findings.
+        consequence: What follows from the findings.
+        since: How long and how often the check was retried.
+    """
 
     findings: Findings = ()
     consequence = ""
@@ -139,7 +156,7 @@ class FindingsMessage(str):  # noqa: SLOT000
 
 
 class Wait(Protocol):
-    """`rke2_acceptance.queries.polling.poll_until`, bound to the terminal's live line."""
+    """The signature of `polling.poll_until` when it reports progress to the terminal."""
 
     def __call__(
         self,
@@ -151,19 +168,33 @@ class Wait(Protocol):
         description: str,
         shared: str = "",
     ) -> T:
-        """The first value for which `until` holds.
+        """Call `observe` repeatedly, and return the first value for which `until` is true.
 
-        What has the same `shared` name shares its time with the other gates of the phase: it
-        began when the first of them began to wait.
+        Args:
+            observe: Takes one sample.
+            until: Returns whether a sample is acceptable.
+            within: The timeout in seconds.
+            every: The pause between samples in seconds.
+            description: The awaited condition, for the terminal and for messages.
+            shared: The name of a timeout that the gates of a phase share. It starts when the first
+                of them begins to wait.
+
+        Raises:
+            CheckFailedError: The last sample was not acceptable.
+            InconclusiveError: The last sample could not be taken.
         """
         ...
 
 
 def combine_findings(findings: Iterable[str], inconclusive: Iterable[str]) -> Findings:
-    """The findings; something unknown beside a known no changes nothing.
+    """Return the findings without duplicates. A failure outranks an inconclusive result.
+
+    Args:
+        findings: The problems that were found.
+        inconclusive: The reasons why parts of the check could not be evaluated.
 
     Raises:
-        InconclusiveError: nothing speaks against the claim, but something needed is not known.
+        InconclusiveError: There are no findings, but part of the check was inconclusive.
     """
     findings, inconclusive = tuple(dict.fromkeys(findings)), tuple(dict.fromkeys(inconclusive))
     if inconclusive and not findings:
@@ -172,53 +203,79 @@ def combine_findings(findings: Iterable[str], inconclusive: Iterable[str]) -> Fi
 
 
 def check_all(*checks: Callable[[], Findings]) -> Findings:
-    """The findings of all; a look that cannot decide does not hide what another one found.
+    """Run all checks and return their combined findings.
+
+    An inconclusive check does not hide the findings of the others.
 
     Raises:
-        InconclusiveError: nothing was found, but a look could not decide.
+        InconclusiveError: There are no findings, but at least one check was inconclusive.
     """
-    found: list[str] = []
-    unknown: list[str] = []
-    for look in checks:
+    findings: list[str] = []
+    inconclusive: list[str] = []
+    for check in checks:
         try:
-            found.extend(look())
-        except InconclusiveError as undecided:
-            unknown.append(str(undecided))
-    return combine_findings(found, unknown)
+            findings.extend(check())
+        except InconclusiveError as error:
+            inconclusive.append(str(error))
+    return combine_findings(findings, inconclusive)
 
 
 def format_findings(findings: Iterable[str], consequence: str = "", since: str = "") -> str:
-    """The findings as the text of an exception, behind what follows from them."""
-    found = tuple(findings)
-    inner = [each for each in found if isinstance(each, FindingsMessage)]
-    text = "; ".join(filter(None, (*found, since)))
-    told = FindingsMessage(f"{consequence}: {text}" if consequence else text)
-    told.findings = tuple(part for each in found for part in getattr(each, "findings", (each,)))
-    told.consequence = ": ".join(
-        filter(None, dict.fromkeys([consequence, *(e.consequence for e in inner)]))
+    """Join findings into one `FindingsMessage` for use as the text of an exception.
+
+    Args:
+        findings: The findings. Nested messages are flattened.
+        consequence: What follows from the findings. The message starts with it.
+        since: How long and how often the check was retried. The message ends with it.
+    """
+    all_findings = tuple(findings)
+    nested = [finding for finding in all_findings if isinstance(finding, FindingsMessage)]
+    text = "; ".join(filter(None, (*all_findings, since)))
+    message = FindingsMessage(f"{consequence}: {text}" if consequence else text)
+    message.findings = tuple(
+        part for finding in all_findings for part in getattr(finding, "findings", (finding,))
     )
-    told.since = since or next((each.since for each in inner if each.since), "")
-    return told
+    message.consequence = ": ".join(
+        filter(
+            None,
+            dict.fromkeys(
+                [consequence, *(nested_message.consequence for nested_message in nested)]
+            ),
+        )
+    )
+    message.since = since or next((finding.since for finding in nested if finding.since), "")
+    return message
 
 
 def require_no_findings(findings: Findings, consequence: str = "") -> None:
-    """Nothing may speak against the claim.
+    """Fail if there are any findings.
+
+    Args:
+        findings: The result of a check.
+        consequence: What follows from a failure. The message starts with it.
 
     Raises:
-        CheckFailedError: something does; it is told behind the consequence.
+        CheckFailedError: There is at least one finding.
     """
     if findings:
         raise CheckFailedError(format_findings(findings, consequence))
 
 
 def wait_for(check: Callable[[], Findings], wait: Wait, limits: Limits, description: str) -> None:
-    """Look once; after a known no, look again until it settles or the VIP's limit is over.
+    """Run a check and, if it fails, retry it until it passes or `limits.vip_settle` expires.
 
-    What could not be asked is not waited for: asking again does not make a host answer.
+    If the first attempt is inconclusive, it is not retried, because retrying does not make an
+    unreachable host respond.
+
+    Args:
+        check: Returns the current findings.
+        wait: Polls and shows progress on the terminal.
+        limits: Provides the timeout and the polling interval.
+        description: The awaited condition, for the terminal and for messages.
 
     Raises:
-        CheckFailedError: the last look still found something.
-        InconclusiveError: the last look could not decide.
+        CheckFailedError: The last attempt still had findings.
+        InconclusiveError: The first or the last attempt was inconclusive.
     """
     if check():
         wait(

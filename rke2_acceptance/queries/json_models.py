@@ -1,4 +1,4 @@
-"""JSON read strictly by its declared type: the wrong type is `ParseError`, never a guess."""
+"""Typed JSON parsing. A value that does not match its declared type raises `ParseError`."""
 
 from __future__ import annotations
 
@@ -18,14 +18,17 @@ Count = Annotated[int, Meta(ge=0)]
 
 
 class JsonModel(Struct, frozen=True, rename="camel"):
-    """An object of an answer: `node_name` reads `nodeName`; other keys are passed over."""
+    """The base class of typed JSON objects.
+
+    Field names map to camel case, so `node_name` reads `nodeName`. Unknown keys are ignored.
+    """
 
 
 def convert_json(value: object, model: type[T]) -> T:
-    """Parsed JSON as that type.
+    """Convert parsed JSON to the type `model`.
 
     Raises:
-        ParseError: it is none, and where.
+        ParseError: The value does not match the type. The message says where.
     """
     try:
         return convert(value, model, dec_hook=_decode_address)
@@ -34,11 +37,12 @@ def convert_json(value: object, model: type[T]) -> T:
 
 
 def as_json(model: type[T]) -> Callable[[str], T]:
-    """The parser of a JSON text of that type."""
+    """Return a function that parses a JSON document into the type `model`."""
     return lambda text: convert_json(parse_json(text), model)
 
 
 def _decode_address(kind: type, value: object) -> Any:
+    """Convert a string to an IPv4 address or network. This is msgspec's decoding hook."""
     if kind not in {IPv4Address, IPv4Network} or not isinstance(value, str):
         raise TypeError(f"Expected `{kind.__name__}`")
     return kind(value)

@@ -1,4 +1,4 @@
-"""One line of a log, in whichever form RKE2, etcd, Kubernetes or Go wrote it (facts 16, 28)."""
+"""A parser for log lines in the formats of RKE2, etcd, Kubernetes and the Go runtime."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _ANSI_ESCAPE_PATTERN = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]")
 
 
 class LogLevel(StrEnum):
-    """How bad the writer thought it was."""
+    """The severity of a log line."""
 
     DEBUG = "debug"
     INFO = "info"
@@ -48,13 +48,13 @@ _ERROR_LEVELS = frozenset({LogLevel.ERROR, LogLevel.FATAL, LogLevel.PANIC})
 
 @dataclass(frozen=True, slots=True)
 class LogLine:
-    """What one line says.
+    """A parsed log line.
 
     Attributes:
-        level: the line's own level; None if the line has none. A line that quotes another one
-            has its own level, not the quoted one's.
-        message: as it was meant, unquoted.
-        detail: the fields beside the message; where the line was written is not among them.
+        level: The severity, or None if the line has none. If the line quotes another log line, this
+            is the level of the outer line.
+        message: The message without quoting.
+        detail: The other fields of the line, except for the source code location.
     """
 
     level: LogLevel | None
@@ -63,33 +63,36 @@ class LogLine:
 
     @property
     def is_error(self) -> bool:
-        """Whether the line itself reports an error."""
+        """Return whether the level of the line is error, fatal or panic."""
         return self.level in _ERROR_LEVELS
 
     @property
     def text(self) -> str:
-        """Message and detail."""
+        """Return the message followed by the detail."""
         return f"{self.message} {self.detail}" if self.detail else self.message
 
 
 def parse_log_line(text: str) -> LogLine:
-    """Read one line: logrus (file or terminal), zap JSON, klog, a Go crash, or none of them."""
-    plain = _ANSI_ESCAPE_PATTERN.sub("", text).strip("\r\n ")
-    if plain.startswith("{") and (line := _parse_zap_line(plain)):
+    """Parse a line in logrus (file or terminal), zap JSON, klog or Go panic format.
+
+    A line in any other format is returned without a level.
+    """
+    stripped = _ANSI_ESCAPE_PATTERN.sub("", text).strip("\r\n ")
+    if stripped.startswith("{") and (line := _parse_zap_line(stripped)):
         return line
-    if match := _LOGRUS_PATTERN.fullmatch(plain):
+    if match := _LOGRUS_PATTERN.fullmatch(stripped):
         message = unquote_go_string(match["message"])
         return LogLine(_LEVELS_BY_NAME.get(match["level"]), message, match["detail"].strip())
-    for form in (_LOGRUS_TERMINAL_PATTERN, _KLOG_PATTERN):
-        if (match := form.fullmatch(plain)) and match["level"] in _LEVELS_BY_NAME:
+    for pattern in (_LOGRUS_TERMINAL_PATTERN, _KLOG_PATTERN):
+        if (match := pattern.fullmatch(stripped)) and match["level"] in _LEVELS_BY_NAME:
             return LogLine(_LEVELS_BY_NAME[match["level"]], match["message"].strip())
-    if _GO_CRASH_PATTERN.match(plain):
-        return LogLine(LogLevel.PANIC, plain)
-    return LogLine(None, plain)
+    if _GO_CRASH_PATTERN.match(stripped):
+        return LogLine(LogLevel.PANIC, stripped)
+    return LogLine(None, stripped)
 
 
 def unquote_go_string(text: str) -> str:
-    """A Go string literal's content; any other text as it is."""
+    """Return the content of a Go string literal, or the unchanged text if it is not one."""
     if len(text) < 2 or not (text[0] == text[-1] == '"'):
         return text
     try:
@@ -100,13 +103,16 @@ def unquote_go_string(text: str) -> str:
 
 
 def _parse_zap_line(text: str) -> LogLine | None:
+    """Parse a JSON line of the zap logger, or return None if the text is not one."""
     try:
-        row = json.loads(text)
+        entry = json.loads(text)
     except (ValueError, RecursionError):
         return None
-    if not isinstance(row, dict) or not isinstance(level := row.get("level"), str):
+    if not isinstance(entry, dict) or not isinstance(level := entry.get("level"), str):
         return None
-    error = row.get("error", "")
+    error = entry.get("error", "")
     return LogLine(
-        _LEVELS_BY_NAME.get(level), str(row.get("msg", "")), error if isinstance(error, str) else ""
+        _LEVELS_BY_NAME.get(level),
+        str(entry.get("msg", "")),
+        error if isinstance(error, str) else "",
     )

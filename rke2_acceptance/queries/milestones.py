@@ -1,4 +1,7 @@
-"""The steps of a drill by which a reader of the log knows how far it came."""
+"""The titles of the drill steps that show a reader of the log how far a drill got.
+
+The values are stored in apply logs and compared when a log is read, so they must not change.
+"""
 
 from __future__ import annotations
 
@@ -8,25 +11,25 @@ LOCKING: Final = "take the lock"
 """The first step of every drill."""
 
 BEGIN: Final = "begin"
-"""The step that tells which node a drill is going to hurt."""
+"""The step that records which node a drill is going to disrupt."""
 
 DRAINING: Final = "start the drain"
-"""The step from which on a cordon of the target is this drill's own."""
+"""The step from which a cordon on the target node is attributed to this drill."""
 
 GUARDING: Final = "install the guard"
-"""The first change of a restore on a control plane."""
+"""The first change that a restore makes on a control-plane node."""
 
 RESET: Final = "reset"
 """The step of a restore after which nothing may be started."""
 
 RECOVERED: Final = "recovery"
-"""The step whose state `done` ends a drill: the cluster is as it was."""
+"""The step whose state `done` ends a drill, because the cluster has recovered."""
 
 RESTORED: Final = "the restore has ended"
-"""The same for a restore, which ends with another cluster than it began with."""
+"""The step whose state `done` ends a restore, which leaves the cluster in a different state."""
 
 SETTLED: Final = "what became of it is known"
-"""The same for a change that nothing undoes."""
+"""The step whose state `done` ends a change that has no undo."""
 
 INSPECTED_AFTERWARDS: Final = "after an unfinished drill"
-"""What a later run saw of one that a dead run left; `done` if all is as it should be."""
+"""The step in which a later run inspects an interrupted drill. It is `done` if all is in order."""

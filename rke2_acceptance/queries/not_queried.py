@@ -1,4 +1,4 @@
-"""What an observation gives in a plan, where nothing was asked and so nothing is known."""
+"""The placeholder that a query returns during `--plan`, when no request is sent."""
 
 from __future__ import annotations
 
@@ -9,9 +9,10 @@ if TYPE_CHECKING:
 
 
 class NotQueried:
-    """Stands for any value: false, empty, equal to anything, and blank in every part and sum.
+    """A placeholder for any value. It is false, empty and equal to everything.
 
-    So the code that looks at it goes on to its next question. What it concludes is worth nothing.
+    Its attributes, items, calls and sums return the placeholder itself. This lets a check continue
+    to its next query during a dry run. The check's conclusion is meaningless.
     """
 
     __slots__ = ()
@@ -22,7 +23,7 @@ class NotQueried:
         return self
 
     def __call__(self, *_args: Any, **_kwargs: Any) -> Self:
-        """Every method gives a blank, too."""
+        """Return the placeholder, so that any method can be called on it."""
         return self
 
     def __getitem__(self, _key: object) -> Self:

@@ -1,9 +1,11 @@
-"""The wait (design, "Waiting and selecting"): `poll_until` it is so.
+"""Polling with a timeout.
 
-What may lag is waited for with the runbook's own limit: looked at once, then at every poll, and a
-last time at the limit; the clock is monotonic. An observation is never cut off: its own limit
-bounds how far a wait can run past its end. What must stay so is judged by what is waited for: a
-look says since when it has been so (`rke2_acceptance.components.nodes.readiness.StableReadinessCheck`).
+A condition that may take time is awaited with the runbook's own timeout. It is sampled immediately,
+after each polling interval, and once more at the timeout, using a monotonic clock. A sample is
+never interrupted, so its own timeout bounds how far a wait can overrun.
+
+To require that a state lasts, make the check itself track how long it has lasted, as
+`components.nodes.readiness.StableReadinessCheck` does.
 """
 
 from __future__ import annotations
@@ -31,7 +33,7 @@ MAX_VALUE_LENGTH = 400
 
 @dataclass(frozen=True, slots=True)
 class Deadline:
-    """A point in monotonic time: `limit` seconds after `start`."""
+    """A point in monotonic time, `limit` seconds after `start`."""
 
     start: float
     limit: float
@@ -39,10 +41,10 @@ class Deadline:
 
     @classmethod
     def after(cls, limit: float, clock: Clock = time.monotonic) -> Deadline:
-        """The deadline `limit` seconds from now.
+        """Return the deadline that is `limit` seconds from now.
 
         Raises:
-            ValueError: the limit is negative or not finite.
+            ValueError: The limit is negative or not finite.
         """
         if not math.isfinite(limit) or limit < 0:
             raise ValueError(f"a limit must be finite and not negative, not {limit}")
@@ -50,37 +52,37 @@ class Deadline:
 
     @property
     def elapsed(self) -> float:
-        """Seconds since the start."""
+        """Return the number of seconds since the start."""
         return self.clock() - self.start
 
     @property
     def remaining(self) -> float:
-        """Seconds left; 0 once it has passed."""
+        """Return the number of seconds left, or 0 if the deadline has passed."""
         return max(0.0, self.limit - self.elapsed)
 
     @property
     def expired(self) -> bool:
-        """Whether nothing is left."""
+        """Return whether the deadline has passed."""
         return self.remaining == 0.0
 
 
 class SharedTimeouts:
-    """Waits that share their time: each name's begins when it is first asked for."""
+    """Named timeouts that several waits share. Each timeout starts when it is first used."""
 
     def __init__(self, clock: Clock = time.monotonic) -> None:
         self._clock = clock
-        self._began: dict[str, float] = {}
+        self._start_times: dict[str, float] = {}
 
     def remaining(self, name: str, limit: float) -> float:
-        """Seconds that are left of so many; all of them for no name."""
+        """Return how many of `limit` seconds are left for `name`. An empty name gets them all."""
         if not name:
             return limit
         now = self._clock()
-        return max(0.0, limit - (now - self._began.setdefault(name, now)))
+        return max(0.0, limit - (now - self._start_times.setdefault(name, now)))
 
     def reset(self) -> None:
-        """Let every name begin anew."""
-        self._began.clear()
+        """Forget all start times, so that each timeout restarts on its next use."""
+        self._start_times.clear()
 
 
 def poll_until(
@@ -95,59 +97,66 @@ def poll_until(
     clock: Clock = time.monotonic,
     sleep: Sleep = time.sleep,
 ) -> T:
-    """The first value for which `until` holds.
+    """Call `observe` repeatedly, and return the first value for which `until` is true.
 
     Args:
-        observe: asks once.
-        until: judges one value.
-        within: seconds; no sample begins after the one at the limit.
-        every: seconds between the end of a sample and the next one.
-        description: the claim, for messages: `the VIP is on rke-cp02`.
-        retry: errors of `observe` and `until` that mean "could not be asked, try again"; any
-            other error passes through at once.
-        on_wait: told (what, elapsed, within) before each pause, for the live line.
-        clock: monotonic seconds.
-        sleep: pauses.
+        observe: Takes one sample.
+        until: Returns whether a sample is acceptable.
+        within: The timeout in seconds. The last sample starts at the timeout.
+        every: The pause in seconds between the end of a sample and the start of the next.
+        description: The awaited condition for messages, such as `the VIP is on rke-cp02`.
+        retry: The exceptions from `observe` and `until` that make a sample inconclusive and are
+            retried. Any other exception propagates immediately.
+        on_wait: Is called with the description, the elapsed time and the timeout before each pause,
+            to show progress.
+        clock: Returns monotonic time in seconds.
+        sleep: Pauses for a number of seconds.
 
     Raises:
-        CheckFailedError: the last sample answered no.
-        InconclusiveError: the last sample could not be asked.
-        ValueError: `within` or `every` is no usable number.
+        CheckFailedError: The last sample was not acceptable.
+        InconclusiveError: The last sample could not be taken.
+        ValueError: `within` or `every` is out of range.
     """
-    deadline, looks, changed, before = Deadline.after(within, clock), 0, False, ""
+    deadline, attempts, changed, previous = Deadline.after(within, clock), 0, False, ""
     if not math.isfinite(every) or every <= 0:
-        raise ValueError(f"a poll must be finite and positive, not {every}")
+        raise ValueError(f"a polling interval must be finite and positive, not {every}")
     while True:
-        ending: type[Exception] = CheckFailedError
+        error_type: type[Exception] = CheckFailedError
         try:
             value = observe()
             if until(value):
                 return value
-            seen = (
+            observed = (
                 value
                 if isinstance(value, FindingsMessage)
                 else sanitize(str(value), MAX_VALUE_LENGTH)
             )
         except retry as error:
-            ending = InconclusiveError
-            seen = (
+            error_type = InconclusiveError
+            observed = (
                 str(error)
                 if isinstance(error, InconclusiveError)
                 else sanitize(repr(error), MAX_VALUE_LENGTH)
             )
-        looks, changed, before = looks + 1, changed or (looks > 0 and seen != before), seen
+        attempts, changed, previous = (
+            attempts + 1,
+            changed or (attempts > 0 and observed != previous),
+            observed,
+        )
         if deadline.expired:
-            since = format_attempts(within, looks, changed=changed)
-            raise ending(format_findings([seen], since=f"{since}, waiting until {description}"))
+            since = format_attempts(within, attempts, changed=changed)
+            raise error_type(
+                format_findings([observed], since=f"{since}, waiting until {description}")
+            )
         if on_wait is not None:
             on_wait(description, deadline.elapsed, within)
         sleep(min(every, deadline.remaining))
 
 
 def format_attempts(seconds: float, attempts: int, *, changed: bool) -> str:
-    """How long, and how often: `60 s, 12 looks, always the same`."""
-    often = (
-        "1 look" if attempts == 1 else f"{attempts} looks{'' if changed else ', always the same'}"
+    """Describe how long and how often a check ran, as in `60 s, 12 attempts, no change`."""
+    count = (
+        "1 attempt" if attempts == 1 else f"{attempts} attempts{'' if changed else ', no change'}"
     )
     key = f" ({seconds.key})" if isinstance(seconds, Seconds) else ""
-    return f"{round(seconds, 1):g} s, {often}{key}"
+    return f"{round(seconds, 1):g} s, {count}{key}"

@@ -1,12 +1,14 @@
-"""A question: a method that yields what it asks, and gets the answers in the same shape.
+"""Queries, which are generator methods that yield requests and receive their results.
 
-    @question
-    def uptimes(self) -> Asking[dict[str, str]]:
-        answers = yield {n.name: self.command_on(n.name, "uptime -s") for n in self.cluster.nodes}
-        return {name: succeeded(answer).text for name, answer in answers.items()}
+    @query
+    def uptimes(self) -> Query[dict[str, str]]:
+        results = yield {n.name: self.command_on(n.name, "uptime -s") for n in self.cluster.nodes}
+        return {name: require_success(result).text for name, result in results.items()}
 
-What the first `yield` asks is part of the phase's batch and of `--plan`. A shape is a request,
-None, another such generator (it stands for its result), or a list, tuple or dict of shapes.
+A query yields a "shape": a request, None, a subquery, or a list, tuple or dict of shapes. It
+receives the same structure, with each request replaced by its result and each subquery by its
+return value. The requests of one `yield` form a round and are sent concurrently. Those of the first
+round are part of the phase's batch and are listed by `--plan`.
 """
 
 from __future__ import annotations
@@ -45,57 +47,72 @@ Query: TypeAlias = Generator[Any, Any, T]
 
 
 class DryRunClient(ABC):
-    """An asker that writes down what it is asked, for plans. Its questions give `NotQueried`."""
+    """A client that records requests for `--plan`. Queries that use it return `NotQueried`."""
 
     @abstractmethod
     def expect(self, requests: Sequence[Request], /) -> Mapping[Request, Result]:
-        """Write down what may be asked next, as far as the answers call for it."""
+        """Record follow-up requests that a real run may send, depending on earlier results."""
 
 
 @dataclass(frozen=True, slots=True)
 class Observer:
-    """One noun of the cluster. Subclasses hold questions."""
+    """The base class for a group of `@query` methods about one component of the cluster.
+
+    Attributes:
+        cluster: The inventory of the cluster.
+        client: The client that sends the requests.
+    """
 
     cluster: Cluster
     client: Client
 
     def command_on(self, host: str, command: str) -> HostCommand:
-        """That command on that host, with the usual limit."""
+        """Return a request that runs `command` on `host` with the default command timeout."""
         return HostCommand(host, command, self.cluster.limits.command)
 
     def observer_for(self, observer_type: type[ObserverT]) -> ObserverT:
-        """Another noun of the same cluster."""
+        """Return an observer of another type that uses the same cluster and client."""
         return observer_type(self.cluster, self.client)
 
     def or_placeholder(self, read: Callable[[], T], placeholder: T) -> T:
-        """What decides the next `yield`; in a plan, where nothing answers, what stands for it."""
+        """Return the result of `read()`, or `placeholder` during a dry run.
+
+        Use this for a value that the next `yield` depends on, because a dry run has no results to
+        compute it from.
+        """
         return placeholder if isinstance(self.client, DryRunClient) else read()
 
 
 @dataclass(frozen=True, slots=True)
 class Uncached:
-    """A shape that is asked again, with all else of its round, although it was answered."""
+    """A wrapper for a yielded shape that makes its whole round bypass the result cache."""
 
     shape: Any
 
 
 def or_unknown(subquery: Query[T]) -> Query[T | Unknown]:
-    """Its result, or why that is unknown: for parts that must not hide the others."""
+    """Run a subquery and return its result, or `Unknown` if it is inconclusive.
+
+    This keeps one inconclusive part of a query from hiding the other parts.
+    """
     try:
         return (yield from subquery)
-    except InconclusiveError as undecided:
-        return Unknown(str(undecided))
+    except InconclusiveError as error:
+        return Unknown(str(error))
 
 
 def by_request(requests: Iterable[Request]) -> dict[Request, Request]:
-    """The shape whose answers are looked up by their requests."""
-    return {each: each for each in requests}
+    """Return a dict to yield, so that the results can be looked up by their requests."""
+    return {request: request for request in requests}
 
 
 def _iterate_rounds(
     shape: Any, *, refresh: bool = False
 ) -> Generator[dict[Request, bool], Any, Any]:
-    """Yield each round's requests, and whether anew; return the answers in that shape."""
+    """Yield the requests of each round, and return the results in the structure of `shape`.
+
+    Each round maps its requests to whether they must bypass the cache.
+    """
     if isinstance(shape, Uncached):
         return (yield from _iterate_rounds(shape.shape, refresh=True))
     if isinstance(shape, dict):
@@ -105,70 +122,80 @@ def _iterate_rounds(
     if not isinstance(shape, Generator):
         return None if shape is None else (yield {shape: refresh})[shape]
     resume: Callable[[Any], Any] = shape.send
-    given: Any = None
+    reply: Any = None
     while True:
         try:
-            wanted = resume(given)
-        except StopIteration as end:
-            return end.value
+            yielded = resume(reply)
+        except StopIteration as stop:
+            return stop.value
         try:
-            resume, given = shape.send, (yield from _iterate_rounds(wanted, refresh=refresh))
-        except InconclusiveError as undecided:
-            resume, given = shape.throw, undecided
+            resume, reply = shape.send, (yield from _iterate_rounds(yielded, refresh=refresh))
+        except InconclusiveError as error:
+            resume, reply = shape.throw, error
 
 
 def _merge_rounds(
     shapes: Iterable[Any], refresh: bool
 ) -> Generator[dict[Request, bool], Any, list[Any]]:
-    """All in step, so that a hundred nodes cost the round trips of one."""
-    running = dict(enumerate(_iterate_rounds(each, refresh=refresh) for each in shapes))
-    results, answers = [None] * len(running), None
+    """Advance several shapes in lockstep, yield their merged rounds and return their results.
+
+    As a result, querying a hundred nodes takes as many round trips as querying one.
+    """
+    running = dict(enumerate(_iterate_rounds(shape, refresh=refresh) for shape in shapes))
+    results, round_results = [None] * len(running), None
     while True:
-        wanted: dict[Request, bool] = {}
-        for place, rounds in list(running.items()):
+        requests: dict[Request, bool] = {}
+        for index, rounds in list(running.items()):
             try:
-                for request, again in rounds.send(answers).items():
-                    wanted[request] = again or wanted.get(request, False)
-            except StopIteration as end:
-                results[place] = end.value
-                del running[place]
+                for request, bypass_cache in rounds.send(round_results).items():
+                    requests[request] = bypass_cache or requests.get(request, False)
+            except StopIteration as stop:
+                results[index] = stop.value
+                del running[index]
         if not running:
             return results
-        answers = yield wanted
+        round_results = yield requests
 
 
 def run_query(client: Client, steps: Query[T], *, refresh: bool = False) -> T:
-    """Ask, round by round, and read; `refresh` is for the first round.
+    """Run a query by sending its requests round by round, and return its result.
+
+    Args:
+        client: Sends the requests. With a `DryRunClient`, the result is `NotQueried`.
+        steps: The generator of the query.
+        refresh: Whether the first round bypasses the result cache.
 
     Raises:
-        InconclusiveError: something needed could not be asked or understood.
+        InconclusiveError: A required request failed, or its result could not be parsed.
     """
     rounds = _iterate_rounds(steps)
     try:
-        answers = _send_round(
-            client, {each: refresh or again for each, again in next(rounds).items()}
+        results = _send_round(
+            client,
+            {request: refresh or bypass_cache for request, bypass_cache in next(rounds).items()},
         )
         while not isinstance(client, DryRunClient):
-            answers = _send_round(client, rounds.send(answers))
-    except StopIteration as end:
-        return cast("T", end.value)
+            results = _send_round(client, rounds.send(results))
+    except StopIteration as stop:
+        return cast("T", stop.value)
     except InconclusiveError:
         if not isinstance(client, DryRunClient):
             raise
         return cast("T", NotQueried())
-    # What a reader makes of blank answers says nothing, its failures neither.
+    # The query now works on placeholder results, so its exceptions are meaningless.
     with suppress(Exception):
         while True:
-            answers = client.expect(list(rounds.send(answers)))
+            results = client.expect(list(rounds.send(results)))
     return cast("T", NotQueried())
 
 
 def _send_round(client: Client, requests: Mapping[Request, bool]) -> Mapping[Request, Result]:
+    """Send the requests of one round, bypassing the cache if any of them requires it."""
     return (client.refresh if any(requests.values()) else client.send)(list(requests))
 
 
 class QueryMethod(Generic[ObserverT, P, T]):
-    """What `@query` makes of an observer's method."""
+    """The descriptor that the `@query` decorator creates from a method of an observer."""
 
     def __init__(self, method: Callable[Concatenate[ObserverT, P], Query[T]]) -> None:
         self.method, self.__doc__ = method, method.__doc__
@@ -188,10 +215,10 @@ class QueryMethod(Generic[ObserverT, P, T]):
     def first_requests(
         self, cluster: Cluster, /, *args: P.args, **kwargs: P.kwargs
     ) -> list[Request]:
-        """What it asks first, without asking."""
-        nobody = self.owner(cluster, cast("Client", None))
+        """Return the requests of the query's first round without sending them."""
+        offline_observer = self.owner(cluster, cast("Client", None))
         with suppress(InconclusiveError):
-            return list(next(_iterate_rounds(self.method(nobody, *args, **kwargs)), ()))
+            return list(next(_iterate_rounds(self.method(offline_observer, *args, **kwargs)), ()))
         return []
 
 
@@ -200,25 +227,29 @@ query = QueryMethod
 
 @dataclass(frozen=True, slots=True)
 class BoundQueryMethod(Generic[ObserverT, P, T]):
-    """A question of one observer. It raises `InconclusiveError` for what cannot be asked or understood."""
+    """A query that is bound to an observer.
+
+    Running it raises `InconclusiveError` if a required request fails or its result cannot be
+    parsed.
+    """
 
     definition: QueryMethod[ObserverT, P, T]
     observer: ObserverT
 
     def subquery(self, *args: P.args, **kwargs: P.kwargs) -> Query[T]:
-        """As a part of what another question yields."""
+        """Return the query as a generator that another query can yield."""
         return self.definition.method(self.observer, *args, **kwargs)
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> T:
-        """Ask, or take from the batch, and read."""
+        """Run the query, using the cached results of the current batch where they exist."""
         return run_query(self.observer.client, self.subquery(*args, **kwargs))
 
     def refresh(self, *args: P.args, **kwargs: P.kwargs) -> T:
-        """Ask anew, whatever the batch knows."""
+        """Run the query, bypassing the cache for its first round."""
         return run_query(self.observer.client, self.subquery(*args, **kwargs), refresh=True)
 
     def polling(self) -> Callable[P, T]:
-        """For waits: the first call takes from the batch, every later one asks anew."""
+        """Return a function for polling that uses the cache on its first call only."""
         first: list[Callable[P, T]] = [self]
 
         def sample(*args: P.args, **kwargs: P.kwargs) -> T:

@@ -1,7 +1,7 @@
-"""What is asked and what came back: plain data shared by askers, observers and the apply log.
+"""Requests and results, the plain data that clients, observers and the apply log share.
 
-A request names its host and the literal command, so that a plan can be printed without contacting
-anything and two gates that need the same observation share one answer.
+A request contains its host and the literal command. A plan can therefore be printed without
+contacting anything, and two gates that send the same request share one result.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.findings import Diagnose, Finding
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -21,15 +21,16 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class HostCommand:
-    """One shell command on one host of the inventory.
+    """A request to run a shell command on a host of the inventory.
 
     Attributes:
-        host: inventory name (`rke-cp01`, or the bastion's name), or `WORKSTATION`.
-        command: the line as it is sent; `sudo -n` is part of it.
-        limit: seconds until the command counts as unanswered.
-        secret: the answer holds key material; it stays in memory and its output is never evidence.
-        stdin: what the command reads, a few kilobytes at most; none means an empty stdin. It is
-            never evidence and never shown.
+        host: The inventory name of a node (`rke-cp01`) or of the bastion, or `WORKSTATION`.
+        command: The exact command line, including `sudo -n` if it is needed.
+        limit: The timeout in seconds.
+        secret: Whether the output contains key material. Such output stays in memory and is never
+            stored as evidence.
+        stdin: The input of the command, at most a few kilobytes, or None for empty input. It is
+            never shown or stored as evidence.
     """
 
     host: str
@@ -41,14 +42,16 @@ class HostCommand:
 
 @dataclass(frozen=True, slots=True)
 class ApiGet:
-    """One GET to the Kubernetes API at an address the bastion can reach, with cp01's admin
-    certificate, TLS verified for that address.
+    """A GET request to the Kubernetes API at an address that the bastion can reach.
+
+    It uses the admin certificate of the first control-plane node, and verifies the server's TLS
+    certificate for that address.
 
     Attributes:
-        address: IPv4 address as text, the VIP or a control plane.
-        path: absolute path, `/readyz`.
-        limit: seconds for connecting, TLS and answer together.
-    """  # noqa: D205
+        address: The IPv4 address of the VIP or of a control-plane node.
+        path: The absolute path, such as `/readyz`.
+        limit: The timeout in seconds for the connection, TLS and the response together.
+    """
 
     address: str
     path: str
@@ -57,7 +60,7 @@ class ApiGet:
 
 @dataclass(frozen=True, slots=True)
 class TcpProbe:
-    """Whether the bastion can connect to an IPv4 address and TCP port within `limit` seconds."""
+    """A request to open a TCP connection from the bastion within `limit` seconds."""
 
     address: str
     port: int
@@ -69,16 +72,19 @@ Headers: TypeAlias = tuple[tuple[str, str], ...]
 
 @dataclass(frozen=True, slots=True)
 class KubeGet:
-    """One object or one whole list of the Kubernetes API, from phase E on: through the VIP, as the
-    administrator whose kubeconfig lies on the bastion (runbook 0 item 9). Its pages are joined.
+    """A request for one object or one complete list from the Kubernetes API.
+
+    It is available from phase E on. It goes through the VIP and uses the admin kubeconfig on the
+    bastion (runbook 0 item 9). The pages of a list are joined.
 
     Attributes:
-        path: absolute path with its query, `/api/v1/pods?labelSelector=k8s-app%3Dcilium`.
-        limit: seconds for connecting, TLS and every page together; if `slim`, for each page.
-        secret: the answer holds Secret data; its body is never evidence.
-        slim: of a long list, what no gate judges is dropped page by page.
-        headers: those of a custom check; its request is sent unchanged, without paging.
-    """  # noqa: D205
+        path: The absolute path and query, such as `/api/v1/pods?labelSelector=k8s-app%3Dcilium`.
+        limit: The timeout in seconds for the connection, TLS and all pages together. If `slim` is
+            set, it applies to each page.
+        secret: Whether the response contains Secret data and must not be stored as evidence.
+        slim: Whether to drop the fields that no gate checks from each page of a long list.
+        headers: The headers of a custom check, whose request is sent unchanged, without paging.
+    """
 
     path: str
     limit: float
@@ -89,14 +95,14 @@ class KubeGet:
 
 @dataclass(frozen=True, slots=True)
 class KubeChange:
-    """One write to the Kubernetes API, with the same kubeconfig. It is sent once, never again.
+    """A write request to the Kubernetes API with the admin kubeconfig. It is never retried.
 
     Attributes:
         method: `POST`, `PATCH` or `DELETE`.
-        path: absolute path with its query.
-        body: the JSON document; none for most deletions. By default a PATCH is a merge patch.
-        limit: seconds for connecting, TLS and answer together.
-        secret: the answer may hold Secret data; its body is never evidence.
+        path: The absolute path and query.
+        body: The JSON document, or None for most deletions. A PATCH is a merge patch by default.
+        limit: The timeout in seconds for the connection, TLS and the response together.
+        secret: Whether the response may contain Secret data and must not be stored as evidence.
     """
 
     method: str
@@ -110,14 +116,16 @@ class KubeChange:
 
 @dataclass(frozen=True, slots=True)
 class KubeExec:
-    """One program in one container, with the same kubeconfig; it gets no input and no terminal.
+    """A request to run a command in a container, without stdin or a terminal.
+
+    It uses the admin kubeconfig on the bastion.
 
     Attributes:
-        namespace: of the pod.
-        pod: its name.
-        container: the container's name.
-        argv: program and arguments; no shell reads them.
-        limit: seconds for connecting, TLS and the program together.
+        namespace: The namespace of the pod.
+        pod: The name of the pod.
+        container: The name of the container.
+        argv: The command and its arguments. No shell interprets them.
+        limit: The timeout in seconds for the connection, TLS and the command together.
     """
 
     namespace: str
@@ -132,17 +140,17 @@ Request: TypeAlias = HostCommand | ApiGet | TcpProbe | KubeRequest
 
 
 WORKSTATION = "the controller"
-"""The machine that this process runs on, as the host of a `HostCommand`; no node's name."""
+"""The host name of the machine that runs this process. Logs store it, so it must not change."""
 
 KUBERNETES = "the Kubernetes API"
-"""Stands for a host where a `KubeRequest` is shown: it is asked through the VIP."""
+"""The host name shown for a `KubeRequest`. Logs store it, so it must not change."""
 
 
 def format_kube_request(request: Request) -> str:
-    """The request as one line: `GET /api/v1/nodes`, `exec kube-system/cilium-x -c … -- …`."""
+    """Format a Kubernetes API request as one line, such as `GET /api/v1/nodes`."""
     if isinstance(request, KubeExec):
-        what = f"exec {request.namespace}/{request.pod} -c {request.container}"
-        return f"{what} -- {shlex.join(request.argv)}"
+        target = f"exec {request.namespace}/{request.pod} -c {request.container}"
+        return f"{target} -- {shlex.join(request.argv)}"
     assert isinstance(request, KubeGet | KubeChange)
     line = f"{'GET' if isinstance(request, KubeGet) else request.method} {request.path}"
     users = [value for name, value in request.headers or () if name.lower() == "impersonate-user"]
@@ -156,7 +164,15 @@ _HOST_WARNING = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class CommandResult:
-    """A command's complete answer. `cut` counts the bytes beyond the read cap that were dropped."""
+    """The result of a command that ran on a host.
+
+    Attributes:
+        request: The command that was sent.
+        rc: The exit status.
+        at: The time at which the command was sent.
+        seconds: How long the command took.
+        cut: The number of bytes that were dropped because they exceeded the read cap.
+    """
 
     request: HostCommand
     rc: int
@@ -169,37 +185,38 @@ class CommandResult:
 
     @property
     def text(self) -> str:
-        """Stdout as text.
+        """Return stdout as text.
 
         Raises:
-            InconclusiveError: the output was cut or is not UTF-8, so a parser could be misled.
+            InconclusiveError: The output was truncated or is not UTF-8, which could mislead a
+                parser.
         """
-        seen = f"printed {self.cut} bytes more than the read cap (limits.read_cap_bytes)"
+        problem = f"printed {self.cut} bytes more than the read cap (limits.read_cap_bytes)"
         if not self.cut:
             try:
                 return self.stdout.decode("utf-8")
             except UnicodeDecodeError as error:
-                seen = f"printed bytes that are not UTF-8 ({error.reason} at byte {error.start})"
+                problem = f"printed bytes that are not UTF-8 ({error.reason} at byte {error.start})"
         host, command = self.request.host, self.request.command
         raise InconclusiveError(
-            Finding(f"a command {seen}", where=host, hint=f"on {host}: {command}")
+            Finding(f"a command {problem}", where=host, hint=Diagnose(f"on {host}: {command}"))
         )
 
     @property
     def stderr_text(self) -> str:
-        """Stderr as text for messages; undecodable bytes are replaced."""
+        """Return stderr as text for messages, with undecodable bytes replaced."""
         return self.stderr.decode("utf-8", errors="replace").strip()
 
     @property
     def stderr_lines(self) -> tuple[str, ...]:
-        """Its lines, without those in which sudo and the shell remark on the host's own set-up."""
+        """Return the lines of stderr, without sudo's host name and the shell's locale warnings."""
         lines = (line.rstrip() for line in self.stderr_text.splitlines())
         return tuple(line for line in lines if line and not _HOST_WARNING.fullmatch(line))
 
 
 @dataclass(frozen=True, slots=True)
 class HttpResponse:
-    """An HTTP answer, whatever its status."""
+    """An HTTP response with any status code."""
 
     request: ApiGet | KubeRequest
     status: int
@@ -211,10 +228,10 @@ class HttpResponse:
 
 @dataclass(frozen=True, slots=True)
 class ExecResult:
-    """A program in a container ended, and said how. `cut` as in `CommandResult`.
+    """The result of a command that exited in a container. `cut` is as in `CommandResult`.
 
-    A program that could not be started or whose status was lost is a `HttpResponse` (the API's
-    refusal) or a `NoResponse`, never this.
+    If the command could not be started or its exit status was lost, the result is instead an
+    `HttpResponse` (the API refused it) or a `NoResponse`.
     """
 
     request: KubeExec
@@ -228,7 +245,7 @@ class ExecResult:
 
 @dataclass(frozen=True, slots=True)
 class TcpConnected:
-    """The address accepted the connection, which was closed again at once."""
+    """The result of a TCP probe that connected. The connection was closed immediately."""
 
     request: TcpProbe
     at: datetime
@@ -237,7 +254,7 @@ class TcpConnected:
 
 @dataclass(frozen=True, slots=True)
 class ConnectionRejected:
-    """The address does not accept the connection: a fact about the cluster, unlike `NoResponse`.
+    """The result of a rejected connection. Unlike `NoResponse`, it is a fact about the cluster.
 
     Examples are `Connection refused`, `No route to host`, and another cluster's certificate.
     """
@@ -250,9 +267,10 @@ class ConnectionRejected:
 
 @dataclass(frozen=True, slots=True)
 class NoResponse:
-    """Nothing that can be judged came back: no link, no permission, time-out.
+    """The result of a request that returned nothing that a check can evaluate.
 
-    `reason` is one sentence for the person on call.
+    Typical causes are a lost connection, a missing permission and a timeout. `reason` explains the
+    cause to the operator in one sentence.
     """
 
     request: Request
@@ -262,7 +280,7 @@ class NoResponse:
 
 
 def is_secret(request: Request) -> bool:
-    """Whether the answer holds what must not be kept longer than its check."""
+    """Return whether the request's result is secret and must be discarded after its check."""
     return isinstance(request, HostCommand | KubeGet) and request.secret
 
 
@@ -272,7 +290,7 @@ Result: TypeAlias = (
 
 
 class StreamCommand(Protocol):
-    """Runs one long command, and lets the terminal tell of it."""
+    """A function that runs a long command and shows its progress on the terminal."""
 
     def __call__(
         self,
@@ -282,27 +300,28 @@ class StreamCommand(Protocol):
         description: str,
         within: float,
     ) -> Result:
-        """Send it once; it is ended on its host if this run is.
+        """Run the command once and return its result. It is terminated if this run is.
 
         Args:
-            request: the command.
-            on_line: told each line of stdout as it comes; says in a few words what is being done.
-            description: the command, for the terminal.
-            within: seconds it may take, for the terminal.
+            request: The command to run.
+            on_line: Receives each line of stdout as it arrives, and returns a short progress text.
+            description: The name of the command on the terminal.
+            within: The maximum duration in seconds that the terminal shows.
         """
         ...
 
 
 class Client(Protocol):
-    """Asks many things at once and remembers the answers of the current batch."""
+    """A client that sends requests concurrently and caches the results of the current batch."""
 
     def send(self, requests: Sequence[Request]) -> Mapping[Request, Result]:
-        """Answer each request, from this batch where it was already asked, else by asking now.
+        """Return the result of each request, sending only those that are not cached yet.
 
-        All at once. Each answer used is evidence of the gate; a host's failure is a `NoResponse`.
+        The requests are sent concurrently, and each result becomes evidence for the current gate. A
+        host that fails yields a `NoResponse` instead of an exception.
         """
         ...
 
     def refresh(self, requests: Sequence[Request]) -> Mapping[Request, Result]:
-        """Forget what is known of these requests and ask them again (waits)."""
+        """Discard the cached results of the requests and send them again, as polling requires."""
         ...

@@ -1,4 +1,4 @@
-"""From an answer to something that can be parsed, or to `InconclusiveError` with a sentence."""
+"""Helpers that validate and parse results, and raise `InconclusiveError` for unusable ones."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, TypeVar
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import KUBECTL
-from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.findings import Diagnose, Finding, Fix
 from rke2_acceptance.queries.requests import CommandResult, HostCommand, NoResponse
 from rke2_acceptance.queries.withholding import withhold_user_fields
 
@@ -25,19 +25,22 @@ T = TypeVar("T")
 _MAX_EXCERPT_LENGTH = 300
 _MAX_COMMAND_LENGTH = 140
 _SUDO_COMMAND_NOT_FOUND = re.compile(r"(?m)^sudo: \S+: command not found$")
-_SUDO_REFUSED = re.compile(
+_SUDO_REFUSED_PATTERN = re.compile(
     r"^(?:sudo: (?!unable to resolve host)|Sorry, user |sudo-rs: )", re.MULTILINE
 )
-_PROGRAM = re.compile(r"(?:sudo -n |env |\w+=\S* )*+(?:\S*/)?(?!timeout|sh )([\w-]+)(?: [^;&|]*)?")
-_NOISE = re.compile(
+_PROGRAM_PATTERN = re.compile(
+    r"(?:sudo -n |env |\w+=\S* )*+(?:\S*/)?(?!timeout|sh )([\w-]+)(?: [^;&|]*)?"
+)
+_NOISE_PATTERN = re.compile(
     r'^(?:\{"level":|[EWI]\d{4} |command terminated with exit code|Defaulted container )'
 )
 
 
 class ParseError(ValueError):
-    """A parser met something it does not understand. Without the host: the caller knows it.
+    """The error that a parser raises for unexpected input.
 
-    Keys and names of an answer may stand in the text, which is therefore made safe.
+    The message omits the host, which the caller adds. It is sanitized because it may contain keys
+    and names from the input.
     """
 
     def __init__(self, text: str) -> None:
@@ -46,37 +49,40 @@ class ParseError(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Unknown:
-    """Stands where one host's part of an observation could not be asked or understood."""
+    """A placeholder for a part of a query's result that could not be fetched or parsed."""
 
     reason: str
 
 
 @dataclass(frozen=True, slots=True)
 class ReadInterval:
-    """When a thing was as it was answered: at some moment between these two, by our clock."""
+    """The interval, on the workstation's clock, within which a result was read."""
 
     begin: datetime
     end: datetime
 
 
 def get_read_interval(result: Result) -> ReadInterval:
-    """When that was so."""
+    """Return the interval between sending the request and receiving its result."""
     return ReadInterval(result.at, result.at + timedelta(seconds=result.seconds))
 
 
 def value_or_unknown(read: Callable[[], T]) -> T | Unknown:
-    """What `read` returns, or why it is unknown: for parts that must not hide the others."""
+    """Return the result of `read()`, or `Unknown` if it raises `InconclusiveError`.
+
+    This keeps one inconclusive part of a query from hiding the other parts.
+    """
     try:
         return read()
-    except InconclusiveError as undecided:
-        return Unknown(str(undecided))
+    except InconclusiveError as error:
+        return Unknown(str(error))
 
 
 def require_known(value: T | Unknown) -> T:
-    """That part.
+    """Return the value unless it is `Unknown`.
 
     Raises:
-        InconclusiveError: it is unknown, and why.
+        InconclusiveError: The value is `Unknown`. The message is its reason.
     """
     if isinstance(value, Unknown):
         raise InconclusiveError(value.reason)
@@ -86,21 +92,26 @@ def require_known(value: T | Unknown) -> T:
 def require_unique(
     items: Sequence[T], description: str, key: Callable[[T], object]
 ) -> tuple[T, ...]:
-    """These, each thing once: an answer that tells of one thing twice says neither.
+    """Return the items as a tuple, and reject duplicates because they are ambiguous.
+
+    Args:
+        items: The parsed items.
+        description: What an item is, for the error message, such as `a node`.
+        key: Returns the identity of an item.
 
     Raises:
-        ParseError: two have the same key.
+        ParseError: Two items have the same key.
     """
-    seen: set[object] = set()
-    for each in items:
-        if key(each) in seen:
-            raise ParseError(f"{description} is there twice: {key(each)}")
-        seen.add(key(each))
+    keys: set[object] = set()
+    for item in items:
+        if key(item) in keys:
+            raise ParseError(f"{description} appears twice: {key(item)}")
+        keys.add(key(item))
     return tuple(items)
 
 
 def format_request(request: Request) -> str:
-    """`host: `command``, short enough for a sentence; evidence has the literal command."""
+    """Format a host and its shortened command for a message. The evidence has the full one."""
     assert isinstance(request, HostCommand)
     command = request.command.replace(KUBECTL, "kubectl")
     if len(command) > _MAX_COMMAND_LENGTH:
@@ -109,113 +120,123 @@ def format_request(request: Request) -> str:
 
 
 def excerpt(text: str) -> str:
-    """A harmless, capped piece of what a host printed, for a message."""
+    """Return a sanitized, truncated and quoted piece of a host's output for a message."""
     start = str(text).strip()[: 16 * _MAX_EXCERPT_LENGTH].encode(errors="replace")
-    if (kept := withhold_user_fields(start)) != start:
-        text = kept.decode()
+    if (redacted := withhold_user_fields(start)) != start:
+        text = redacted.decode()
     return f"`{sanitize(text.strip(), _MAX_EXCERPT_LENGTH)}`" if text.strip() else "nothing"
 
 
 def stderr_reason(output: CommandResult) -> str:
-    """The line of stderr that says why, without retry noise (zap JSON, klog).
+    """Return an excerpt of the stderr line that best explains why a command failed.
 
-    What is indented only explains it, at length: kubectl prints whole objects so.
+    Retry logs (zap JSON, klog) are skipped. So are indented lines, which only add detail: kubectl
+    prints whole objects that way.
     """
     lines = output.stderr_lines or output.stderr_text.splitlines()
-    telling = [line for line in lines if not _NOISE.match(line)]
-    saying = [line for line in telling if line[:1].strip()]
-    return excerpt((saying or telling or lines or [""])[-1])
+    relevant = [line for line in lines if not _NOISE_PATTERN.match(line)]
+    unindented = [line for line in relevant if line[:1].strip()]
+    return excerpt((unindented or relevant or lines or [""])[-1])
 
 
 def format_exit_status(output: CommandResult) -> str:
-    """How a command ended; an empty stderr is not quoted."""
-    why = f": {stderr_reason(output)}" if output.stderr_text.strip() else ", without a word"
-    return f"rc {output.rc}{why}"
+    """Format a command's exit status and its error message, to follow "exited with"."""
+    reason = f": {stderr_reason(output)}" if output.stderr_text.strip() else " and no error message"
+    return f"status {output.rc}{reason}"
 
 
 def require_executed(result: Result) -> CommandResult:
-    """The answer of a command that was really started, whatever its rc.
+    """Return the result of a command if the command was started, whatever its exit status.
 
     Raises:
-        InconclusiveError: no answer, sudo refused, or the tool is missing.
+        InconclusiveError: The host did not respond, sudo refused, or the command is missing.
     """
     if isinstance(result, NoResponse):
         raise InconclusiveError(result.reason)
     if not isinstance(result, CommandResult):
-        raise InconclusiveError(f"{format_request(result.request)} was not answered as a command")
+        raise InconclusiveError(f"{format_request(result.request)} did not return a command result")
     missing = result.rc != 0 and _SUDO_COMMAND_NOT_FOUND.search(result.stderr_text)
-    if result.rc != 0 and _SUDO_REFUSED.search(result.stderr_text) and not missing:
-        host, said = result.request.host, f"was not run, sudo said {stderr_reason(result)}"
+    if result.rc != 0 and _SUDO_REFUSED_PATTERN.search(result.stderr_text) and not missing:
+        host, detail = result.request.host, f"was not run; sudo reported {stderr_reason(result)}"
         if "password is required" in result.stderr_text:
-            look, seen = (
-                f"give the account on {host} its NOPASSWD rule back",
-                "sudo wants a password",
+            hint, observed = (
+                Fix(f"restore the NOPASSWD rule of the account on {host}"),
+                "sudo requires a password",
             )
-            raise _inconclusive_error(result, seen, said, look, cause=f"{host}: {seen}")
+            raise _inconclusive_error(result, observed, detail, hint, cause=f"{host}: {observed}")
         raise _inconclusive_error(
-            result, "sudo does not run a command", said, f"on {host}: sudo -n -l"
+            result, "sudo refused to run a command", detail, Diagnose(f"on {host}: sudo -n -l")
         )
     if missing or result.rc in {126, 127}:
-        said = f"could not be started (tool missing, rc {result.rc}): {stderr_reason(result)}"
+        detail = (
+            f"could not be started (command missing, exit status {result.rc}): "
+            f"{stderr_reason(result)}"
+        )
         raise _inconclusive_error(
-            result, "a tool is missing", said, f"install it on {result.request.host}"
+            result,
+            "a required command is missing",
+            detail,
+            Fix(f"install it on {result.request.host}"),
         )
     return result
 
 
 def require_success(result: Result) -> CommandResult:
-    """The answer of a command that must end with rc 0 to say anything.
+    """Return the result of a command if it exited with status 0.
 
     Raises:
-        InconclusiveError: also any other rc, naming it and what stderr says.
+        InconclusiveError: The command was not started or exited with another status. The message
+            includes the status and the error from stderr.
     """
     output = require_executed(result)
     if output.rc != 0:
-        said = f"ended with {format_exit_status(output)}"
+        detail = f"exited with {format_exit_status(output)}"
         raise _inconclusive_error(
             output,
-            f"{_get_program_name(output)} fails",
-            said,
-            "repair that; the report has all it said",
+            f"{_get_program_name(output)} failed",
+            detail,
+            "fix the error; the report has the full output",
         )
     return output
 
 
 def parse_stdout(output: CommandResult, parse: Callable[[str], T], *, quote: bool = True) -> T:
-    """What `parse` reads from stdout.
+    """Parse the stdout of a command with `parse` and return the parsed value.
 
     Args:
-        output: a command's answer.
-        parse: raises `ParseError` for anything it does not understand.
-        quote: whether the message may show a piece of the output (never for configuration).
+        output: The result of the command.
+        parse: The parser. It must raise `ParseError` for unexpected input.
+        quote: Whether the error message may quote the output. Pass False for configuration files,
+            which may contain secrets.
 
     Raises:
-        InconclusiveError: stdout was cut, is not UTF-8, or `parse` does not understand it.
+        InconclusiveError: Stdout was truncated, is not UTF-8, or could not be parsed.
     """
     text = output.text
     try:
         return parse(text)
-    except ParseError as misread:
-        seen = f", seen {excerpt(text)}" if quote else ""
-        said = f"answered what cannot be read: {misread}{seen}"
+    except ParseError as error:
+        quotation = f", got {excerpt(text)}" if quote else ""
+        detail = f"printed unexpected output: {error}{quotation}"
         raise _inconclusive_error(
             output,
-            f"the answer of {_get_program_name(output)} makes no sense",
-            said,
-            "run it by hand and compare",
+            f"the output of {_get_program_name(output)} could not be parsed",
+            detail,
+            Diagnose("run the command manually and check its output"),
         ) from None
 
 
 def _get_program_name(output: CommandResult) -> str:
-    """The name of what was run, where that is one program."""
-    found = _PROGRAM.fullmatch(output.request.command)
-    return found[1] if found else "a command"
+    """Return the name of the program that ran, or `a command` for a compound command."""
+    match = _PROGRAM_PATTERN.fullmatch(output.request.command)
+    return match[1] if match else "a command"
 
 
 def _inconclusive_error(
     output: CommandResult, observed: str, detail: str, hint: str, *, cause: str = ""
 ) -> InconclusiveError:
-    host, row = output.request.host, f"{format_request(output.request)} {detail}"
+    """Build an `InconclusiveError` about a command, with the command and `detail` as details."""
+    host, detail_line = output.request.host, f"{format_request(output.request)} {detail}"
     return InconclusiveError(
-        Finding(f"{host}: {observed}", where=host, details=[row], hint=hint, cause=cause)
+        Finding(f"{host}: {observed}", where=host, details=[detail_line], hint=hint, cause=cause)
     )

@@ -1,4 +1,4 @@
-"""What may lag is looked at again within the runbook's limit, and then said in its own words."""
+"""Retrying of checks whose conditions take time to settle, within the runbook's timeouts."""
 
 from __future__ import annotations
 
@@ -23,14 +23,15 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class WaitPolicy:
-    """How long something may lag.
+    """How long and how often a check is retried.
 
     Attributes:
-        name: the gates of a phase that wait for the same lag share its time: three workers that
-            never join cost one limit, not three.
-        within: seconds, from the first look of the first of them.
-        every: seconds between two looks.
-        stable_for: seconds that each gate may go on afterwards for what is only `ProvisionalFinding` by then.
+        name: The name under which the gates of a phase share the timeout. For example, three
+            workers that never join cost one timeout instead of three.
+        within: The timeout in seconds, counted from the first attempt of the first such gate.
+        every: The pause between attempts in seconds.
+        stable_for: The extra seconds that each gate may wait after the timeout if only provisional
+            findings (`ProvisionalFinding`) remain.
     """
 
     name: str
@@ -40,118 +41,134 @@ class WaitPolicy:
 
 
 def cilium_start_policy(limits: Limits) -> WaitPolicy:
-    """Cilium's agents start, and try each other (`cilium status --wait` waits for as long)."""
+    """Return the policy for waiting until the Cilium agents have started and probed each other.
+
+    `cilium status --wait` uses the same timeout.
+    """
     return WaitPolicy("starting", limits.cilium_status, limits.nodes_ready_poll)
 
 
 def csi_start_policy(limits: Limits) -> WaitPolicy:
-    """The CSI driver's pods start; each is given as long as a pod with a volume."""
+    """Return the policy for waiting for the CSI pods, with the timeout of a pod with a volume."""
     return WaitPolicy("csi", limits.pod_ready, limits.trial_poll)
 
 
 def node_join_policy(limits: Limits) -> WaitPolicy:
-    """A worker registers (runbook D, 60 tries 10 s apart)."""
+    """Return the policy for waiting until a worker registers (runbook D, 60 tries 10 s apart)."""
     return WaitPolicy("joining", limits.worker_registered, limits.worker_registered_poll)
 
 
 def node_ready_policy(limits: Limits) -> WaitPolicy:
-    """A node becomes Ready (runbook D2, 60 tries 10 s apart), and then stays so."""
+    """Return the policy for waiting until a node is Ready and stays Ready.
+
+    Runbook D2 specifies 60 tries 10 s apart.
+    """
     return WaitPolicy("readiness", limits.nodes_ready, limits.nodes_ready_poll, limits.ready_holds)
 
 
 def after_restart_policy(limits: Limits) -> WaitPolicy:
-    """What a restart disturbs is as it was (runbook W-2, after about 5 min)."""
+    """Return the policy for waiting for recovery after a restart (runbook W-2, about 5 min)."""
     return WaitPolicy("settling", limits.reboot_residue, limits.nodes_ready_poll)
 
 
 def check_eventually(
     check: Callable[[], Findings], wait: Wait, policy: WaitPolicy, description: str
 ) -> Findings:
-    """The findings of the last look: none as soon as a look finds nothing against the claim.
+    """Retry a check until it passes or times out, and return the last attempt's findings.
 
-    Neither a `PermanentFinding` finding nor what could not be asked at the first look is waited for.
+    The check is not retried if it returns a `PermanentFinding` or if its first attempt is
+    inconclusive.
 
     Args:
-        check: asks anew each time but the first.
-        wait: tells the terminal what is waited for.
-        policy: how long.
-        description: the claim, for the terminal.
+        check: Returns the current findings. It must bypass the cache after its first call.
+        wait: Polls and shows progress on the terminal.
+        policy: The timeout and the polling interval.
+        description: The awaited condition, for the terminal.
 
     Raises:
-        InconclusiveError: the first look, or the last one, could not decide.
+        InconclusiveError: The first or the last attempt was inconclusive.
     """
-    found: Findings = ()
-    unknown: InconclusiveError | None = None
-    looks, states = 0, set[Findings]()
+    findings: Findings = ()
+    last_error: InconclusiveError | None = None
+    attempts, states = 0, set[Findings]()
 
-    def again() -> Findings:
-        nonlocal found, unknown, looks
-        looks, unknown = looks + 1, None
+    def attempt() -> Findings:
+        nonlocal findings, last_error, attempts
+        attempts, last_error = attempts + 1, None
         try:
-            states.add(found := check())
-        except InconclusiveError as undecided:
-            found, unknown = (), undecided
-            states.add(found)
-            if looks > 1:
+            states.add(findings := check())
+        except InconclusiveError as error:
+            findings, last_error = (), error
+            states.add(findings)
+            if attempts > 1:
                 raise
-        return found
+        return findings
 
-    def over(seen: Findings) -> bool:
-        return not seen or any(isinstance(each, PermanentFinding) for each in seen)
+    def is_settled(latest: Findings) -> bool:
+        return not latest or any(isinstance(finding, PermanentFinding) for finding in latest)
 
-    def waited(within: float, shared: str) -> bool:
-        """Whether it was over in time; the findings say it better than the wait would."""
+    def poll(within: float, shared: str) -> bool:
+        """Poll, and return whether the check settled before the timeout."""
         try:
             wait(
-                again,
-                over,
+                attempt,
+                is_settled,
                 within=within,
                 every=policy.every,
                 description=description,
                 shared=shared,
             )
         except AssertionError:
+            # The findings describe the failure better than the timeout error does.
             return False
         except InconclusiveError:
-            if unknown is None:
+            if last_error is None:
                 raise
             raise InconclusiveError(
                 format_findings(
-                    [str(unknown)], since=format_attempts(policy.within, looks, changed=True)
+                    [str(last_error)], since=format_attempts(policy.within, attempts, changed=True)
                 )
             ) from None
         return True
 
-    in_time = waited(policy.within, policy.name)
-    if not in_time and looks == 1:
-        # Others have used the limit up, and meanwhile what the batch knows has become old.
-        in_time = waited(0.0, "")
+    in_time = poll(policy.within, policy.name)
+    if not in_time and attempts == 1:
+        # Other gates used up the shared timeout, so the cached results are stale. Try once more.
+        in_time = poll(0.0, "")
     if (
         not in_time
         and policy.stable_for
-        and all(isinstance(each, ProvisionalFinding) for each in found)
+        and all(isinstance(finding, ProvisionalFinding) for finding in findings)
     ):
-        in_time = waited(policy.stable_for + policy.every, "")
-    if unknown is not None:
-        raise unknown
+        in_time = poll(policy.stable_for + policy.every, "")
+    if last_error is not None:
+        raise last_error
     if in_time:
-        return found
+        return findings
     return (
-        *found,
-        format_findings((), since=format_attempts(policy.within, looks, changed=len(states) > 1)),
+        *findings,
+        format_findings(
+            (), since=format_attempts(policy.within, attempts, changed=len(states) > 1)
+        ),
     )
 
 
 def check_consistently(
     check: Callable[[], Findings], wait: Wait, policy: WaitPolicy, description: str
 ) -> Findings:
-    """Watch what held at one look; the findings of the first look at which it does not.
+    """Repeat a passing check until the timeout, and return the findings of its first failure.
+
+    Args:
+        check: Returns the current findings.
+        wait: Polls and shows progress on the terminal.
+        policy: How long and how often to repeat the check.
+        description: The condition that must last, for the terminal.
 
     Raises:
-        InconclusiveError: the last look could not decide.
+        InconclusiveError: The last attempt was inconclusive.
     """
     try:
-        found = wait(
+        findings = wait(
             check,
             bool,
             within=policy.within,
@@ -161,4 +178,4 @@ def check_consistently(
         )
     except CheckFailedError:
         return ()
-    return tuple(format_findings([each], "it does not stay so") for each in found)
+    return tuple(format_findings([finding], "the state did not last") for finding in findings)

@@ -1,4 +1,7 @@
-"""What people write into objects as they like is never shown: no redaction knows its secrets."""
+"""Removal of free-form fields from Kubernetes objects before they are shown or stored.
+
+Users can put anything into these fields, so redaction cannot recognize the secrets in them.
+"""
 
 from __future__ import annotations
 
@@ -25,22 +28,26 @@ _CHECKED_ANNOTATIONS: Final = frozenset(
 
 
 def withhold_user_fields(body: bytes) -> bytes:
-    """An answer without them; of one that is no whole JSON, what stands before the first."""
-    if not (first := _WITHHELD_KEY_PATTERN.search(body)):
+    """Return a response body with the values of free-form fields replaced by a marker.
+
+    A body that is not complete JSON is truncated at the first such field.
+    """
+    if not (first_match := _WITHHELD_KEY_PATTERN.search(body)):
         return body
     try:
-        kept = json.loads(body, object_hook=_withhold_in_object)
-        return json.dumps(kept, indent=1 if b"\n" in body[:9] else None).encode()
+        redacted = json.loads(body, object_hook=_withhold_in_object)
+        return json.dumps(redacted, indent=1 if b"\n" in body[:9] else None).encode()
     except (ValueError, RecursionError):
-        return body[: first.end()] + f" {WITHHELD_MARKER}, nor is the rest".encode()
+        return body[: first_match.end()] + f" {WITHHELD_MARKER}, nor is the rest".encode()
 
 
 def _withhold_in_object(item: dict[str, Any]) -> dict[str, Any]:
+    """Replace the free-form fields of one JSON object with the marker, in place."""
     for key in _WITHHELD_KEYS.intersection(item):
         if key == "annotations" and isinstance(item[key], dict):
             item[key] = {
-                name: each if name in _CHECKED_ANNOTATIONS else WITHHELD_MARKER
-                for name, each in item[key].items()
+                name: value if name in _CHECKED_ANNOTATIONS else WITHHELD_MARKER
+                for name, value in item[key].items()
             }
         elif key != "data" or "metadata" in item:
             item[key] = WITHHELD_MARKER

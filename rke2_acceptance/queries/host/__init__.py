@@ -1,1 +1,1 @@
-"""What any host is asked, whatever the subject: files, units, clock, checkouts."""
+"""General-purpose queries of hosts: files, systemd units, clocks and Git checkouts."""

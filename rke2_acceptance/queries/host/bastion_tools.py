@@ -1,4 +1,4 @@
-"""The command lines of Cilium on the bastion (runbook 0 item 9), as the gates call them."""
+"""Paths and command prefixes of the Cilium tools on the bastion (runbook 0 item 9)."""
 
 from __future__ import annotations
 
@@ -9,15 +9,15 @@ if TYPE_CHECKING:
 
 
 def get_kubeconfig_path(cluster: Cluster) -> str:
-    """The administrator's kubeconfig on the bastion, `~` not yet resolved."""
+    """Return the path of the admin kubeconfig on the bastion, without expanding `~`."""
     return cluster.operations.get("kubeconfig", "~/secrets/rke2-admin-kubeconfig")
 
 
 def get_tool_path(cluster: Cluster, name: str) -> str:
-    """The path of a tool of the bastion, `~` not yet resolved."""
+    """Return the path of a tool on the bastion, without expanding `~`."""
     return f"{cluster.operations.get('bin', '~/bin')}/{name}"
 
 
 def build_cilium_command(cluster: Cluster) -> str:
-    """`build_cilium_command` with the administrator's kubeconfig, ready for its arguments."""
+    """Return the command prefix that runs `cilium` with the admin kubeconfig."""
     return f"KUBECONFIG={get_kubeconfig_path(cluster)} {get_tool_path(cluster, 'cilium')}"

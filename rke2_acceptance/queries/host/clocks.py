@@ -1,4 +1,4 @@
-"""How far a host's clock is ahead of this machine's."""
+"""The query for the clock skew between a host and the workstation."""
 
 from __future__ import annotations
 
@@ -14,17 +14,17 @@ if TYPE_CHECKING:
 
 
 def build_clock_request(cluster: Cluster, host: str) -> HostCommand:
-    """Ask what time it is there."""
+    """Return the request that reads the current time of a host."""
     return HostCommand(host, CLOCK_COMMAND, cluster.limits.command)
 
 
 def read_clock_skew(result: Result) -> Skew:
-    """Read the answer to `build_clock_request`."""
+    """Return the clock skew from the result of `build_clock_request`."""
 
     def skew(_text: str) -> Skew:
         measured = parse_skew(result)
         if measured is None:
-            raise ParseError("no time")
+            raise ParseError("not a timestamp")
         return measured
 
     return parse_stdout(require_success(result), skew)

@@ -1,4 +1,4 @@
-"""Files of a host: owner and mode, content, and the difference between absent and unreadable."""
+"""Queries of the owner, mode and content of files. Missing and unreadable files are distinct."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ _SHA256SUM_PATTERN = re.compile(r"\\?(?P<digest>[0-9a-f]{64}) [ *].+\n?", re.DOT
 
 @dataclass(frozen=True, slots=True)
 class FileStat:
-    """What `stat` says.
+    """The output of `stat` for one file.
 
     Attributes:
-        mode: permission bits, with setuid, setgid and sticky.
-        kind: stat's words: `regular file`, `directory`, …
+        mode: The permission bits, including setuid, setgid and the sticky bit.
+        kind: The file type as `stat` prints it, such as `regular file` or `directory`.
     """
 
     mode: int
@@ -44,10 +44,10 @@ class FileStat:
 
 
 def parse_stat(text: str) -> FileStat:
-    """`stat -c '%a %U %G %F'`."""
+    """Parse the output of `stat -c '%a %U %G %F'`."""
     parts = text.removesuffix("\n").split(" ", 3)
     if len(parts) != 4 or not all(parts) or "\n" in text.removesuffix("\n"):
-        raise ParseError("not mode, user, group and kind")
+        raise ParseError("expected mode, user, group and file type")
     mode, user, group, kind = parts
     if not _OCTAL_MODE_PATTERN.fullmatch(mode):
         raise ParseError("the mode is not octal")
@@ -55,15 +55,15 @@ def parse_stat(text: str) -> FileStat:
 
 
 def build_local_stat_command(path: str) -> str:
-    """The command for `parse_stat` on the controller, which may be a Mac."""
-    mac = sys.platform == "darwin"
+    """Return the `stat` command for `parse_stat` on the workstation, which may run macOS."""
+    is_macos = sys.platform == "darwin"
     return (
-        "/usr/bin/stat -f '%Lp %Su %Sg %HT' " if mac else "stat -c '%a %U %G %F' "
+        "/usr/bin/stat -f '%Lp %Su %Sg %HT' " if is_macos else "stat -c '%a %U %G %F' "
     ) + quote_path(path)
 
 
 def is_file_missing(result: CommandResult) -> bool:
-    """Whether the tool itself answered that there is no such file."""
+    """Return whether the command failed with `No such file or directory`."""
     return (
         result.rc == 1
         and not result.stdout.strip()
@@ -72,26 +72,26 @@ def is_file_missing(result: CommandResult) -> bool:
 
 
 def build_cat_request(cluster: Cluster, host: str, path: str) -> HostCommand:
-    """Ask for a file's content."""
+    """Return the request that reads a file as root."""
     return HostCommand(host, f"sudo -n cat {shlex.quote(path)}", cluster.limits.command)
 
 
 def read_file_content(result: Result) -> str | None:
-    """Read the answer to `build_cat_request`; None if there is no such file."""
+    """Return the content from the result of `build_cat_request`, or None for a missing file."""
     if is_file_missing(require_executed(result)):
         return None
     return require_success(result).text
 
 
 def read_file_stat(result: Result) -> FileStat | None:
-    """Read the answer to `stat -c '%a %U %G %F' …`; None if there is no such file."""
+    """Parse the result of `stat -c '%a %U %G %F'`, or return None for a missing file."""
     if is_file_missing(require_executed(result)):
         return None
     return parse_stdout(require_success(result), parse_stat)
 
 
 def read_found_paths(result: Result) -> tuple[str, ...]:
-    """Read the answer to `find …`: paths sorted by their bytes; none if the folder is absent."""
+    """Return the sorted paths from the result of `find`, or none if the directory is missing."""
     if is_file_missing(require_executed(result)):
         return ()
     return parse_path_list(require_success(result).text)
@@ -103,13 +103,13 @@ def parse_path_list(text: str) -> tuple[str, ...]:
 
 
 def quote_path(path: str) -> str:
-    """A path as it is typed in a shell: `~/` stays the home folder, the rest is literal."""
+    """Quote a path for a shell, except for a leading `~/`, which the shell should expand."""
     home, slash, rest = path.partition("~/")
     return f"~/{shlex.quote(rest)}" if slash and not home else shlex.quote(path)
 
 
 def parse_sha256sum(text: str) -> str:
-    """The digest of `sha256sum`."""
+    """Return the digest from the output of `sha256sum`."""
     if (match := _SHA256SUM_PATTERN.fullmatch(text)) is None:
-        raise ParseError("not a SHA-256 and a name")
+        raise ParseError("expected a SHA-256 digest and a file name")
     return match["digest"]

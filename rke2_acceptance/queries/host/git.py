@@ -1,4 +1,4 @@
-"""Git's commands and what they print."""
+"""Git commands and parsers for their output."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ _COMMIT_ID_PATTERN = re.compile(r"(?P<id>[0-9a-f]{40}|[0-9a-f]{64})\n?")
 
 
 def build_git_command(path: str, arguments: str, git_options: str = "") -> str:
-    """A Git command about a checkout; histories that somebody put in place of others do not count.
+    """Return a Git command for a checkout that ignores replace refs and grafts.
 
-    Replacements are one way to do that, the older file of grafts is another.
+    Either of them could substitute a different history for the real one.
 
     Args:
-        path: the checkout, as it is typed there.
-        arguments: the command and its arguments.
-        git_options: Git's own, with a space at the end.
+        path: The path of the checkout on its host. It may start with `~/`.
+        arguments: The subcommand and its arguments.
+        git_options: Global Git options, with a trailing space.
     """
     return (
         f"{_DISABLE_GRAFTS} git --no-replace-objects {git_options}-C {quote_path(path)} {arguments}"
@@ -27,41 +27,45 @@ def build_git_command(path: str, arguments: str, git_options: str = "") -> str:
 
 
 def parse_commit_id(text: str) -> str:
-    """`git rev-parse HEAD`."""
+    """Return the commit ID from the output of `git rev-parse HEAD`."""
     if (match := _COMMIT_ID_PATTERN.fullmatch(text)) is None:
         raise ParseError("not a commit id")
     return match["id"]
 
 
 def parse_git_status(text: str) -> tuple[str, ...]:
-    """`git status --porcelain`: nothing is a clean checkout."""
+    """Return the lines of `git status --porcelain`. A clean checkout has none."""
     lines = tuple(text.splitlines())
     if any(len(line) < 4 or line[2] != " " or not line[:2].strip() for line in lines):
-        raise ParseError("a line is not a state and a path")
+        raise ParseError("expected a status and a path on each line")
     return lines
 
 
 def parse_hidden_paths(text: str) -> tuple[str, ...]:
-    """`git ls-files -v` without what Git looks at: the paths that it was told to leave alone."""
+    """Return the paths whose changes Git is configured to ignore.
+
+    The input is the output of `git ls-files -v`, with the normally tracked files filtered out.
+    """
     lines = text.splitlines()
     if any(len(line) < 3 or line[1] != " " or not line[0].isalpha() for line in lines):
-        raise ParseError("a line is not a letter and a path")
+        raise ParseError("expected a letter and a path on each line")
     return tuple(line[2:] for line in lines)
 
 
 def parse_git_boolean(text: str) -> bool:
-    """`git rev-parse --is-shallow-repository`."""
+    """Parse `true` or `false`, as printed by `git rev-parse --is-shallow-repository`."""
     if text.strip() not in {"true", "false"}:
         raise ParseError("neither true nor false")
     return text.strip() == "true"
 
 
 def parse_work_tree_prefix(text: str) -> str | None:
-    """`git rev-parse --is-inside-work-tree --show-prefix`: the folder's path in the work tree.
+    """Return a directory's path within its work tree, or None if it is outside the work tree.
 
-    Empty is the work tree itself; None is another place than the work tree that Git looks at.
+    The input is the output of `git rev-parse --is-inside-work-tree --show-prefix`. The path is
+    empty for the root of the work tree.
     """
     inside, newline, prefix = text.partition("\n")
     if not newline or not prefix.endswith("\n"):
-        raise ParseError("not two lines")
+        raise ParseError("expected two lines")
     return prefix.removesuffix("\n") if parse_git_boolean(inside) else None

@@ -1,4 +1,4 @@
-"""Which machine answers under a node's name, and what of etcd is left on it."""
+"""Queries of the identity of a node's machine and of the etcd remnants on it."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _BOOT_ID_PATTERN = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 @dataclass(frozen=True, slots=True)
 class MachineIdentity:
-    """A machine as it names itself."""
+    """The machine ID and the host name that a machine reports."""
 
     machine_id: str
     hostname: str
@@ -33,11 +33,11 @@ class MachineIdentity:
 
 @dataclass(frozen=True, slots=True)
 class EtcdRemnants:
-    """What of etcd is on a stopped node.
+    """The etcd data directory and processes on a stopped node.
 
     Attributes:
-        db: where the database folder's path really leads.
-        processes: command lines of processes named like etcd.
+        db: The path of the database directory, with symbolic links resolved.
+        processes: The command lines of the processes whose name contains `etcd`.
     """
 
     db: str
@@ -45,51 +45,54 @@ class EtcdRemnants:
 
 
 def parse_machine_id(text: str) -> str:
-    """The content of /etc/machine-id."""
+    """Validate the content of /etc/machine-id and return the ID."""
     if not _MACHINE_ID_PATTERN.fullmatch(text.strip()):
         raise ParseError("not 32 hexadecimal digits")
     return text.strip()
 
 
 def parse_boot_id(text: str) -> str:
-    """The content of the kernel's boot_id."""
+    """Validate the content of the kernel's `boot_id` file and return the ID."""
     if not _BOOT_ID_PATTERN.fullmatch(text.strip()):
         raise ParseError("not a boot id")
     return text.strip()
 
 
 def build_boot_id_request(cluster: Cluster, node: Node) -> HostCommand:
-    """Ask which boot this is; read it with `parse_boot_id`."""
+    """Return the request that reads a node's boot ID, for `parse_boot_id`."""
     command = "cat /proc/sys/kernel/random/boot_id"
     return HostCommand(node.name, command, cluster.limits.command)
 
 
 class Machines(Observer):
-    """The machines behind the nodes."""
+    """Queries of the machines that the nodes run on."""
 
     @query
     def identity(self, node: Node) -> Query[MachineIdentity]:
-        """Who answers under that node's address."""
-        id_, name = yield [
-            self.command_on(node.name, e) for e in ("cat /etc/machine-id", "hostname")
+        """Return the identity of the machine that responds at the node's address."""
+        id_result, hostname_result = yield [
+            self.command_on(node.name, command) for command in ("cat /etc/machine-id", "hostname")
         ]
         return MachineIdentity(
-            parse_stdout(require_success(id_), parse_machine_id), require_success(name).text.strip()
+            parse_stdout(require_success(id_result), parse_machine_id),
+            require_success(hostname_result).text.strip(),
         )
 
     @query
     def boot_id(self, node: Node) -> Query[str]:
-        """Which boot of that machine this is; its kubelet tells the API the same."""
+        """Return the machine's current boot ID, which its kubelet also reports to the API."""
         return parse_stdout(
             require_success((yield build_boot_id_request(self.cluster, node))), parse_boot_id
         )
 
     @query
     def etcd_remnants(self, node: Node) -> Query[EtcdRemnants]:
-        """Where the database folder is, and whether an etcd process lives."""
+        """Return the real path of the node's database directory and any running etcd processes."""
         commands = f"sudo -n readlink -f {SERVER_DB_DIR}", "pgrep -a etcd"
-        path, listed = yield [self.command_on(node.name, each) for each in commands]
-        if require_executed(listed).rc != 1 or listed.stdout.strip():
-            require_success(listed)
-        processes = sorted(line for line in listed.text.splitlines() if line.strip())
-        return EtcdRemnants(require_success(path).text.strip(), tuple(processes))
+        readlink_result, pgrep_result = yield [
+            self.command_on(node.name, command) for command in commands
+        ]
+        if require_executed(pgrep_result).rc != 1 or pgrep_result.stdout.strip():
+            require_success(pgrep_result)
+        processes = sorted(line for line in pgrep_result.text.splitlines() if line.strip())
+        return EtcdRemnants(require_success(readlink_result).text.strip(), tuple(processes))

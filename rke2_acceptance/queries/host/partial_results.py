@@ -1,11 +1,11 @@
-"""The replies of several hosts: one that cannot be read hides none of the others."""
+"""Helpers for querying several hosts, so that one unusable result does not hide the others."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, TypeVar
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.findings import Diagnose, Finding
 from rke2_acceptance.queries.results import (
     Unknown,
     format_exit_status,
@@ -23,18 +23,23 @@ T = TypeVar("T")
 
 
 def parse_or_unknown(result: Result, parse: Callable[[str], T]) -> T | Unknown:
-    """What a command that must succeed has printed, or why that is not known."""
+    """Parse the stdout of a command, or return `Unknown` if the command or the parser failed."""
     return value_or_unknown(lambda: parse_stdout(require_success(result), parse))
 
 
 def list_unknown_reasons(*values: object) -> list[str]:
-    """Why those of them are unknown that are."""
-    return [part.reason for part in values if isinstance(part, Unknown)]
+    """Return the reason of each value that is `Unknown`."""
+    return [value.reason for value in values if isinstance(value, Unknown)]
 
 
 def unexpected_result_error(result: CommandResult, observed: str) -> InconclusiveError:
-    """For a reply that says neither yes nor no: how it ended, and the command to try by hand."""
-    host, ended = result.request.host, f"ended with {format_exit_status(result)}"
+    """Build the error for an ambiguous result, with its exit status and the command to retry."""
+    host, exit_status = result.request.host, f"exited with {format_exit_status(result)}"
     return InconclusiveError(
-        Finding(observed, where=host, details=[ended], hint=f"on {host}: {result.request.command}")
+        Finding(
+            observed,
+            where=host,
+            details=[exit_status],
+            hint=Diagnose(f"on {host}: {result.request.command}"),
+        )
     )

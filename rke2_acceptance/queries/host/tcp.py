@@ -1,4 +1,4 @@
-"""What an attempt to open a TCP connection met, whoever made it and whatever tool told of it."""
+"""The outcomes of a TCP connection attempt, independent of the tool that made it."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ from typing import Final
 
 
 class TcpResult(StrEnum):
-    """What came of one connection attempt."""
+    """The outcome of a TCP connection attempt."""
 
     OPEN = "open"
     REFUSED = "refused"
     TIMED_OUT = "timed out"
     NO_ROUTE = "no route"
     UNREACHABLE = "unreachable"
-    """It is not open, and nobody says why."""
+    """The connection failed for an unknown reason."""
 
 
 _RESULT_BY_ERROR_TEXT: Final = (
@@ -24,7 +24,7 @@ _RESULT_BY_ERROR_TEXT: Final = (
     ("no route to host", TcpResult.NO_ROUTE),
     ("network is unreachable", TcpResult.NO_ROUTE),
     ("host is unreachable", TcpResult.NO_ROUTE),
-    # A route that is a black hole; the same words may speak of an option.
+    # A blackhole route gives "invalid argument". The prefixes distinguish it from a bad option.
     ("(tcp) failed: invalid argument", TcpResult.NO_ROUTE),
     ("connect: invalid argument", TcpResult.NO_ROUTE),
     ("ncat: invalid argument", TcpResult.NO_ROUTE),
@@ -32,9 +32,11 @@ _RESULT_BY_ERROR_TEXT: Final = (
 
 
 def classify_connect_error(message: str) -> TcpResult | None:
-    """How a door is closed, in the words of bash, of each nc and of sshd; None if they don't say.
+    """Classify a connection error from bash, nc or sshd, or return None if it is unknown.
 
-    These are errors of the system, so they are found inside a program's sentence.
+    The known texts are system error messages, so they are searched for anywhere in the message.
     """
     text = message.lower()
-    return next((door for part, door in _RESULT_BY_ERROR_TEXT if part in text), None)
+    return next(
+        (outcome for error_text, outcome in _RESULT_BY_ERROR_TEXT if error_text in text), None
+    )

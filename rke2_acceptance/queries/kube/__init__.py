@@ -1,1 +1,1 @@
-"""The objects of the Kubernetes API that every subject reads: nodes, pods, namespaces."""
+"""Queries of the Kubernetes objects that many checks need: nodes, pods and namespaces."""

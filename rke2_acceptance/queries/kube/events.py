@@ -1,4 +1,4 @@
-"""Events of the API: what components have warned of an object."""
+"""Queries of Kubernetes warning events."""
 
 from __future__ import annotations
 
@@ -9,16 +9,16 @@ from rke2_acceptance.queries.query import Observer, Query, query
 
 
 class Events(Observer):
-    """What components have told of an object, asked through the VIP."""
+    """Queries of events, sent through the VIP."""
 
     @query
     def warnings(self, namespace: str, name: str) -> Query[tuple[str, ...]]:
-        """What they have warned of it."""
+        """Return the messages of the warning events about the named object."""
         path = f"/api/v1/namespaces/{namespace}/events"
-        answer = yield objects.build_list_request(
+        result = yield objects.build_list_request(
             self.cluster, path, field_selector=f"involvedObject.name={name}"
         )
-        return objects.parse_response(answer, parse_warning_events)
+        return objects.parse_response(result, parse_warning_events)
 
 
 class _Event(JsonModel, frozen=True):
@@ -27,10 +27,10 @@ class _Event(JsonModel, frozen=True):
 
 
 def parse_warning_events(text: str) -> tuple[str, ...]:
-    """The messages of a list of events that are warnings, each once, in the API's order."""
+    """Return the distinct warning messages of an event list, in the API's order."""
     events = [
         convert_json(item, _Event)
         for item in kube.parse_list_items(text)
         if item.get("type") == "Warning"
     ]
-    return tuple(dict.fromkeys(f"{each.reason}: {each.message}" for each in events))
+    return tuple(dict.fromkeys(f"{event.reason}: {event.message}" for event in events))

@@ -1,7 +1,7 @@
-"""What `kubectl get … -o json` on a control plane answers, and the fields objects share.
+"""Parsers for the output of `kubectl get -o json` and for the fields that all objects share.
 
-Readers raise `ParseError` for what is not of its type. A part that is absent is an empty one, as
-`omitempty` writes it.
+A value of the wrong type raises `ParseError`. A missing field counts as empty, because the API
+omits empty fields (`omitempty`).
 """
 
 from __future__ import annotations
@@ -36,7 +36,10 @@ _API_WARNING_PREFIX: Final = "Warning: "
 
 
 def build_kubectl_get(cluster: Cluster, resource: str, host: str | None = None) -> HostCommand:
-    """Ask a control plane for objects, as the runbook does before phase E; the first by default."""
+    """Return a request that runs `kubectl get` on a control-plane node, the first by default.
+
+    This is how the runbook reads objects before phase E.
+    """
     return HostCommand(
         host or cluster.first_control_plane.name,
         f"{KUBECTL} get {resource} -o json",
@@ -45,26 +48,27 @@ def build_kubectl_get(cluster: Cluster, resource: str, host: str | None = None) 
 
 
 def parse_kubectl_result(result: Result, parse: Callable[[str], T]) -> T:
-    """Read the answer to `build_kubectl_get`."""
+    """Parse the result of `build_kubectl_get` with `parse`. The command must have succeeded."""
     return parse_stdout(require_success(result), parse)
 
 
 def filter_kubectl_stderr(result: CommandResult, api_group: str = "") -> tuple[str, ...]:
-    """What kubectl itself says on stderr: its answer or its error, without what stands beside it.
+    """Return the lines of kubectl's stderr without warnings and unrelated discovery errors.
 
-    Left out are the warnings of API and client, and that the resources of other API groups cannot
-    be listed. On a cluster without a CNI that is always so: what serves `metrics.k8s.io` cannot
-    run yet. A failure to list the groups, or the group that was asked for, is never left out.
+    Errors about listing the resources of groups other than `api_group` are dropped. They always
+    occur on a cluster without a CNI, where the server for `metrics.k8s.io` cannot run yet. A
+    failure to list the groups, or to list `api_group` itself, is always kept.
     """
     return tuple(line for line in result.stderr_lines if not _is_noise(line, api_group))
 
 
 def _is_noise(line: str, api_group: str) -> bool:
-    logged = _KLOG_PATTERN.fullmatch(line)
-    if logged is None:
+    """Return whether a stderr line is informational, a warning or about another API group."""
+    klog_match = _KLOG_PATTERN.fullmatch(line)
+    if klog_match is None:
         return line.startswith(_API_WARNING_PREFIX)
-    listed = _DISCOVERY_ERROR_PATTERN.fullmatch(logged["text"])
-    return listed["group"] != api_group if listed else logged["level"] in "IW"
+    discovery_error = _DISCOVERY_ERROR_PATTERN.fullmatch(klog_match["text"])
+    return discovery_error["group"] != api_group if discovery_error else klog_match["level"] in "IW"
 
 
 class ObjectMeta(JsonModel, frozen=True):
@@ -74,7 +78,7 @@ class ObjectMeta(JsonModel, frozen=True):
 
 
 class NamespacedObjectMeta(ObjectMeta, frozen=True):
-    """The `metadata` that every object in a namespace has."""
+    """The `metadata` that every namespaced object has."""
 
     namespace: str
 
@@ -85,58 +89,58 @@ class _ObjectList(JsonModel, frozen=True):
 
 
 def parse_list_items(text: str) -> list[JsonObject]:
-    """The objects of a list; an empty list is an answer."""
-    answer = as_json(_ObjectList)(text)
-    if not answer.kind.endswith("List"):
-        raise ParseError("the answer is not a list")
-    return answer.items
+    """Return the items of a Kubernetes list in JSON. An empty list is valid."""
+    object_list = as_json(_ObjectList)(text)
+    if not object_list.kind.endswith("List"):
+        raise ParseError("the response is not a list")
+    return object_list.items
 
 
 def parse_object(text: str, kind: str) -> JsonObject:
-    """One object of exactly that kind."""
+    """Parse a Kubernetes object in JSON, and raise `ParseError` if it is of another kind."""
     item = as_json(JsonObject)(text)
     if item.get("kind") != kind:
-        raise ParseError(f"it is no {kind}")
+        raise ParseError(f"expected an object of kind {kind}")
     return item
 
 
 def read_field(item: JsonObject, path: str, model: type[T]) -> T:
-    """The object at a path such as `status.nodeInfo`, as that type."""
+    """Return the object at a dotted path such as `status.nodeInfo`, converted to `model`."""
     try:
         for key in path.split("."):
             item = get_object_field(item, key)
         return convert_json(item, model)
-    except ParseError as misread:
-        raise ParseError(f"{path}: {misread}") from None
+    except ParseError as error:
+        raise ParseError(f"{path}: {error}") from None
 
 
 def read_labels(item: JsonObject, path: str = "metadata.labels") -> tuple[Label, ...]:
-    """Its labels, or the annotations or the selector at that path."""
+    """Return an object's labels, or the annotations or the selector at another `path`."""
     return tuple(Label(*pair) for pair in read_field(item, path, dict[str, str]).items())
 
 
 def is_being_deleted(item: JsonObject) -> bool:
-    """Whether its deletion has begun."""
+    """Return whether the object has a deletion timestamp."""
     return "deletionTimestamp" in get_object_field(item, "metadata")
 
 
 def get_object_field(parent: fields.JsonObject, key: str) -> fields.JsonObject:
-    """`metadata`, `spec` or `status`: absent means empty, as `omitempty` writes it."""
+    """Return a nested object such as `spec`, or an empty one if the key is missing."""
     return fields.require_object(parent.get(key, {}), key)
 
 
 def get_string_map(parent: fields.JsonObject, key: str) -> dict[str, str]:
-    """`read_labels`, `annotations`, `nodeSelector`: absent means empty."""
+    """Return a string map such as `labels`, or an empty one if the key is missing."""
     return fields.require_text_map(parent.get(key, {}), key)
 
 
 def get_object_list(parent: fields.JsonObject, key: str) -> list[fields.JsonObject]:
-    """An array of objects: absent means empty."""
+    """Return an array of objects, or an empty list if the key is missing."""
     return [
-        fields.require_object(row, key) for row in fields.require_array(parent.get(key, []), key)
+        fields.require_object(item, key) for item in fields.require_array(parent.get(key, []), key)
     ]
 
 
 def get_object_name(item: JsonObject) -> str:
-    """`metadata.name`."""
+    """Return the object's `metadata.name`."""
     return read_field(item, "metadata", ObjectMeta).name

@@ -1,4 +1,4 @@
-"""Namespaces, with what tells whose they are and why one does not go."""
+"""Queries of namespaces, including which run created them and what blocks their deletion."""
 
 from __future__ import annotations
 
@@ -23,35 +23,35 @@ _NAMESPACES_PATH = "/api/v1/namespaces"
 
 
 class Namespaces(Observer):
-    """The namespaces, asked through the VIP."""
+    """Queries of namespaces, sent through the VIP."""
 
     @query
     def all_namespaces(self) -> Query[tuple[Namespace, ...]]:
-        """All of them."""
+        """Return all namespaces."""
         return objects.parse_response(
             (yield objects.build_list_request(self.cluster, _NAMESPACES_PATH)), parse_namespaces
         )
 
     @query
     def by_name(self, name: str) -> Query[Namespace | None]:
-        """One of them; None if the API says that it is not there."""
-        answer = yield KubeGet(build_namespace_path(name), self.cluster.limits.kubectl)
-        return objects.parse_response_or_none(answer, parse_namespace)
+        """Return the named namespace, or None if the API reports that it does not exist."""
+        result = yield KubeGet(build_namespace_path(name), self.cluster.limits.kubectl)
+        return objects.parse_response_or_none(result, parse_namespace)
 
 
 def build_namespace_path(name: str) -> str:
-    """Where the API has that namespace."""
+    """Return the API path of a namespace."""
     return f"{_NAMESPACES_PATH}/{name}"
 
 
 @dataclass(frozen=True, slots=True)
 class Namespace:
-    """One namespace.
+    """A Kubernetes namespace.
 
     Attributes:
-        created: when, on the API's clock; None if it does not say.
-        terminating: its deletion has begun.
-        remaining: while it goes, what keeps it, in the API's words.
+        created: The creation time on the API server's clock, or None if it is not reported.
+        terminating: Whether the namespace is being deleted.
+        remaining: The API's messages about what blocks the deletion.
     """
 
     name: str
@@ -63,7 +63,7 @@ class Namespace:
 
     @property
     def run_id(self) -> str | None:
-        """The run of this suite that made it; None if it was none."""
+        """Return the ID of the run that created the namespace, or None if this suite did not."""
         if MANAGED_BY_LABEL not in self.labels:
             return None
         return next((label.value for label in self.labels if label.key == RUN_LABEL_KEY), "")
@@ -75,21 +75,26 @@ class _Metadata(kube.ObjectMeta, frozen=True):
 
 
 def parse_namespace(text: str) -> Namespace:
-    """One namespace as JSON."""
+    """Parse a Namespace object in JSON."""
     return _convert_namespace(kube.parse_object(text, "Namespace"))
 
 
 def parse_namespaces(text: str) -> tuple[Namespace, ...]:
-    """A list of namespaces, in the API's order."""
+    """Parse a list of namespaces in JSON, keeping the API's order."""
     return tuple(_convert_namespace(item) for item in kube.parse_list_items(text))
 
 
 def _convert_namespace(item: JsonObject) -> Namespace:
-    about, terminating = kube.read_field(item, "metadata", _Metadata), kube.is_being_deleted(item)
-    created = fields.parse_optional_time(about.creation_timestamp)
-    remaining = tuple(
-        convert_json(row.get("message", ""), str)
-        for row in kube.get_object_list(kube.get_object_field(item, "status"), "conditions")
-        if terminating and row.get("status") == "True"
+    metadata, terminating = (
+        kube.read_field(item, "metadata", _Metadata),
+        kube.is_being_deleted(item),
     )
-    return Namespace(about.name, about.uid, kube.read_labels(item), created, terminating, remaining)
+    created = fields.parse_optional_time(metadata.creation_timestamp)
+    remaining = tuple(
+        convert_json(condition.get("message", ""), str)
+        for condition in kube.get_object_list(kube.get_object_field(item, "status"), "conditions")
+        if terminating and condition.get("status") == "True"
+    )
+    return Namespace(
+        metadata.name, metadata.uid, kube.read_labels(item), created, terminating, remaining
+    )

@@ -1,4 +1,4 @@
-"""The registered nodes, as the API has them."""
+"""Queries of the Node objects in the Kubernetes API."""
 
 from __future__ import annotations
 
@@ -24,49 +24,50 @@ if TYPE_CHECKING:
 
 
 class Nodes(Observer):
-    """The registered nodes."""
+    """Queries of the registered nodes."""
 
     @query
     def via_api(self) -> Query[NodeList]:
-        """All Node objects, asked through the VIP: from phase E on."""
+        """Return all Node objects, queried through the VIP. This works from phase E on."""
         return objects.parse_response((yield build_node_list_request(self.cluster)), parse_nodes)
 
     @query
     def node_object(self, node: Node) -> Query[RegisteredNode | None]:
-        """That node's object, asked through the VIP; None if it is not registered."""
+        """Return a node's Node object through the VIP, or None if the node is not registered."""
         return objects.parse_response_or_none(
             (yield build_node_request(self.cluster, node)), parse_node
         )
 
     @query
     def via_kubectl(self) -> Query[NodeList]:
-        """All Node objects, asked with kubectl on the first control plane."""
+        """Return all Node objects, queried with kubectl on the first control-plane node."""
         return kube.parse_kubectl_result(
             (yield build_kubectl_nodes_requests(self.cluster)[0]), parse_nodes
         )
 
 
 def build_kubectl_nodes_requests(cluster: Cluster) -> Sequence[HostCommand]:
-    """What `Nodes.registered` reads."""
+    """Return the requests that `Nodes.via_kubectl` sends."""
     return [kube.build_kubectl_get(cluster, "nodes")]
 
 
 def build_node_list_request(cluster: Cluster) -> KubeGet:
-    """Ask for all Node objects; read it with `parse_nodes`."""
+    """Return the request for all Node objects, for `parse_nodes`."""
     return objects.build_list_request(cluster, "/api/v1/nodes")
 
 
 def build_node_request(cluster: Cluster, node: Node) -> KubeGet:
-    """Ask for one Node object; read it with `parse_node`."""
+    """Return the request for one Node object, for `parse_node`."""
     return KubeGet(f"/api/v1/nodes/{node.name}", cluster.limits.kubectl)
 
 
 @dataclass(frozen=True, slots=True)
 class Condition:
-    """One condition; `status` is `True`, `False` or `Unknown`, a word and not a boolean.
+    """A status condition of a node or a pod.
 
     Attributes:
-        since: its last change, by the clock of whoever wrote it; None if that is not told.
+        status: The string `True`, `False` or `Unknown`. It is not a boolean.
+        since: The last transition time on the reporter's clock, or None if it is not reported.
     """
 
     type: str
@@ -78,13 +79,13 @@ class Condition:
 
 @dataclass(frozen=True, slots=True)
 class RegisteredNode:
-    """One Node object.
+    """A Node object.
 
     Attributes:
-        addresses: its `InternalIP`s.
-        pod_cidrs: `spec.podCIDRs` (Kubernetes' own allocation, not Cilium's).
-        uid: of the object; another one if the node was registered anew.
-        boot_id: of the machine's present boot, as its kubelet reported it last.
+        addresses: The addresses of type `InternalIP`.
+        pod_cidrs: The value of `spec.podCIDRs`, which Kubernetes allocates, not Cilium.
+        uid: The UID of the object. It changes if the node registers again after deletion.
+        boot_id: The boot ID that the kubelet last reported.
     """
 
     name: str
@@ -100,21 +101,28 @@ class RegisteredNode:
     kubelet: str = ""
 
     def get_label(self, key: str) -> str | None:
-        """The value of exactly that label."""
-        return next((each.value for each in self.labels if each.key == key), None)
+        """Return the value of a label, or None if the node does not have it."""
+        return next((label.value for label in self.labels if label.key == key), None)
 
     def get_annotation(self, key: str) -> str | None:
-        """The value of exactly that annotation."""
-        return next((each.value for each in self.annotations if each.key == key), None)
+        """Return the value of an annotation, or None if the node does not have it."""
+        return next(
+            (annotation.value for annotation in self.annotations if annotation.key == key), None
+        )
 
     def get_condition(self, condition_type: str) -> Condition | None:
-        """The condition of exactly that type."""
-        return next((each for each in self.conditions if each.type == condition_type), None)
+        """Return the condition of the given type, or None if the node does not have it."""
+        return next(
+            (condition for condition in self.conditions if condition.type == condition_type), None
+        )
 
     @property
     def ready_status(self) -> str:
-        """The Ready condition's status; `absent` until the kubelet has reported once."""
-        return next((each.status for each in self.conditions if each.type == "Ready"), "absent")
+        """Return the status of the Ready condition, or `absent` before the kubelet reports it."""
+        return next(
+            (condition.status for condition in self.conditions if condition.type == "Ready"),
+            "absent",
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,11 +133,11 @@ class NodeList:
 
     @property
     def names(self) -> frozenset[str]:
-        """The names of all of them."""
+        """Return the names of all nodes."""
         return frozenset(node.name for node in self.nodes)
 
     def find_node(self, name: str) -> RegisteredNode | None:
-        """The node of exactly that name."""
+        """Return the node with the given name, or None if there is none."""
         return next((node for node in self.nodes if node.name == name), None)
 
 
@@ -159,13 +167,13 @@ class _NodeInfo(JsonModel, frozen=True):
 
 
 def parse_nodes(text: str) -> NodeList:
-    """`kubectl get nodes -o json`."""
+    """Parse the output of `kubectl get nodes -o json`."""
     nodes = [_convert_node(item) for item in kube.parse_list_items(text)]
-    return NodeList(require_unique(nodes, "a node", lambda each: each.name))
+    return NodeList(require_unique(nodes, "a node", lambda node: node.name))
 
 
 def parse_node(text: str) -> RegisteredNode:
-    """One Node as JSON."""
+    """Parse a Node object in JSON."""
     return _convert_node(kube.parse_object(text, "Node"))
 
 
@@ -176,15 +184,19 @@ def _convert_node(item: JsonObject) -> RegisteredNode:
     )
     status = kube.get_object_field(item, "status")
     internal = [
-        row for row in kube.get_object_list(status, "addresses") if row.get("type") == "InternalIP"
+        address
+        for address in kube.get_object_list(status, "addresses")
+        if address.get("type") == "InternalIP"
     ]
     return RegisteredNode(
         name=kube.get_object_name(item),
         labels=kube.read_labels(item),
-        taints=tuple(Taint(each.key, each.value, each.effect) for each in spec.taints),
+        taints=tuple(Taint(taint.key, taint.value, taint.effect) for taint in spec.taints),
         unschedulable=spec.unschedulable,
         conditions=read_conditions(status),
-        addresses=tuple(fields.require_address(row.get("address"), "address") for row in internal),
+        addresses=tuple(
+            fields.require_address(address.get("address"), "address") for address in internal
+        ),
         pod_cidrs=spec.pod_cidrs,
         uid=convert_json(item["metadata"].get("uid", ""), str),
         annotations=kube.read_labels(item, "metadata.annotations"),
@@ -194,11 +206,15 @@ def _convert_node(item: JsonObject) -> RegisteredNode:
 
 
 def read_conditions(status: JsonObject) -> tuple[Condition, ...]:
-    """The conditions of a node or a pod, each type once."""
-    found = [
+    """Return the conditions in a node's or pod's status, and reject duplicate types."""
+    conditions = [
         Condition(
-            row.type, row.status, row.reason, row.message, fields.parse_optional_time(row.since)
+            entry.type,
+            entry.status,
+            entry.reason,
+            entry.message,
+            fields.parse_optional_time(entry.since),
         )
-        for row in convert_json(status.get("conditions", []), list[_Condition])
+        for entry in convert_json(status.get("conditions", []), list[_Condition])
     ]
-    return require_unique(found, "a condition", lambda each: each.type)
+    return require_unique(conditions, "a condition", lambda condition: condition.type)

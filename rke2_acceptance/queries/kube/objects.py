@@ -1,4 +1,4 @@
-"""Objects of the Kubernetes API asked through the VIP (from phase E on), and how they are read."""
+"""Helpers for Kubernetes API requests through the VIP (from phase E on) and their responses."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from urllib.parse import quote
 
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.findings import Diagnose, Finding
 from rke2_acceptance.queries.json_models import JsonModel, as_json
 from rke2_acceptance.queries.requests import (
     ConnectionRejected,
@@ -42,7 +42,14 @@ class _NotFoundStatus(JsonModel, frozen=True):
 def build_list_request(
     cluster: Cluster, path: str, *, label_selector: str = "", field_selector: str = ""
 ) -> KubeGet:
-    """Ask for a list: `path` is `/api/v1/pods` or the like; selectors are as kubectl takes them."""
+    """Return the request for a list of objects.
+
+    Args:
+        cluster: Provides the timeout.
+        path: The path of the collection, such as `/api/v1/pods`.
+        label_selector: A label selector in kubectl's syntax.
+        field_selector: A field selector in kubectl's syntax.
+    """
     query = "&".join(
         f"{key}={quote(value, safe='')}"
         for key, value in (("labelSelector", label_selector), ("fieldSelector", field_selector))
@@ -52,69 +59,84 @@ def build_list_request(
 
 
 def parse_response(result: Result, parse: Callable[[str], T]) -> T:
-    """What `parse` reads from a 200; anything else is `InconclusiveError`."""
+    """Parse the body of an HTTP 200 response with `parse` and return the parsed value.
+
+    Raises:
+        InconclusiveError: The result is not an HTTP 200 response, or its body could not be parsed.
+    """
     if not isinstance(result, HttpResponse) or result.status != 200:
         raise InconclusiveError(_describe_failure(result))
     try:
         return parse(result.body.decode())
     except (ParseError, UnicodeDecodeError) as error:
-        seen = "the API's answer cannot be read"
-        rows = [
+        observed = "the API response could not be parsed"
+        details = [
             format_kube_request(result.request),
             str(error),
-            f"seen {excerpt(_decode_body(result))}",
+            f"got {excerpt(_decode_body(result))}",
         ]
         raise InconclusiveError(
-            Finding(seen, details=rows, hint=format_kubectl_hint(result))
+            Finding(observed, details=details, hint=format_kubectl_hint(result))
         ) from None
 
 
 def parse_response_or_none(result: Result, parse: Callable[[str], T]) -> T | None:
-    """The same for one object; None for a 404 that speaks of exactly it, and not of the path."""
+    """Parse the response for one object, or return None if the object does not exist.
+
+    Only a 404 that names the requested object counts. A 404 for an unknown path does not.
+
+    Raises:
+        InconclusiveError: The request failed in another way, or the body could not be parsed.
+    """
     if isinstance(result, HttpResponse) and result.status == 404:
         with suppress(ParseError):
-            absent = as_json(_NotFoundStatus)(_decode_body(result)).details.get("name")
-            if absent == format_kube_request(result.request).rpartition("/")[2]:
+            missing_name = as_json(_NotFoundStatus)(_decode_body(result)).details.get("name")
+            if missing_name == format_kube_request(result.request).rpartition("/")[2]:
                 return None
     return parse_response(result, parse)
 
 
 def require_exec_result(result: Result) -> ExecResult:
-    """The program's end, whatever its rc; `InconclusiveError` if it was not seen to end."""
+    """Return the result of a command in a pod, whatever its exit status.
+
+    Raises:
+        InconclusiveError: No exit status was received.
+    """
     if isinstance(result, ExecResult):
         return result
     raise InconclusiveError(_describe_failure(result))
 
 
 def get_api_error_message(response: HttpResponse) -> str:
-    """What the API says of a failure, in its own words, for a message."""
+    """Return an excerpt of the error message in an API response."""
     with suppress(ParseError):
         return excerpt(as_json(_FailureStatus)(_decode_body(response)).message)
     return excerpt(_decode_body(response))
 
 
 def format_kubectl_hint(result: Result) -> str:
-    """Where a person looks who got that answer."""
+    """Return a hint with the kubectl command for investigating a failed request."""
     request = result.request
     if isinstance(request, KubeExec):
-        return sanitize(f"kubectl -n {request.namespace} describe pod {request.pod}", 400)
+        return Diagnose(sanitize(f"kubectl -n {request.namespace} describe pod {request.pod}", 400))
     path = request.path if isinstance(request, KubeGet) else "/readyz?verbose"
-    return f"kubectl get --raw '{sanitize(path, 400)}'"
+    return Diagnose(f"kubectl get --raw '{sanitize(path, 400)}'")
 
 
 def _describe_failure(result: Result) -> str:
+    """Return the message that explains why an API request did not give the expected result."""
     if isinstance(result, NoResponse | ConnectionRejected):
         return result.reason
-    sent = format_kube_request(result.request)
+    request_line = format_kube_request(result.request)
     if isinstance(result, HttpResponse):
-        seen, rows = (
-            f"the API answers HTTP {result.status}",
-            [get_api_error_message(result), f"to {sent}"],
+        observed, details = (
+            f"the API returned HTTP {result.status}",
+            [get_api_error_message(result), f"request: {request_line}"],
         )
-        # These are about the API or our login, whatever was asked.
-        cause = seen if result.status in {401, 403, 429, 503} else ""
-        return Finding(seen, details=rows, hint=format_kubectl_hint(result), cause=cause)
-    return Finding(f"the API does not answer {sent}", hint=format_kubectl_hint(result))
+        # These statuses concern the API server or the credentials, so all requests share the cause.
+        cause = observed if result.status in {401, 403, 429, 503} else ""
+        return Finding(observed, details=details, hint=format_kubectl_hint(result), cause=cause)
+    return Finding(f"the API did not respond to {request_line}", hint=format_kubectl_hint(result))
 
 
 def _decode_body(response: HttpResponse) -> str:

@@ -1,4 +1,4 @@
-"""One pod, as the API has it, with what placing and health need."""
+"""The Pod model, with the fields that the scheduling and health checks need."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
 _MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
-# A day: Kubernetes allows more, nobody means it, and far more would not be a date.
+# Kubernetes allows more than a day, but that is never intended and could overflow a date.
 _MAX_GRACE_PERIOD_SECONDS = 86400
 
 
 class OwnerReference(JsonModel, frozen=True):
-    """The one object that controls another, which it makes again when it is gone."""
+    """A reference to the controller of an object, which recreates the object if it is deleted."""
 
     kind: str
     name: str
@@ -33,12 +33,13 @@ class OwnerReference(JsonModel, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class Container:
-    """One container as the kubelet tells of it; those that prepare a pod (init) are none.
+    """The status of a regular container (not an init container), as the kubelet reports it.
 
     Attributes:
-        reason: why it waits or ended (`ImagePullBackOff`, `Completed`); empty while it runs.
-        message: the same in more words.
-        exit_code: None until it has ended.
+        reason: Why the container is waiting or terminated, such as `ImagePullBackOff` or
+            `Completed`. It is empty while the container runs.
+        message: The detailed message for `reason`.
+        exit_code: The exit code, or None until the container has terminated.
     """
 
     name: str
@@ -51,25 +52,27 @@ class Container:
 
 @dataclass(frozen=True, slots=True)
 class Pod:
-    """One Pod object.
+    """A Pod object.
 
     Attributes:
-        node: where it is bound; empty while it is not.
-        mirror: it mirrors a static pod.
-        owners: kinds of its owners (`DaemonSet`, `ReplicaSet`, …).
-        requested_node_labels: node labels its nodeSelector and node affinity name with a value (`In`).
-        deleting: it has a deletionTimestamp.
-        accepted_by_kubelet: the kubelet of its node has taken it.
-        kubelet_uid: the UID the kubelet knows it by; a static pod's is not that of its mirror.
-        since: when it became what it is; None if the API does not tell.
-        reason: why it is not Ready, in Kubernetes' word (`CrashLoopBackOff`, `Evicted`,
-            `Unschedulable`); empty if there is none.
-        status_reason: why it ended or was refused as a whole, if it was (`Evicted`, `NodeAffinity`).
-        message: the same in more words.
-        restart_counts: every container that may have logged, those that prepare the pod (init) and that
-            look into it (ephemeral) included, and how often each was started again.
-        controller: None for a bare pod.
-        empty_dir_volumes: names of its emptyDir volumes, whose data end with it.
+        node: The node that the pod is bound to, or empty if it is not scheduled.
+        mirror: Whether this is the mirror pod of a static pod.
+        owners: The kinds of its owners, such as `DaemonSet` or `ReplicaSet`.
+        requested_node_labels: The node labels in its nodeSelector and in the `In` expressions of
+            its node affinity.
+        deleting: Whether it has a deletionTimestamp.
+        accepted_by_kubelet: Whether the kubelet of its node has accepted it.
+        kubelet_uid: The UID that the kubelet uses. A static pod's UID differs from its mirror's.
+        since: When it entered its current state, or None if the API does not report that.
+        reason: The Kubernetes reason why it is not Ready, such as `CrashLoopBackOff`, `Evicted` or
+            `Unschedulable`, or empty if there is none.
+        status_reason: Why the whole pod was terminated or rejected, such as `Evicted` or
+            `NodeAffinity`.
+        message: The detailed message for `status_reason`.
+        restart_counts: The name and restart count of every container that may have a log, including
+            init and ephemeral containers.
+        controller: Its controller, or None for a bare pod.
+        empty_dir_volumes: The names of its emptyDir volumes, whose data is deleted with the pod.
     """
 
     namespace: str
@@ -97,14 +100,16 @@ class Pod:
 
     @property
     def finished(self) -> bool:
-        """It runs no more, and never will again: Succeeded or Failed."""
+        """Return whether the pod is in a terminal phase, Succeeded or Failed."""
         return self.phase in {"Succeeded", "Failed"}
 
     @property
     def healthy(self) -> bool:
-        """Running and Ready, at least one container, all of them ready, not being deleted.
+        """Return whether the pod is Running and Ready, and is not being deleted.
 
-        A dead node's containers stay ready in the API; only the Ready condition tells of it.
+        It must also have at least one container, and all its containers must be ready. The
+        containers on a dead node stay ready in the API, so only the Ready condition reveals that
+        case.
         """
         ready = self.get_condition("Ready")
         return (
@@ -118,17 +123,19 @@ class Pod:
 
     @property
     def restarts(self) -> int:
-        """Of all its containers together."""
+        """Return the total restart count of all containers."""
         return sum(restarts for _, restarts in self.restart_counts)
 
     @property
     def unready_containers(self) -> tuple[Container, ...]:
-        """Its containers that are not ready."""
+        """Return the containers that are not ready."""
         return tuple(container for container in self.containers if not container.ready)
 
     def get_condition(self, condition_type: str) -> Condition | None:
-        """The condition of exactly that type."""
-        return next((each for each in self.conditions if each.type == condition_type), None)
+        """Return the condition of the given type, or None if the pod does not have it."""
+        return next(
+            (condition for condition in self.conditions if condition.type == condition_type), None
+        )
 
     def __str__(self) -> str:
         return f"{self.namespace}/{self.name}"
@@ -170,29 +177,40 @@ class _ContainerStatus(JsonModel, frozen=True):
 
 
 def parse_pod(text: str) -> Pod:
-    """One Pod as JSON."""
+    """Parse a Pod object in JSON."""
     return convert_pod(kube.parse_object(text, "Pod"))
 
 
 def convert_pod(item: JsonObject) -> Pod:
-    """A Pod object; `ParseError` if it is none."""
-    about, spec = kube.read_field(item, "metadata", _Metadata), kube.read_field(item, "spec", _Spec)
+    """Convert parsed JSON to a `Pod`, and raise `ParseError` if it is not a valid pod."""
+    metadata, spec = (
+        kube.read_field(item, "metadata", _Metadata),
+        kube.read_field(item, "spec", _Spec),
+    )
     status, conditions = kube.read_field(item, "status", _Status), read_conditions(item["status"])
-    every = status.init_container_statuses + status.container_statuses
-    logging = convert_json(every + status.ephemeral_container_statuses, list[_RestartCount])
-    # The most telling one first: a container's, the pod's, that of a condition.
+    container_statuses = status.init_container_statuses + status.container_statuses
+    restart_counts = convert_json(
+        container_statuses + status.ephemeral_container_statuses, list[_RestartCount]
+    )
+    # The most specific reason comes first: a container's, then the pod's, then a condition's.
     reasons = [
-        why for row in every if row.get("ready") is not True for why in _list_state_reasons(row)
+        reason
+        for entry in container_statuses
+        if entry.get("ready") is not True
+        for reason in _list_state_reasons(entry)
     ]
-    reasons += [status.reason, *(each.reason for each in conditions if each.status != "True")]
+    reasons += [
+        status.reason,
+        *(condition.reason for condition in conditions if condition.status != "True"),
+    ]
     return Pod(
-        namespace=about.namespace,
-        name=about.name,
-        uid=about.uid,
+        namespace=metadata.namespace,
+        name=metadata.name,
+        uid=metadata.uid,
         node=spec.node_name,
         phase=status.phase,
-        mirror=_MIRROR_ANNOTATION in about.annotations,
-        owners=tuple(convert_json(row.get("kind"), str) for row in about.owner_references),
+        mirror=_MIRROR_ANNOTATION in metadata.annotations,
+        owners=tuple(convert_json(entry.get("kind"), str) for entry in metadata.owner_references),
         labels=kube.read_labels(item),
         requested_node_labels=(
             *kube.read_labels(item, "spec.nodeSelector"),
@@ -202,29 +220,37 @@ def convert_pod(item: JsonObject) -> Pod:
         conditions=conditions,
         deleting=kube.is_being_deleted(item),
         accepted_by_kubelet="startTime" in item["status"],
-        kubelet_uid=about.annotations.get(_MIRROR_ANNOTATION, about.uid),
+        kubelet_uid=metadata.annotations.get(_MIRROR_ANNOTATION, metadata.uid),
         since=_find_last_change_time(item["metadata"], conditions),
         reason=next(filter(None, reasons), ""),
         status_reason=status.reason,
         message=status.message,
-        restart_counts=tuple((each.name, each.restart_count) for each in logging),
+        restart_counts=tuple((count.name, count.restart_count) for count in restart_counts),
         controller=find_controller(item["metadata"]),
-        images=tuple(str(row.get("image")) for row in spec.containers + status.container_statuses),
+        images=tuple(
+            str(entry.get("image")) for entry in spec.containers + status.container_statuses
+        ),
         empty_dir_volumes=tuple(
-            convert_json(row.get("name"), str) for row in spec.volumes if "emptyDir" in row
+            convert_json(entry.get("name"), str) for entry in spec.volumes if "emptyDir" in entry
         ),
     )
 
 
 def find_controller(metadata: JsonObject) -> OwnerReference | None:
-    """Which of an object's owners controls it."""
+    """Return the owner reference that is marked as the controller, or None if there is none."""
     owners = kube.get_object_list(metadata, "ownerReferences")
     return next(
-        (convert_json(row, OwnerReference) for row in owners if row.get("controller") is True), None
+        (
+            convert_json(owner, OwnerReference)
+            for owner in owners
+            if owner.get("controller") is True
+        ),
+        None,
     )
 
 
 def _get_container_states(container: JsonObject) -> list[JsonObject]:
+    """Return the `waiting` and `terminated` states of a container status, empty if unset."""
     return [
         kube.get_object_field(kube.get_object_field(container, "state"), key)
         for key in ("waiting", "terminated")
@@ -232,35 +258,42 @@ def _get_container_states(container: JsonObject) -> list[JsonObject]:
 
 
 def _list_state_reasons(container: JsonObject) -> list[str]:
+    """Return the reasons of a container's `waiting` and `terminated` states, empty if unset."""
     return [
         convert_json(state.get("reason", ""), str) for state in _get_container_states(container)
     ]
 
 
 def _convert_container(status: JsonObject) -> Container:
-    waiting, ended = _get_container_states(status)
-    told, why = (
+    waiting, terminated = _get_container_states(status)
+    container, state = (
         convert_json(status, _ContainerStatus),
-        convert_json(waiting or ended, _ReasonAndMessage),
+        convert_json(waiting or terminated, _ReasonAndMessage),
     )
-    code = convert_json(ended["exitCode"], int) if "exitCode" in ended else None
-    return Container(told.name, told.ready, told.image, why.reason, why.message, code)
+    code = convert_json(terminated["exitCode"], int) if "exitCode" in terminated else None
+    return Container(
+        container.name, container.ready, container.image, state.reason, state.message, code
+    )
 
 
 def _find_last_change_time(
     metadata: JsonObject, conditions: Sequence[Condition]
 ) -> datetime | None:
-    """When its deletion was asked for; else the last change of its readiness; else its birth."""
+    """Return when the pod entered its current state.
+
+    This is the time of its deletion request, or else the last transition of its Ready or
+    PodScheduled condition, or else its creation time.
+    """
     if due := fields.parse_optional_time(metadata.get("deletionTimestamp")):
         grace = convert_json(metadata.get("deletionGracePeriodSeconds", 0), int)
         return due - timedelta(seconds=max(0, min(grace, _MAX_GRACE_PERIOD_SECONDS)))
-    since = {each.type: each.since for each in conditions}
+    since = {condition.type: condition.since for condition in conditions}
     changed = since.get("Ready") or since.get("PodScheduled")
     return changed or fields.parse_optional_time(metadata.get("creationTimestamp"))
 
 
 def _iterate_affinity_labels(item: JsonObject) -> Iterator[Label]:
-    """Labels named by required and preferred node affinity alike: both say where it belongs."""
+    """Yield the labels in the `In` expressions of a pod's required and preferred node affinity."""
     affinity = kube.read_field(item, "spec.affinity.nodeAffinity", JsonObject)
     required = kube.get_object_field(affinity, "requiredDuringSchedulingIgnoredDuringExecution")
     preferred = kube.get_object_list(affinity, "preferredDuringSchedulingIgnoredDuringExecution")

@@ -1,11 +1,11 @@
-"""A program run in a pod: how it ended and what it printed, as text."""
+"""Helpers for running a command in a pod and reading its output as text."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.findings import Diagnose, Finding
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.requests import KubeExec, Result, format_kube_request
 from rke2_acceptance.queries.results import excerpt
@@ -13,14 +13,14 @@ from rke2_acceptance.queries.results import excerpt
 
 @dataclass(frozen=True, slots=True)
 class ExecTarget:
-    """A container in which programs can be run."""
+    """A container in which commands can be run."""
 
     namespace: str
     pod: str
     container: str
 
     def build_request(self, *argv: str, timeout: float) -> KubeExec:
-        """The request that runs a program there."""
+        """Return the request that runs `argv` in this container, with a timeout in seconds."""
         return KubeExec(self.namespace, self.pod, self.container, argv, timeout)
 
     def __str__(self) -> str:
@@ -29,7 +29,7 @@ class ExecTarget:
 
 @dataclass(frozen=True, slots=True)
 class ExecOutput:
-    """What a program printed, and its exit status."""
+    """The exit status and the decoded output of a command in a pod."""
 
     rc: int
     stdout: str
@@ -37,22 +37,33 @@ class ExecOutput:
 
 
 def read_exec_output(result: Result) -> ExecOutput:
-    """What the program said, whatever its rc; `InconclusiveError` unless it ran and all of that is text."""
-    ended, sent = objects.require_exec_result(result), format_kube_request(result.request)
-    look = "run it there by hand, with kubectl exec"
-    if ended.cut:
+    """Return the exit status and decoded output of a command in a pod, even if it failed.
+
+    Raises:
+        InconclusiveError: The command did not run, or its output was truncated or is not UTF-8.
+    """
+    exec_result, request_line = (
+        objects.require_exec_result(result),
+        format_kube_request(result.request),
+    )
+    hint = Diagnose("run it manually with kubectl exec")
+    if exec_result.cut:
         cap = "the read cap (limits.read_cap_bytes)"
-        seen = f"a program in a pod printed {ended.cut} bytes more than {cap}"
-        raise InconclusiveError(Finding(seen, details=[sent], hint=look))
+        observed = f"a command in a pod printed {exec_result.cut} bytes more than {cap}"
+        raise InconclusiveError(Finding(observed, details=[request_line], hint=hint))
     try:
-        stdout, stderr = ended.stdout.decode(), ended.stderr.decode()
+        stdout, stderr = exec_result.stdout.decode(), exec_result.stderr.decode()
     except UnicodeDecodeError as error:
-        seen = f"a program in a pod printed bytes that are not UTF-8 (at byte {error.start})"
-        raise InconclusiveError(Finding(seen, details=[sent], hint=look)) from None
-    if ended.rc in {126, 127}:
-        seen = f"a program in a pod could not be started (rc {ended.rc})"
-        rows = [excerpt(stderr or stdout), sent]
+        observed = f"a command in a pod printed bytes that are not UTF-8 (at byte {error.start})"
+        raise InconclusiveError(Finding(observed, details=[request_line], hint=hint)) from None
+    if exec_result.rc in {126, 127}:
+        observed = f"a command in a pod could not be started (exit status {exec_result.rc})"
+        details = [excerpt(stderr or stdout), request_line]
         raise InconclusiveError(
-            Finding(seen, details=rows, hint="see that the image has that program")
+            Finding(
+                observed,
+                details=details,
+                hint=Diagnose("check that the image contains the command"),
+            )
         )
-    return ExecOutput(ended.rc, stdout, stderr)
+    return ExecOutput(exec_result.rc, stdout, stderr)

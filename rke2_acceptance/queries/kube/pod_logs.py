@@ -1,4 +1,4 @@
-"""What the containers of pods have logged since a moment, asked through the VIP."""
+"""Queries of container logs since a given time, sent through the VIP."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.findings import Diagnose, Finding
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.log_lines import LogLine, parse_log_line
 from rke2_acceptance.queries.query import Observer, Query, query
@@ -31,11 +31,12 @@ _NO_PREVIOUS_LOG_TEXT = "previous terminated container"
 
 @dataclass(frozen=True, slots=True)
 class LogSource:
-    """One container that logs.
+    """A container whose log is to be read.
 
     Attributes:
-        restarted: it also has a log from before its last restart.
-        recently_restarted: it was restarted since it was looked at, so that this log is one of those wanted.
+        restarted: Whether it also has a log from before its last restart.
+        recently_restarted: Whether it restarted during the observed period, which makes its
+            previous log required.
     """
 
     namespace: str
@@ -48,8 +49,13 @@ class LogSource:
 def list_log_sources(
     pods: Iterable[Pod], earlier_pods: Iterable[Pod] = ()
 ) -> tuple[LogSource, ...]:
-    """All containers of these pods, which were looked at `earlier_pods` as well."""
-    began = {
+    """Return a log source for each container of the pods.
+
+    Args:
+        pods: The pods in their current state.
+        earlier_pods: The same pods at the start of the period, to detect restarts since then.
+    """
+    earlier_counts = {
         (pod.uid, container): count
         for pod in earlier_pods
         for container, count in pod.restart_counts
@@ -60,7 +66,7 @@ def list_log_sources(
             pod.name,
             container,
             restarted=restarts > 0,
-            recently_restarted=restarts > began.get((pod.uid, container), 0),
+            recently_restarted=restarts > earlier_counts.get((pod.uid, container), 0),
         )
         for pod in pods
         for container, restarts in pod.restart_counts
@@ -68,36 +74,47 @@ def list_log_sources(
 
 
 class PodLogs(Observer):
-    """Logs of pods."""
+    """Queries of pod logs."""
 
     @query
     def logs_since(self, log_sources: Sequence[LogSource], since: str) -> Query[tuple[PodLog, ...]]:
-        """The logs of all these containers, by pod; one that cannot be read is no empty one."""
+        """Return the logs of the containers since the timestamp `since`, grouped by pod.
 
-        def log(source: LogSource, more: str = "") -> KubeGet:
+        Raises:
+            InconclusiveError: A log could not be read. It is never treated as empty.
+        """
+
+        def build_request(source: LogSource, suffix: str = "") -> KubeGet:
             names = source.namespace, source.pod, source.container
             namespace, pod, container = (quote(name, safe="") for name in names)
             path = f"/api/v1/namespaces/{namespace}/pods/{pod}/log?container={container}"
-            return KubeGet(f"{path}&timestamps=true&sinceTime={since}{more}", limit)
+            return KubeGet(f"{path}&timestamps=true&sinceTime={since}{suffix}", limit)
 
-        limit, former = self.cluster.limits.kubectl, partial(log, more="&previous=true")
-        answers = yield [
-            (former(each) if each.restarted else None, log(each)) for each in log_sources
+        limit, build_previous_request = (
+            self.cluster.limits.kubectl,
+            partial(build_request, suffix="&previous=true"),
+        )
+        results = yield [
+            (build_previous_request(source) if source.restarted else None, build_request(source))
+            for source in log_sources
         ]
-        # A plan cannot know which of them will have been restarted.
-        yield self.or_placeholder(list, [former(each) for each in log_sources])
-        by_pod: dict[str, list[LogEntry]] = {each.pod: [] for each in log_sources}
-        for each, (before, now) in zip(log_sources, answers, strict=True):
-            by_pod[each.pod] += (*_read_previous_log(before, each), *_read_log(now, each))
+        # A dry run cannot know which containers will restart, so it lists all previous logs.
+        yield self.or_placeholder(list, [build_previous_request(source) for source in log_sources])
+        by_pod: dict[str, list[LogEntry]] = {source.pod: [] for source in log_sources}
+        for source, (previous, current) in zip(log_sources, results, strict=True):
+            by_pod[source.pod] += (
+                *_read_previous_log(previous, source),
+                *_read_log(current, source),
+            )
         return tuple(
-            PodLog(pod, tuple(sorted(entries, key=lambda each: each.at)))
+            PodLog(pod, tuple(sorted(entries, key=lambda entry: entry.at)))
             for pod, entries in by_pod.items()
         )
 
 
 @dataclass(frozen=True, slots=True)
 class LogEntry:
-    """One line, and when the kubelet of its node took it."""
+    """A log line and the time at which its node recorded it."""
 
     container: str
     at: datetime
@@ -106,51 +123,59 @@ class LogEntry:
 
 @dataclass(frozen=True, slots=True)
 class PodLog:
-    """The lines of all containers of one pod, also from before a restart, oldest first."""
+    """The log lines of all containers of a pod, oldest first, including previous logs."""
 
     pod: str
     entries: tuple[LogEntry, ...]
 
 
 def parse_container_log(container: str, text: str) -> tuple[LogEntry, ...]:
-    """A log with `timestamps=true`."""
-    return tuple(_parse_entry(container, row) for row in text.split("\n") if row)
+    """Parse a container log that was requested with `timestamps=true`."""
+    return tuple(_parse_entry(container, line) for line in text.split("\n") if line)
 
 
 def _parse_entry(container: str, line: str) -> LogEntry:
     if match := _TIMESTAMPED_LINE_PATTERN.fullmatch(line):
         with suppress(ValueError):
             return LogEntry(container, datetime.fromisoformat(match[1]), parse_log_line(match[2]))
-    raise ParseError("a line of the log has no time")
+    raise ParseError("a log line has no timestamp")
 
 
 def _read_previous_log(result: Result | None, source: LogSource) -> tuple[LogEntry, ...]:
-    """What ended long ago, its node may have removed."""
+    """Return the log entries from before a container's last restart.
+
+    The node may have removed that log. This is an error only if the restart was recent.
+    """
     if result is None:
         return ()
-    refused = (
+    error_message = (
         isinstance(result, HttpResponse)
         and result.status == 400
         and objects.get_api_error_message(result)
     )
-    if not refused or _NO_PREVIOUS_LOG_TEXT not in refused:
+    if not error_message or _NO_PREVIOUS_LOG_TEXT not in error_message:
         return _read_log(result, source)
     if source.recently_restarted:
-        seen = f"container {source.container} was restarted meanwhile, and its earlier log is gone"
-        look = f"kubectl -n {source.namespace} describe pod {source.pod}"
-        raise InconclusiveError(Finding(seen, where=f"{source.namespace}/{source.pod}", hint=look))
+        observed = f"container {source.container} has restarted, and its previous log is gone"
+        hint = Diagnose(f"kubectl -n {source.namespace} describe pod {source.pod}")
+        raise InconclusiveError(
+            Finding(observed, where=f"{source.namespace}/{source.pod}", hint=hint)
+        )
     return ()
 
 
 def _read_log(result: Result, source: LogSource) -> tuple[LogEntry, ...]:
+    """Return the entries of a log response, or raise `InconclusiveError` if it is unusable."""
     if not isinstance(result, HttpResponse):
-        why = excerpt(getattr(result, "reason", "not answered"))
+        reason = excerpt(getattr(result, "reason", "no response"))
     elif result.status != 200:
-        why = f"HTTP {result.status}: {objects.get_api_error_message(result)}"
+        reason = f"HTTP {result.status}: {objects.get_api_error_message(result)}"
     else:
         try:
             return parse_container_log(source.container, result.body.decode(errors="replace"))
-        except ParseError as misread:
-            why = str(misread)
-    seen = f"the log of pod {excerpt(source.pod)} could not be read"
-    raise InconclusiveError(Finding(seen, details=[why], hint=objects.format_kubectl_hint(result)))
+        except ParseError as error:
+            reason = str(error)
+    observed = f"the log of pod {excerpt(source.pod)} could not be read"
+    raise InconclusiveError(
+        Finding(observed, details=[reason], hint=objects.format_kubectl_hint(result))
+    )

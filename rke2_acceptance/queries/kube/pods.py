@@ -1,4 +1,4 @@
-"""Pods, as the API has them: all of them, those that a selector finds, single ones."""
+"""Queries of pods: all of them, those on a node, or individual ones by name."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.inventory.cluster import Cluster, Node
 
-# Only these leave a control plane: no environment, no other annotation.
+# Only these fields leave the node, because environment variables and annotations may be secret.
 _STRING_FIELDS = (
     *("metadata.namespace", "metadata.name", "metadata.uid", "metadata.deletionTimestamp"),
     r"metadata.annotations.kubernetes\.io/config\.mirror",
@@ -35,40 +35,40 @@ _JSON_FIELDS = (
 
 
 class Pods(Observer):
-    """The pods."""
+    """Queries of pods."""
 
     @query
     def by_name(self, namespace: str, names: Sequence[str]) -> Query[dict[str, Pod | None]]:
-        """These pods by name, asked through the VIP; None for one that is said not to be there."""
+        """Return the named pods through the VIP, with None for each pod that does not exist."""
         path, limit = f"/api/v1/namespaces/{namespace}/pods", self.cluster.limits.kubectl
-        answers = yield {name: KubeGet(f"{path}/{name}", limit) for name in names}
-        return {name: objects.parse_response_or_none(answers[name], parse_pod) for name in names}
+        results = yield {name: KubeGet(f"{path}/{name}", limit) for name in names}
+        return {name: objects.parse_response_or_none(results[name], parse_pod) for name in names}
 
     @query
     def on_node(self, node: Node) -> Query[tuple[Pod, ...]]:
-        """The pods bound to that node, asked through the VIP."""
-        bound = objects.build_list_request(
+        """Return the pods that are bound to the node, queried through the VIP."""
+        request = objects.build_list_request(
             self.cluster, "/api/v1/pods", field_selector=f"spec.nodeName={node.name}"
         )
-        return objects.parse_response((yield bound), parse_pods).on_node(node.name)
+        return objects.parse_response((yield request), parse_pods).on_node(node.name)
 
     @query
     def via_api(self) -> Query[PodList]:
-        """The pods of all namespaces, asked through the VIP: from phase E on."""
+        """Return the pods of all namespaces through the VIP. This works from phase E on."""
         return objects.parse_response(
             (yield objects.build_list_request(self.cluster, "/api/v1/pods")), parse_pods
         )
 
     @query
     def via_kubectl(self) -> Query[PodList]:
-        """The pods of all namespaces, asked with kubectl on the first control plane."""
+        """Return the pods of all namespaces, using kubectl on the first control-plane node."""
         return kube.parse_kubectl_result(
             (yield build_kubectl_pods_requests(self.cluster)[0]), parse_pods
         )
 
 
 def build_kubectl_pods_requests(cluster: Cluster) -> Sequence[HostCommand]:
-    """What `Pods.everywhere` reads."""
+    """Return the requests that `Pods.via_kubectl` sends."""
     row = '{"\\t"}'.join(f"{{.{path}}}" for path in (*_STRING_FIELDS, *_JSON_FIELDS))
     command = f"""{KUBECTL} get pods -A -o jsonpath='{{range .items[*]}}{row}{{"\\n"}}{{end}}'"""
     return [HostCommand(cluster.first_control_plane.name, command, cluster.limits.kubectl)]
@@ -76,44 +76,47 @@ def build_kubectl_pods_requests(cluster: Cluster) -> Sequence[HostCommand]:
 
 @dataclass(frozen=True, slots=True)
 class PodList:
-    """The pods of all namespaces, or those that a selector found, in the API's order."""
+    """A list of pods in the API's order."""
 
     pods: tuple[Pod, ...]
 
     def on_node(self, node_name: str) -> tuple[Pod, ...]:
-        """The pods bound to exactly that node."""
+        """Return the pods that are bound to the named node."""
         return tuple(pod for pod in self.pods if pod.node == node_name)
 
 
 def parse_pods(text: str) -> PodList:
-    """A list of the API, or the lines that `build_kubectl_pods_requests` asks for."""
-    seen = parse_selected_pods(text)
-    if not seen.pods:
-        raise ParseError("not one pod, though kube-system always has some")
-    return seen
+    """Parse a pod list like `parse_selected_pods`, but raise `ParseError` if it is empty."""
+    pod_list = parse_selected_pods(text)
+    if not pod_list.pods:
+        raise ParseError("no pods are listed, although kube-system always has some")
+    return pod_list
 
 
 def parse_selected_pods(text: str) -> PodList:
-    """Pods that a selector found; none is an answer."""
-    rows = text.endswith("\n") and "\t" in text.partition("\n")[0]
+    """Parse a possibly empty pod list, in JSON or as `build_kubectl_pods_requests` prints it."""
+    is_jsonpath = text.endswith("\n") and "\t" in text.partition("\n")[0]
     items = (
-        map(_parse_jsonpath_line, text.split("\n")[:-1]) if rows else kube.parse_list_items(text)
+        map(_parse_jsonpath_line, text.split("\n")[:-1])
+        if is_jsonpath
+        else kube.parse_list_items(text)
     )
     pods = [convert_pod(item) for item in items]
     return PodList(require_unique(pods, "a pod", str))
 
 
 def _parse_jsonpath_line(line: str) -> fields.JsonObject:
+    """Rebuild a partial Pod object from one tab-separated line of kubectl's JSONPath output."""
     cells, item = line.split("\t"), dict[str, Any]()
     if len(cells) != len(_STRING_FIELDS) + len(_JSON_FIELDS):
-        raise ParseError("a line is not a pod's fields")
+        raise ParseError("a line does not have the expected pod fields")
     for path, cell in zip((*_STRING_FIELDS, *_JSON_FIELDS), cells, strict=True):
-        *above, key = re.split(r"(?<!\\)\.", path)
-        holder = item
-        for each in above:
-            holder = holder.setdefault(each, {})
+        *parent_keys, key = re.split(r"(?<!\\)\.", path)
+        parent = item
+        for parent_key in parent_keys:
+            parent = parent.setdefault(parent_key, {})
         if cell:
-            holder[key.replace("\\", "")] = (
+            parent[key.replace("\\", "")] = (
                 fields.parse_json(cell) if path in _JSON_FIELDS else cell
             )
     return item

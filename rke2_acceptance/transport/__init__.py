@@ -1,1 +1,1 @@
-"""Carries questions to hosts and to the API, over one bastion connection."""
+"""Sends requests to hosts and to the Kubernetes API over one connection to the bastion."""

@@ -18,7 +18,7 @@ from urllib3 import HTTPHeaderDict, HTTPResponse
 
 from rke2_acceptance.inventory.seconds import Seconds, format_timeout
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.findings import Diagnose, Finding, Fix
 from rke2_acceptance.queries.kube.objects import get_api_error_message
 from rke2_acceptance.queries.requests import (
     ConnectionRejected,
@@ -41,19 +41,21 @@ _CONNECTION_HEADERS: Final = ("Host", "Connection", "Upgrade", "Transfer-Encodin
 _SECRET_RESOURCES: Final = frozenset({"secrets", "token", "tokenreviews"})
 _RBAC_DENIAL_PATTERN: Final = re.compile(rb'User \\".*?\\" cannot (impersonate)?')
 _HINTS_BY_STATUS: Final = {
-    401: "the bastion's kubeconfig is not accepted: is it this cluster's (gate E.0)?",
-    403: "the bastion's kubeconfig may not do that: is it the administrator's (gate E.0)?",
-    429: "the API is busy: ask again",
+    401: Diagnose("the bastion's kubeconfig is not accepted: is it this cluster's (gate E.0)?"),
+    403: Diagnose(
+        "the bastion's kubeconfig lacks permission: is it the administrator's (gate E.0)?"
+    ),
+    429: "the API is busy: try again",
 }
 
 
 class BastionApiClient(ApiClient):
-    """Asks through the VIP with the bastion's kubeconfig, which is read at the first request.
+    """Sends requests to the VIP with the bastion's kubeconfig, which is read on first use.
 
     Args:
-        client: carries the requests, and keeps them as evidence.
-        may_change: whether anything but reading is allowed just now.
-        register_secret: is told the values of Secrets, so that they are redacted.
+        client: Sends the requests and records them as evidence.
+        may_change: Returns whether write requests are currently allowed.
+        register_secret: Called with the values of Secrets, so that they are redacted.
     """
 
     def __init__(
@@ -71,16 +73,16 @@ class BastionApiClient(ApiClient):
     def __setattr__(self, name: str, value: Any) -> None:
         # `kubernetes.stream` puts its own socket in this place, which would bypass the bastion.
         if name == "call_api" and getattr(value, "__self__", None) is not self:
-            seen = "refused: kubernetes.stream would bypass the bastion"
+            observed = "refused: kubernetes.stream would bypass the bastion"
             raise InconclusiveError(
-                Finding(seen, hint="run kubectl with `host.run` on a control plane")
+                Finding(observed, hint=Fix("run kubectl with `host.run` on a control-plane node"))
             )
         super().__setattr__(name, value)
 
 
 class _ResponseBody(io.BytesIO):
     def isclosed(self) -> bool:
-        """As of http.client's answers: urllib3 streams until it is so."""
+        """Return whether the body is exhausted. urllib3 streams until this is true."""
         return self.closed or self.tell() == len(self.getvalue())
 
 
@@ -103,16 +105,23 @@ class _PoolManager:
         timeout: Timeout | None = None,
         **_: object,
     ) -> HTTPResponse:
-        sent = HTTPHeaderDict([(name, _to_text(value)) for name, value in headers.items()])
-        request = self._build_request(method, url, sent, _to_text(body) if body else None, timeout)
-        if unsupported := self._find_refusal_reason(request, url, sent, has_form=bool(fields)):
+        """Send one request through the bastion and return the response in urllib3's form."""
+        request_headers = HTTPHeaderDict(
+            [(name, _to_text(value)) for name, value in headers.items()]
+        )
+        request = self._build_request(
+            method, url, request_headers, _to_text(body) if body else None, timeout
+        )
+        if unsupported := self._find_refusal_reason(
+            request, url, request_headers, has_form=bool(fields)
+        ):
             self._raise_inconclusive(request, unsupported)
         response = self._send(request)
-        if _is_inconclusive(response, impersonating="Impersonate-User" in sent):
-            seen = f"the Kubernetes API answers {response.status}"
-            look = _HINTS_BY_STATUS.get(response.status, "is it ready (gate C.2)?")
-            rows = format_kube_request(request), get_api_error_message(response)
-            self._raise_inconclusive(request, Finding(seen, details=rows, hint=look))
+        if _is_inconclusive(response, impersonating="Impersonate-User" in request_headers):
+            observed = f"the Kubernetes API returned HTTP {response.status}"
+            hint = _HINTS_BY_STATUS.get(response.status, Diagnose("is it ready (gate C.2)?"))
+            details = format_kube_request(request), get_api_error_message(response)
+            self._raise_inconclusive(request, Finding(observed, details=details, hint=hint))
         if request.secret:
             self._register_secrets(response.body)
         return HTTPResponse(
@@ -135,18 +144,23 @@ class _PoolManager:
         body: str | None,
         timeout: Timeout | None,
     ) -> KubeGet | KubeChange:
+        """Convert urllib3's arguments into a `KubeGet` or a `KubeChange`."""
         parts = urlsplit(url)
         path = f"{parts.path}?{parts.query}".removesuffix("?")
         limit = self.client.cluster.limits.kubectl + safety.get_timeout_seconds(path)
-        if timeout and isinstance(own := timeout.total or timeout.read_timeout, int | float):
-            limit = Seconds(own, "_request_timeout")
+        if timeout and isinstance(
+            request_timeout := timeout.total or timeout.read_timeout, int | float
+        ):
+            limit = Seconds(request_timeout, "_request_timeout")
         secret = not _SECRET_RESOURCES.isdisjoint(parts.path.split("/"))
         # The transport sets these two. Neither changes the response that the test sees.
-        ours = {"accept-encoding", "content-length"}
-        passed = tuple(pair for pair in headers.items() if pair[0].lower() not in ours)
+        transport_headers = {"accept-encoding", "content-length"}
+        forwarded_headers = tuple(
+            pair for pair in headers.items() if pair[0].lower() not in transport_headers
+        )
         if method == "GET":
-            return KubeGet(path, limit, secret, headers=passed)
-        return KubeChange(method, path, limit, body, secret, headers=passed)
+            return KubeGet(path, limit, secret, headers=forwarded_headers)
+        return KubeChange(method, path, limit, body, secret, headers=forwarded_headers)
 
     def _find_refusal_reason(
         self, request: KubeGet | KubeChange, url: str, headers: HTTPHeaderDict, *, has_form: bool
@@ -156,50 +170,58 @@ class _PoolManager:
         accept = headers.get("Accept", "application/json").partition(",")[0]
         managed = [name for name in _CONNECTION_HEADERS if name in headers]
         if not url.startswith(f"{server}/"):
-            why, fix = f"`kube` connects only to {server}", "leave `configuration.host` unchanged"
+            reason, fix = (
+                f"`kube` connects only to {server}",
+                "leave `configuration.host` unchanged",
+            )
         elif not (safety.is_read_only(request) or self.may_change()):
-            why = "`kube` only reads"
+            reason = "`kube` only reads"
             fix = "pass dry_run='All', or mark the test `drill` and add --authorize=NAME"
         elif "Authorization" in headers:
-            why = "the API would ignore the Authorization header and answer for the administrator"
+            reason = (
+                "the API would ignore the Authorization header and answer for the administrator"
+            )
             fix = "send an Impersonate-User header instead"
         elif managed:
-            why, fix = f"`kube` sets the {managed[0]} header itself", "remove that header"
+            reason, fix = f"`kube` sets the {managed[0]} header itself", "remove that header"
         elif has_form:
-            why, fix = "`kube` does not send form fields", "send a JSON body"
+            reason, fix = "`kube` does not send form fields", "send a JSON body"
         elif request.secret and not ("json" in accept or "*/*" in accept):
-            why, fix = "Secrets can be redacted only as JSON", "remove the Accept header"
+            reason, fix = "Secrets can be redacted only as JSON", "remove the Accept header"
         elif safety.is_watch(request.path) and not safety.get_timeout_seconds(request.path):
-            why = "a watch without a timeout never ends, and `kube` returns only whole responses"
+            reason = "a watch without a timeout never ends, and `kube` returns only whole responses"
             fix = "pass timeout_seconds=N to the watch"
         else:
             return None
         return Finding(
-            f"refused: {format_kube_request(request)}", expected=f"because {why}", hint=fix
+            f"refused: {format_kube_request(request)}", expected=f"because {reason}", hint=Fix(fix)
         )
 
     def _send(self, request: KubeGet | KubeChange) -> HttpResponse:
-        answer = self.client.send_uncached(request)
-        if isinstance(answer, ConnectionRejected | NoResponse):
-            self.client.record_evidence(answer)
-            if safety.is_log_follow(request.path) and answer.seconds >= request.limit:
-                seen = f"the followed log did not end within {format_timeout(request.limit)}"
-                look = "read the log without follow=True"
+        """Send the request, record the evidence, and raise unless there is an HTTP response."""
+        result = self.client.send_uncached(request)
+        if isinstance(result, ConnectionRejected | NoResponse):
+            self.client.record_evidence(result)
+            if safety.is_log_follow(request.path) and result.seconds >= request.limit:
+                observed = f"following the log timed out after {format_timeout(request.limit)}"
+                hint = Fix("read the log without follow=True")
                 self._raise_inconclusive(
-                    request, Finding(seen, details=[format_kube_request(request)], hint=look)
+                    request, Finding(observed, details=[format_kube_request(request)], hint=hint)
                 )
-            self._raise_inconclusive(request, answer.reason)
-        assert isinstance(answer, HttpResponse)
+            self._raise_inconclusive(request, result.reason)
+        assert isinstance(result, HttpResponse)
         # Whole objects contain environment variables and annotations, so they are not evidence.
-        self.client.record_evidence(replace(answer, body=b"") if answer.status < 300 else answer)
-        return answer
+        self.client.record_evidence(replace(result, body=b"") if result.status < 300 else result)
+        return result
 
     def _raise_inconclusive(self, request: KubeGet | KubeChange, reason: str) -> NoReturn:
         """Make the test UNKNOWN, even if it catches the exception."""
         raise self.client.record_inconclusive(request, reason)
 
     def _register_secrets(self, body: bytes) -> None:
-        def learn(fields: dict[str, Any]) -> dict[str, Any]:
+        """Register the Secret values and tokens in a JSON response for redaction."""
+
+        def register_fields(fields: dict[str, Any]) -> dict[str, Any]:
             if isinstance(fields.get("data"), dict):
                 for value in fields["data"].values():
                     self.register_secret(value)
@@ -211,7 +233,7 @@ class _PoolManager:
         # A watch returns one document per line.
         for document in {body, *body.splitlines()}:
             with suppress(ValueError, TypeError):
-                json.loads(document, object_hook=learn)
+                json.loads(document, object_hook=register_fields)
 
 
 def _is_inconclusive(response: HttpResponse, *, impersonating: bool) -> bool:

@@ -1,4 +1,4 @@
-"""testinfra's backend on the bastion connection."""
+"""A testinfra backend that runs commands over the bastion connection."""
 
 from __future__ import annotations
 
@@ -7,13 +7,16 @@ import threading
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, Final
 
-from testinfra.backend.base import BaseBackend, CommandResult
+from testinfra.backend import base as testinfra_base
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding
-from rke2_acceptance.queries.requests import CommandResult as Output
-from rke2_acceptance.queries.requests import HostCommand, NoResponse
-from rke2_acceptance.transport.errors import READ_CAP_DESCRIPTION, build_command_error
+from rke2_acceptance.queries.findings import Finding, Fix
+from rke2_acceptance.queries.requests import CommandResult, HostCommand, NoResponse
+from rke2_acceptance.transport.errors import (
+    READ_CAP_DESCRIPTION,
+    RUN_MANUALLY_HINT,
+    build_command_error,
+)
 from rke2_acceptance.transport.text import to_printable_line
 
 if TYPE_CHECKING:
@@ -40,7 +43,7 @@ _SUDO_DENIAL: Final = re.compile(r"password|authentication|sudoers|not allowed|I
 _LOCAL_ANSIBLE_MODULES: Final = ("debug", "include_vars", "set_fact")
 
 
-class BastionBackend(BaseBackend):  # type: ignore[misc]  # testinfra is not typed
+class BastionBackend(testinfra_base.BaseBackend):  # type: ignore[misc]  # testinfra is not typed
     """Runs testinfra's commands on one host of the inventory."""
 
     NAME = "bastion"
@@ -66,14 +69,15 @@ class BastionBackend(BaseBackend):  # type: ignore[misc]  # testinfra is not typ
         block in another thread covers only that thread, so that threads do not mix up their users.
         """
         thread = threading.current_thread()
-        before = self._sudo_users.get(thread, ())
-        self._sudo_users[thread] = (*before, user)
+        outer_users = self._sudo_users.get(thread, ())
+        self._sudo_users[thread] = (*outer_users, user)
         try:
             yield
         finally:
-            self._sudo_users[thread] = before
+            self._sudo_users[thread] = outer_users
 
     def _get_sudo_users(self) -> list[str]:
+        """Return the accounts that this thread's commands switch to, outermost first."""
         threads = dict.fromkeys([threading.main_thread(), threading.current_thread()])
         nested = [user for thread in threads for user in self._sudo_users.get(thread, ())]
         return [self.target.user, *nested] if self.target.user else nested
@@ -93,38 +97,42 @@ class BastionBackend(BaseBackend):  # type: ignore[misc]  # testinfra is not typ
 
     def run(
         self, command: str, *args: str, expected: Collection[int] = (), **_kwargs: object
-    ) -> CommandResult:
+    ) -> testinfra_base.CommandResult:
         """Run one command, or raise `InconclusiveError` if it did not run to its end.
 
         An exit code in `expected` is returned even if it means that a command is missing.
         """
-        output = self._send(self.get_command(command, *args))
+        result = self._send(self.get_command(command, *args))
         if problem := self._find_missing_command(
-            output, command, expected
-        ) or self._find_sudo_error(output):
-            raise self.client.record_inconclusive(output.request, problem)
-        # Not `self.result`: it logs what was printed, secrets included.
-        line = output.request.command.encode()
-        return CommandResult(self, output.rc, line, output.stdout, output.stderr)
+            result, command, expected
+        ) or self._find_sudo_error(result):
+            raise self.client.record_inconclusive(result.request, problem)
+        # `self.result` is avoided because it logs the output, including secrets.
+        line = result.request.command.encode()
+        return testinfra_base.CommandResult(self, result.rc, line, result.stdout, result.stderr)
 
-    def _send(self, line: str) -> Output:
+    def _send(self, line: str) -> CommandResult:
+        """Run the command line, and raise `InconclusiveError` unless its output is complete."""
         request = HostCommand(self.hostname, line, self.client.cluster.limits.command)
-        output = self.client.send_uncached(request)
-        self.client.record_evidence(output)
-        if isinstance(output, NoResponse):
-            raise self.client.record_inconclusive(request, output.reason)
-        assert isinstance(output, Output)
-        if output.cut:
-            look = "read less, for example with grep or tail, or raise that limit in the inventory"
-            cut = build_command_error(
-                request, f"printed {output.cut} bytes more than {READ_CAP_DESCRIPTION}", hint=look
+        result = self.client.send_uncached(request)
+        self.client.record_evidence(result)
+        if isinstance(result, NoResponse):
+            raise self.client.record_inconclusive(request, result.reason)
+        assert isinstance(result, CommandResult)
+        if result.cut:
+            hint = Fix(
+                "read less, for example with grep or tail, or raise that limit in the inventory"
             )
-            raise self.client.record_inconclusive(request, cut.finding)
-        return output
+            error = build_command_error(
+                request, f"printed {result.cut} bytes more than {READ_CAP_DESCRIPTION}", hint=hint
+            )
+            raise self.client.record_inconclusive(request, error.finding)
+        return result
 
     def _find_missing_command(
-        self, result: Output, command: str, expected: Collection[int]
+        self, result: CommandResult, command: str, expected: Collection[int]
     ) -> Finding | None:
+        """Return a finding if the result shows that a command is missing or not executable."""
         not_started = result.rc in {_EXIT_NOT_EXECUTABLE, _EXIT_NOT_FOUND}
         if not_started and result.rc in expected:
             return None
@@ -136,28 +144,30 @@ class BastionBackend(BaseBackend):  # type: ignore[misc]  # testinfra is not typ
             return None
         reason = to_printable_line(reason or result.stderr_text or f"exit code {result.rc}")
         if result.rc == _EXIT_NOT_EXECUTABLE:
-            look = "make it executable, or run it inside `with host.sudo():`"
+            hint = Fix("make it executable, or run it inside `with host.sudo():`")
             return build_command_error(
-                result.request, f"cannot be executed: {reason}", hint=look
+                result.request, f"cannot be executed: {reason}", hint=hint
             ).finding
-        look = f"install it on {self.hostname}; to test whether it is there, use host.exists(NAME)"
-        return build_command_error(result.request, f"is not installed: {reason}", hint=look).finding
+        hint = Fix(
+            f"install it on {self.hostname}; to test whether it exists, use host.exists(NAME)"
+        )
+        return build_command_error(result.request, f"is not installed: {reason}", hint=hint).finding
 
-    def _find_sudo_error(self, result: Output) -> Finding | None:
+    def _find_sudo_error(self, result: CommandResult) -> Finding | None:
         """Return why sudo did not run the command. Its exit code, 1, would read as a plain "no"."""
         error = next(filter(_SUDO_ERROR.match, result.stderr_lines), None) if result.rc else None
         if error is None:
             return None
-        look = "run it by hand"
+        hint: str = RUN_MANUALLY_HINT
         if "unknown user" in error:
-            look = "name an account that exists there, in host.sudo() or testinfra_hosts"
+            hint = Fix("name an account that exists there, in host.sudo() or testinfra_hosts")
         elif _SUDO_DENIAL.search(error):
             # If switching accounts works, the test itself asked whether that account may use sudo.
             if self._get_sudo_users() and self._send(self.get_command("true")).rc == 0:
                 return None
-            look = "the login needs sudo without a password (--ping tries it)"
+            hint = Fix("the login needs sudo without a password (--ping tests this)")
         return build_command_error(
-            result.request, f"was not run: {to_printable_line(error)}", hint=look
+            result.request, f"was not run: {to_printable_line(error)}", hint=hint
         ).finding
 
     def get_variables(self) -> dict[str, Any]:
@@ -167,20 +177,22 @@ class BastionBackend(BaseBackend):  # type: ignore[misc]  # testinfra is not typ
     def run_ansible(self, module_name: str, module_args: str | None = None, **options: Any) -> Any:
         """Run an Ansible module that does not connect to the host, for `host.ansible()`."""
         if module_name.removeprefix("ansible.builtin.") not in _LOCAL_ANSIBLE_MODULES:
-            seen = f"refused: the Ansible module {module_name} would connect around the bastion"
+            observed = f"refused: the Ansible module {module_name} would bypass the bastion"
             supported = f"only {', '.join(_LOCAL_ANSIBLE_MODULES)} are supported"
-            reason = Finding(seen, expected=supported, hint="use host.run or host.system_info")
+            reason = Finding(
+                observed, expected=supported, hint=Fix("use host.run or host.system_info")
+            )
             raise self.client.record_inconclusive(
                 HostCommand(self.hostname, module_name, 0), reason
             )
         return self.resolver.run_ansible(self.target, module_name, module_args, options)
 
     def decode(self, data: bytes) -> str:
-        """Return UTF-8 output as text; anything else is undecided."""
+        """Decode output as UTF-8, or raise `InconclusiveError` if it is not valid."""
         try:
             return data.decode("utf-8")
         except UnicodeDecodeError as error:
-            seen = f"a command's output is not UTF-8 at byte {error.start}"
+            observed = f"a command's output is not UTF-8 at byte {error.start}"
             raise InconclusiveError(
-                Finding(seen, where=self.hostname, hint="use stdout_bytes")
+                Finding(observed, where=self.hostname, hint=Fix("use stdout_bytes"))
             ) from None

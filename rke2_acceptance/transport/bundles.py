@@ -1,4 +1,4 @@
-"""Several short commands for one host, sent as one and answered as if each had been sent."""
+"""Sends several short commands to a host as one, and splits the result again."""
 
 from __future__ import annotations
 
@@ -16,31 +16,39 @@ _EXIT_STATUS_PATTERN: Final = re.compile(EXIT_STATUS_MARKER.encode() + rb"(\d{1,
 
 
 def can_bundle(request: HostCommand) -> bool:
-    """What waits for the API must not take the host's other answers with it; a secret is apart."""
-    waits = re.search("kubeconfig|secrets-encrypt|cilium", request.command, re.IGNORECASE)
-    return not (waits or request.secret or request.stdin)
+    """Return whether the command may be sent together with others.
+
+    A command that waits for the API could make the whole bundle time out. Commands with secret
+    output or with input are also sent separately.
+    """
+    waits_for_api = re.search("kubeconfig|secrets-encrypt|cilium", request.command, re.IGNORECASE)
+    return not (waits_for_api or request.secret or request.stdin)
 
 
 def bundle_commands(requests: Sequence[HostCommand]) -> HostCommand:
-    """One after the other; together they have twice the longest limit."""
-    command = "".join(each.command + BUNDLED_COMMAND_SUFFIX for each in requests)
-    return HostCommand(requests[0].host, command, 2 * max(each.limit for each in requests))
+    """Return one command that runs the requests in order, with twice their longest timeout."""
+    command = "".join(request.command + BUNDLED_COMMAND_SUFFIX for request in requests)
+    return HostCommand(requests[0].host, command, 2 * max(request.limit for request in requests))
 
 
 def split_bundle_result(result: Result, requests: Sequence[HostCommand]) -> dict[Request, Result]:
-    """The answer to each; none if they cannot be told apart, so that each is asked by itself."""
+    """Return the result of each request in a bundle.
+
+    If the outputs cannot be separated, return nothing, so that each request is sent again on its
+    own.
+    """
     if isinstance(result, NoResponse):
-        return {each: replace(result, request=each) for each in requests}
+        return {request: replace(result, request=request) for request in requests}
     assert isinstance(result, CommandResult)
-    out, errors = (
+    stdout_parts, stderr_parts = (
         _EXIT_STATUS_PATTERN.split(result.stdout),
         _EXIT_STATUS_PATTERN.split(result.stderr),
     )
-    if result.cut or {len(out), len(errors)} != {2 * len(requests) + 1}:
+    if result.cut or {len(stdout_parts), len(stderr_parts)} != {2 * len(requests) + 1}:
         return {}
     return {
-        each: replace(result, request=each, rc=int(rc), stdout=text, stderr=complaint)
-        for each, text, rc, complaint in zip(
-            requests, out[::2], out[1::2], errors[::2], strict=False
+        request: replace(result, request=request, rc=int(rc), stdout=stdout, stderr=stderr)
+        for request, stdout, rc, stderr in zip(
+            requests, stdout_parts[::2], stdout_parts[1::2], stderr_parts[::2], strict=False
         )
     }

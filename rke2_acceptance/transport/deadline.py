@@ -1,4 +1,4 @@
-"""One budget of time for everything that a command has to wait for."""
+"""A deadline that all waits of one command share, and a stopwatch for results."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import time
 from datetime import UTC, datetime
 
 WAIT_SLICE_SECONDS = 0.2
-"""Seconds of one wait: a signal that comes just before a wait does not end it."""
+"""The longest single wait. A signal that arrives just before a wait does not end it."""
 
 
 class Deadline:
@@ -18,25 +18,25 @@ class Deadline:
 
     @property
     def remaining(self) -> float:
-        """Seconds left, never negative."""
+        """Return the seconds until the deadline, or 0 if it has passed."""
         return max(0.0, self._end - time.monotonic())
 
     @property
     def expired(self) -> bool:
-        """Whether nothing is left."""
+        """Return whether the deadline has passed."""
         return self.remaining == 0.0
 
     def extend(self, seconds: float) -> None:
-        """Move the end: waiting for a turn is not the host's fault."""
+        """Postpone the deadline, so that time spent in a queue does not count against the host."""
         self._end += seconds
 
 
 class Stopwatch:
-    """Times one answer, from now."""
+    """Measures the duration of one request, starting when it is created."""
 
     def __init__(self) -> None:
         self._at, self.started = datetime.now(UTC), time.monotonic()
 
     def read(self) -> tuple[datetime, float]:
-        """Its `at` and `seconds`."""
+        """Return the start time and the elapsed seconds, for a result's `at` and `seconds`."""
         return self._at, time.monotonic() - self.started

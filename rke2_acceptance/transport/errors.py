@@ -1,54 +1,63 @@
-"""Why a host or an address could not be asked."""
+"""Exceptions that say why a host or an address could not be queried."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.findings import Diagnose, Finding
 from rke2_acceptance.transport.text import format_command
 
 if TYPE_CHECKING:
     from rke2_acceptance.queries.requests import HostCommand
 
 READ_CAP_DESCRIPTION = "the read cap (limits.read_cap_bytes)"
+RUN_MANUALLY_HINT = Diagnose("run it by hand")
 
 
 class TransportError(InconclusiveError):
-    """The way to a host failed: whatever was asked has no answer. It takes a finding's parts."""
+    """A request has no result because the transport failed.
+
+    The constructor takes the parts of a `Finding`.
+    """
 
     def __init__(self, observed: str, *details: str, **finding_fields: str) -> None:
         self.finding = Finding(observed, details=filter(None, details), **finding_fields)
         super().__init__(self.finding)
 
     def copy(self) -> TransportError:
-        """The same for another thread: one exception must not be raised in two."""
+        """Return a copy of this error, because two threads must not raise the same instance."""
         return type(self)(self.finding)
 
 
 class ConnectFailedError(TransportError):
-    """Refused, reset or silent before the key exchange ended: worth one more try, later."""
+    """The connection was refused, reset or timed out before the key exchange ended.
+
+    It is worth retrying once, after a delay.
+    """
 
 
 class ConnectionLostError(TransportError):
-    """An established connection ended by itself."""
+    """An established connection ended unexpectedly."""
 
 
 class ResponseTimeoutError(TransportError):
-    """What was asked through a connection that seems alive had no answer in time.
+    """A request timed out on a connection that appears to be alive.
 
-    Whether its end or the connection itself is to blame, only another question can tell.
+    Only another request can show whether the endpoint or the connection is at fault.
     """
 
 
 class AuthenticationError(TransportError):
-    """The host key or the credentials were refused; nothing in this run can change that."""
+    """The host key or the credentials were rejected, so retrying in this run cannot help."""
 
 
 class ResponseTooLargeError(TransportError):
-    """More was received than is kept of one answer."""
+    """A response exceeded the size limit."""
 
-    def __init__(self, observed: str = f"the answer is longer than {READ_CAP_DESCRIPTION}") -> None:
+    def __init__(
+        self, observed: str = f"the response is longer than {READ_CAP_DESCRIPTION}"
+    ) -> None:
         super().__init__(observed)
 
 
@@ -57,43 +66,56 @@ class CommandFailedError(TransportError):
 
 
 def add_error_details(error: Exception, *details: str, prefix: str = "") -> Finding:
-    """Its finding with more rows, or with words before what was seen."""
-    found = Finding(str(error))
+    """Return the error's finding with more details, and `prefix` before its observed text."""
+    finding = Finding(str(error))
     return Finding(
-        **vars(found) | {"observed": prefix + found.observed, "details": (*found.details, *details)}
+        **vars(finding)
+        | {"observed": prefix + finding.observed, "details": (*finding.details, *details)}
     )
 
 
 class EndpointError(Exception):
-    """The address answered that it is not the API, or not able to be: an answer, not a silence."""
+    """The endpoint responded, but it is not the Kubernetes API or cannot serve as the API.
+
+    Unlike a `TransportError`, this is a definite result.
+    """
 
 
 class UntrustedCertificateError(EndpointError):
-    """Its certificate is not one that the CA which is trusted vouches for under that address."""
+    """The server's certificate is not valid for its address or not signed by the trusted CA."""
 
 
 class ChannelRefusedError(EndpointError):
-    """The bastion cannot connect there; the text is its reason (`No route to host`)."""
+    """The bastion cannot connect to the address. The message is its reason.
+
+    An example is `No route to host`.
+    """
 
 
 class IncompleteResponseError(EndpointError):
-    """The peer hung up."""
+    """The peer closed the connection before the response was complete."""
 
     def __init__(self) -> None:
-        super().__init__("the connection was closed before an answer was complete")
+        super().__init__("the connection was closed before the response was complete")
 
 
 def build_error_finding(error: Exception | str, where: str, cause: str = "") -> Finding:
-    """Its finding, with this place and cause unless it names others: the bastion's, say."""
-    found = Finding(str(error))
-    return Finding(found, where=found.where or where, cause=found.cause or cause)
+    """Return the error's finding, with `where` and `cause` filled in if it has none.
+
+    A finding that already has them keeps them, for example one that blames the bastion.
+    """
+    finding = Finding(str(error))
+    return Finding(finding, where=finding.where or where, cause=finding.cause or cause)
 
 
 def build_command_error(
-    request: HostCommand, problem: str, *details: str, hint: str = "run it by hand"
+    request: HostCommand, problem: str, *details: str, hint: str = RUN_MANUALLY_HINT
 ) -> TransportError:
-    """`rke-cp01: a command did not end within 5 s`, and below it which one."""
-    seen = f"{request.host}: a command {problem}"
+    """Return an error that names the host and the problem, with the command as a detail.
+
+    An example of the message is `rke-cp01: a command timed out after 5 s`.
+    """
+    observed = f"{request.host}: a command {problem}"
     return TransportError(
-        seen, format_command(request.command), *details, where=request.host, hint=hint
+        observed, format_command(request.command), *details, where=request.host, hint=hint
     )

@@ -1,11 +1,11 @@
-"""One file from one host to another through this process; none of them can reach the other.
+"""Copies a file between two hosts that cannot reach each other, through this process.
 
-What has arrived lies in `<name>.part` and is only ever added to, in order, so that its size says
-where to go on after a cut. Two writers at once could only make it too long, which is found before
-it is renamed.
+The data is appended in order to `<name>.part`, so the size of that file is the offset at which an
+interrupted copy resumes. Two concurrent writers could only make it too long, which is detected
+before it is renamed.
 
-A name says nothing of what is in a file: RKE2 gives two snapshots of one second the same. So what
-is there already counts only if both hosts compute the same digest.
+A file name does not identify the content, because RKE2 gives the same name to two snapshots taken
+in the same second. Existing data is therefore reused only if both hosts compute the same digest.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.findings import Diagnose, Finding, Fix
 from rke2_acceptance.transport.deadline import Deadline
 from rke2_acceptance.transport.errors import (
     ConnectFailedError,
@@ -46,12 +46,13 @@ _SHA256SUM_PATTERN = re.compile(r"\\?(?P<digest>[0-9a-f]{64}) [ *].+\n?", re.DOT
 
 @dataclass(frozen=True, slots=True)
 class FileCopier:
-    """Copies files.
+    """Copies files between hosts.
 
     Attributes:
-        on_progress: told (bytes on the target, bytes of the file, seconds), a few times a second.
-        before_change: told each command that changes something or moves data, before it is sent.
-        record_evidence: told each answer, for the evidence.
+        on_progress: Called a few times a second with the bytes on the target, the file size and the
+            elapsed seconds.
+        before_change: Called before each command that changes something or moves data.
+        record_evidence: Called with each result, to keep it as evidence.
     """
 
     bastion: BastionTransport
@@ -60,26 +61,29 @@ class FileCopier:
     record_evidence: Callable[[CommandResult], None] = do_nothing
 
     def copy(self, copy: FileCopy) -> FileTransfer:
-        """Copy, going on once where a cut link left off. If undecided, what arrived stays."""
-        copied = FileTransfer(self, copy)
+        """Copy the file, and resume once if the connection is lost.
+
+        If the copy fails, the partial file stays on the target.
+        """
+        transfer = FileTransfer(self, copy)
         try:
-            copied.attempt()
+            transfer.attempt()
         except (ConnectionLostError, ConnectFailedError, ResponseTimeoutError):
-            if copied.deadline.expired:
+            if transfer.deadline.expired:
                 raise
             self.bastion.allow_reconnect({copy.source, copy.target})
-            copied.resumed = True
-            copied.attempt()
-        return copied
+            transfer.resumed = True
+            transfer.attempt()
+        return transfer
 
 
 class FileTransfer:
-    """One copy, and what it took.
+    """The state and statistics of one file copy.
 
     Attributes:
-        sent_bytes: bytes that went over the wire; fewer than the file has if some were there already.
-        resumed: whether the link was cut once on the way.
-        backed_up_existing: whether another file had the copy's name; it is kept beside it.
+        sent_bytes: The bytes transferred, which excludes data that was already on the target.
+        resumed: Whether the copy was resumed after a lost connection.
+        backed_up_existing: Whether a different file had the same name and was kept as a backup.
     """
 
     def __init__(self, copier: FileCopier, copy: FileCopy) -> None:
@@ -88,68 +92,80 @@ class FileTransfer:
         self._copier, self._copy = copier, copy
 
     def attempt(self) -> None:
-        """A whole copy is left alone, a piece of it continued, a piece of another file removed."""
+        """Try once to complete the copy.
+
+        A complete copy is left unchanged, a partial copy is resumed, and a partial copy of a
+        different file is removed first.
+        """
         copy = self._copy
-        whole = self._get_file_size(copy.name)
-        if whole == copy.size and self._digests_match(copy.build_checksum_requests(copy.name)):
+        existing_size = self._get_file_size(copy.name)
+        if existing_size == copy.size and self._digests_match(
+            copy.build_checksum_requests(copy.name)
+        ):
             self._report_progress(copy.size)
             return
         self._run_change(copy.build_mkdir_request())
-        there = self._get_file_size(copy.partial_name) or 0
-        if there and not (
-            there <= copy.size
-            and self._digests_match(copy.build_checksum_requests(copy.partial_name, there))
+        partial_size = self._get_file_size(copy.partial_name) or 0
+        if partial_size and not (
+            partial_size <= copy.size
+            and self._digests_match(copy.build_checksum_requests(copy.partial_name, partial_size))
         ):
             self._run_change(copy.build_remove_partial_request())
-            there = 0
-        if there < copy.size:
+            partial_size = 0
+        if partial_size < copy.size:
             try:
-                self._transfer(there)
+                self._transfer(partial_size)
             except TimeoutError:
-                seen = f"the copy from {copy.source} to {copy.target} takes over {copy.timeout:g} s"
-                kept = f"what arrived stays in {copy.folder}/{copy.partial_name}"
-                raise TransportError(seen, kept, hint="copy again: it goes on there") from None
-            there = self._get_file_size(copy.partial_name) or 0
-        if there != copy.size:
-            seen = f"the copy on {copy.target} has {there:,} bytes"
-            rows = f"from {copy.source}:{copy.path}", f"to {copy.folder}/{copy.partial_name}"
-            look = "find out who else writes to one of the two, then copy again"
+                observed = (
+                    f"the copy from {copy.source} to {copy.target} timed out after "
+                    f"{copy.timeout:g} s"
+                )
+                detail = f"the partial copy is kept in {copy.folder}/{copy.partial_name}"
+                raise TransportError(observed, detail, hint=Fix("copy again to resume")) from None
+            partial_size = self._get_file_size(copy.partial_name) or 0
+        if partial_size != copy.size:
+            observed = f"the copy on {copy.target} has {partial_size:,} bytes"
+            details = f"from {copy.source}:{copy.path}", f"to {copy.folder}/{copy.partial_name}"
+            hint = Diagnose("find out what else writes to either file, then copy again")
             raise InconclusiveError(
-                Finding(seen, expected=f"must be {copy.size:,}", details=rows, hint=look)
+                Finding(observed, expected=f"expected {copy.size:,}", details=details, hint=hint)
             )
-        self._report_progress(there)
+        self._report_progress(partial_size)
         self._run_change(copy.build_sync_request())
-        self.backed_up_existing |= whole is not None
+        self.backed_up_existing |= existing_size is not None
         self._run_change(copy.build_rename_request())
 
     def _transfer(self, offset: int) -> None:
-        reading, writing, told = (
-            self._copy.build_read_request(offset),
-            self._copy.build_append_request(),
-            0.0,
-        )
-        with self._open_session(reading) as source, self._open_session(writing) as target:
-            source.start_command(reading.command)
-            target.start_command(writing.command, keep_stdin_open=True)
+        """Stream the source file from `offset` on, and append it to the partial file."""
+        read_request = self._copy.build_read_request(offset)
+        append_request = self._copy.build_append_request()
+        last_report_at = 0.0
+        with (
+            self._open_session(read_request) as source,
+            self._open_session(append_request) as target,
+        ):
+            source.start_command(read_request.command)
+            target.start_command(append_request.command, keep_stdin_open=True)
             while received := source.receive(self.deadline):
                 data = source.stdout_noise.strip_noise(received)
                 if not target.write_all(data, self.deadline):
                     break
                 self.sent_bytes += len(data)
                 offset += len(data)
-                if (now := time.monotonic()) - told >= _PROGRESS_INTERVAL_SECONDS:
-                    told = now
+                if (now := time.monotonic()) - last_report_at >= _PROGRESS_INTERVAL_SECONDS:
+                    last_report_at = now
                     self._report_progress(offset)
             if target.is_finished or target.is_connection_lost:
-                # Not the source's answer: it would wait for ever for somebody to read.
-                self._wait_for_exit(target, writing)
-                raise _build_copy_error(writing, "ended before its input")
-            self._wait_for_exit(source, reading)
+                # Do not wait for the source: with no reader, it would block forever.
+                self._wait_for_exit(target, append_request)
+                raise _build_copy_error(append_request, "exited before reading all of its input")
+            self._wait_for_exit(source, read_request)
             target.shutdown_write()
-            self._wait_for_exit(target, writing)
+            self._wait_for_exit(target, append_request)
 
     @contextmanager
     def _open_session(self, request: HostCommand) -> Iterator[Channel]:
+        """Announce the request as a change, and yield an SSH session on its host."""
         self._copier.before_change(request)
         session = self._copier.bastion.get_host(request.host).open_transfer_session(self.deadline)
         try:
@@ -158,29 +174,30 @@ class FileTransfer:
             session.terminate()
 
     def _get_file_size(self, name: str) -> int | None:
-        output = self._run(self._copy.build_stat_request(name))
+        """Return the size of a file in the target directory, or None if it does not exist."""
+        result = self._run(self._copy.build_stat_request(name))
         if (
-            output.rc == 1
-            and not output.stdout
-            and output.stderr_text.endswith(_NO_SUCH_FILE_SUFFIX)
+            result.rc == 1
+            and not result.stdout
+            and result.stderr_text.endswith(_NO_SUCH_FILE_SUFFIX)
         ):
             return None
-        if match := _STAT_PATTERN.fullmatch(_require_exit_zero(output).text):
+        if match := _STAT_PATTERN.fullmatch(_require_exit_zero(result).text):
             return int(match["size"])
-        raise _build_copy_error(output.request, "finds no regular file", output.stdout)
+        raise _build_copy_error(result.request, "found no regular file", result.stdout)
 
     def _digests_match(self, requests: tuple[HostCommand, HostCommand]) -> bool:
-        """Whether both hosts compute the same digest, each of its own file."""
+        """Run both checksum commands and return whether their digests are equal."""
         digests = set()
-        for output in map(self._run, requests):
-            # The rc is that of the last command of a pipe: the first one can only complain.
+        for result in map(self._run, requests):
+            # A pipeline's exit status is its last command's, so other failures show only on stderr.
             if (
-                output.rc
-                or output.stderr_lines
-                or not (match := _SHA256SUM_PATTERN.fullmatch(output.text))
+                result.rc
+                or result.stderr_lines
+                or not (match := _SHA256SUM_PATTERN.fullmatch(result.text))
             ):
                 raise _build_copy_error(
-                    output.request, "gives no SHA-256", output.stdout, output.stderr
+                    result.request, "returned no SHA-256", result.stdout, result.stderr
                 )
             digests.add(match["digest"])
         return len(digests) == 1
@@ -189,29 +206,35 @@ class FileTransfer:
         self._copier.on_progress(copied_bytes, self._copy.size, time.monotonic() - self._started)
 
     def _run_change(self, request: HostCommand) -> None:
+        """Announce the command as a change, run it, and raise unless it exits 0."""
         self._copier.before_change(request)
         _require_exit_zero(self._run(request))
 
     def _run(self, request: HostCommand) -> CommandResult:
-        output = self._copier.bastion.get_host(request.host).run(request)
-        self._copier.record_evidence(output)
-        return output
+        """Run the command and record its result as evidence."""
+        result = self._copier.bastion.get_host(request.host).run(request)
+        self._copier.record_evidence(result)
+        return result
 
     def _wait_for_exit(self, session: Channel, request: HostCommand) -> None:
-        cap = self._copier.bastion.cluster.limits.read_cap_bytes
-        output = CommandExecution(session, request, self.deadline, cap).run(already_started=True)
-        self._copier.record_evidence(output)
-        _require_exit_zero(output)
+        """Wait for a started command, record its result, and raise unless it exits 0."""
+        max_bytes = self._copier.bastion.cluster.limits.read_cap_bytes
+        result = CommandExecution(session, request, self.deadline, max_bytes).run(
+            already_started=True
+        )
+        self._copier.record_evidence(result)
+        _require_exit_zero(result)
 
 
 def _require_exit_zero(result: CommandResult) -> CommandResult:
     if result.rc != 0:
-        raise _build_copy_error(result.request, f"ended with rc {result.rc}", result.stderr)
+        raise _build_copy_error(result.request, f"exited with status {result.rc}", result.stderr)
     return result
 
 
 def _build_copy_error(request: HostCommand, problem: str, *outputs: bytes) -> InconclusiveError:
-    look = "repair that, then copy again: it goes on where it ended"
+    """Return the error for a failed command of a copy, with its output as details."""
+    hint = Fix("fix the problem, then copy again to resume")
     return InconclusiveError(
-        build_command_error(request, problem, *map(to_printable_line, outputs), hint=look).finding
+        build_command_error(request, problem, *map(to_printable_line, outputs), hint=hint).finding
     )

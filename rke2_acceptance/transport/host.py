@@ -57,6 +57,7 @@ class ClusterHost(Host):  # type: ignore[misc]  # testinfra is not typed
         return [self._connect(target) for target in dict.fromkeys(targets)]
 
     def _resolve(self, spec: str, options: dict[str, Any]) -> list[HostTarget]:
+        """Return the targets that a testinfra host specification selects."""
         if spec.startswith("local://"):
             options = parse_hostspec(spec)[1] | options
             user = (options.get("sudo_user") or "root") if options.get("sudo") else None
@@ -64,6 +65,7 @@ class ClusterHost(Host):  # type: ignore[misc]  # testinfra is not typed
         return list(self.backend.resolver.resolve(spec, **options))
 
     def _connect(self, target: HostTarget) -> ClusterHost:
+        """Return a `ClusterHost` for the target that shares this host's client."""
         return ClusterHost(self.backend.client, target, self.backend.resolver)
 
     def run_expect(
@@ -81,6 +83,7 @@ class ClusterHost(Host):  # type: ignore[misc]  # testinfra is not typed
 
 
 def _require_single_target(targets: list[HostTarget]) -> HostTarget:
+    """Return the only target, or raise `UnknownHostError` if there are several."""
     if len(targets) > 1:
         names = ", ".join(target.name for target in targets)
         raise UnknownHostError(f"get_host takes one host, but this names several: {names}")

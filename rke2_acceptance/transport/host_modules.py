@@ -10,9 +10,14 @@ from testinfra.modules.service import SystemdService
 from testinfra.modules.socket import LinuxSocketSS
 
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
-from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.findings import Finding, Fix
 from rke2_acceptance.queries.requests import HostCommand
-from rke2_acceptance.transport.errors import CommandFailedError, TransportError, build_command_error
+from rke2_acceptance.transport.errors import (
+    RUN_MANUALLY_HINT,
+    CommandFailedError,
+    TransportError,
+    build_command_error,
+)
 from rke2_acceptance.transport.text import to_printable_line
 
 if TYPE_CHECKING:
@@ -52,10 +57,10 @@ def unexpected_exit_error(result: CommandResult) -> TransportError:
     """Return the exception for a command whose exit code means neither yes nor no."""
     stderr = result.stderr_bytes.decode(errors="replace").strip()
     denied = "denied" in stderr or "not permitted" in stderr
-    look = "ask inside `with host.sudo():`" if denied else "run it by hand"
+    hint = Fix("run it inside `with host.sudo():`") if denied else RUN_MANUALLY_HINT
     request = HostCommand(result.backend.hostname, result.command.decode(), 0)
     error = build_command_error(
-        request, f"ended with {result.rc}", to_printable_line(stderr), hint=look
+        request, f"exited with status {result.rc}", to_printable_line(stderr), hint=hint
     )
     return error if denied else CommandFailedError(error.finding)
 
@@ -80,6 +85,8 @@ def patch_testinfra_module(name: str, module: Any) -> Any:
 def _wrap_with_existence_check(
     query: Callable[..., Any], kind: str, exists_property: str
 ) -> Callable[..., Any]:
+    """Wrap a query so that it raises `NotFoundError` if it fails on a missing object."""
+
     @wraps(query)
     def wrapper(self: Any, *args: Any, **kwargs: Any) -> Any:
         try:
@@ -97,26 +104,30 @@ def _wrap_with_existence_check(
 
 
 def _build_not_found_error(module: Any, description: str) -> NotFoundError:
-    seen = f"{to_printable_line(description)} does not exist"
-    return NotFoundError(Finding(seen, where=module._host.backend.hostname))
+    observed = f"{to_printable_line(description)} does not exist"
+    return NotFoundError(Finding(observed, where=module._host.backend.hostname))
 
 
 class _Process:
     def get(self: Any, **filters: object) -> Any:
+        """Return the only process that matches, or raise `NotFoundError`."""
         processes = self.filter(**filters)
         description = ", ".join(f"{name}={value}" for name, value in filters.items())
         if not processes:
             raise _build_not_found_error(self, f"a process with {description}")
         if len(processes) > 1:
-            seen = f"{len(processes)} processes have {description}"
+            observed = f"{len(processes)} processes have {description}"
             raise NotFoundError(
-                Finding(seen, where=self._host.backend.hostname, expected="not one")
+                Finding(
+                    observed, where=self._host.backend.hostname, expected="expected exactly one"
+                )
             )
         return processes[0]
 
 
 class _Sysctl:
     def check_output(self: Any, command: str, program: str, name: str) -> str:
+        """Return the value of a kernel parameter, or raise `NotFoundError` if there is none."""
         result = self.run(command, program, name)
         if result.rc and b"No such file or directory" in result.stderr_bytes:
             raise _build_not_found_error(self, f"the kernel parameter {name}")
@@ -129,17 +140,17 @@ class _Sysctl:
 class _File(GNUFile):  # type: ignore[misc]
     def run_test(self, command: str, *args: str) -> CommandResult:
         """Tell "no" from "permission denied", for which `test` and `cat` also exit with 1."""
-        asks = command.startswith(("test ", "grep "))
+        is_predicate = command.startswith(("test ", "grep "))
         result = self.run_expect(
-            [0, 1] if asks else [0], command.replace("grep -qs", "grep -q"), *args
+            [0, 1] if is_predicate else [0], command.replace("grep -qs", "grep -q"), *args
         )
         if result.rc and command.startswith("test "):
             follow = "" if command.startswith("test -L") else "L"
-            why = self.run(f"stat -{follow}c %%F -- %s", self.path)
-            if why.rc and not why.stderr_bytes.rstrip().endswith(
+            stat_result = self.run(f"stat -{follow}c %%F -- %s", self.path)
+            if stat_result.rc and not stat_result.stderr_bytes.rstrip().endswith(
                 (b"No such file or directory", b"Not a directory")
             ):
-                raise unexpected_exit_error(why)
+                raise unexpected_exit_error(stat_result)
         return result
 
     def check_output(self, command: str, *args: str) -> str:
@@ -180,12 +191,13 @@ class _Service(SystemdService):  # type: ignore[misc]
 
     @property
     def is_valid(self) -> bool:
+        """Return True if `systemd-analyze verify` accepts the unit, and raise otherwise."""
         unit = self.name if self._has_systemd_suffix() else f"{self.name}.service"
         result = self.run("systemd-analyze verify %s", unit)
-        if complaints := result.stdout + result.stderr:
-            seen, host = f"systemd-analyze rejects {unit}", self._host.backend.hostname
+        if problems := result.stdout + result.stderr:
+            observed, host = f"systemd-analyze rejects {unit}", self._host.backend.hostname
             raise CheckFailedError(
-                Finding(seen, where=host, details=[to_printable_line(complaints)])
+                Finding(observed, where=host, details=[to_printable_line(problems)])
             )
         if result.rc:
             raise unexpected_exit_error(result)
@@ -206,10 +218,11 @@ class _Socket(LinuxSocketSS):  # type: ignore[misc]
         return self.run_expect([0], command, *args)
 
     def _iter_sockets(self, listening: bool) -> Iterator[tuple[Any, ...]]:
+        """Yield the sockets that `ss` lists, with their addresses normalized."""
         for protocol, address, *rest in super()._iter_sockets(listening):
             addresses = [address] if protocol == "unix" else _parse_ss_address(address)
-            for each in addresses if listening else addresses[:1]:
-                yield (protocol, each, *rest)
+            for parsed_address in addresses if listening else addresses[:1]:
+                yield (protocol, parsed_address, *rest)
 
 
 def _parse_ss_address(text: str) -> list[str]:

@@ -58,7 +58,9 @@ class HostResolver:
     def __init__(self, cluster: Cluster, defaults: Mapping[str, Any] | None = None) -> None:
         self._cluster = cluster
         self._defaults = {name: value for name, value in (defaults or {}).items() if value}
-        machines = [each for each in (*cluster.nodes, cluster.bastion, cluster.gateway) if each]
+        machines = [
+            machine for machine in (*cluster.nodes, cluster.bastion, cluster.gateway) if machine
+        ]
         self.names = [machine.name for machine in machines]
         self._by_address = {str(machine.address): machine.name for machine in machines}
         self._by_address[str(cluster.bastion.lan_address)] = cluster.bastion.name
@@ -74,11 +76,11 @@ class HostResolver:
         With `use_groups`, `all`, a role or a glob pattern also selects hosts of the inventory.
         """
         try:
-            location, given = parse_hostspec(spec)
+            location, spec_options = parse_hostspec(spec)
             address = BaseBackend.parse_hostspec(location)
         except ValueError:
             raise UnknownHostError("a host specification is not a valid URL") from None
-        options = self._defaults | options | given
+        options = self._defaults | options | spec_options
         connection = options.get("connection")
         if connection not in {None, "ansible", *_SSH_CONNECTIONS}:
             raise self._build_unknown_host_error(f"{connection}://{address.name}")
@@ -92,6 +94,7 @@ class HostResolver:
         return [self._with_sudo(target, options) for target in targets]
 
     def _with_sudo(self, target: HostTarget, options: Mapping[str, Any]) -> HostTarget:
+        """Return the target with the account that the `sudo` and `sudo_user` options select."""
         if not options.get("sudo"):
             return target
         return replace(target, user=self._get_sudo_user(options.get("sudo_user") or "root"))
@@ -123,6 +126,7 @@ class HostResolver:
         return runner.run_module(name, module, arguments, lambda: "utf-8", **options)
 
     def _find_runner_and_name(self, target: HostTarget) -> tuple[Any, str]:
+        """Return the Ansible runner that knows the target, or None, and its name there."""
         if target.ansible_name:
             runner = ansible_runner.AnsibleRunner.get_runner(target.ansible_inventory)
             return runner, target.ansible_name
@@ -151,12 +155,13 @@ class HostResolver:
             empty = True
         if empty and path:
             raise UnknownHostError(
-                f"the Ansible inventory {path} gives no hosts; "
+                f"the Ansible inventory {path} has no hosts; "
                 f"check that this works: ansible-inventory --list -i {path}"
             )
         return None if empty else runner
 
     def _resolve_with_ansible(self, pattern: str, options: Mapping[str, Any]) -> list[HostTarget]:
+        """Return the targets that the pattern selects in the user's Ansible inventory."""
         runner, targets = self._get_ansible_runner(options), []
         for alias in runner.get_hosts(pattern) if runner else ():
             variables = runner.get_variables(alias)
@@ -171,11 +176,13 @@ class HostResolver:
         return targets
 
     def _match_ansible_host(self, alias: str, variables: Mapping[str, Any]) -> str | None:
+        """Return the inventory name of an Ansible host, matched by address or alias, or None."""
         return self._match_host(str(variables.get("ansible_host", alias))) or self._match_host(
             alias
         )
 
     def _find_host_names(self, pattern: str, *, use_groups: bool) -> list[str]:
+        """Return the hosts that a name, group or glob selects, or raise `UnknownHostError`."""
         if name := self._match_host(pattern):
             return [name]
         matching = [name for name in self.names if fnmatchcase(name, pattern)]
@@ -188,10 +195,15 @@ class HostResolver:
         name = self._by_address.get(address) or expand_host_name(address, self.names)
         if name in self.names:
             return name
-        same = [n for n in self.names if address.startswith(f"{n}.") or n.startswith(f"{address}.")]
-        return same[0] if len(same) == 1 else None
+        matches = [
+            candidate
+            for candidate in self.names
+            if address.startswith(f"{candidate}.") or candidate.startswith(f"{address}.")
+        ]
+        return matches[0] if len(matches) == 1 else None
 
     def _get_sudo_user(self, user: object) -> str | None:
+        """Return the account to switch to, or None if it is unset or is the login user."""
         return str(user) if user and user != self._cluster.bastion.user else None
 
     def _build_unknown_host_error(self, name: str) -> UnknownHostError:

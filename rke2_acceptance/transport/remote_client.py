@@ -1,4 +1,4 @@
-"""Asking many things at once through the bastion."""
+"""The client that sends requests to real hosts, in parallel, through the bastion."""
 
 from __future__ import annotations
 
@@ -47,17 +47,18 @@ if TYPE_CHECKING:
 
 
 _MAX_THREADS = 48
-"""So many hosts at most are dialled at once; the limit of each begins with its turn."""
+"""The most requests in progress at once. A timeout starts when its request does."""
 
 
 class RemoteClient:
-    """The `Client` of real hosts.
+    """The `Client` for real hosts.
 
-    Answers are remembered until `clear_cache`, silences too; secret ones only until the gate that used
-    them is over, and what `pop_evidence` hands out for evidence has their content replaced.
+    Results, including failures, are cached until `clear_cache`. Secret results are cached only
+    until the gate that used them ends, and `pop_evidence` returns them with their content replaced.
 
-    `progress` is told in a few words what is going on, from several threads; `register_secret` is told key
-    material that must be redacted wherever it appears. Drills have it `quiet`.
+    `progress` is called from several threads with short status messages; drills set `quiet` to
+    suppress those about requests. `register_secret` is called with key material that must be
+    redacted wherever it appears.
     """
 
     def __init__(
@@ -77,41 +78,41 @@ class RemoteClient:
         self._hosts_with_login_noise: set[str] = set()
 
     def send(self, requests: Sequence[Request]) -> Mapping[Request, Result]:
-        """Answer each request, from this batch or by asking now, all missing ones at once.
+        """Return the result of each request, sending those that are not cached in parallel.
 
-        Ctrl-C ends the commands that run and leaves the connections usable.
+        Ctrl-C terminates the running commands and leaves the connections usable.
         """
         missing = [request for request in dict.fromkeys(requests) if request not in self._cache]
         if missing:
-            place, *others = dict.fromkeys(map(_get_destination, missing))
+            destination, *others = dict.fromkeys(map(_get_destination, missing))
             if not self.quiet:
                 self.bastion.show_progress(
-                    f"asking {place}" + (f" and {len(others)} more" if others else "")
+                    f"querying {destination}" + (f" and {len(others)} more" if others else "")
                 )
             self._cache.update(self._send_in_parallel(missing))
-        answers = {request: self._cache[request] for request in requests}
-        for request, answer in answers.items():
-            if first := self._get_credential_result(request):
-                self.record_evidence(first)
-            self.record_evidence(answer)
-        return answers
+        results = {request: self._cache[request] for request in requests}
+        for request, result in results.items():
+            if credential_result := self._get_credential_result(request):
+                self.record_evidence(credential_result)
+            self.record_evidence(result)
+        return results
 
     def prefetch(self, requests: Sequence[Request]) -> None:
-        """Fill the batch, with one command a host for all that is short."""
-        short: dict[str, list[HostCommand]] = {}
-        apart = []
-        for each in dict.fromkeys(requests):
-            if isinstance(each, HostCommand) and can_bundle(each):
-                short.setdefault(each.host, []).append(each)
+        """Fill the cache, bundling the short commands for each host into one."""
+        commands_by_host: dict[str, list[HostCommand]] = {}
+        unbundled = []
+        for request in dict.fromkeys(requests):
+            if isinstance(request, HostCommand) and can_bundle(request):
+                commands_by_host.setdefault(request.host, []).append(request)
             else:
-                apart.append(each)
-        bundles = {bundle_commands(each): each for each in short.values()}
-        self._cache.update(self._send_in_parallel([*apart, *bundles]))
-        for whole, parts in bundles.items():
-            self._cache |= split_bundle_result(self._cache.pop(whole), parts)
+                unbundled.append(request)
+        bundles = {bundle_commands(commands): commands for commands in commands_by_host.values()}
+        self._cache.update(self._send_in_parallel([*unbundled, *bundles]))
+        for bundle, parts in bundles.items():
+            self._cache |= split_bundle_result(self._cache.pop(bundle), parts)
 
     def refresh(self, requests: Sequence[Request]) -> Mapping[Request, Result]:
-        """Forget what is known of these requests and ask them again."""
+        """Discard the cached results of these requests and send them again."""
         for request in requests:
             self._cache.pop(request, None)
         self._kube.kubeconfig.invalidate_if_failed()
@@ -121,33 +122,45 @@ class RemoteClient:
         return self.send(requests)
 
     def send_uncached(self, request: Request) -> Result:
-        """Ask now, past the batch, for `host` and `kube`; safe for threads. It is not noted."""
+        """Send one request without using the cache or recording evidence.
+
+        The `host` and `kube` fixtures use this. It is thread-safe.
+        """
         self.inconclusive_requests.pop(request, None)
         self._kube.kubeconfig.invalidate_if_failed()
         self.bastion.allow_reconnect({_get_destination(request)})
         return dict(self._send_in_parallel([request]))[request]
 
     def record_inconclusive(self, request: Request, reason: str) -> InconclusiveError:
-        """What to raise for it; a test that catches that still owes the answer (`unanswered`)."""
+        """Record that the request was inconclusive, and return the exception to raise.
+
+        The request stays in `inconclusive_requests` even if the test catches the exception.
+        """
         self.inconclusive_requests[request] = reason
         return InconclusiveError(reason)
 
     def stream(self, request: HostCommand, on_line: Callable[[str | None], None]) -> Result:
-        """Send one long command past the batch; tell each line as it comes, None in a pause."""
+        """Run a long command without using the cache, and call `on_line` for each line.
+
+        `on_line` is called with None while there is no output.
+        """
         self.bastion.load_credentials()
-        answer = stream_command(self.bastion, request, on_line)
-        self.record_evidence(answer)
-        return answer
+        result = stream_command(self.bastion, request, on_line)
+        self.record_evidence(result)
+        return result
 
     def record_evidence(self, result: Result) -> None:
-        """Count an answer as evidence; those got through testinfra come in here."""
+        """Record a result as evidence, replacing secret output with a placeholder.
+
+        Results obtained through testinfra are also recorded here.
+        """
         if isinstance(result, CommandResult) and result.request.secret:
-            kept = f"({len(result.stdout)} bytes of secret output, kept in memory only)"
-            result = replace(result, stdout=kept.encode())
+            placeholder = f"({len(result.stdout)} bytes of secret output, kept in memory only)"
+            result = replace(result, stdout=placeholder.encode())
         self._evidence.setdefault((result.request, result.at), result)
 
     def pop_evidence(self) -> list[Result]:
-        """The answers used since the last call, in order of first use."""
+        """Return and clear the results used since the last call, in order of first use."""
         used, self._evidence = self._evidence, {}
         self.inconclusive_requests.clear()
         for request, _ in used:
@@ -156,34 +169,37 @@ class RemoteClient:
         return list(used.values())
 
     def list_login_noise_warnings(self) -> list[str]:
-        """A sentence about hosts whose login shell speaks unasked, if there are any."""
+        """Return a warning that names the hosts whose login shell prints text, if any do."""
         names = sorted(self._hosts_with_login_noise)
         hosts = ", ".join(names[:3]) + (f" and {len(names) - 3} more" if names[3:] else "")
         return [f"{hosts}: {LOGIN_NOISE_WARNING}"] if names else []
 
     def get_api_ssl_context(self) -> ssl.SSLContext:
-        """What speaks TLS with the API as its administrator, for streams that are kept open."""
+        """Return the TLS context with the admin certificate, for long-lived API connections."""
         return self._kube.rke2_yaml.get_ssl_context()
 
     def clear_cache(self) -> None:
-        """Drop the batch, and let hosts that failed be tried again."""
+        """Discard all cached results, and allow reconnecting to hosts that failed."""
         self._cache.clear()
         self._kube.reset_connections()
         self.bastion.allow_reconnect()
 
     def close(self) -> None:
-        """End every connection."""
+        """Close every connection."""
         self.bastion.close()
 
     def _send_in_parallel(self, requests: Sequence[Request]) -> Iterator[tuple[Request, Result]]:
+        """Send the requests from a pool of threads, and yield each with its result."""
         self.bastion.load_credentials()
         results: queue.SimpleQueue[tuple[Request, Result | Exception]] = queue.SimpleQueue()
         interruptions = self.bastion.interruptions
         by_host: dict[str, list[Request]] = {}
         for request in requests:
             by_host.setdefault(_get_destination(request), []).append(request)
-        # Host by host in turn: a silent one must not take up every thread.
-        waiting = deque(each for row in zip_longest(*by_host.values()) for each in row if each)
+        # Alternate between hosts, so that an unresponsive one cannot occupy every thread.
+        waiting = deque(
+            request for row in zip_longest(*by_host.values()) for request in row if request
+        )
 
         def work() -> None:
             with contextlib.suppress(IndexError):
@@ -191,50 +207,52 @@ class RemoteClient:
                     try:
                         results.put((request, self._send_one(request, interruptions)))
                     except Exception as error:
-                        # Handed to the caller, who waits for it.
+                        # The calling thread raises it.
                         results.put((request, error))
 
         try:
             for _ in requests[:_MAX_THREADS]:
-                # Not an executor: its threads are waited for when the interpreter exits.
-                threading.Thread(target=work, name="asking", daemon=True).start()
-            answers = [wait_for_queue_item(results) for _ in requests]
+                # An executor is avoided because its threads would block the interpreter's exit.
+                threading.Thread(target=work, name="send-request", daemon=True).start()
+            outcomes = [wait_for_queue_item(results) for _ in requests]
         except BaseException:
             waiting.clear()
             self.bastion.interrupt()
             self._kube.interrupt()
             raise
-        for request, answer in answers:
-            if isinstance(answer, Exception):
-                raise answer
-            yield request, answer
+        for request, outcome in outcomes:
+            if isinstance(outcome, Exception):
+                raise outcome
+            yield request, outcome
 
     def _send_one(self, request: Request, interruptions: int) -> Result:
-        watch = Stopwatch()
+        """Send a request of any kind, and return `NoResponse` if the transport fails."""
+        stopwatch = Stopwatch()
         try:
             if request == self._kube.kubeconfig_request:
                 return self._kube.kubeconfig.read_file()
             if isinstance(request, HostCommand):
                 return self._run_command(request, interruptions)
             if isinstance(request, TcpProbe):
-                return self._probe_tcp(request, watch)
+                return self._probe_tcp(request, stopwatch)
             return self._kube.send(request, interruptions)
         except TransportError as error:
             return NoResponse(
-                request, build_error_finding(error, _get_destination(request)), *watch.read()
+                request, build_error_finding(error, _get_destination(request)), *stopwatch.read()
             )
 
     def _run_command(self, request: HostCommand, interruptions: int) -> CommandResult:
         if request.host == WORKSTATION:
             return workstation.run_local_command(request, self.cluster.limits.read_cap_bytes)
-        output = self.bastion.get_host(request.host).run(request, interruptions)
-        if output.login_noise:
+        result = self.bastion.get_host(request.host).run(request, interruptions)
+        if result.login_noise:
             self._hosts_with_login_noise.add(request.host)
-        return output
+        return result
 
     def _probe_tcp(
         self, request: TcpProbe, stopwatch: Stopwatch
     ) -> TcpConnected | ConnectionRejected:
+        """Test whether the bastion can open a TCP connection to the address and port."""
         try:
             self.bastion.open_tunnel(request.address, request.port, request.limit).close()
         except ChannelRefusedError as refusal:
@@ -242,7 +260,7 @@ class RemoteClient:
         return TcpConnected(request, *stopwatch.read())
 
     def _get_credential_result(self, request: Request) -> CommandResult | None:
-        """The reading of the credential without which it could not have been asked."""
+        """Return the result of reading the kubeconfig that an API request used, or None."""
         if isinstance(request, HostCommand | TcpProbe):
             return None
         return (
@@ -251,6 +269,7 @@ class RemoteClient:
 
 
 def _get_destination(request: Request) -> str:
+    """Return the host name or address that the request goes to, or `KUBERNETES`."""
     if isinstance(request, HostCommand):
         return request.host
     return request.address if isinstance(request, ApiGet | TcpProbe) else KUBERNETES

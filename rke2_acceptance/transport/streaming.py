@@ -1,8 +1,8 @@
-"""One long command, whose output is looked at while it runs, and which ends with its run.
+"""Runs a long command and passes on its output line by line while it runs.
 
-The remote process does not outlive this one by much: it is asked to end by a signal when the run
-is interrupted; when the connection is lost its next word has nobody to go to; and the command
-line itself should have a limit.
+The remote process does not outlive this one for long. It gets a signal when the run is interrupted,
+and its next write fails when the connection is lost. The command line should also set its own
+timeout.
 """
 
 from __future__ import annotations
@@ -29,13 +29,16 @@ _MAX_LINE_BYTES: Final = 64 * 1024
 
 
 class LineSplitter:
-    """Bytes as they come, cut into lines; a line that never ends is told in pieces."""
+    """Splits a byte stream into lines. A very long line is returned in pieces."""
 
     def __init__(self) -> None:
         self._partial_line = b""
 
     def feed(self, data: bytes) -> list[str]:
-        """The lines that are complete now, without their ends; undecodable bytes are replaced."""
+        """Add data and return the lines that it completes, without line endings.
+
+        Bytes that are not valid UTF-8 are replaced.
+        """
         *lines, self._partial_line = (self._partial_line + data).split(b"\n")
         if len(self._partial_line) > _MAX_LINE_BYTES:
             lines.append(self._partial_line)
@@ -43,61 +46,64 @@ class LineSplitter:
         return [line.decode("utf-8", errors="replace").removesuffix("\r") for line in lines]
 
     def flush(self) -> list[str]:
-        """The last line, if it has no end."""
+        """Return the last line if it has no line ending, and clear the buffer."""
         return self.feed(b"\n") if self._partial_line else []
 
 
 def stream_command(
     bastion: BastionTransport, request: HostCommand, on_line: Callable[[str | None], None]
 ) -> Result:
-    """Send the command, and tell in this thread each line of its stdout, or None in a pause.
+    """Run the command, call `on_line` for each line of stdout, and return the result.
 
-    Whatever is raised here meanwhile, Ctrl-C too, ends the command on its host first.
+    `on_line` is called in this thread, with None while there is no output. Any exception raised
+    here, including Ctrl-C, first terminates the remote command.
     """
-    heard: queue.SimpleQueue[list[str] | Result | Exception] = queue.SimpleQueue()
-    lines, stop, interruptions = LineSplitter(), threading.Event(), bastion.interruptions
+    events: queue.SimpleQueue[list[str] | Result | Exception] = queue.SimpleQueue()
+    splitter, stop, interruptions = LineSplitter(), threading.Event(), bastion.interruptions
 
-    def watch(data: bytes) -> None:
+    def on_stdout(data: bytes) -> None:
         if stop.is_set():
             raise TransportError("the run was interrupted")
-        if complete := lines.feed(data):
-            heard.put(complete)
+        if complete_lines := splitter.feed(data):
+            events.put(complete_lines)
 
     def work() -> None:
-        clock = Stopwatch()
-        end: Result | Exception
+        stopwatch = Stopwatch()
+        outcome: Result | Exception
         try:
-            end = bastion.get_host(request.host).run(request, interruptions, watch)
+            outcome = bastion.get_host(request.host).run(request, interruptions, on_stdout)
         except TransportError as error:
-            end = NoResponse(request, build_error_finding(error, request.host), *clock.read())
+            outcome = NoResponse(
+                request, build_error_finding(error, request.host), *stopwatch.read()
+            )
         except Exception as error:
-            # Handed to who waits for it.
-            end = error
-        heard.put(lines.flush())
-        heard.put(end)
+            # The calling thread raises it.
+            outcome = error
+        events.put(splitter.flush())
+        events.put(outcome)
 
-    worker = threading.Thread(target=work, name="following", daemon=True)
+    worker = threading.Thread(target=work, name="stream-command", daemon=True)
     worker.start()
     try:
-        while isinstance(news := wait_for_queue_item(heard, lambda: on_line(None)), list):
-            for line in news:
+        while isinstance(event := wait_for_queue_item(events, lambda: on_line(None)), list):
+            for line in event:
                 on_line(line)
     except BaseException:
         stop.set()
-        # What was not sent yet is not sent any more.
+        # This cancels the command if it has not been sent yet.
         bastion.interruptions += 1
         with contextlib.suppress(BaseException):
             worker.join(bastion.cluster.limits.command)
         raise
-    if isinstance(news, Exception):
-        raise news
-    return news
+    if isinstance(event, Exception):
+        raise event
+    return event
 
 
 def wait_for_queue_item(
     results: queue.SimpleQueue[T], on_idle: Callable[[], None] = do_nothing
 ) -> T:
-    """The next result, in waits that are short enough for Ctrl-C."""
+    """Return the next item of the queue, waiting in short slices so that Ctrl-C works."""
     while True:
         with contextlib.suppress(queue.Empty):
             return results.get(timeout=WAIT_SLICE_SECONDS)

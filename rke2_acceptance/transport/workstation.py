@@ -1,4 +1,4 @@
-"""Commands on the controller, the machine that this process runs on (runbook 0 item 9)."""
+"""Runs commands on the workstation, where this process runs (runbook 0 item 9)."""
 
 from __future__ import annotations
 
@@ -15,13 +15,14 @@ from rke2_acceptance.transport.errors import build_command_error
 
 
 def run_local_command(request: HostCommand, max_bytes: int) -> CommandResult:
-    """Run the command with a shell and collect its answer within its limit; else `TransportError`.
+    """Run the command in a local shell and return its result.
 
-    It gets the operator's environment without what would point Git elsewhere, and in English, so
-    that tools say what the parsers know. Git asks nobody for a password, and fetches nothing that
-    a partial clone lacks. Of each stream `max_bytes` bytes are kept.
+    At most `max_bytes` bytes of each output stream are kept.
+
+    Raises:
+        TransportError: The command could not be started or timed out.
     """
-    watch = Stopwatch()
+    stopwatch = Stopwatch()
     try:
         process = subprocess.Popen(
             ["/bin/sh", "-c", request.command],
@@ -29,7 +30,7 @@ def run_local_command(request: HostCommand, max_bytes: int) -> CommandResult:
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
             env=_build_environment(),
-            # A Ctrl-C is for the run, which ends in its own order.
+            # Ctrl-C must reach only this process, which then shuts down in an orderly way.
             start_new_session=True,
         )
     except OSError as error:
@@ -42,17 +43,25 @@ def run_local_command(request: HostCommand, max_bytes: int) -> CommandResult:
         process.communicate()
         if isinstance(error, subprocess.TimeoutExpired):
             raise build_command_error(
-                request, f"did not end within {format_timeout(request.limit)}"
+                request, f"timed out after {format_timeout(request.limit)}"
             ) from None
         raise
-    cut = max(0, len(stdout) - max_bytes) + max(0, len(stderr) - max_bytes)
+    dropped_bytes = max(0, len(stdout) - max_bytes) + max(0, len(stderr) - max_bytes)
     rc = process.returncode if process.returncode >= 0 else 128 - process.returncode
-    return CommandResult(request, rc, stdout[:max_bytes], stderr[:max_bytes], *watch.read(), cut)
+    return CommandResult(
+        request, rc, stdout[:max_bytes], stderr[:max_bytes], *stopwatch.read(), dropped_bytes
+    )
 
 
 def _build_environment() -> dict[str, str]:
-    kept = {name: value for name, value in os.environ.items() if not name.startswith("GIT_")}
-    git = {"GIT_TERMINAL_PROMPT": "0", "GIT_NO_LAZY_FETCH": "1", "GIT_OPTIONAL_LOCKS": "0"}
+    """Return the operator's environment, adjusted so that tools behave predictably.
+
+    The locale is English, because the parsers expect that. Variables that would point Git at
+    another repository are removed, and Git neither prompts for a password nor fetches objects that
+    a partial clone lacks.
+    """
+    inherited = {name: value for name, value in os.environ.items() if not name.startswith("GIT_")}
+    git_settings = {"GIT_TERMINAL_PROMPT": "0", "GIT_NO_LAZY_FETCH": "1", "GIT_OPTIONAL_LOCKS": "0"}
     # Ansible refuses a locale that is not UTF-8, and macOS has no C.UTF-8.
     locale = "en_US.UTF-8" if sys.platform == "darwin" else "C.UTF-8"
-    return {**kept, **git, "LC_ALL": locale, "LANGUAGE": "C"}
+    return {**inherited, **git_settings, "LC_ALL": locale, "LANGUAGE": "C"}

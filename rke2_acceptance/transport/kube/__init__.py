@@ -1,1 +1,1 @@
-"""The Kubernetes API through the bastion's channels."""
+"""Reaches the Kubernetes API through SSH channels of the bastion."""

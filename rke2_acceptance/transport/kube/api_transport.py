@@ -1,4 +1,4 @@
-"""Asking the Kubernetes API with either credential: cp01's rke2.yaml, the bastion's kubeconfig."""
+"""Sends Kubernetes API requests with cp01's rke2.yaml or the bastion's kubeconfig."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.inventory.installation import COMMAND
-from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.findings import Diagnose, Finding, Fix
 from rke2_acceptance.queries.requests import (
     ApiGet,
     ConnectionRejected,
@@ -43,19 +43,19 @@ if TYPE_CHECKING:
     from rke2_acceptance.transport.kube.kubeconfig import AdminCertificate
     from rke2_acceptance.transport.ssh.bastion import BastionTransport
 
-_CHECK_API_HINT: Final = f"check the VIP and the API: {COMMAND.gates} --gate=C.2,C.3"
-_RAISE_READ_CAP_HINT: Final = "raise `limits: read_cap_bytes` in the inventory"
-_WRONG_CLUSTER_HINT: Final = (
-    "is that file of another cluster, or older than the restore? See E.0, C.2, C.3"
+_CHECK_API_HINT: Final = Diagnose(f"check the VIP and the API: {COMMAND.gates} --gate=C.2,C.3")
+_RAISE_READ_CAP_HINT: Final = Fix("raise `limits: read_cap_bytes` in the inventory")
+_WRONG_CLUSTER_HINT: Final = Diagnose(
+    "is that file from another cluster, or older than the restore? See E.0, C.2, C.3"
 )
 
 
 class CachedCredential:
-    """An administrator's certificate on a host: read when first needed, once, failures too.
+    """An admin certificate on a host, which is read on first use. Failures are cached too.
 
     Attributes:
-        file_result: the answer that held it, with its content; None as long as there is none.
-        where: `host:path`, once it is in use.
+        file_result: The result of reading the file, with its content; None until it is read.
+        where: The file's `host:path`, once it has been loaded.
     """
 
     def __init__(
@@ -72,13 +72,17 @@ class CachedCredential:
         self._failure = ""
 
     def read_file(self) -> CommandResult:
-        """The file as it was read, usable or not."""
+        """Return the result of reading the file, whether or not its content is usable."""
         with self._lock:
             self.file_result = self.file_result or self._fetch()
             return self.file_result
 
     def get_ssl_context(self) -> ssl.SSLContext:
-        """What speaks TLS with it; `TransportError` if it cannot be had or no server would accept it."""
+        """Return a TLS context that uses the certificate.
+
+        Raises:
+            TransportError: The certificate cannot be loaded, or no server would accept it.
+        """
         with self._lock:
             if self._failure:
                 raise TransportError(self._failure)
@@ -90,37 +94,40 @@ class CachedCredential:
                 admin, context = self._loaded
                 admin.require_valid_now()
             except TransportError as error:
-                why = str(error)
+                reason = str(error)
                 if self.file_result:
                     host = self.file_result.request.host
-                    why = build_error_finding(
+                    reason = build_error_finding(
                         error, host, f"the kubeconfig on {host} cannot be used"
                     )
-                # What Ctrl-C ended says nothing of the file: recovery reads it again.
+                # An interrupted read says nothing about the file, and recovery must read it again.
                 if self._bastion.interruptions == interruptions:
-                    self._failure = why
-                raise TransportError(why) from None
+                    self._failure = reason
+                raise TransportError(reason) from None
             return context
 
     def invalidate_if_failed(self) -> None:
-        """Read it again next time if it could not be had or used."""
+        """Clear the cache if the file could not be read or used."""
         with self._lock:
             if self._failure:
                 self.invalidate()
 
     def invalidate(self) -> None:
-        """Read it again next time, whatever it was."""
+        """Clear the cache, so that the file is read again on next use."""
         with self._lock:
             self.file_result, self._loaded, self._failure = None, None, ""
 
 
 class KubeTransport:
-    """Answers requests to the API; safe for threads. `register_secret` is told the keys, to redact them.
+    """Sends requests to the Kubernetes API. The class is thread-safe.
+
+    `register_secret` is called with the private keys, so that they are redacted.
 
     Attributes:
-        rke2_yaml: for an `ApiGet`, which has a connection of its own to any address.
-        kubeconfig: for a `KubeRequest`, which goes to the VIP over kept connections.
-        kubeconfig_request: the command that reads the kubeconfig; None if the inventory names none.
+        rke2_yaml: The credential for an `ApiGet`, which opens its own connection to any address.
+        kubeconfig: The credential for a `KubeRequest`, which uses pooled connections to the VIP.
+        kubeconfig_request: The command that reads the kubeconfig; None if the inventory has no
+            path.
     """
 
     def __init__(
@@ -135,112 +142,133 @@ class KubeTransport:
         self._clients: dict[ssl.SSLContext, KubeHttpClient] = {}
 
     def send(self, request: ApiGet | KubeRequest, interruptions: int) -> Result:
-        """Ask. Reading the credential and waiting for a turn are not counted in the limit.
+        """Send the request and return its result, retrying on HTTP 429 while time remains.
+
+        Reading the credential and waiting for a slot do not count against the timeout.
 
         Raises:
-            TransportError: it was not asked: there is no usable credential, or the run was interrupted
-                since `interruptions` was counted.
+            TransportError: The request was not sent, because there is no usable credential or the
+                run was interrupted after `interruptions` was read.
         """
         if isinstance(request, ApiGet):
             context = self.rke2_yaml.get_ssl_context()
             return self._send_once(
                 KubeHttpClient(self._bastion, request.address, self._port, context), request
             )
-        patience = Deadline(request.limit)
+        retry_deadline = Deadline(request.limit)
         while True:
             client = self._get_vip_client(self.kubeconfig.get_ssl_context())
             with self._slots:
                 if self._bastion.interruptions != interruptions:
-                    raise TransportError("not asked: the run was interrupted")
-                answer = self._send_once(client, request)
-            # An API that starts or is crowded has done nothing, and asks for a second's patience.
-            crowded = (
-                isinstance(answer, HttpResponse) and answer.status == HTTPStatus.TOO_MANY_REQUESTS
+                    raise TransportError("not sent: the run was interrupted")
+                result = self._send_once(client, request)
+            # An API that is starting or overloaded returns 429 without acting, so a retry is safe.
+            is_throttled = (
+                isinstance(result, HttpResponse) and result.status == HTTPStatus.TOO_MANY_REQUESTS
             )
-            if not crowded or patience.remaining < 1 or "/eviction" in format_kube_request(request):
-                return answer
+            if (
+                not is_throttled
+                or retry_deadline.remaining < 1
+                or "/eviction" in format_kube_request(request)
+            ):
+                return result
             time.sleep(min(1.0, request.limit / 10))
 
     def reset_connections(self) -> None:
-        """Make new connections, for the VIP may have moved; read again what could not be used."""
+        """Close idle connections, as the VIP may have moved, and clear failed credentials."""
         self.rke2_yaml.invalidate_if_failed()
         self.kubeconfig.invalidate_if_failed()
         for client in list(self._clients.values()):
             client.close_idle_connections()
 
     def interrupt(self) -> None:
-        """End what is being asked."""
+        """Abort the requests that are in progress."""
         for client in list(self._clients.values()):
             client.close()
 
     def _get_vip_client(self, ssl_context: ssl.SSLContext) -> KubeHttpClient:
-        keep = self._cluster.limits.parallel_commands
+        """Return the pooled HTTP client for the VIP that uses this TLS context."""
+        max_idle = self._cluster.limits.parallel_commands
         return self._clients.setdefault(
-            ssl_context, KubeHttpClient(self._bastion, self._vip, self._port, ssl_context, keep)
+            ssl_context, KubeHttpClient(self._bastion, self._vip, self._port, ssl_context, max_idle)
         )
 
     def _send_once(self, client: KubeHttpClient, request: ApiGet | KubeRequest) -> Result:
-        watch = Stopwatch()
+        """Send the request once, and return a failure as `ConnectionRejected` or `NoResponse`."""
+        stopwatch = Stopwatch()
         try:
-            return self._dispatch(client, request, watch)
+            return self._dispatch(client, request, stopwatch)
         except (EndpointError, TransportError) as error:
             client.close_idle_connections()
-            kind = ConnectionRejected if isinstance(error, EndpointError) else NoResponse
-            return kind(request, self._describe_failure(request, error), *watch.read())
+            result_type = ConnectionRejected if isinstance(error, EndpointError) else NoResponse
+            return result_type(request, self._describe_failure(request, error), *stopwatch.read())
 
     def _dispatch(
         self, client: KubeHttpClient, request: ApiGet | KubeRequest, stopwatch: Stopwatch
     ) -> Result:
-        deadline, cap = Deadline(request.limit), self._cluster.limits.read_cap_bytes
+        """Perform the request as an exec, a health check, a write or a read, by its type."""
+        deadline, max_bytes = Deadline(request.limit), self._cluster.limits.read_cap_bytes
         if isinstance(request, KubeExec):
-            # Imported when the first program is run.
+            # The WebSocket library is imported only when the first exec needs it.
             from rke2_acceptance.transport.kube import websocket_exec  # noqa: PLC0415
 
-            with client.acquire_connection(deadline, cap) as wire:
+            with client.acquire_connection(deadline, max_bytes) as connection:
                 execution = websocket_exec.exec_in_pod(
-                    wire, bastion_kubeconfig.get_api_server_url(self._cluster), request, cap
+                    connection,
+                    bastion_kubeconfig.get_api_server_url(self._cluster),
+                    request,
+                    max_bytes,
                 )
             if isinstance(execution, websocket_exec.ExecOutputBuffer):
                 return execution.to_result(request, stopwatch)
-            found = HttpReply(*execution)
+            reply = HttpReply(*execution)
         elif isinstance(request, ApiGet):
-            found = client.get_health(request.path, deadline)
+            reply = client.get_health(request.path, deadline)
         elif isinstance(request, KubeChange):
-            found = client.send_change(request, deadline, cap)
+            reply = client.send_change(request, deadline, max_bytes)
         elif request.headers is not None:
-            found = client.get(request.path, deadline, cap, request.headers)
+            reply = client.get(request.path, deadline, max_bytes, request.headers)
         else:
             slim = request.slim
 
-            def page(path: str, room: int) -> tuple[int, bytes]:
-                return client.get(path, Deadline(request.limit) if slim else deadline, room)[:2]
+            def fetch_page(path: str, max_page_bytes: int) -> tuple[int, bytes]:
+                return client.get(
+                    path, Deadline(request.limit) if slim else deadline, max_page_bytes
+                )[:2]
 
-            found = HttpReply(*pagination.fetch_all_pages(page, request.path, cap, slim=slim))
-        return HttpResponse(request, found.status, found.body, *stopwatch.read(), found.headers)
+            reply = HttpReply(
+                *pagination.fetch_all_pages(fetch_page, request.path, max_bytes, slim=slim)
+            )
+        return HttpResponse(request, reply.status, reply.body, *stopwatch.read(), reply.headers)
 
     def _describe_failure(self, request: ApiGet | KubeRequest, error: Exception) -> Finding:
+        """Return the finding for a failed request, with the address, the request and a hint."""
         address = request.address if isinstance(request, ApiGet) else self._vip
         line = (
             f"GET {request.path}"
             if isinstance(request, ApiGet)
             else to_printable_line(format_kube_request(request))
         )
-        asked = f"{line}, asked from {self._cluster.bastion.name}"
-        why = add_error_details(error, asked, prefix=f"{address}:{self._port}: ")
-        if not (why.hint or isinstance(request, ApiGet)):
-            why = Finding(
-                why,
+        request_detail = f"{line}, sent from {self._cluster.bastion.name}"
+        finding = add_error_details(error, request_detail, prefix=f"{address}:{self._port}: ")
+        if not (finding.hint or isinstance(request, ApiGet)):
+            finding = Finding(
+                finding,
                 hint=_RAISE_READ_CAP_HINT
                 if isinstance(error, ResponseTooLargeError)
                 else _CHECK_API_HINT,
             )
             if isinstance(error, UntrustedCertificateError):
-                trusted = f"trusted is the CA in {self.kubeconfig.where}"
-                why = Finding(why, details=[asked, trusted], hint=_WRONG_CLUSTER_HINT)
-        # A program that takes its time says nothing of the API.
-        silent = isinstance(error, ResponseTimeoutError) and not isinstance(request, KubeExec)
+                ca_detail = f"the trusted CA is in {self.kubeconfig.where}"
+                finding = Finding(
+                    finding, details=[request_detail, ca_detail], hint=_WRONG_CLUSTER_HINT
+                )
+        # A slow command in a pod does not mean that the API is unreachable.
+        is_unreachable = isinstance(error, ResponseTimeoutError) and not isinstance(
+            request, KubeExec
+        )
         return build_error_finding(
-            why, address, f"the API at {address} does not answer" if silent else ""
+            finding, address, f"the API at {address} is unreachable" if is_unreachable else ""
         )
 
     def _fetch_rke2_yaml(self) -> CommandResult:
@@ -250,37 +278,45 @@ class KubeTransport:
         )
 
     def _parse_rke2_yaml(self, result: CommandResult) -> AdminCertificate:
+        """Return the certificate in rke2.yaml, and register its key for redaction."""
         host, user = result.request.host, self._cluster.bastion.user
         if result.rc != 0:
-            seen = f"{kubeconfig.RKE2_YAML_PATH} cannot be read"
-            look = f"on {host}: sudo -n ls -l {kubeconfig.RKE2_YAML_PATH}"
+            observed = f"{kubeconfig.RKE2_YAML_PATH} cannot be read"
+            hint: str = Diagnose(f"on {host}: sudo -n ls -l {kubeconfig.RKE2_YAML_PATH}")
             if "a password is required" in result.stderr_text:
-                seen, look = "sudo wants a password", f"give {user} its NOPASSWD rule back"
-            said = (
-                f"`{kubeconfig.READ_RKE2_YAML_COMMAND}` ended with {result.rc}: "
+                observed, hint = (
+                    "sudo requires a password",
+                    Fix(f"restore the NOPASSWD rule for {user}"),
+                )
+            detail = (
+                f"`{kubeconfig.READ_RKE2_YAML_COMMAND}` exited with status {result.rc}: "
                 f"{to_printable_line(result.stderr_text)}"
             )
-            raise TransportError(seen, said, where=host, hint=look, cause=f"{host}: {seen}")
+            raise TransportError(
+                observed, detail, where=host, hint=hint, cause=f"{host}: {observed}"
+            )
         admin = kubeconfig.AdminCertificate.from_rke2_yaml(result.stdout, host)
         self._register_secret(admin.key)
         return admin
 
     def _fetch_kubeconfig(self) -> CommandResult:
+        """Read the kubeconfig on the bastion, and register its key for redaction."""
         host = self._cluster.bastion.name
         if self.kubeconfig_request is None:
-            seen = f"the inventory does not say where the kubeconfig lies on {host}"
+            observed = f"the inventory does not say where the kubeconfig is on {host}"
             raise TransportError(
-                seen,
+                observed,
                 where=host,
-                hint=f"set `operations: {bastion_kubeconfig.KUBECONFIG_INVENTORY_KEY}`",
-                cause=seen,
+                hint=Fix(f"set `operations: {bastion_kubeconfig.KUBECONFIG_INVENTORY_KEY}`"),
+                cause=observed,
             )
-        output = self._bastion.get_host(host).run(self.kubeconfig_request)
+        result = self._bastion.get_host(host).run(self.kubeconfig_request)
         with suppress(TransportError):
-            self._register_secret(bastion_kubeconfig.Kubeconfig.from_result(output).admin.key)
-        return output
+            self._register_secret(bastion_kubeconfig.Kubeconfig.from_result(result).admin.key)
+        return result
 
     def _parse_kubeconfig(self, result: CommandResult) -> AdminCertificate:
-        found = bastion_kubeconfig.Kubeconfig.from_result(result)
-        found.require_usable(bastion_kubeconfig.get_api_server_url(self._cluster))
-        return found.admin
+        """Return the certificate in the bastion's kubeconfig, or raise if it is not usable."""
+        config = bastion_kubeconfig.Kubeconfig.from_result(result)
+        config.require_usable(bastion_kubeconfig.get_api_server_url(self._cluster))
+        return config.admin

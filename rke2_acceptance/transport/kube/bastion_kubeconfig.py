@@ -1,4 +1,4 @@
-"""The administrator's kubeconfig on the bastion (runbook 0 item 9), in memory only."""
+"""Reads the admin kubeconfig on the bastion (runbook 0 item 9) into memory only."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.queries.findings import Diagnose, Fix
 from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.transport.errors import TransportError
 from rke2_acceptance.transport.kube.kubeconfig import AdminCertificate
@@ -16,16 +17,16 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.requests import CommandResult
 
 KUBECONFIG_INVENTORY_KEY: Final = "kubeconfig"
-"""How the inventory's `operations:` calls it."""
+"""The key under the inventory's `operations:` that gives the kubeconfig's path."""
 
 _REQUIRED_MODE: Final = "600"
 _STAT_LINE_PATTERN = re.compile(rb"(?P<mode>[0-7]{1,4}) (?P<owner>\S+) (?P<kind>[a-z ]+)\n")
-_RECOPY_HINT: Final = "the kubeconfig: bring it over from cp01 again (runbook 0 item 9)"
+_RECOPY_HINT: Final = Fix("copy the kubeconfig from cp01 again (runbook 0 item 9)")
 
 
 @dataclass(frozen=True, slots=True)
 class Kubeconfig:
-    """What lies at `where` (`host:path`); its mode as `stat` prints it, its current context."""
+    """A kubeconfig file: its `host:path`, octal mode, owner and current credentials."""
 
     where: str
     mode: str
@@ -34,46 +35,60 @@ class Kubeconfig:
 
     @classmethod
     def from_result(cls, result: CommandResult) -> Kubeconfig:
-        """Read the answer to `build_kubeconfig_request`; a `TransportError` tells nothing of its content."""
+        """Parse the result of `build_kubeconfig_request`, or raise `TransportError`.
+
+        The error never quotes the file's content.
+        """
         host, path = result.request.host, result.request.command.rpartition(" ")[2]
         where = f"{host}:{path}"
         if result.rc != 0:
-            said = f"rc {result.rc}: {to_printable_line(result.stderr_text)}"
-            raise TransportError(f"{where} cannot be read", said, hint=_RECOPY_HINT)
-        head = _STAT_LINE_PATTERN.match(result.stdout)
-        if head is None or result.cut:
+            detail = f"exit status {result.rc}: {to_printable_line(result.stderr_text)}"
+            raise TransportError(f"{where} cannot be read", detail, hint=_RECOPY_HINT)
+        stat_line = _STAT_LINE_PATTERN.match(result.stdout)
+        if stat_line is None or result.cut:
             raise TransportError(
-                f"the mode of {where} is unknown", hint=f"on {host}: stat -L {path}"
+                f"the mode of {where} is unknown", hint=Diagnose(f"on {host}: stat -L {path}")
             )
-        if head["kind"] not in (b"regular file", b"regular empty file"):
+        if stat_line["kind"] not in (b"regular file", b"regular empty file"):
             raise TransportError(
-                f"{where} is not a file but a {to_printable_line(head['kind'])}", hint=_RECOPY_HINT
+                f"{where} is not a file but a {to_printable_line(stat_line['kind'])}",
+                hint=_RECOPY_HINT,
             )
-        admin = AdminCertificate.from_kubeconfig(result.stdout[head.end() :], where, _RECOPY_HINT)
-        return cls(where, head["mode"].decode(), head["owner"].decode(errors="replace"), admin)
+        admin = AdminCertificate.from_kubeconfig(
+            result.stdout[stat_line.end() :], where, _RECOPY_HINT
+        )
+        return cls(
+            where, stat_line["mode"].decode(), stat_line["owner"].decode(errors="replace"), admin
+        )
 
     def require_usable(self, server: str) -> None:
-        """`TransportError` if others may read it, it does not lead to `server`, or it is out of date."""
+        """Raise `TransportError` unless the kubeconfig is safe to use.
+
+        It must have mode 600, point to `server`, and have a certificate that is currently valid.
+        """
         if self.mode != _REQUIRED_MODE:
             host, _, path = self.where.partition(":")
-            seen = f"{self.where} has mode {self.mode}"
-            look = f"on {host}: chmod {_REQUIRED_MODE} {path}"
+            observed = f"{self.where} has mode {self.mode}"
+            hint = Fix(f"on {host}: chmod {_REQUIRED_MODE} {path}")
             risk = "if others could read it for long, replace the credentials"
-            raise TransportError(seen, risk, expected=f"it must be {_REQUIRED_MODE}", hint=look)
+            raise TransportError(observed, risk, expected=f"expected {_REQUIRED_MODE}", hint=hint)
         if self.admin.server != server:
-            seen = f"{self.where} leads to {to_printable_line(self.admin.server)}"
-            look = "repair `server:` in it (runbook 0 item 9)"
-            raise TransportError(seen, expected=f"it must lead to the VIP, {server}", hint=look)
+            observed = f"{self.where} points to {to_printable_line(self.admin.server)}"
+            hint = Fix("correct `server:` in that file (runbook 0 item 9)")
+            raise TransportError(observed, expected=f"expected the VIP, {server}", hint=hint)
         self.admin.require_valid_now()
 
 
 def get_api_server_url(cluster: Cluster) -> str:
-    """The URL of the API at the VIP, as the kubeconfig must have it."""
+    """Return the URL of the API at the VIP, which the kubeconfig must point to."""
     return f"https://{cluster.network.vip}:{cluster.network.api_port}"
 
 
 def build_kubeconfig_request(cluster: Cluster) -> HostCommand | None:
-    """Asks for mode, owner, kind and content; None if the inventory does not say where it lies."""
+    """Return the command that prints the kubeconfig's mode, owner, type and content.
+
+    Return None if the inventory does not give its path.
+    """
     path = cluster.operations.get(KUBECONFIG_INVENTORY_KEY)
     if path is None:
         return None

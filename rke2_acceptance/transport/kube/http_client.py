@@ -1,6 +1,7 @@
-"""HTTP to the API at one address, seen from the bastion: for gates, tests and the sampler.
+"""An HTTP client for the API at one address, used by gates, tests and the sampler.
 
-Each request is sent exactly once. There are no retries, redirects, proxies or decompression.
+Each request is sent exactly once, through the bastion. There are no retries, redirects, proxies or
+decompression.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.transport.ssh.channel import Channel
 
 MAX_HEALTH_BODY_BYTES: Final = 1024 * 1024
-"""Bytes that the answer to a health check may have."""
+"""The maximum size of the response to a health check."""
 _JSON_HEADERS = {
     "Accept-Encoding": "identity",
     "Accept": "application/json, */*",
@@ -46,14 +47,14 @@ _MERGE_PATCH_CONTENT_TYPE: Final = "application/merge-patch+json"
 
 
 class TcpForwarder(Protocol):
-    """What a client needs of `BastionTransport`."""
+    """The part of `BastionTransport` that an HTTP client needs."""
 
     def open_tunnel(self, address: str, port: int, timeout: float) -> Channel:
-        """A TCP stream from the bastion to `address`."""
+        """Open a TCP stream from the bastion to the address."""
 
 
 class HttpReply(NamedTuple):
-    """A complete answer, whatever its status."""
+    """A complete HTTP response with any status."""
 
     status: int
     body: bytes
@@ -61,11 +62,11 @@ class HttpReply(NamedTuple):
 
 
 class KubeHttpClient:
-    """Asks with the certificates of `ssl_context`, and keeps up to `max_idle` connections for later.
+    """Sends HTTPS requests with `ssl_context`, and pools up to `max_idle` connections.
 
-    A kept connection that ended meanwhile is replaced before anything is sent. Safe for threads.
-    Requests raise `EndpointError` if what answers is not this cluster's API or hangs up, and
-    `TransportError` if there is no answer.
+    A pooled connection that has closed is replaced before anything is sent. The class is
+    thread-safe. Requests raise `EndpointError` if the server is not this cluster's API or
+    disconnects, and `TransportError` if there is no response.
     """
 
     def __init__(
@@ -84,14 +85,16 @@ class KubeHttpClient:
         self._busy: set[TlsConnection] = set()
 
     def get_health(self, path: str, deadline: Deadline) -> HttpReply:
-        """Ask a health check, such as `/readyz`."""
-        then = "keep-alive" if self._max_idle else "close"
+        """Request a health endpoint, such as `/readyz`, and return the response."""
+        connection_header = "keep-alive" if self._max_idle else "close"
         head = self._build_request_head(
-            "GET", path, {"Accept": "*/*", "User-Agent": "rke2-acceptance", "Connection": then}
+            "GET",
+            path,
+            {"Accept": "*/*", "User-Agent": "rke2-acceptance", "Connection": connection_header},
         )
-        with self.acquire_connection(deadline) as wire:
-            reply = _send_and_receive(wire, head, MAX_HEALTH_BODY_BYTES)
-            if wire.closed_abruptly:
+        with self.acquire_connection(deadline) as connection:
+            reply = _send_and_receive(connection, head, MAX_HEALTH_BODY_BYTES)
+            if connection.closed_abruptly:
                 raise IncompleteResponseError
             return reply
 
@@ -100,73 +103,88 @@ class KubeHttpClient:
     ) -> HttpReply:
         """Read a document of at most `max_bytes` bytes."""
         head = self._build_request_head("GET", path, _JSON_HEADERS, headers)
-        with self.acquire_connection(deadline, max_bytes + _MAX_HEADER_BYTES) as wire:
-            return _send_and_receive(wire, head, max_bytes + _MAX_HEADER_BYTES)
+        with self.acquire_connection(deadline, max_bytes + _MAX_HEADER_BYTES) as connection:
+            return _send_and_receive(connection, head, max_bytes + _MAX_HEADER_BYTES)
 
     def send_change(self, request: KubeChange, deadline: Deadline, max_bytes: int) -> HttpReply:
-        """Write. Once it is on its way, no failure says that it was not carried out."""
+        """Send a write request and return the response.
+
+        Any failure after sending has begun is a `TransportError`, because the change may have been
+        applied.
+        """
         method, body = request.method, (request.body or "").encode()
         headers = _JSON_HEADERS | {"User-Agent": _get_field_manager_agent()}
         if body or method in {"POST", "PUT", "PATCH"}:
             headers["Content-Length"] = str(len(body))
         if body:
-            usual = _MERGE_PATCH_CONTENT_TYPE if method == "PATCH" else "application/json"
-            headers["Content-Type"] = request.content_type or usual
+            default_type = _MERGE_PATCH_CONTENT_TYPE if method == "PATCH" else "application/json"
+            headers["Content-Type"] = request.content_type or default_type
         head = self._build_request_head(method, request.path, headers, request.headers or ())
-        with self.acquire_connection(deadline, max_bytes + _MAX_HEADER_BYTES) as wire:
+        with self.acquire_connection(deadline, max_bytes + _MAX_HEADER_BYTES) as connection:
             try:
-                return _send_and_receive(wire, head + body, max_bytes + _MAX_HEADER_BYTES, method)
+                return _send_and_receive(
+                    connection, head + body, max_bytes + _MAX_HEADER_BYTES, method
+                )
             except (EndpointError, TransportError) as error:
-                doubt = "it may have been carried out, so it is not sent again"
-                raise TransportError(add_error_details(error, doubt)) from None
+                detail = "it may have been applied, so it is not sent again"
+                raise TransportError(add_error_details(error, detail)) from None
 
     @contextmanager
     def acquire_connection(
         self, deadline: Deadline, max_bytes: int | None = None
     ) -> Iterator[TlsConnection]:
-        """A verified connection; it is closed afterwards unless a complete answer left it free."""
+        """Yield a verified connection, then pool it if it is reusable or else close it."""
         idle = self._idle
-        kept = self._pop_idle_connection()
-        wire = kept or self._connect(deadline)
+        pooled = self._pop_idle_connection()
+        connection = pooled or self._connect(deadline)
         try:
             with self._lock:
-                self._busy.add(wire)
-                self.connections += kept is None
-            wire.deadline, wire.remaining_bytes, wire.reusable = deadline, max_bytes, False
-            if kept is None:
-                wire.handshake()
-            yield wire
+                self._busy.add(connection)
+                self.connections += pooled is None
+            connection.deadline, connection.remaining_bytes, connection.reusable = (
+                deadline,
+                max_bytes,
+                False,
+            )
+            if pooled is None:
+                connection.handshake()
+            yield connection
         finally:
             with self._lock:
-                self._busy.discard(wire)
-                # Another list by now: what was open before `drop` is not kept after it.
-                if stays := wire.reusable and idle is self._idle and len(idle) < self._max_idle:
-                    idle.append(wire)
-            if not stays:
-                wire.close()
+                self._busy.discard(connection)
+                # `close_idle_connections` replaces the list, so older connections are not pooled.
+                if (
+                    is_pooled := connection.reusable
+                    and idle is self._idle
+                    and len(idle) < self._max_idle
+                ):
+                    idle.append(connection)
+            if not is_pooled:
+                connection.close()
 
     def close_idle_connections(self) -> None:
-        """Keep no connection: what is asked next goes to whoever has the address then."""
+        """Empty the pool, so that the next request reaches the address's current owner."""
         with self._lock:
             idle, self._idle = self._idle, []
-        for wire in idle:
-            wire.close()
+        for connection in idle:
+            connection.close()
 
     def close(self) -> None:
-        """End every connection; who waits on one is told so."""
+        """Close every connection, which makes the requests in progress fail."""
         self.close_idle_connections()
         with self._lock:
             busy = list(self._busy)
-        for wire in busy:
-            wire.close()
+        for connection in busy:
+            connection.close()
 
     def _pop_idle_connection(self) -> TlsConnection | None:
+        """Take a usable connection from the pool, closing dead ones, or return None."""
         while True:
             with self._lock:
-                wire = self._idle.pop() if self._idle else None
-            if wire is None or wire.is_usable():
-                return wire
-            wire.close()
+                connection = self._idle.pop() if self._idle else None
+            if connection is None or connection.is_usable():
+                return connection
+            connection.close()
 
     def _connect(self, deadline: Deadline) -> TlsConnection:
         channel = self._bastion.open_tunnel(self._address, self._port, deadline.remaining)
@@ -175,6 +193,7 @@ class KubeHttpClient:
     def _build_request_head(
         self, method: str, path: str, default_headers: dict[str, str], extra_headers: Headers = ()
     ) -> bytes:
+        """Return the HTTP request line and headers, or raise if they are invalid."""
         target = quote(path, safe="%/?:@!$&'()*+,;=")
         lines = [f"{method} {target} HTTP/1.1", f"Host: {self._address}:{self._port}"]
         replaced = {name.lower() for name, _ in extra_headers}
@@ -185,19 +204,21 @@ class KubeHttpClient:
         lines += [f"{name}: {value}" for name, value in headers]
         valid_names = all(_HEADER_NAME_PATTERN.fullmatch(name) for name, _ in headers)
         if not (method.isalpha() and valid_names and all(map(str.isprintable, lines))):
-            raise TransportError("not sent: its method or a header is not fit for HTTP")
+            raise TransportError("not sent: its method or a header is not valid HTTP")
         return "\r\n".join([*lines, "", ""]).encode()
 
 
 @cache
 def _get_field_manager_agent() -> str:
-    # The API names the manager of written fields after the agent: as with the `kubernetes` package.
+    """Return the User-Agent for writes, from which the API derives the field manager."""
+    # This is the User-Agent of the `kubernetes` package, so both have the same field manager.
     return f"OpenAPI-Generator/{version('kubernetes')}/python"
 
 
 def _send_and_receive(
     connection: TlsConnection, request: bytes, max_bytes: int, method: str = "GET"
 ) -> HttpReply:
+    """Send raw request bytes, and return the complete response of at most `max_bytes`."""
     connection.send(request)
     # http.client only ever calls `makefile` on its socket.
     response = http.client.HTTPResponse(cast("socket.socket", connection), method=method)
@@ -207,11 +228,13 @@ def _send_and_receive(
     except (http.client.IncompleteRead, http.client.RemoteDisconnected):
         raise IncompleteResponseError from None
     except (http.client.HTTPException, ValueError) as error:
-        raise EndpointError(f"not an HTTP answer ({to_printable_line(str(error), 80)})") from None
+        raise EndpointError(
+            f"invalid HTTP response ({to_printable_line(str(error), 80)})"
+        ) from None
     if len(set(re.findall(r"\d+", response.getheader("Content-Length", "")))) > 1:
-        raise EndpointError("not an HTTP answer (it states two lengths)")
+        raise EndpointError("invalid HTTP response (conflicting Content-Length headers)")
     if len(body) > max_bytes:
-        raise ResponseTooLargeError(f"a body of more than {max_bytes} bytes is not judged")
+        raise ResponseTooLargeError(f"the response body exceeds {max_bytes} bytes")
     if response.length:
         raise IncompleteResponseError
     connection.reusable = not response.will_close

@@ -1,4 +1,4 @@
-"""The cluster administrator's certificate from a kubeconfig, in memory only."""
+"""The cluster admin's certificate from a kubeconfig, which is kept in memory only."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 
+from rke2_acceptance.queries.findings import Fix
 from rke2_acceptance.transport.errors import TransportError
 from rke2_acceptance.transport.kube.kubeconfig_parser import (
     UnsupportedKubeconfigError,
@@ -29,12 +30,12 @@ READ_RKE2_YAML_COMMAND = f"sudo -n cat {RKE2_YAML_PATH}"
 
 @dataclass(frozen=True, slots=True)
 class AdminCertificate:
-    """What a kubeconfig of RKE2 holds: the cluster's CA and a client certificate with its key, PEM.
+    """The cluster's CA, a client certificate and its key from an RKE2 kubeconfig, as PEM.
 
     Attributes:
-        where: `host:path` of the file.
-        renewal_hint: what to do when the certificate is out of date, a sentence.
-        server: the URL of the API, as it stands there.
+        where: The file's `host:path`.
+        renewal_hint: A sentence that says what to do if the certificate has expired.
+        server: The API's URL as the file gives it.
     """
 
     where: str
@@ -48,23 +49,26 @@ class AdminCertificate:
 
     @classmethod
     def from_rke2_yaml(cls, content: bytes, host: str) -> AdminCertificate:
-        """Read the rke2.yaml of `host`."""
+        """Parse the content of rke2.yaml from `host`."""
         renewal = f"RKE2 renews an expired certificate when rke2-server starts on {host}"
         return cls.from_kubeconfig(content, f"{host}:{RKE2_YAML_PATH}", renewal)
 
     @classmethod
     def from_kubeconfig(cls, content: bytes, where: str, renewal_hint: str) -> AdminCertificate:
-        """Read a kubeconfig's current context; a `TransportError` tells nothing of its content."""
+        """Parse a kubeconfig's current context, or raise `TransportError` without quoting it."""
         try:
             server, authority, certificate, key = extract_credentials(content)
         except UnsupportedKubeconfigError as error:
-            raise TransportError(f"{where} {error.problem}", hint=error.fix) from None
+            raise TransportError(f"{where} {error.problem}", hint=Fix(error.fix)) from None
         parsed = x509.load_pem_x509_certificate(certificate.encode())
-        valid = parsed.not_valid_before_utc, parsed.not_valid_after_utc
-        return cls(where, renewal_hint, server, authority, certificate, key, *valid)
+        validity = parsed.not_valid_before_utc, parsed.not_valid_after_utc
+        return cls(where, renewal_hint, server, authority, certificate, key, *validity)
 
     def require_valid_now(self) -> None:
-        """`TransportError` if, by this machine's clock, no server would accept it."""
+        """Raise `TransportError` if the certificate has expired or is not valid yet.
+
+        The workstation's clock decides.
+        """
         now = datetime.now(UTC)
         if not self.not_before <= now <= self.not_after:
             state = "expired" if now > self.not_after else "is not valid yet"
@@ -76,16 +80,16 @@ class AdminCertificate:
 
     @property
     def authority_digest(self) -> str:
-        """SHA-256 of the CA's certificate, hexadecimal."""
+        """Return the SHA-256 fingerprint of the CA certificate in hexadecimal."""
         return _compute_fingerprint(self.authority)
 
     @property
     def certificate_digest(self) -> str:
-        """SHA-256 of the client certificate, hexadecimal."""
+        """Return the SHA-256 fingerprint of the client certificate in hexadecimal."""
         return _compute_fingerprint(self.certificate)
 
     def create_ssl_context(self) -> ssl.SSLContext:
-        """A TLS client context that trusts this cluster's CA alone and shows the certificate."""
+        """Return a TLS context that trusts only this CA and presents the client certificate."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         # Like kubectl, trust the kubeconfig's CA even if it is an intermediate without its root.
@@ -95,9 +99,7 @@ class AdminCertificate:
             with _temporary_secret_file(self.certificate + "\n" + self.key) as path:
                 context.load_cert_chain(path)
         except (ssl.SSLError, ValueError):
-            raise TransportError(
-                f"certificates and key in {self.where} do not fit together"
-            ) from None
+            raise TransportError(f"certificates and key in {self.where} do not match") from None
         return context
 
 
@@ -107,7 +109,7 @@ def _compute_fingerprint(pem: str) -> str:
 
 @contextmanager
 def _temporary_secret_file(secret: str) -> Iterator[str]:
-    """A path under which OpenSSL can read `secret`, which never reaches a disk if possible."""
+    """Yield a path from which OpenSSL can read `secret`, avoiding the disk if possible."""
     if hasattr(os, "memfd_create"):
         handle = os.memfd_create("rke2-admin", os.MFD_CLOEXEC)
         with os.fdopen(handle, "w", encoding="ascii") as file:
@@ -117,8 +119,8 @@ def _temporary_secret_file(secret: str) -> Iterator[str]:
             if Path(path).exists():
                 yield path
                 return
-    with tempfile.TemporaryDirectory(prefix="rke2-") as folder:
-        path = str(Path(folder) / "admin.pem")
+    with tempfile.TemporaryDirectory(prefix="rke2-") as directory:
+        path = str(Path(directory) / "admin.pem")
         handle = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         with os.fdopen(handle, "w", encoding="ascii") as file:
             file.write(secret)

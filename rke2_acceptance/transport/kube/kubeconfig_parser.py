@@ -84,6 +84,7 @@ def _load_yaml(content: bytes) -> dict[str, Any]:
 def _find_named_entry(
     config: dict[str, Any], kind: str, name: object, named_by: str
 ) -> dict[str, Any]:
+    """Return the fields of the kubeconfig's context, cluster or user with that name."""
     entries = config.get(f"{kind}s")
     for entry in entries if isinstance(entries, list) and isinstance(name, str | int) else ():
         if isinstance(entry, dict) and entry.get("name") == name:
@@ -93,6 +94,7 @@ def _find_named_entry(
 
 
 def _reject_other_logins(user: dict[str, Any]) -> None:
+    """Raise if the user impersonates someone or logs in without a client certificate."""
     if user.get("as") or user.get("as-groups"):
         problem = "impersonates another user, which is not supported"
         raise UnsupportedKubeconfigError(problem, "remove `as` and `as-groups` from its user")
@@ -105,6 +107,7 @@ def _reject_other_logins(user: dict[str, Any]) -> None:
 
 
 def _read_certificate(fields: dict[str, Any], name: str) -> str:
+    """Return the PEM certificate in the field `<name>-data`, or raise if it is invalid."""
     pem = _read_embedded_data(fields, name)
     try:
         x509.load_pem_x509_certificate(pem.encode())
@@ -114,6 +117,7 @@ def _read_certificate(fields: dict[str, Any], name: str) -> str:
 
 
 def _read_embedded_data(fields: dict[str, Any], name: str) -> str:
+    """Return the base64-decoded field `<name>-data`, or raise if it is missing or invalid."""
     encoded = fields.get(f"{name}-data")
     if not encoded and fields.get(name):
         problem = f"refers to a separate file for {name}, which is not supported"

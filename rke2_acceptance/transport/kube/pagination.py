@@ -1,4 +1,4 @@
-"""A list of the API, read page by page and put together again."""
+"""Reads a Kubernetes list page by page and merges the pages."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 PAGE_SIZE: Final = 500
-"""Objects of one page: kubectl's own chunk size."""
+"""The number of objects per page, which is kubectl's default chunk size."""
 SLIM_LIST_SIZE_FACTOR: Final = 64
-"""A slim list may be so many read caps long: 1 GiB, some 60,000 pods."""
+"""A slim list may be this many times the read cap: 1 GiB, or about 60,000 pods."""
 
 _LIST_CHANGED_MESSAGE: Final = "the list changed while it was read"
 _HTTP_GONE: Final = 410
 _PAGINATION_KEYS: Final = ("continue", "remainingItemCount")
-# Only a page that may have this key, in whatever spelling of JSON, is worth parsing here.
+# A page is parsed here only if it may contain the key "continue", in any JSON encoding.
 _CONTINUE_KEY_MARKERS: Final = (b'"continue"', b"\\u006", b"\\u007", b"\0")
 _LIST_PATH_PATTERN = re.compile(
     r"/(?:api/v1|apis/[^/?]+/[^/?]+)/(?:namespaces/[^/?]+/)?[^/?]+(?:\?.*)?"
@@ -30,47 +30,53 @@ _LIST_PATH_PATTERN = re.compile(
 def fetch_all_pages(
     fetch: Callable[[str, int], tuple[int, bytes]], path: str, max_bytes: int, *, slim: bool = False
 ) -> tuple[int, bytes]:
-    """Status and body of the answer to `path`; a list is complete, whatever its length.
+    """Return the HTTP status and body for `path`, merging all pages if it is a list.
 
-    All pages together may have `max_bytes` bytes, and `fetch` is told what is left. A `slim` list loses
-    what no gate judges. One that changes meanwhile, or is too long, is a `TransportError`.
+    The pages together may have `max_bytes` bytes, and `fetch` is called with a path and the bytes
+    that remain. With `slim`, fields that no gate checks are dropped, and the list may be longer.
+
+    Raises:
+        TransportError: The list changed while it was read, or it is too long.
     """
     if not _LIST_PATH_PATTERN.fullmatch(path) or re.search(r"[?&](?:limit|watch)=", path):
         return fetch(path, max_bytes)
-    paged = f"{path}{'&' if '?' in path else '?'}limit={PAGE_SIZE}"
-    status, body = fetch(paged, max_bytes)
-    more = status == 200 and any(sign in body for sign in _CONTINUE_KEY_MARKERS)
-    first = _parse_page(body, slim=slim) if more else None
-    if first is None or not (token := _get_continue_token(first)):
+    paged_path = f"{path}{'&' if '?' in path else '?'}limit={PAGE_SIZE}"
+    status, body = fetch(paged_path, max_bytes)
+    may_have_more = status == 200 and any(marker in body for marker in _CONTINUE_KEY_MARKERS)
+    first_page = _parse_page(body, slim=slim) if may_have_more else None
+    if first_page is None or not (token := _get_continue_token(first_page)):
         return status, body
-    items, seen, size = list(first["items"]), {token}, len(body)
-    most = max_bytes * SLIM_LIST_SIZE_FACTOR if slim else max_bytes
+    items, used_tokens, size = list(first_page["items"]), {token}, len(body)
+    max_total_bytes = max_bytes * SLIM_LIST_SIZE_FACTOR if slim else max_bytes
     while token:
         status, body = fetch(
-            f"{paged}&continue={quote(token, safe='')}", min(max_bytes, most - size)
+            f"{paged_path}&continue={quote(token, safe='')}", min(max_bytes, max_total_bytes - size)
         )
         if status == _HTTP_GONE:
             raise TransportError(_LIST_CHANGED_MESSAGE)
         if status != 200:
             return status, body
         size += len(body)
-        if size > most:
+        if size > max_total_bytes:
             raise ResponseTooLargeError
         page = _parse_page(body, slim=slim)
         if page is None:
             raise TransportError("a page of the list cannot be read")
-        if page["metadata"].get("resourceVersion") != first["metadata"].get("resourceVersion"):
+        if page["metadata"].get("resourceVersion") != first_page["metadata"].get("resourceVersion"):
             raise TransportError(_LIST_CHANGED_MESSAGE)
         items += page["items"]
         token = _get_continue_token(page)
-        if token in seen:
-            raise TransportError("the list never ends: a page was given twice")
-        seen.add(token)
-    kept = {key: each for key, each in first["metadata"].items() if key not in _PAGINATION_KEYS}
-    return 200, json.dumps({**first, "metadata": kept, "items": items}).encode()
+        if token in used_tokens:
+            raise TransportError("the list never ends: a page was returned twice")
+        used_tokens.add(token)
+    metadata = {
+        key: value for key, value in first_page["metadata"].items() if key not in _PAGINATION_KEYS
+    }
+    return 200, json.dumps({**first_page, "metadata": metadata, "items": items}).encode()
 
 
 def _parse_page(body: bytes, *, slim: bool) -> dict[str, Any] | None:
+    """Return the page as a JSON object, or None if it is not a Kubernetes list."""
     try:
         document = json.loads(body, object_hook=_drop_unused_fields if slim else None)
     except (ValueError, RecursionError):
@@ -81,11 +87,12 @@ def _parse_page(body: bytes, *, slim: bool) -> dict[str, Any] | None:
 
 
 def _drop_unused_fields(item: dict[str, Any]) -> dict[str, Any]:
+    """Return the JSON object without the bulky fields that no gate checks."""
     for key in ("managedFields", "projected", "kubectl.kubernetes.io/last-applied-configuration"):
         item.pop(key, None)
     if "image" in item and "name" in item:
-        kept = ("name", "image", "ready", "state", "lastState", "restartCount")
-        return {key: item[key] for key in kept if key in item}
+        container_keys = ("name", "image", "ready", "state", "lastState", "restartCount")
+        return {key: item[key] for key in container_keys if key in item}
     return item
 
 

@@ -56,6 +56,7 @@ def get_timeout_seconds(path: str) -> int:
 
 
 def _get_dry_run_option(request: KubeChange) -> object:
+    """Return the `dryRun` value that the API would read from the request, or None."""
     if request.method != "DELETE" or not request.body:
         return _parse_query(request.path).get("dryRun")
     # If a DELETE has a body, the API reads its options from there and ignores the query.
@@ -67,6 +68,7 @@ def _get_dry_run_option(request: KubeChange) -> object:
 
 
 def _is_flag_set(path: str, flag: str) -> bool:
+    """Return whether the API would read this query parameter as true."""
     # To the API, every value except these two means true.
     return _parse_query(path).get(flag, ["0"])[0].lower() not in {"0", "false"}
 

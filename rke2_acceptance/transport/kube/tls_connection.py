@@ -1,4 +1,4 @@
-"""TLS inside a channel of the bastion, in the shape in which HTTP libraries want a socket."""
+"""TLS over an SSH channel of the bastion, with the socket interface of HTTP libraries."""
 
 from __future__ import annotations
 
@@ -32,16 +32,16 @@ _READ_CHUNK_BYTES = 64 * 1024
 
 
 class TlsConnection:
-    """One connection to the API at `address`, used by one thread at a time; no local port.
+    """One TLS connection to the API, for one thread at a time. It opens no local port.
 
-    It raises `EndpointError` and `TransportError`, never an `OSError`: the libraries above would take
-    that for theirs, retry it or give it another name.
+    It raises `EndpointError` and `TransportError` but never `OSError`, which the HTTP and WebSocket
+    libraries would catch and then retry or wrap.
 
     Attributes:
-        deadline: what the request at work must keep; whoever sends one sets it.
-        remaining_bytes: bytes that may still be received for it; None if the reader counts them.
-        closed_abruptly: the peer hung up without TLS's closing words.
-        reusable: its last answer is complete, and the server keeps it open.
+        deadline: The deadline of the current request, which its sender sets.
+        remaining_bytes: The bytes that may still be received; None if the reader counts them.
+        closed_abruptly: Whether the peer disconnected without a TLS close_notify.
+        reusable: Whether the last response is complete and the server keeps the connection open.
     """
 
     def __init__(
@@ -55,11 +55,11 @@ class TlsConnection:
         self._tls = ssl_context.wrap_bio(self._incoming, self._outgoing, server_hostname=address)
 
     def handshake(self) -> None:
-        """Verify the server and show our certificate."""
+        """Perform the TLS handshake, verifying the server and presenting the client certificate."""
         self._run_tls_operation(self._tls.do_handshake)
 
     def is_usable(self) -> bool:
-        """Whether it can carry another request, as far as was heard. Does not wait."""
+        """Return whether the connection appears able to carry another request, without blocking."""
         while self._channel.recv_ready():
             self._incoming.write(self._channel.recv(_READ_CHUNK_BYTES))
         try:
@@ -68,29 +68,29 @@ class TlsConnection:
             return not (self._channel.closed or self._channel.eof_received)
         except ssl.SSLError:
             return False
-        # An answer that nobody asked for.
+        # The server sent data without a request.
         return False
 
     def send(self, data: bytes) -> int:
-        """Send all of it. An end that the peer made is found by reading."""
-        rest = memoryview(data)
+        """Send all the data. If the peer has closed the connection, the next read reports it."""
+        unsent = memoryview(data)
         with suppress(IncompleteResponseError):
-            while rest:
-                rest = rest[self._run_tls_operation(partial(self._tls.write, rest)) :]
+            while unsent:
+                unsent = unsent[self._run_tls_operation(partial(self._tls.write, unsent)) :]
         return len(data)
 
     def recv(self, size: int) -> bytes:
-        """Up to `size` bytes, `b""` at the end."""
+        """Return up to `size` bytes, or `b""` at the end of the stream."""
         try:
-            # No record is longer, and what is asked for is allocated.
+            # `read` allocates the requested size, and no TLS record is longer than a chunk.
             data = self._run_tls_operation(partial(self._tls.read, min(size, _READ_CHUNK_BYTES)))
         except IncompleteResponseError:
             return b""
         if self.remaining_bytes is not None:
             if data and self.deadline.expired:
-                # Somebody who never pauses would never be out of time.
+                # Without this check, a server that never pauses would never time out.
                 raise ResponseTimeoutError(
-                    f"no end of the answer within {format_timeout(self.deadline.timeout)}"
+                    f"the response did not finish within {format_timeout(self.deadline.timeout)}"
                 )
             self.remaining_bytes -= len(data)
             if self.remaining_bytes < 0:
@@ -98,21 +98,22 @@ class TlsConnection:
         return data
 
     def makefile(self, _mode: str) -> io.BufferedReader:
-        """What http.client reads from."""
+        """Return a buffered reader of this connection, for http.client."""
         return io.BufferedReader(_RawReader(self))
 
     def settimeout(self, _seconds: float | None) -> None:
-        """Time is kept by the deadline alone: a time-out for each read would never add up."""
+        """Do nothing. The deadline limits the whole request, which a per-read timeout cannot."""
 
     def gettimeout(self) -> float:
-        """What is left."""
+        """Return the seconds that remain until the deadline."""
         return max(self.deadline.remaining, 0.001)
 
     def close(self) -> None:
-        """Close the channel; any thread may, and no closing words are waited for."""
+        """Close the channel without a TLS shutdown. Any thread may call this."""
         self._channel.close()
 
     def _run_tls_operation(self, operation: Callable[[], T]) -> T:
+        """Run a TLS operation, exchanging data over the channel until it completes."""
         try:
             while True:
                 try:
@@ -120,16 +121,16 @@ class TlsConnection:
                 except ssl.SSLWantReadError:
                     pass
                 finally:
-                    # After an error too: an alert tells the peer why.
+                    # Flush after an error too, so that the peer receives the TLS alert.
                     self._flush_outgoing()
                 self._receive_incoming()
         except TimeoutError:
-            seen, bastion = (
-                f"no answer within {format_timeout(self.deadline.timeout)}",
+            observed, bastion = (
+                f"no response within {format_timeout(self.deadline.timeout)}",
                 self._channel.connection,
             )
             raise ResponseTimeoutError(
-                bastion.build_unreachable_finding(seen) if bastion.is_unresponsive else seen
+                bastion.build_unreachable_finding(observed) if bastion.is_unresponsive else observed
             ) from None
         except ssl.SSLZeroReturnError:
             raise IncompleteResponseError from None
@@ -137,10 +138,12 @@ class TlsConnection:
             raise _convert_tls_error(error) from error
 
     def _flush_outgoing(self) -> None:
-        # If either side has closed, the next read tells which.
+        """Write the pending TLS records to the channel."""
+        # If either side has closed, the next read reports which one.
         self._channel.write_all(self._outgoing.read(), self.deadline)
 
     def _receive_incoming(self) -> None:
+        """Pass the channel's next bytes to the TLS layer, or raise if the channel has ended."""
         if data := self._channel.receive(self.deadline):
             self._incoming.write(data)
         elif self._channel.is_connection_lost:
@@ -165,7 +168,7 @@ class _RawReader(io.RawIOBase):
 
 
 def _convert_tls_error(error: ssl.SSLError) -> EndpointError | TransportError:
-    """What an error of TLS with the API says: of the API, or of our certificate."""
+    """Convert a TLS error into one that blames either the server or the client certificate."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return UntrustedCertificateError(
             "its certificate does not prove that it is this cluster's API "
@@ -174,4 +177,4 @@ def _convert_tls_error(error: ssl.SSLError) -> EndpointError | TransportError:
     reason = to_printable_line(error.reason or str(error)).replace("_", " ").lower()
     if "alert" in reason:
         return TransportError(f"it does not accept the admin certificate ({reason})")
-    return EndpointError(f"what answers there speaks no usable TLS ({reason})")
+    return EndpointError(f"the TLS connection failed ({reason})")

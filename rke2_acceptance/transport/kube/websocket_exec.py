@@ -1,7 +1,7 @@
-"""Running a program in a container: the API's exec over a WebSocket.
+"""Runs a command in a container through the API's exec endpoint, over a WebSocket.
 
-Standard output, standard error and the status come as channels of their own, as bytes. A status
-that never came is no exit code.
+Stdout, stderr and the status arrive as bytes on separate channels. A missing status is an error and
+is never treated as an exit code.
 """
 
 from __future__ import annotations
@@ -12,9 +12,13 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, cast
 from urllib.parse import quote, urlencode
 
-from websocket import ABNF, WebSocket, WebSocketException
-from websocket import WebSocketBadStatusException as BadStatus
-from websocket import WebSocketConnectionClosedException as Closed
+from websocket import (
+    ABNF,
+    WebSocket,
+    WebSocketBadStatusException,
+    WebSocketConnectionClosedException,
+    WebSocketException,
+)
 
 from rke2_acceptance.inventory.seconds import format_timeout
 from rke2_acceptance.queries.requests import ExecResult, HttpResponse
@@ -29,24 +33,24 @@ if TYPE_CHECKING:
 EXEC_SUBPROTOCOLS: Final = ("v5.channel.k8s.io", "v4.channel.k8s.io")
 _STDOUT_CHANNEL, _STDERR_CHANNEL, _STATUS_CHANNEL = b"\1", b"\2", b"\3"
 _CLOSE_TIMEOUT_SECONDS: Final = 2.0
-"""Seconds in which the server may still close after it has reported the program's end."""
+"""How long to wait for the server to close after it has sent the status."""
 
 _MISSING_STATUS_MESSAGES: Final = (
-    "how the program ended was not reported",
-    "it may have run: it is not started again",
+    "the command's exit status was not reported",
+    "it may have run, so it is not started again",
 )
 
-# What it logs is remote text as it came; what an operator needs is in the sentences of errors.
+# The library logs unescaped remote text. The error messages contain what an operator needs.
 logging.getLogger("websocket").setLevel(logging.CRITICAL + 1)
 
 
 @dataclass(slots=True)
 class ExecOutputBuffer:
-    """What is known of a program; `max_bytes` bytes of both streams together are kept.
+    """Collects a command's status and up to `max_bytes` bytes of stdout and stderr together.
 
     Attributes:
-        status: the API's last word as JSON; None as long as there is none.
-        dropped_bytes: bytes beyond the cap.
+        status: The API's final status as JSON; None until it arrives.
+        dropped_bytes: The number of bytes beyond the limit.
     """
 
     max_bytes: int
@@ -56,52 +60,57 @@ class ExecOutputBuffer:
     dropped_bytes: int = 0
 
     def add_message(self, message: bytes) -> None:
-        """One message of the server; those of other channels say nothing."""
+        """Add one WebSocket message to the output or the status, and ignore other channels."""
         channel, data = message[:1], message[1:]
         if channel == _STATUS_CHANNEL:
             self.status = (self.status or bytearray()) + data[: self.max_bytes]
         elif channel in (_STDOUT_CHANNEL, _STDERR_CHANNEL):
-            room = max(self.max_bytes - len(self.stdout) - len(self.stderr), 0)
+            remaining_bytes = max(self.max_bytes - len(self.stdout) - len(self.stderr), 0)
             stream = self.stdout if channel == _STDOUT_CHANNEL else self.stderr
-            stream += data[:room]
-            self.dropped_bytes += max(len(data) - room, 0)
+            stream += data[:remaining_bytes]
+            self.dropped_bytes += max(len(data) - remaining_bytes, 0)
 
     def to_result(self, request: KubeExec, stopwatch: Stopwatch) -> ExecResult | HttpResponse:
-        """How it ended, or the API's word on why it was not started."""
+        """Return the command's result, or the API's error response if it did not start."""
         if (rc := self.rc) is None:
-            said = bytes(self.status or b"")
-            code = json.loads(said).get("code")
+            body = bytes(self.status or b"")
+            code = json.loads(body).get("code")
             return HttpResponse(
-                request, code if isinstance(code, int) else 500, said, *stopwatch.read()
+                request, code if isinstance(code, int) else 500, body, *stopwatch.read()
             )
         stdout, stderr = bytes(self.stdout), bytes(self.stderr)
         return ExecResult(request, rc, stdout, stderr, *stopwatch.read(), self.dropped_bytes)
 
     @property
     def rc(self) -> int | None:
-        """The exit code that the status states, or `TransportError`; None if it was not started."""
+        """Return the exit code, or None if the command did not start.
+
+        Raises:
+            TransportError: The status cannot be parsed.
+        """
         try:
             return _parse_exit_code(json.loads(self.status or b""))
         except (ValueError, LookupError, TypeError, AttributeError, StopIteration, RecursionError):
-            seen = to_printable_line(bytes(self.status or b""))
-            raise TransportError("the program's exit status makes no sense", seen) from None
+            observed = to_printable_line(bytes(self.status or b""))
+            raise TransportError("the command's exit status cannot be parsed", observed) from None
 
 
 def _parse_exit_code(status: Any) -> int | None:
+    """Return the exit code in an exec `Status` object, or None if the command did not start."""
     if status["status"] == "Success":
         return 0
     if status.get("reason") != "NonZeroExitCode":
         return None
     causes = status["details"]["causes"]
-    code = next(each["message"] for each in causes if each["reason"] == "ExitCode")
+    code = next(cause["message"] for cause in causes if cause["reason"] == "ExitCode")
     if (rc := int(str(code))) > 0:
         return rc
     raise ValueError(code)
 
 
 def build_exec_path(request: KubeExec) -> str:
-    """Where the API runs it."""
-    query = [("command", each) for each in request.argv]
+    """Return the API path and query that run the command in its container."""
+    query = [("command", argument) for argument in request.argv]
     query += [("container", request.container), ("stdout", "true"), ("stderr", "true")]
     namespace, pod = quote(request.namespace, safe=""), quote(request.pod, safe="")
     return f"/api/v1/namespaces/{namespace}/pods/{pod}/exec?{urlencode(query)}"
@@ -110,7 +119,10 @@ def build_exec_path(request: KubeExec) -> str:
 def exec_in_pod(
     connection: TlsConnection, server: str, request: KubeExec, max_bytes: int
 ) -> ExecOutputBuffer | tuple[int, bytes]:
-    """Run it to its end; status and body if the API does not even begin."""
+    """Run the command to completion and return its output.
+
+    If the API rejects the WebSocket upgrade, return the HTTP status and body instead.
+    """
     deadline = connection.deadline
     socket = WebSocket(skip_utf8_validation=True)
     try:
@@ -121,41 +133,44 @@ def exec_in_pod(
             suppress_origin=True,
             redirect_limit=0,
         )
-    except BadStatus as answer:
-        return answer.status_code, bytes(answer.resp_body or b"")
+    except WebSocketBadStatusException as rejection:
+        return rejection.status_code, bytes(rejection.resp_body or b"")
     except (WebSocketException, OSError, ValueError) as error:
-        answered = cast("Any", socket.handshake_response)
-        if answered is not None and answered.status != 101:
-            return int(answered.status), b""
+        response = cast("Any", socket.handshake_response)
+        if response is not None and response.status != 101:
+            return int(response.status), b""
         raise EndpointError(
-            f"no exec over a WebSocket ({to_printable_line(str(error), 80)})"
+            f"the WebSocket handshake for exec failed ({to_printable_line(str(error), 80)})"
         ) from None
-    found = ExecOutputBuffer(max_bytes)
+    buffer = ExecOutputBuffer(max_bytes)
     try:
-        while _receive_frame(socket, connection, found):
+        while _receive_frame(socket, connection, buffer):
             pass
-    except (Closed, ResponseTimeoutError):
-        if found.status is None and deadline.expired:
-            seen = f"the program did not end within {format_timeout(deadline.timeout)}"
-            so_far = f"{len(found.stdout)} bytes on stdout, {len(found.stderr)} on stderr so far"
-            raise ResponseTimeoutError(seen, so_far) from None
+    except (WebSocketConnectionClosedException, ResponseTimeoutError):
+        if buffer.status is None and deadline.expired:
+            observed = f"the command timed out after {format_timeout(deadline.timeout)}"
+            progress = (
+                f"{len(buffer.stdout)} bytes on stdout, {len(buffer.stderr)} on stderr so far"
+            )
+            raise ResponseTimeoutError(observed, progress) from None
     except (WebSocketException, OSError, ValueError) as error:
         raise TransportError(*_MISSING_STATUS_MESSAGES, to_printable_line(str(error), 80)) from None
-    if found.status is None:
+    if buffer.status is None:
         raise TransportError(*_MISSING_STATUS_MESSAGES)
-    return found
+    return buffer
 
 
 def _receive_frame(socket: WebSocket, connection: TlsConnection, buffer: ExecOutputBuffer) -> bool:
+    """Read one WebSocket frame into the buffer, and return False if it is a close frame."""
     # A frame is held in memory as a whole.
     connection.remaining_bytes = buffer.max_bytes
     opcode, frame = socket.recv_data_frame(control_frame=True)
     if opcode == ABNF.OPCODE_CLOSE:
         return False
     if opcode in (ABNF.OPCODE_BINARY, ABNF.OPCODE_TEXT):
-        before = buffer.status
+        previous_status = buffer.status
         buffer.add_message(bytes(frame.data))
-        if before is None and buffer.status is not None:
+        if previous_status is None and buffer.status is not None:
             connection.deadline = Deadline(
                 min(connection.deadline.remaining, _CLOSE_TIMEOUT_SECONDS)
             )

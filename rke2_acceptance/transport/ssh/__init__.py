@@ -1,1 +1,1 @@
-"""One verified connection to the bastion, and the nodes' connections inside it."""
+"""One verified SSH connection to the bastion, and the node connections tunnelled in it."""

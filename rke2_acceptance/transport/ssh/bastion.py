@@ -1,4 +1,4 @@
-"""The cluster's hosts behind one connection to the bastion."""
+"""Reaches the cluster's hosts through one connection to the bastion."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import threading
 import time
 from typing import TYPE_CHECKING, TypeVar
 
+from rke2_acceptance.queries.findings import Diagnose
 from rke2_acceptance.transport.deadline import Deadline
 from rke2_acceptance.transport.errors import (
     ChannelRefusedError,
@@ -41,16 +42,16 @@ _MAX_SESSIONS = 8
 class BastionTransport:
     """Every host of a cluster, reached through one SSH connection to its bastion.
 
-    `prompt_passphrase` asks for the passphrase of the key file named in its prompt (None where nobody can
-    be asked); `register_secret` is told secrets that must be redacted wherever they appear.
+    `prompt_passphrase` shows a prompt and returns the key file's passphrase; it is None without a
+    terminal. `register_secret` is called with secrets that must be redacted wherever they appear.
 
-    Neither `~/.ssh/config` nor any other file of the operator's is read but the inventory's
-    known_hosts and key. Safe for threads.
+    Only the known_hosts file and the key that the inventory names are read; `~/.ssh/config` is not.
+    The class is thread-safe.
 
     Attributes:
-        connections: TCP connections made to the bastion so far.
-        interruptions: how often the commands at work were ended by `interrupt`.
-        show_progress: told what is being waited for; replace it to show it.
+        connections: The number of TCP connections made to the bastion so far.
+        interruptions: The number of times that running commands were interrupted.
+        show_progress: Called with a description of each wait. Replace it to display them.
     """
 
     def __init__(
@@ -70,15 +71,15 @@ class BastionTransport:
         self._known_hosts: KnownHosts | None = None
         self._slots = threading.Semaphore(limits.parallel_commands)
         self._lock = threading.Lock()
-        door = Peer(bastion.name, bastion.address, bastion.port, bastion.user)
+        bastion_peer = Peer(bastion.name, bastion.address, bastion.port, bastion.user)
         self._bastion = HostConnector(
-            door, self._connect, self._report_progress, limits.reconnect_backoff
+            bastion_peer, self._connect, self._report_progress, limits.reconnect_backoff
         )
         self._hosts = {bastion.name: HostRunner(self, self._bastion)}
-        peers = [Peer(each.name, str(each.address), 22, bastion.user) for each in cluster.nodes]
+        peers = [Peer(node.name, str(node.address), 22, bastion.user) for node in cluster.nodes]
         if gateway := cluster.gateway:
             peers.append(Peer(gateway.name, str(gateway.address), 22, bastion.user))
-        peers += [Peer(each.name, each.address, each.port, each.user) for each in cluster.proxmox]
+        peers += [Peer(host.name, host.address, host.port, host.user) for host in cluster.proxmox]
         for peer in peers:
             self._hosts[peer.name] = HostRunner(
                 self, HostConnector(peer, self._connect, do_nothing), self._bastion
@@ -86,42 +87,42 @@ class BastionTransport:
         self.host_names = list(self._hosts)
 
     def get_host(self, name: str) -> HostRunner:
-        """The host of that inventory name; `KeyError` for any other."""
+        """Return the runner for the host with that inventory name, or raise `KeyError`."""
         return self._hosts[name]
 
     def load_credentials(self) -> None:
-        """Find the keys now: the one place where the operator may be asked something.
+        """Load the SSH keys now. This is the only step that may prompt the operator.
 
-        Call it in the main thread, where Ctrl-C at a prompt works. What goes wrong is said again
-        by every command.
+        Call it in the main thread, where Ctrl-C works at a prompt. A failure is not raised here,
+        because every command reports it.
         """
         with contextlib.suppress(TransportError):
             self._credentials.get_identities()
 
     def open_tunnel(self, address: str, port: int, timeout: float) -> Channel:
-        """A TCP stream from the bastion; `ChannelRefusedError` if it cannot connect there."""
+        """Open a TCP stream from the bastion to the address, or raise `ChannelRefusedError`."""
         return self._open_stream(address, port, Deadline(timeout))
 
     def round_trip(self, timeout: float) -> None:
-        """Have the bastion answer something that costs it nothing and leaves no trace there."""
+        """Exchange one SSH keepalive with the bastion, which is cheap and is not logged there."""
         deadline = Deadline(timeout)
         self._call_with_reconnect(deadline, lambda connection: connection.round_trip(deadline))
 
     def allow_reconnect(self, host_names: set[str] | None = None) -> None:
-        """Let hosts that failed be tried again (these, or all), never sooner than the back-off."""
+        """Allow new connection attempts to these hosts, or to all. The backoff still applies."""
         for name, host in self._hosts.items():
             if host_names is None or name in host_names or host.connector is self._bastion:
                 host.connector.allow_reconnect()
 
     def interrupt(self) -> None:
-        """End the commands that run and drop those that wait; keep the connections."""
+        """End the running commands and cancel the queued ones, but keep the connections."""
         self.interruptions += 1
         for host in self._hosts.values():
             if connection := host.connector.current_connection:
                 connection.close_sessions()
 
     def close(self) -> None:
-        """End every connection."""
+        """Close every connection."""
         for host in reversed(self._hosts.values()):
             host.connector.close()
 
@@ -129,12 +130,12 @@ class BastionTransport:
     def acquire_command_slot(
         self, sessions: threading.Semaphore, deadline: Deadline, interruptions: int
     ) -> Iterator[None]:
-        """Hold one of the places for commands on the wire; waiting for it costs no budget."""
-        queued = time.monotonic()
+        """Hold one of the slots for concurrent commands, extending the deadline by the wait."""
+        queued_at = time.monotonic()
         with sessions, self._slots:
             if self.interruptions != interruptions:
-                raise TransportError("not asked: the run was interrupted")
-            deadline.extend(time.monotonic() - queued)
+                raise TransportError("not sent: the run was interrupted")
+            deadline.extend(time.monotonic() - queued_at)
             yield
 
     def _report_progress(self, text: str) -> None:
@@ -142,22 +143,23 @@ class BastionTransport:
 
     def _open_stream(self, address: str, port: int, deadline: Deadline) -> Channel:
         return self._call_with_reconnect(
-            deadline, lambda way: way.open_stream(address, port, deadline)
+            deadline, lambda connection: connection.open_stream(address, port, deadline)
         )
 
     def _call_with_reconnect(
         self, deadline: Deadline, operation: Callable[[SshConnection], T]
     ) -> T:
-        """What the bastion's connection gives; of a new one, if it turns out to be lost."""
+        """Call `operation` with the bastion's connection, and retry once if that was lost."""
         connection = self._bastion.get_connection(deadline)
         with contextlib.suppress(ConnectionLostError):
             return operation(connection)
         return operation(self._bastion.get_connection(deadline))
 
     def _connect(self, peer: Peer) -> SshConnection:
+        """Open a verified and authenticated SSH connection to the bastion or a host behind it."""
         deadline = Deadline(self.cluster.limits.connect)
         with self._lock:
-            known = self._known_hosts = self._known_hosts or KnownHosts(
+            known_hosts = self._known_hosts = self._known_hosts or KnownHosts(
                 self.cluster.bastion.known_hosts
             )
         identities = self._credentials.get_identities()
@@ -165,18 +167,20 @@ class BastionTransport:
             peer, deadline
         )
         return establish_connection(
-            stream, peer, known_hosts=known, identities=identities, deadline=deadline
+            stream, peer, known_hosts=known_hosts, identities=identities, deadline=deadline
         )
 
     def _open_socket(self, peer: Peer, deadline: Deadline) -> socket.socket:
         try:
             stream = socket.create_connection((peer.address, peer.port), deadline.timeout)
         except socket.gaierror as error:
-            seen = f"the name {peer.address} does not resolve ({error.strerror})"
-            raise TransportError(seen, hint="check bastion.address in the inventory") from None
+            observed = f"the name {peer.address} does not resolve ({error.strerror})"
+            raise TransportError(
+                observed, hint=Diagnose("check bastion.address in the inventory")
+            ) from None
         except TimeoutError:
             raise ConnectFailedError(
-                peer.build_connect_finding(f"waited {deadline.timeout:g} s")
+                peer.build_connect_finding(f"timed out after {deadline.timeout:g} s")
             ) from None
         except OSError as error:
             raise ConnectFailedError(peer.build_connect_finding(str(error.strerror))) from None
@@ -194,12 +198,12 @@ class BastionTransport:
             if error.finding.cause:
                 raise
             raise ResponseTimeoutError(
-                peer.build_connect_finding(f"waited {deadline.timeout:g} s")
+                peer.build_connect_finding(f"timed out after {deadline.timeout:g} s")
             ) from None
 
 
 class HostRunner:
-    """One host: runs commands on its connection."""
+    """Runs commands on one host."""
 
     def __init__(
         self, bastion: BastionTransport, connector: HostConnector, via: HostConnector | None = None
@@ -213,38 +217,42 @@ class HostRunner:
         interruptions: int | None = None,
         on_stdout: Callable[[bytes], None] = do_nothing,
     ) -> CommandResult:
-        """Send the command and collect its answer within its limit; else `TransportError`.
+        """Run the command and return its result, or raise `TransportError`.
 
-        `interruptions` is the bastion's count when the command was thought of: if it was
-        interrupted since, nothing is sent. `on_stdout` is told its stdout as it comes.
+        `interruptions` is the bastion's count at the time the command was queued; if it has
+        changed, the command is not sent. `on_stdout` is called with stdout as it arrives.
 
-        A command that may have started is never sent again; one that certainly was not, because
-        the connection turned out to be dead when its session was opened, is sent on a new one.
+        A command that may have started is never sent again. If the connection turns out to be dead
+        when the session is opened, the command cannot have started, so it is sent on a new
+        connection.
         """
         deadline = Deadline(request.limit)
         if interruptions is None:
             interruptions = self._bastion.interruptions
-        for last in (False, True):
+        for is_last_attempt in (False, True):
             connection = self._get_connection(deadline)
             with self._bastion.acquire_command_slot(self._sessions, deadline, interruptions):
                 try:
                     session = connection.open_session(deadline)
                 except ConnectionLostError:
-                    if last:
+                    if is_last_attempt:
                         raise
                     continue
-                cap = self._bastion.cluster.limits.read_cap_bytes
-                return CommandExecution(session, request, deadline, cap, on_stdout).run()
+                max_bytes = self._bastion.cluster.limits.read_cap_bytes
+                return CommandExecution(session, request, deadline, max_bytes, on_stdout).run()
         raise AssertionError
 
     def open_transfer_session(self, deadline: Deadline) -> Channel:
-        """A session for one long transfer, beside the commands': sshd's limit leaves room."""
+        """Open a session for a long transfer without taking a command slot.
+
+        sshd's session limit leaves room for it.
+        """
         with contextlib.suppress(ConnectionLostError):
             return self._get_connection(deadline).open_session(deadline)
         return self._get_connection(deadline).open_session(deadline)
 
     def _get_connection(self, deadline: Deadline) -> SshConnection:
         if self._via is not None:
-            # Asked first, so that its back-off is not taken for the node's silence.
+            # Connect to the bastion first, so that its backoff is not mistaken for a node timeout.
             self._via.get_connection(deadline)
         return self.connector.get_connection(deadline)

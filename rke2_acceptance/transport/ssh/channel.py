@@ -1,7 +1,7 @@
-"""A channel that tells how it ended, which paramiko's own does not.
+"""An SSH channel that records how it ended, which paramiko's does not.
 
-paramiko turns "ended by a signal", "closed without a status" and "the connection died" into the
-same exit status -1. Here the messages that tell them apart are noted as they arrive.
+paramiko reports exit status -1 for a command killed by a signal, a channel closed without a status,
+and a lost connection. This channel records the messages that distinguish them.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 import threading
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 import paramiko
 from paramiko.common import cMSG_CHANNEL_CLOSE, cMSG_CHANNEL_REQUEST
@@ -19,39 +19,69 @@ from rke2_acceptance.inventory.preamble import COMMAND_PREAMBLE, OUTPUT_START_MA
 from rke2_acceptance.transport.errors import TransportError
 
 if TYPE_CHECKING:
+    from rke2_acceptance.queries.findings import Finding
     from rke2_acceptance.transport.deadline import Deadline
-    from rke2_acceptance.transport.ssh.connection import SshConnection
+    from rke2_acceptance.transport.errors import ConnectionLostError
+    from rke2_acceptance.transport.ssh.peer import Peer
 
 WINDOW_AND_PACKET_BYTES = (2 * 1024 * 1024, 32 * 1024)
-"""Bytes that the peer may send ahead, and in one packet."""
+"""The SSH window size and the maximum packet size that the peer may use."""
 _READ_CHUNK_BYTES = 64 * 1024
 LOGIN_NOISE_WARNING: Final = (
-    "the login shell prints text before each answer (see ~/.bashrc); it is left out"
+    "the login shell prints text before each command (see ~/.bashrc); it is ignored"
 )
 _MAX_NOISE_BYTES: Final = 64 * 1024
 
 
 def build_ssh_message(kind: bytes, *fields: str | int) -> Message:
-    """An SSH message of strings, booleans and 32-bit numbers."""
+    """Return an SSH message of the given type with string, boolean and 32-bit fields."""
     message = Message().add_byte(kind)
-    for each in fields:
-        # paramiko's `add` has an encoding of its own for large numbers.
-        if type(each) is int:
-            message.add_int(each)
+    for value in fields:
+        # paramiko's `add` uses a different encoding for large numbers.
+        if type(value) is int:
+            message.add_int(value)
         else:
-            message.add(each)
+            message.add(value)
     return message
 
 
-class _SendGuard:
-    """The connection as one channel sees it: after its close it sends nothing more.
+class ParentConnection(Protocol):
+    """The part of `SshConnection` that a channel and its users need."""
 
-    paramiko decides what to send under a lock and sends it without one, so that an end-of-stream
-    or a window update can follow a close sent by another thread. sshd ends the whole connection
-    over that.
+    peer: Peer
+
+    @property
+    def close_reason(self) -> str:
+        """Return why the connection ended."""
+
+    @property
+    def is_unresponsive(self) -> bool:
+        """Return whether the connection has ended or a keepalive reply is overdue."""
+
+    def send(self, message: Message) -> None:
+        """Send one message, or raise `ConnectionLostError`."""
+
+    def probe_peer(self) -> bool:
+        """Return whether the peer is alive."""
+
+    def close_if_unresponsive(self, since: float) -> None:
+        """Close the connection if the peer has stopped responding."""
+
+    def build_lost_error(self) -> ConnectionLostError:
+        """Return an error that says how the connection ended."""
+
+    def build_unreachable_finding(self, observed: str) -> Finding:
+        """Return a finding that names the host that is unreachable."""
+
+
+class _SendGuard:
+    """Wraps the connection for one channel, and drops messages sent after the channel's close.
+
+    paramiko decides what to send under a lock but sends it without one, so an EOF or a window
+    update can follow a close sent by another thread. sshd then drops the whole connection.
     """
 
-    def __init__(self, connection: SshConnection) -> None:
+    def __init__(self, connection: ParentConnection) -> None:
         self._connection = connection
         self._send_lock = threading.RLock()
         self._closed = False
@@ -68,30 +98,30 @@ class _SendGuard:
 
 
 class _ActivityEvent(threading.Event):
-    """Rung when anything happens on a channel.
+    """An event that is set when anything happens on a channel.
 
-    Both stream buffers ring the same bell and clear it when they run dry; only `reset` may clear
-    it, or news on one stream would be lost while the other is read.
+    Both stream buffers share this event and try to clear it when they become empty. Only `reset`
+    may clear it; otherwise reading one stream could hide new data on the other.
     """
 
     def clear(self) -> None:
-        """Do nothing: see the class."""
+        """Do nothing, so that the stream buffers cannot clear the event."""
 
     def reset(self) -> None:
-        """Silence the bell before looking at the streams."""
+        """Clear the event. Call this before reading the streams."""
         super().clear()
 
 
 class Channel(paramiko.Channel):
-    """One session or one forwarded TCP stream.
+    """One command session or one forwarded TCP stream.
 
     Attributes:
         kind: `session` for commands, `direct-tcpip` for streams.
-        activity: rung on data, end of stream, exit and close.
-        denied: the server refused the request to run a command.
-        closed_by_peer: the server closed the channel (a dying connection does not set it).
-        orphaned: its connection ended under it.
-        exit_signal: name of the signal that ended the command, without `SIG`.
+        activity: Set on data, EOF, exit and close.
+        denied: Whether the server refused to run the command.
+        closed_by_peer: Whether the server closed the channel. A lost connection does not set it.
+        orphaned: Whether the connection ended while the channel was open.
+        exit_signal: The name of the signal that killed the command, without `SIG`.
     """
 
     if TYPE_CHECKING:
@@ -102,7 +132,7 @@ class Channel(paramiko.Channel):
         def _handle_close(self, message: Message) -> None: ...
         def _request_failed(self, message: Message) -> None: ...
 
-    def __init__(self, connection: SshConnection, number: int, kind: str) -> None:
+    def __init__(self, connection: ParentConnection, number: int, kind: str) -> None:
         super().__init__(number)
         self.connection, self.kind, self._send_guard = connection, kind, _SendGuard(connection)
         self._set_transport(self._send_guard)
@@ -115,7 +145,7 @@ class Channel(paramiko.Channel):
         self.exit_signal: str | None = None
 
     def on_request(self, message: Message) -> None:
-        """Note an exit signal, and wake the reader: an exit status may be the last news."""
+        """Record an exit signal or status, and wake the reader, as nothing else may follow."""
         if message.get_text() == "exit-signal":
             message.get_boolean()
             self.exit_signal = message.get_text()
@@ -127,46 +157,50 @@ class Channel(paramiko.Channel):
         self.activity.set()
 
     def on_peer_close(self, message: Message) -> None:
-        """Note that the other end closed the channel in an orderly way."""
+        """Record that the peer closed the channel in an orderly way."""
         self.closed_by_peer = True
         self._handle_close(message)
         self.activity.set()
 
     def on_request_denied(self, message: Message) -> None:
-        """Note that the command was not accepted."""
+        """Record that the server refused to run the command."""
         self.denied = True
         self._request_failed(message)
         self.activity.set()
 
     @property
     def is_finished(self) -> bool:
-        """Whether the command's answer is complete: both streams at their end, exit known."""
+        """Return whether the peer closed the channel, or sent both EOF and the exit status."""
         return self.closed_by_peer or bool(self.eof_received and self.status_event.is_set())
 
     def start_command(self, command: str, *, keep_stdin_open: bool = False) -> None:
-        """Ask for `command`, without waiting; unless it is `keep_stdin_open`, its stdin is empty."""
+        """Start the command without waiting. Its stdin is empty unless `keep_stdin_open` is set."""
         self._send_channel_request("exec", COMMAND_PREAMBLE + command, want_reply=True)
         if not keep_stdin_open:
             self.shutdown_write()
 
     def write_all(self, data: bytes, deadline: Deadline) -> bool:
-        """Give it input; False if it ended or was lost meanwhile, `TimeoutError` if it is slow."""
-        given = 0
-        while given < len(data):
+        """Send all the data, and return False if the channel closed or was lost first.
+
+        Raises:
+            TimeoutError: The peer did not accept the data before the deadline.
+        """
+        offset = 0
+        while offset < len(data):
             self.settimeout(max(deadline.remaining, 0.001))
             try:
-                taken = self.send(data[given : given + _READ_CHUNK_BYTES])
+                sent_bytes = self.send(data[offset : offset + _READ_CHUNK_BYTES])
             except TimeoutError:
                 raise
             except (OSError, TransportError):
                 return False
-            if not taken:
+            if not sent_bytes:
                 return False
-            given += taken
+            offset += sent_bytes
         return True
 
     def terminate(self) -> None:
-        """Ask the server to end the command, and close: all that SSH can do for a runaway."""
+        """Send SIGTERM to the command and close the channel, which is all that SSH can do."""
         with contextlib.suppress(TransportError):
             self._send_channel_request("signal", "TERM", want_reply=False)
         self.close()
@@ -178,40 +212,44 @@ class Channel(paramiko.Channel):
         self._send_guard._send_user_message(message)
 
     def close(self) -> None:
-        """Close. A connection that is already gone needs no farewell.
+        """Close the channel, ignoring a connection that is already lost.
 
-        paramiko closes the channel under a dying connection from that connection's own thread,
-        which must survive to wake those who wait.
+        paramiko closes the channels of a dying connection from that connection's own thread, which
+        must survive to wake the waiting threads.
         """
         with contextlib.suppress(TransportError):
             super().close()
 
     def receive(self, deadline: Deadline) -> bytes:
-        """The next bytes of a forwarded stream, `b""` at its end; else `TimeoutError`."""
+        """Return the stream's next bytes, or `b""` at its end, or raise `TimeoutError`."""
         self.settimeout(max(deadline.remaining, 0.001))
         return self.recv(_READ_CHUNK_BYTES)
 
     @property
     def is_connection_lost(self) -> bool:
-        """Whether the channel ended because its connection did."""
+        """Return whether the channel ended because its connection was lost."""
         return self.closed and not self.closed_by_peer and not self.eof_received
 
     def _unlink(self) -> None:
+        """Record that the connection ended while this channel was open."""
         self.orphaned = True
         super()._unlink()  # type: ignore[misc]
 
 
 @dataclass(slots=True)
 class LoginNoiseFilter:
-    """Of one stream. If it is never `marker_found`, the command was not begun, and `text` says why."""
+    """Removes from one stream the text that the login shell prints before the start marker.
+
+    If `marker_found` stays false, the command never started, and `text` says why.
+    """
 
     text: bytes = b""
     marker_found: bool = False
 
     def strip_noise(self, data: bytes) -> bytes:
-        """What of the stream's next bytes is the answer."""
+        """Return the part of the stream's next bytes that is the command's own output."""
         if self.marker_found:
             return data
-        noise, marker, answer = (self.text + data).partition(OUTPUT_START_MARKER)
+        noise, marker, output = (self.text + data).partition(OUTPUT_START_MARKER)
         self.text, self.marker_found = noise[-_MAX_NOISE_BYTES:], bool(marker)
-        return answer
+        return output

@@ -1,8 +1,8 @@
-"""One SSH connection whose every wait has a limit.
+"""An SSH connection on which every wait has a timeout.
 
-Stands on a few internals of paramiko 5 (declared under `TYPE_CHECKING` below and pinned by a
-selftest): its public calls wait for up to an hour, and one shared slot for the last error mixes
-up the reasons of channels that are opened at the same time.
+This module relies on a few internals of paramiko 5, which are declared under `TYPE_CHECKING` and
+pinned by a selftest. paramiko's public calls wait for up to an hour, and its single slot for the
+last error mixes up the failures of channels that are opened concurrently.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from paramiko.common import (
 from paramiko.message import Message
 
 from rke2_acceptance.inventory.seconds import format_timeout
+from rke2_acceptance.queries.findings import Diagnose
 from rke2_acceptance.transport.deadline import Deadline
 from rke2_acceptance.transport.errors import (
     ChannelRefusedError,
@@ -50,8 +51,8 @@ _WAIT_SLICE_SECONDS = 0.1
 _SESSION_RETRY_SECONDS = 1.0
 _SESSION_RETRY_DELAY_SECONDS = 0.02
 
-# paramiko logs remote text as it came, with tracebacks; what an operator needs is in the sentences
-# of LinkError, escaped.
+# paramiko logs unescaped remote text, with tracebacks. The messages of TransportError already
+# contain what an operator needs, escaped.
 logging.getLogger("paramiko").setLevel(logging.CRITICAL + 1)
 
 
@@ -74,7 +75,7 @@ class SshConnection(KeepaliveTransport):
     def __init__(
         self, stream: socket.socket | Channel, peer: Peer, keepalive_timeout: float
     ) -> None:
-        """Wrap `stream`. A peer that says nothing for `keepalive_timeout` seconds when asked is gone."""
+        """Wrap `stream`. The peer counts as dead after `keepalive_timeout` seconds of silence."""
         super().__init__(stream, keepalive_timeout)
         self.peer = peer
         self.disconnect_message = ""
@@ -83,49 +84,54 @@ class SshConnection(KeepaliveTransport):
 
     @property
     def close_reason(self) -> str:
-        """Why the connection ended, as far as it is known."""
+        """Return why the connection ended, as far as that is known."""
         error = self.saved_exception
         if self.disconnect_message:
-            return f"it said {self.disconnect_message!r}"
+            return f"the server said {self.disconnect_message!r}"
         if error is None or isinstance(error, EOFError):
             return "the other end closed it"
         cause = str(error).removeprefix("Error reading SSH protocol banner")
         return to_printable_line(cause) or "the other end closed it"
 
     def send(self, message: Message) -> None:
-        """Send one message; `ConnectionLostError` if the connection is gone."""
+        """Send one message, or raise `ConnectionLostError` if the connection has ended."""
         try:
             self._send_user_message(message)
         except SEND_ERRORS:
             raise self.build_lost_error() from None
-        # paramiko drops messages to a dead peer without a word; whoever is alive here is woken
-        # if the connection dies later.
+        # paramiko silently drops messages to a dead peer. If the connection is still active here
+        # and dies later, waiting threads are woken.
         if not self.is_active():
             raise self.build_lost_error()
 
     def build_lost_error(self) -> ConnectionLostError:
-        """The error that says how the connection ended."""
-        seen = f"{self.peer.name}: the connection was lost ({self.close_reason})"
-        return ConnectionLostError(self.build_unreachable_finding(seen))
+        """Return a `ConnectionLostError` that says how the connection ended."""
+        observed = f"{self.peer.name}: the connection was lost ({self.close_reason})"
+        return ConnectionLostError(self.build_unreachable_finding(observed))
 
     def build_unreachable_finding(self, observed: str) -> Finding:
-        """The finding of an answer that did not come: the bastion's, if that is what failed."""
-        way = self.sock
-        if isinstance(way, Channel) and (way.orphaned or not way.connection.probe_peer()):
-            return way.connection.peer.build_no_response_finding(observed)
+        """Return a finding that blames the bastion if it is unreachable, or else the peer."""
+        stream = self.sock
+        if isinstance(stream, Channel) and (stream.orphaned or not stream.connection.probe_peer()):
+            return stream.connection.peer.build_no_response_finding(observed)
         return self.peer.build_no_response_finding(observed)
 
     @property
     def preferred_keys(self) -> Sequence[str]:
-        """A host shows its certificate only if that is asked for before its plain key."""
-        known = super().preferred_keys
-        return sorted(known, key=lambda each: ("-cert-" in each) != self.certificates_first)
+        """Return the host key algorithms, with certificates first if `certificates_first` is set.
+
+        A host presents its certificate only if the client prefers that to the plain key.
+        """
+        algorithms = super().preferred_keys
+        return sorted(
+            algorithms, key=lambda algorithm: ("-cert-" in algorithm) != self.certificates_first
+        )
 
     def offer_key(self, key: paramiko.PKey, response_event: threading.Event) -> None:
-        """Offer one key; `response_event` is set when the server has accepted or refused it.
+        """Offer one key, and set `response_event` when the server accepts or rejects it.
 
-        paramiko asks for the authentication service again with each key; servers may hang up on
-        that, and it costs a round trip.
+        paramiko would request the authentication service again for each key, which costs a round
+        trip and makes some servers disconnect.
         """
         handler = self.auth_handler
         if handler is None:
@@ -138,45 +144,54 @@ class SshConnection(KeepaliveTransport):
         handler._parse_service_accept(accepted)  # type: ignore[attr-defined]
 
     def open_session(self, deadline: Deadline) -> Channel:  # type: ignore[override]
-        """A channel for one command.
+        """Open a channel for one command, retrying briefly if the server refuses.
 
-        sshd counts a session until it has cleared it away, which may be after the next one is
-        asked for: a refusal is not taken at its word at once.
+        sshd counts a closed session until it has cleaned it up, which may happen after the next one
+        is requested.
         """
-        crowded = Deadline(min(_SESSION_RETRY_SECONDS, deadline.remaining))
+        retry_deadline = Deadline(min(_SESSION_RETRY_SECONDS, deadline.remaining))
         while True:
             try:
                 return self._open_with_deadline("session", deadline)
             except ChannelRefusedError as refusal:
-                if crowded.expired:
-                    seen = f"{self.peer.name} opens no session ({refusal})"
-                    raise TransportError(seen, hint="see its sshd log and MaxSessions") from None
+                if retry_deadline.expired:
+                    observed = f"{self.peer.name} refused to open an SSH session ({refusal})"
+                    raise TransportError(
+                        observed, hint=Diagnose("see its sshd log and MaxSessions")
+                    ) from None
             time.sleep(_SESSION_RETRY_DELAY_SECONDS)
 
     def open_stream(self, address: str, port: int, deadline: Deadline) -> Channel:
-        """A TCP stream that the peer opens to `address`; `ChannelRefusedError` if it cannot."""
+        """Open a TCP stream from the peer to the address, or raise `ChannelRefusedError`."""
         return self._open_with_deadline("direct-tcpip", deadline, (address, port))
 
     def round_trip(self, deadline: Deadline) -> None:
-        """Wait for a sign of life that is asked for now; else `ResponseTimeoutError` or `ConnectionLostError`."""
-        asked = time.monotonic()
+        """Send a keepalive and wait for the reply.
+
+        Raises:
+            ResponseTimeoutError: No reply arrived before the deadline.
+            ConnectionLostError: The connection ended.
+        """
+        sent_at = time.monotonic()
         try:
-            sign = self.send_keepalive()
+            reply = self.send_keepalive()
         except SEND_ERRORS:
             raise self.build_lost_error() from None
-        while not sign.wait(min(_WAIT_SLICE_SECONDS, deadline.remaining)):
+        while not reply.wait(min(_WAIT_SLICE_SECONDS, deadline.remaining)):
             if not self.is_active():
                 raise self.build_lost_error()
             if deadline.expired:
-                self.close_if_unresponsive(asked)
+                self.close_if_unresponsive(sent_at)
                 raise ResponseTimeoutError(
-                    f"{self.peer.name}: no sign of life within {format_timeout(deadline.timeout)}"
+                    f"{self.peer.name}: no keepalive reply within "
+                    f"{format_timeout(deadline.timeout)}"
                 )
 
     def _open_with_deadline(
         self, kind: str, deadline: Deadline, target: tuple[str, int] | None = None
     ) -> Channel:
-        asked = time.monotonic()
+        """Open a channel of the given kind, and raise if it is refused or times out."""
+        sent_at = time.monotonic()
         opened = threading.Event()
         with self.lock:
             number = self._next_channel()
@@ -184,58 +199,64 @@ class SshConnection(KeepaliveTransport):
             self._channels.put(number, channel)
             self.channel_events[number] = opened
             self.channels_seen[number] = True
-        ends = (*target, "127.0.0.1", 0) if target else ()
+        endpoints = (*target, "127.0.0.1", 0) if target else ()
         self.send(
-            build_ssh_message(cMSG_CHANNEL_OPEN, kind, number, *WINDOW_AND_PACKET_BYTES, *ends)
+            build_ssh_message(cMSG_CHANNEL_OPEN, kind, number, *WINDOW_AND_PACKET_BYTES, *endpoints)
         )
         opened.wait(deadline.remaining)
         with self.lock:
-            answered = opened.is_set()
-            if not answered:
+            responded = opened.is_set()
+            if not responded:
                 self._abandoned_channels[number] = channel
         code, reason = self._open_failures.pop(number, (0, ""))
-        what = f"the connection to {target[0]} port {target[1]}" if target else "a session"
+        description = f"the connection to {target[0]} port {target[1]}" if target else "a session"
         if code == _SSH_OPEN_CONNECT_FAILED:
             raise ChannelRefusedError(reason)
         if reason:
-            raise TransportError(f"{self.peer.name} refuses {what} ({reason})")
+            raise TransportError(f"{self.peer.name} refused {description} ({reason})")
         if not self.is_active():
             raise self.build_lost_error()
-        if not answered:
-            self.close_if_unresponsive(asked)
-            seen = f"{self.peer.name} did not open {what} within {format_timeout(deadline.timeout)}"
-            # A stream also waits for its far end, which the caller knows by name.
+        if not responded:
+            self.close_if_unresponsive(sent_at)
+            observed = (
+                f"{self.peer.name} did not open {description} within "
+                f"{format_timeout(deadline.timeout)}"
+            )
+            # A stream may have timed out because of its destination, which the caller can name.
             raise ResponseTimeoutError(
-                seen
+                observed
                 if target and not self.is_unresponsive
-                else self.build_unreachable_finding(seen)
+                else self.build_unreachable_finding(observed)
             )
         return channel
 
     def close_if_unresponsive(self, since: float) -> None:
-        """End the connection if nothing at all was heard on it since then: the peer is gone.
+        """Close the connection if nothing has been received since the monotonic time `since`.
 
-        A wait shorter than the patience with the peer proves nothing and ends nothing.
+        A silence shorter than `keepalive_timeout` proves nothing, so the connection then stays
+        open.
         """
         now = time.monotonic()
         if self.last_received_at < min(since, now - self.keepalive_timeout) and self.is_active():
-            self.saved_exception = TimeoutError("it fell silent")
+            self.saved_exception = TimeoutError("it stopped responding")
             self.close()
 
     def close_sessions(self) -> None:
-        """End whatever runs on this connection, and keep the connection."""
+        """Close all command sessions, and keep the connection open."""
         for channel in self._channels.values():
             if channel.kind == "session":
                 channel.close()
 
     def _parse_channel_open_success(self, message: Message) -> None:
+        """Handle an opened channel, and close it if its caller has already timed out."""
         super()._parse_channel_open_success(message)  # type: ignore[misc]
         message.rewind()
-        late = self._abandoned_channels.pop(message.get_int(), None)
-        if late is not None:
-            late.close()
+        abandoned = self._abandoned_channels.pop(message.get_int(), None)
+        if abandoned is not None:
+            abandoned.close()
 
     def _parse_channel_open_failure(self, message: Message) -> None:
+        """Record why the server refused a channel, for the thread that waits for it."""
         number, code, reason = message.get_int(), message.get_int(), message.get_text()
         self._open_failures[number] = code, to_printable_line(reason) or f"code {code}"
         message.rewind()
@@ -244,5 +265,6 @@ class SshConnection(KeepaliveTransport):
             self._open_failures.pop(number, None)
 
     def _parse_disconnect(self, message: Message) -> None:
+        """Record the server's disconnect message."""
         message.get_int()
         self.disconnect_message = to_printable_line(message.get_text())

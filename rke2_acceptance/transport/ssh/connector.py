@@ -1,4 +1,4 @@
-"""One host's connection: made when first needed, remembered when it fails, renewed once."""
+"""Manages one host's connection: connects on first use, caches failures, reconnects once."""
 
 from __future__ import annotations
 
@@ -30,15 +30,15 @@ _NEVER = float("-inf")
 
 
 class HostConnector:
-    """The one connection to a host, shared by all threads.
+    """The single connection to a host, shared by all threads.
 
-    `show_progress` is told what is being waited for. Without a `backoff`, as for a node, a first attempt
-    that failed at the door is not repeated by itself.
+    At most two attempts are made per batch (see `allow_reconnect`): the first, and one more if that
+    failed before the key exchange ended or an established connection was lost. Attempts are at
+    least `backoff` seconds apart, because a rate limiter blocks rapid retries for longer. Without a
+    `backoff`, as for a node, a failed first attempt is not retried automatically. A rejected host
+    key or rejected credentials are never retried.
 
-    At most two attempts are made per batch (see `allow_reconnect`): the first, and one more after the first
-    failed at the door or an established connection was lost. Between two attempts at least
-    `backoff` seconds pass, because a rate limit answers a storm with a longer silence. What is
-    refused for good (host key, credentials) is never tried again.
+    `show_progress` is called with a description of each wait.
     """
 
     def __init__(
@@ -48,12 +48,8 @@ class HostConnector:
         show_progress: Callable[[str], object],
         backoff: float | None = None,
     ) -> None:
-        self.peer, self._dial, self._show_progress, self._backoff = (
-            peer,
-            dial,
-            show_progress,
-            backoff,
-        )
+        self.peer, self._dial = peer, dial
+        self._show_progress, self._backoff = show_progress, backoff
         self._lock = threading.Lock()
         self._attempt: Future[SshConnection] | None = None
         self.current_connection: SshConnection | None = None
@@ -64,9 +60,10 @@ class HostConnector:
         self._closed = threading.Event()
 
     def get_connection(self, deadline: Deadline) -> SshConnection:
-        """The live connection, made now if there is none; a known `TransportError` is raised at once.
+        """Return the live connection, connecting if necessary, or raise `TransportError`.
 
-        Connecting goes on in the background when `deadline` passes, for whoever asks next.
+        A cached failure is raised at once. If the deadline passes, the attempt continues in the
+        background for the next caller.
         """
         with self._lock:
             if self.current_connection is not None:
@@ -75,25 +72,27 @@ class HostConnector:
                 lost, self.current_connection = self.current_connection.build_lost_error(), None
                 self._last_error_message = lost.finding.observed
                 if self._remaining_attempts <= 0:
-                    self._failure = TransportError(lost.finding, "it was already renewed once")
+                    self._failure = TransportError(lost.finding, "already reconnected once")
             if self._failure is not None:
                 raise self._failure.copy()
             if (attempt := self._attempt) is None:
                 attempt = self._attempt = Future()
-                # Not an executor: its threads are waited for when the interpreter exits.
+                # An executor is avoided because its threads would block the interpreter's exit.
                 threading.Thread(target=self._connect, args=(attempt,), daemon=True).start()
         try:
             return attempt.result(deadline.remaining)
         except TimeoutError:
-            before = self._last_error_message and f"before that: {self._last_error_message}"
+            previous_error = self._last_error_message and f"before that: {self._last_error_message}"
             raise TransportError(
-                self.peer.build_connect_finding(f"waited {deadline.timeout:g} s", before)
+                self.peer.build_connect_finding(
+                    f"timed out after {deadline.timeout:g} s", previous_error
+                )
             ) from None
         except TransportError as error:
             raise error.copy() from None
 
     def allow_reconnect(self) -> None:
-        """Allow new attempts for a new batch; they still wait for the back-off."""
+        """Allow new connection attempts for a new batch. The backoff still applies."""
         with self._lock:
             if isinstance(self._failure, AuthenticationError) or self._closed.is_set():
                 return
@@ -101,7 +100,7 @@ class HostConnector:
             self._remaining_attempts = _MAX_ATTEMPTS if self._last_attempt_at == _NEVER else 1
 
     def close(self) -> None:
-        """End the connection for good."""
+        """Close the connection permanently."""
         self._closed.set()
         with self._lock:
             self._failure = TransportError(
@@ -112,15 +111,16 @@ class HostConnector:
             connection.close()
 
     def _connect(self, attempt: Future[SshConnection]) -> None:
+        """Connect in a background thread, and complete `attempt` with the outcome."""
         try:
             connection = self._dial_with_backoff()
         except TransportError as error:
             self._record_failure(attempt, error)
         except Exception as error:
-            # A thread that just died would leave everybody waiting.
+            # If this thread died silently, every caller would keep waiting.
             text = f"{type(error).__name__}: {to_printable_line(str(error))}"
             self._record_failure(
-                attempt, TransportError(f"connecting to {self.peer.name} fails", text)
+                attempt, TransportError(f"connecting to {self.peer.name} failed", text)
             )
         else:
             with self._lock:
@@ -131,18 +131,20 @@ class HostConnector:
                 connection.close()
 
     def _record_failure(self, attempt: Future[SshConnection], error: TransportError) -> None:
+        """Fail the attempt, and cache the error for later callers if it concerns this host."""
         error = type(error)(
             build_error_finding(error, self.peer.name, f"no SSH login on {self.peer.name}")
         )
         with self._lock:
             self._attempt = None
-            # The bastion's connection was lost while this one was made through it: that says
-            # nothing about this host.
+            # Losing the bastion's connection while connecting through it says nothing about this
+            # host, so that error is cached only when no attempts remain.
             if not isinstance(error, ConnectionLostError) or self._remaining_attempts <= 0:
                 self._failure = error
         attempt.set_exception(error)
 
     def _dial_with_backoff(self) -> SshConnection:
+        """Wait for the backoff and connect, retrying while attempts remain."""
         name = self.peer.name
         while True:
             if (pause := self._last_attempt_at + (self._backoff or 0) - time.monotonic()) > 0:

@@ -1,4 +1,4 @@
-"""What we authenticate with: the inventory's key, or the operator's SSH agent."""
+"""Finds the SSH keys to log in with: the inventory's key or those of the SSH agent."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from paramiko.agent import AgentSSH
 from paramiko.pkey import PublicBlob
 
 from rke2_acceptance.inventory import small_file
+from rke2_acceptance.queries.findings import Diagnose, Fix
 from rke2_acceptance.transport.errors import AuthenticationError, TransportError
 from rke2_acceptance.transport.ssh import keyfile
 from rke2_acceptance.transport.ssh.known_hosts import format_fingerprint
@@ -32,7 +33,7 @@ _AGENT_SIGN_TIMEOUT_SECONDS = 60.0
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """A key to offer, and where it comes from for messages."""
+    """A key to offer, and a description of its source for messages."""
 
     key: paramiko.PKey
     source: str
@@ -43,14 +44,15 @@ class Identity:
 
 @dataclass
 class SshCredentials:
-    """The keys to offer, found once per run.
+    """The keys to offer, which are loaded once per run.
 
-    With a key in the inventory only that key is offered: from its file, or by the agent when the
-    file is encrypted and the agent holds it. Without one, the agent's keys in its order.
+    If the inventory names a key, only that key is offered: from its file, or through the agent if
+    the file is encrypted and the agent has it. Otherwise the agent's keys are offered in its order.
 
-    `prompt_passphrase` asks the operator with the prompt given, None where nobody can be asked; `register_secret` is
-    told the answer so that it can be redacted wherever it might appear; the agent has `agent_timeout`
-    seconds to list its keys.
+    Attributes:
+        prompt_passphrase: Shows a prompt and returns the passphrase; None without a terminal.
+        register_secret: Called with the passphrase, so that it is redacted everywhere.
+        agent_timeout: The seconds that the agent may take to list its keys.
     """
 
     path: Path | None
@@ -61,7 +63,10 @@ class SshCredentials:
     _cached_identities: tuple[Identity, ...] | TransportError | None = None
 
     def get_identities(self) -> tuple[Identity, ...]:
-        """The keys in the order of offering; a `TransportError` stays, so nobody is asked twice."""
+        """Return the keys in the order in which to offer them.
+
+        A `TransportError` is cached too, so that the operator is never prompted twice.
+        """
         with self._lock:
             if self._cached_identities is None:
                 try:
@@ -73,51 +78,58 @@ class SshCredentials:
             return self._cached_identities
 
     def _find_identities(self) -> tuple[Identity, ...]:
+        """Return the configured key and its certificate, or else the agent's keys."""
         if self.path is not None:
-            plain = self._load_configured_key(self.path)
-            return (*_load_certificate_identities(plain, self.path), plain)
-        if held := list_agent_keys(self.agent_timeout):
-            return tuple(Identity(key, "SSH agent") for key in held)
-        look = "run `ssh-add`, or name a key as bastion.key in the inventory"
-        raise AuthenticationError("there is no SSH key to log in with", hint=look)
+            identity = self._load_configured_key(self.path)
+            return (*_load_certificate_identities(identity, self.path), identity)
+        if agent_keys := list_agent_keys(self.agent_timeout):
+            return tuple(Identity(key, "SSH agent") for key in agent_keys)
+        hint = Fix("run `ssh-add`, or set bastion.key in the inventory")
+        raise AuthenticationError("there is no SSH key to log in with", hint=hint)
 
     def _load_configured_key(self, path: Path) -> Identity:
-        private = path.with_suffix("") if path.suffix == ".pub" else path
-        data = keyfile.read_private_key_file(path) if path == private else b""
-        if path == private and (key := keyfile.parse_private_key(path, data)):
+        """Load the inventory's key from its file or the agent, prompting only as a last resort."""
+        private_path = path.with_suffix("") if path.suffix == ".pub" else path
+        data = keyfile.read_private_key_file(path) if path == private_path else b""
+        if path == private_path and (key := keyfile.parse_private_key(path, data)):
             return Identity(key, str(path))
-        public, look = keyfile.find_public_key(private, data), f"ssh-add {private}"
-        for held in list_agent_keys(self.agent_timeout):
-            if public in {held.asbytes(), held.blob}:
-                return Identity(held, f"{path}, held by the SSH agent")
-        if path != private:
-            raise AuthenticationError(f"no SSH agent holds the private key of {path}", hint=look)
+        public_key, hint = (
+            keyfile.find_public_key(private_path, data),
+            Fix(f"ssh-add {private_path}"),
+        )
+        for agent_key in list_agent_keys(self.agent_timeout):
+            if public_key in {agent_key.asbytes(), agent_key.blob}:
+                return Identity(agent_key, f"{path}, held by the SSH agent")
+        if path != private_path:
+            raise AuthenticationError(f"no SSH agent holds the private key of {path}", hint=hint)
         if self.prompt_passphrase is None:
             raise AuthenticationError(
-                f"{path} needs a passphrase, and there is no terminal", hint=look
+                f"{path} needs a passphrase, and there is no terminal", hint=hint
             )
         if secret := self.prompt_passphrase(f"Passphrase of {path}: "):
             self.register_secret(secret)
         if key := keyfile.parse_private_key(path, data, secret.encode()):
             return Identity(key, str(path))
-        raise AuthenticationError(f"the passphrase of {path} is wrong", hint=look)
+        raise AuthenticationError(f"the passphrase of {path} is wrong", hint=hint)
 
 
 def _load_certificate_identities(identity: Identity, path: Path) -> list[Identity]:
-    """The key with the certificate that lies beside it, if one does."""
-    beside = path.with_name(f"{path.name.removesuffix('.pub')}-cert.pub")
-    # Not `copy`: an agent's key hands on every attribute that it lacks, for ever.
+    """Return the key combined with its `-cert.pub` certificate, or nothing if it has none."""
+    certificate_path = path.with_name(f"{path.name.removesuffix('.pub')}-cert.pub")
+    # `copy` would recurse forever, because an agent key delegates every missing attribute.
     key = object.__new__(type(identity.key))
     vars(key).update(vars(identity.key))
     try:
-        key.public_blob = PublicBlob.from_string(small_file.read_small_file(beside).data.decode())
+        key.public_blob = PublicBlob.from_string(
+            small_file.read_small_file(certificate_path).data.decode()
+        )
     except (small_file.UnreadableFileError, ValueError):
         return []
-    return [Identity(key, str(beside))]
+    return [Identity(key, str(certificate_path))]
 
 
 def get_passphrase_prompt() -> Callable[[str], str] | None:
-    """A way to ask on the controlling terminal without echo, or None without a terminal."""
+    """Return a function that prompts without echo, or None if there is no terminal."""
     try:
         with Path("/dev/tty").open("rb"):
             return getpass.getpass
@@ -126,10 +138,10 @@ def get_passphrase_prompt() -> Callable[[str], str] | None:
 
 
 class SshAgent(AgentSSH):
-    """The agent behind `SSH_AUTH_SOCK`.
+    """A client of the SSH agent at `SSH_AUTH_SOCK`.
 
-    Connections to several nodes sign at the same time and the agent's protocol has no request
-    ids, so a lock keeps each question with its answer.
+    Connections to several nodes sign concurrently and the agent protocol has no request IDs, so a
+    lock keeps each request paired with its response.
     """
 
     if TYPE_CHECKING:
@@ -155,16 +167,18 @@ class SshAgent(AgentSSH):
 
 
 def list_agent_keys(timeout: float) -> tuple[AgentKey, ...]:
-    """The keys the operator's agent holds, in its order; none without an agent."""
+    """Return the keys of the operator's SSH agent in its order, or none without an agent."""
     path = os.environ.get("SSH_AUTH_SOCK")
     if not path:
         return ()
     try:
         keys = SshAgent(path, timeout).get_keys()
     except (OSError, paramiko.SSHException) as error:
-        said = f"SSH_AUTH_SOCK={path}: {error}"
-        raise TransportError("the SSH agent does not answer", said, hint="ssh-add -l") from None
+        detail = f"SSH_AUTH_SOCK={path}: {error}"
+        raise TransportError(
+            "the SSH agent is unreachable", detail, hint=Diagnose("ssh-add -l")
+        ) from None
     for key in keys:
-        # Else paramiko offers a certificate's bare key.
+        # Without this, paramiko offers a certificate's bare key.
         key.public_blob = getattr(vars(key).get("inner_key"), "public_blob", None)
     return keys

@@ -1,4 +1,4 @@
-"""Running one command: both streams drained together, under one deadline and one cap."""
+"""Runs one command and reads both output streams under one deadline and one size limit."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.inventory.seconds import format_timeout
+from rke2_acceptance.queries.findings import Diagnose
 from rke2_acceptance.queries.requests import CommandResult
 from rke2_acceptance.transport.deadline import WAIT_SLICE_SECONDS, Stopwatch
 from rke2_acceptance.transport.errors import (
@@ -27,12 +28,13 @@ if TYPE_CHECKING:
 _READ_CHUNK_BYTES = 256 * 1024
 
 
-@dataclass(repr=False)  # what it holds may be a key
+@dataclass(repr=False)  # The output may contain a key.
 class CommandExecution:
     """One command in an open session.
 
-    Of stdout and stderr together `max_bytes` bytes are kept, the rest is counted. `on_stdout` is told all of
-    stdout as it comes, and nothing at all a few times a second; what it raises ends the command.
+    At most `max_bytes` bytes of stdout and stderr together are kept, and the rest is counted.
+    `on_stdout` is called with all of stdout as it arrives, and with empty data a few times a
+    second. If it raises, the command is terminated.
     """
 
     session: Channel
@@ -45,81 +47,95 @@ class CommandExecution:
     _received_bytes: int = 0
 
     def run(self, *, already_started: bool = False) -> CommandResult:
-        """Its answer, or `TransportError`; a command that has `already_started` is only waited for."""
-        session, host, clock = self.session, self.request.host, Stopwatch()
+        """Run the command and return its result, or raise `TransportError`.
+
+        With `already_started`, only wait for the command to finish.
+        """
+        session, host, stopwatch = self.session, self.request.host, Stopwatch()
         try:
             if not already_started:
                 self._start()
-            self._collect_output(clock.started)
+            self._collect_output(stopwatch.started)
         except ConnectionLostError:
-            seen = f"{host}: the connection was lost after {clock.read()[1]:.1f} s"
-            doubt = f"{format_command(self.request.command)} may have run, so it is not sent again"
-            way = session.connection
+            observed = f"{host}: the connection was lost after {stopwatch.read()[1]:.1f} s"
+            detail = f"{format_command(self.request.command)} may have run, so it is not sent again"
+            connection = session.connection
             raise ConnectionLostError(
-                way.build_unreachable_finding(seen), way.close_reason, doubt
+                connection.build_unreachable_finding(observed), connection.close_reason, detail
             ) from None
         except BaseException:
             session.terminate()
             raise
-        took = clock.read()
+        timing = stopwatch.read()
         session.close()
         rc, noise = self._get_exit_code(), session.stdout_noise.text
         if not session.stdout_noise.marker_found:
-            seen = f"the login shell on {host} runs no command"
-            said = to_printable_line(noise + session.stderr_noise.text)
-            look = f"log in to {host} by hand"
-            raise TransportError(seen, f"it ends with {rc}", said, hint=look, cause=seen)
-        cut = max(0, self._received_bytes - self.max_bytes)
+            observed = f"the login shell on {host} does not run commands"
+            shell_output = to_printable_line(noise + session.stderr_noise.text)
+            hint = Diagnose(f"log in to {host} by hand")
+            raise TransportError(
+                observed, f"it exited with status {rc}", shell_output, hint=hint, cause=observed
+            )
+        dropped_bytes = max(0, self._received_bytes - self.max_bytes)
         return CommandResult(
-            self.request, rc, bytes(self._stdout), bytes(self._stderr), *took, cut, noise
+            self.request,
+            rc,
+            bytes(self._stdout),
+            bytes(self._stderr),
+            *timing,
+            dropped_bytes,
+            noise,
         )
 
     def _start(self) -> None:
+        """Start the command and send its input, if it has any."""
         stdin = self.request.stdin
         self.session.start_command(self.request.command, keep_stdin_open=stdin is not None)
         if stdin is not None:
             try:
-                # Whether it took everything does not matter here: its answer tells.
+                # If the command does not read all of its input, its result will show that.
                 self.session.write_all(stdin, self.deadline)
             except TimeoutError:
-                limit = self.deadline.timeout
+                timeout = self.deadline.timeout
                 raise build_command_error(
-                    self.request, f"did not take its input within {format_timeout(limit)}"
+                    self.request, f"did not read its input within {format_timeout(timeout)}"
                 ) from None
             with contextlib.suppress(OSError, TransportError):
                 self.session.shutdown_write()
 
     def _collect_output(self, started: float) -> None:
-        session, deadline, way = self.session, self.deadline, self.session.connection
+        """Read output until the command ends; raise if it is refused, lost or times out."""
+        session, deadline, connection = self.session, self.deadline, self.session.connection
         while True:
             session.activity.reset()
             ended = session.is_finished
             self._drain()
             if session.denied:
                 raise build_command_error(
-                    self.request, "is refused: this account may not run commands"
+                    self.request, "was refused: this account may not run commands"
                 )
             if ended and not (session.recv_ready() or session.recv_stderr_ready()):
                 return
             if session.is_connection_lost:
-                raise way.build_lost_error()
+                raise connection.build_lost_error()
             if deadline.expired:
-                way.close_if_unresponsive(started)
-                so_far = (
+                connection.close_if_unresponsive(started)
+                progress = (
                     f"{self._received_bytes} bytes of output so far" if self._received_bytes else ""
                 )
-                late = build_command_error(
-                    self.request, f"did not end within {format_timeout(deadline.timeout)}", so_far
+                timeout_error = build_command_error(
+                    self.request, f"timed out after {format_timeout(deadline.timeout)}", progress
                 )
-                # A slow command on a host that answers is a cause of its own.
+                # A slow command on a responsive host must not be reported as an unreachable host.
                 raise (
-                    TransportError(way.build_unreachable_finding(late.finding))
-                    if way.is_unresponsive
-                    else late
+                    TransportError(connection.build_unreachable_finding(timeout_error.finding))
+                    if connection.is_unresponsive
+                    else timeout_error
                 )
             session.activity.wait(min(WAIT_SLICE_SECONDS, deadline.remaining))
 
     def _drain(self) -> None:
+        """Read the output that has already arrived on both streams."""
         session = self.session
         self.on_stdout(b"")
         # A stream that never pauses must not outlive the deadline.
@@ -134,16 +150,17 @@ class CommandExecution:
             )
 
     def _append_capped(self, stream: bytearray, data: bytes) -> None:
+        """Append as much data as the size limit allows, and count all of it."""
         stream += data[: max(0, self.max_bytes - self._received_bytes)]
         self._received_bytes += len(data)
 
     def _get_exit_code(self) -> int:
-        """Of a signal, what a shell would report."""
+        """Return the exit status, or 128 plus the number of the signal, as a shell would."""
         if (name := self.session.exit_signal) is not None:
             if number := signal.Signals.__members__.get(f"SIG{name}"):
                 return 128 + number
             raise build_command_error(
-                self.request, f"was ended by the unknown signal {to_printable_line(name)}"
+                self.request, f"was killed by the unknown signal {to_printable_line(name)}"
             )
         if self.session.exit_status < 0:
             raise build_command_error(self.request, "ended without an exit code")

@@ -1,4 +1,4 @@
-"""From a byte stream to a verified and authenticated connection, in one attempt."""
+"""Turns a byte stream into a verified and authenticated SSH connection, in one attempt."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import paramiko
 
 from rke2_acceptance.inventory.seconds import format_timeout
+from rke2_acceptance.queries.findings import Diagnose, Fix
 from rke2_acceptance.transport.errors import AuthenticationError, ConnectFailedError, TransportError
 from rke2_acceptance.transport.ssh.connection import SshConnection
 from rke2_acceptance.transport.ssh.keepalive import SEND_ERRORS
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.transport.ssh.known_hosts import KnownHosts
     from rke2_acceptance.transport.ssh.peer import Peer
 
-_NO_RETRY_MESSAGE = "not tried again: that could lock the account"
+_NO_RETRY_MESSAGE = "not retried, because that could lock the account"
 
 
 def establish_connection(
@@ -35,12 +36,12 @@ def establish_connection(
     identities: Sequence[Identity],
     deadline: Deadline,
 ) -> SshConnection:
-    """Exchange keys, verify the host, log in. The stream is closed if any of it fails.
+    """Exchange keys, verify the host and log in. Close the stream if any step fails.
 
     Raises:
-        ConnectFailedError: the server hung up or was silent before the key exchange ended.
-        AuthenticationError: the host key or our key was refused.
-        TransportError: anything else, the silence after our key was offered included.
+        ConnectFailedError: The server disconnected or timed out before the key exchange ended.
+        AuthenticationError: The host key or the user's key was rejected.
+        TransportError: Anything else failed, including a timeout during authentication.
     """
     connection = SshConnection(stream, peer, keepalive_timeout=deadline.timeout)
     try:
@@ -56,16 +57,17 @@ def establish_connection(
 
 
 def _exchange_keys(connection: SshConnection, known_hosts: KnownHosts, deadline: Deadline) -> None:
+    """Run the SSH key exchange, preferring the host key types that known_hosts lists."""
     peer = connection.peer
     options = connection.get_security_options()
-    # Known types first: else a host's second key would look like a changed one.
+    # Prefer the known types. Otherwise a host's second key would look like a changed key.
     types = {key.key_type for key in known_hosts.find_trusted_keys(peer.known_hosts_name)}
     types |= {"rsa-sha2-512", "rsa-sha2-256"} if "ssh-rsa" in types else set()
-    options.key_types = sorted(options.key_types, key=lambda each: each not in types)
+    options.key_types = sorted(options.key_types, key=lambda key_type: key_type not in types)
     # With any other cipher paramiko compares each packet's MAC byte by byte, in Python.
     options.ciphers = sorted(options.ciphers, key=lambda cipher: "-gcm@" not in cipher)
     connection.certificates_first = bool(known_hosts.find_authorities(peer.known_hosts_name))
-    # Both clocks are ours; paramiko's own are only kept from running out first.
+    # The deadline limits both stages, so paramiko's own timeouts must not expire first.
     connection.banner_timeout = connection.handshake_timeout = deadline.timeout * 2
     done = threading.Event()
     connection.start_client(event=done)
@@ -75,60 +77,80 @@ def _exchange_keys(connection: SshConnection, known_hosts: KnownHosts, deadline:
     error = connection.saved_exception
     if isinstance(error, paramiko.ssh_exception.IncompatiblePeer):
         raise TransportError(
-            f"{peer.name} shares no SSH algorithm with us", to_printable_line(str(error))
+            f"{peer.name} has no SSH algorithm in common with this client",
+            to_printable_line(str(error)),
         )
     stage = "its SSH banner" if not connection.remote_version else "the SSH key exchange"
     if finished:
-        how, why = "hung up", f"before {stage} was complete: {connection.close_reason}"
+        reason, detail = (
+            "connection closed",
+            f"before {stage} was complete: {connection.close_reason}",
+        )
     else:
-        how, why = f"waited {deadline.timeout:g} s", f"it did not finish {stage}"
-    guess = "a rate limit, MaxStartups, or an sshd that hangs or restarts"
+        reason, detail = f"timed out after {deadline.timeout:g} s", f"it did not finish {stage}"
+    possible_causes = (
+        "possible causes: a rate limit, MaxStartups, or an sshd that hangs or restarts"
+    )
     raise ConnectFailedError(
-        connection.build_unreachable_finding(peer.build_connect_finding(how, why, guess))
+        connection.build_unreachable_finding(
+            peer.build_connect_finding(reason, detail, possible_causes)
+        )
     )
 
 
 def _authenticate(
     connection: SshConnection, identities: Sequence[Identity], deadline: Deadline
 ) -> None:
-    peer, rows = connection.peer, []
+    """Offer each identity until one is accepted, and raise if none is."""
+    peer, offers = connection.peer, []
     for identity in identities:
-        rows.append(f"offered {identity}")
-        answered = threading.Event()
+        offers.append(f"offered {identity}")
+        responded = threading.Event()
         try:
-            connection.offer_key(identity.key, answered)
+            connection.offer_key(identity.key, responded)
         except SEND_ERRORS:
             raise _build_disconnect_error(connection) from None
-        if not answered.wait(deadline.remaining):
+        if not responded.wait(deadline.remaining):
             timeout = format_timeout(deadline.timeout)
-            seen = f"{peer.name} did not answer the authentication within {timeout}"
-            raise TransportError(seen, _NO_RETRY_MESSAGE)
+            observed = f"{peer.name} timed out during authentication after {timeout}"
+            raise TransportError(observed, _NO_RETRY_MESSAGE)
         if connection.is_authenticated():
             return
         refusal = connection.saved_exception
-        ways = to_printable_line(", ".join(getattr(refusal, "allowed_types", ())))
+        methods = to_printable_line(", ".join(getattr(refusal, "allowed_types", ())))
         if isinstance(refusal, paramiko.ssh_exception.PartialAuthentication):
-            seen = f"{peer.name} also demands {ways}: a second factor is not supported"
-            raise AuthenticationError(seen, *rows)
+            observed = f"{peer.name} also requires {methods}: a second factor is not supported"
+            raise AuthenticationError(observed, *offers)
         if isinstance(refusal, paramiko.BadAuthenticationType):
             raise AuthenticationError(
-                f"{peer.name} does not allow keys for {peer.user}, only {ways}"
+                f"{peer.name} does not allow keys for {peer.user}, only {methods}"
             )
         if not connection.is_active():
             break
     if not connection.is_active() and not connection.disconnect_message:
         raise _build_disconnect_error(connection)
-    look = f"compare user and key in the inventory with authorized_keys on {peer.name}"
-    if untried := len(identities) - len(rows):
-        look = f"it hung up before {untried} more keys: name the right one's .pub as bastion.key"
-    said = connection.disconnect_message and f"it says: {connection.disconnect_message}"
+    hint: str = Diagnose(
+        f"compare user and key in the inventory with authorized_keys on {peer.name}"
+    )
+    if untried := len(identities) - len(offers):
+        hint = Fix(
+            f"it disconnected with {untried} keys untried: set bastion.key to the right .pub file"
+        )
+    server_message = (
+        connection.disconnect_message and f"the server said: {connection.disconnect_message}"
+    )
     raise AuthenticationError(
-        f"{peer} refuses to log {peer.user} in", *rows, said, _NO_RETRY_MESSAGE, hint=look
+        f"{peer} rejected the login as {peer.user}",
+        *offers,
+        server_message,
+        _NO_RETRY_MESSAGE,
+        hint=hint,
     )
 
 
 def _build_disconnect_error(connection: SshConnection) -> TransportError:
-    seen = f"{connection.peer.name} hung up during the authentication"
+    """Return the error for a server that disconnected during authentication."""
+    observed = f"{connection.peer.name} disconnected during authentication"
     return TransportError(
-        connection.build_unreachable_finding(seen), connection.close_reason, _NO_RETRY_MESSAGE
+        connection.build_unreachable_finding(observed), connection.close_reason, _NO_RETRY_MESSAGE
     )

@@ -1,4 +1,4 @@
-"""Whether the other end of an SSH connection is still there."""
+"""Detects a dead SSH peer with keepalive requests."""
 
 from __future__ import annotations
 
@@ -21,27 +21,27 @@ if TYPE_CHECKING:
     from rke2_acceptance.transport.ssh.channel import Channel
 
 SEND_ERRORS = (EOFError, OSError, paramiko.SSHException)
-"""What paramiko raises when it cannot send."""
+"""The exceptions that paramiko raises when it cannot send."""
 
 
 class _Packetizer(Packetizer):
-    """Remembers when the peer was last heard."""
+    """A packetizer that records when the last message was received."""
 
     last_received_at = 0.0
 
     def read_message(self) -> tuple[int, Message]:
-        answer = super().read_message()
+        message = super().read_message()
         self.last_received_at = time.monotonic()
-        return answer
+        return message
 
     def start_handshake(self, timeout: float) -> None:
-        """Start nothing: paramiko's timer thread would keep a finished process alive."""
+        """Do nothing, because paramiko's timer thread would keep a finished process alive."""
 
 
 class KeepaliveTransport(paramiko.Transport):
-    """A transport that asks its peer for signs of life and notes them.
+    """A transport that sends keepalive requests and tracks the replies.
 
-    A peer that says nothing for `keepalive_timeout` seconds when asked is gone.
+    A peer that sends nothing for `keepalive_timeout` seconds despite them counts as dead.
     """
 
     if TYPE_CHECKING:
@@ -57,54 +57,55 @@ class KeepaliveTransport(paramiko.Transport):
 
     @property
     def last_received_at(self) -> float:
-        """When the peer was last heard, on the monotonic clock."""
+        """Return the monotonic time at which the last message was received."""
         return self.packetizer.last_received_at
 
     @property
     def is_unresponsive(self) -> bool:
-        """Whether the peer is gone, or owes a sign of life for long."""
-        owes = (
+        """Return whether the connection has ended or a keepalive reply is overdue."""
+        reply_overdue = (
             bool(self._pending_keepalives)
             and time.monotonic() - self.last_received_at > self.keepalive_timeout / 2
         )
-        return owes or not self.is_active()
+        return reply_overdue or not self.is_active()
 
     def probe_peer(self) -> bool:
-        """Whether the peer is there; one that was quiet for long is asked now.
+        """Return whether the peer is alive, sending a keepalive if it has been quiet for long.
 
-        `watch` may not have asked: whatever is written to the peer puts its question off.
+        The periodic keepalive may not have been sent, because every write to the peer postpones it.
         """
-        lately = time.monotonic() - self.last_received_at <= self.keepalive_timeout / 2
+        recently_active = time.monotonic() - self.last_received_at <= self.keepalive_timeout / 2
         try:
             return not self.is_unresponsive and (
-                lately or self.send_keepalive().wait(min(1.0, self.keepalive_timeout / 2))
+                recently_active or self.send_keepalive().wait(min(1.0, self.keepalive_timeout / 2))
             )
         except SEND_ERRORS:
             return False
 
     def start_keepalive(self) -> None:
-        """Ask the peer for a sign of life whenever the line is quiet; end the connection without.
+        """Send keepalives while the connection is idle, and close it if they get no reply.
 
-        paramiko's own keepalive wants no answer, so it never notices a dead peer.
+        paramiko's own keepalive requests no reply, so it never detects a dead peer.
         """
         self.packetizer.set_keepalive(self.keepalive_timeout / 3, self._on_keepalive_due)
 
     def send_keepalive(self) -> threading.Event:
-        """Ask for a sign of life; the event is set by an answer that arrives after this.
+        """Send a keepalive, and return an event that is set when the reply arrives.
 
-        Answers come in the order of the questions. Two questions at the same instant may get each
-        other's: either proves the same.
+        Replies arrive in the order of the requests. Two simultaneous requests may get each other's
+        reply, which proves the same thing.
         """
-        sign = threading.Event()
-        self._pending_keepalives.append(sign)
+        reply = threading.Event()
+        self._pending_keepalives.append(reply)
         self._send_user_message(
             build_ssh_message(cMSG_GLOBAL_REQUEST, "keepalive@openssh.com", True)
         )
-        return sign
+        return reply
 
     def _on_keepalive_due(self) -> None:
+        """Send the next keepalive, or end the connection if the peer has timed out."""
         if time.monotonic() - self.last_received_at > self.keepalive_timeout:
-            raise paramiko.SSHException(f"no sign of life for {self.keepalive_timeout:g} s")
+            raise paramiko.SSHException(f"no keepalive reply for {self.keepalive_timeout:g} s")
         self.send_keepalive()
 
     def _parse_request_success(self, message: Message) -> None:
@@ -116,5 +117,6 @@ class KeepaliveTransport(paramiko.Transport):
         self._on_keepalive_reply()
 
     def _on_keepalive_reply(self) -> None:
+        """Set the event of the oldest pending keepalive."""
         if self._pending_keepalives:
             self._pending_keepalives.popleft().set()

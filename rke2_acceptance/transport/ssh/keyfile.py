@@ -1,4 +1,4 @@
-"""Private key files: permissions, encryption, every type and format that OpenSSH writes."""
+"""Reads private key files of every type and format that OpenSSH writes."""
 
 from __future__ import annotations
 
@@ -23,6 +23,7 @@ from paramiko.message import Message
 from paramiko.pkey import OPENSSH_AUTH_MAGIC
 
 from rke2_acceptance.inventory import small_file
+from rke2_acceptance.queries.findings import Fix
 from rke2_acceptance.transport.errors import AuthenticationError
 
 if TYPE_CHECKING:
@@ -37,47 +38,58 @@ _OPENSSH_KEY_PATTERN = re.compile(rb"-----BEGIN OPENSSH PRIVATE KEY-----(.*?)---
 
 
 def read_private_key_file(path: Path) -> bytes:
-    """The bytes of a private key file that only its owner can read; else `AuthenticationError`."""
+    """Return the content of a private key file.
+
+    Raises:
+        AuthenticationError: The file cannot be read, or other users have access to it.
+    """
     try:
-        found = small_file.read_small_file(path)
+        file = small_file.read_small_file(path)
     except small_file.UnreadableFileError as error:
-        look = "correct bastion.key in the inventory, or leave it out to use your SSH agent"
-        raise AuthenticationError(f"the private key {path} {error}", hint=look) from None
-    if found.owner == os.getuid() and found.mode & 0o077:
-        seen, risk = f"{path} has mode {found.mode:04o}", "replace the key if others had access"
-        raise AuthenticationError(seen, risk, expected="must be 0600", hint=f"chmod 600 {path}")
-    return found.data
+        hint = Fix("correct bastion.key in the inventory, or leave it out to use your SSH agent")
+        raise AuthenticationError(f"the private key {path} {error}", hint=hint) from None
+    if file.owner == os.getuid() and file.mode & 0o077:
+        observed, risk = f"{path} has mode {file.mode:04o}", "replace the key if others had access"
+        raise AuthenticationError(
+            observed, risk, expected="expected 0600", hint=Fix(f"chmod 600 {path}")
+        )
+    return file.data
 
 
 def parse_private_key(
     path: Path, data: bytes, passphrase: bytes | None = None
 ) -> paramiko.PKey | None:
-    """The key, decrypted in memory; None if it needs a passphrase, or another one."""
+    """Return the key, decrypted in memory, or None if the passphrase is missing or wrong."""
     load = load_ssh_private_key if b"BEGIN OPENSSH" in data else load_pem_private_key
-    why = "its type is not supported"
+    reason = "its type is not supported"
     try:
         loaded = load(data, passphrase)
     except (TypeError, ValueError) as error:
-        # cryptography says "encrypted, and no password" with a TypeError.
+        # cryptography raises TypeError for an encrypted key without a password.
         if passphrase is not None or isinstance(error, TypeError):
             return None
-        why = "it is not a private key"
+        reason = "it is not a private key"
     except UnsupportedAlgorithm:
         pass
     else:
-        for key_class in (each for kind, each in _KEY_CLASSES if isinstance(loaded, kind)):
-            # OpenSSH has no form for every curve.
+        for key_class in (
+            candidate for kind, candidate in _KEY_CLASSES if isinstance(loaded, kind)
+        ):
+            # OpenSSH's format does not support every curve.
             with suppress(ValueError):
-                plain = loaded.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption())
-                return key_class.from_private_key(io.StringIO(plain.decode("ascii")))
-    look = "correct bastion.key in the inventory"
-    raise AuthenticationError(f"the private key {path} cannot be used", why, hint=look)
+                unencrypted = loaded.private_bytes(
+                    Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()
+                )
+                return key_class.from_private_key(io.StringIO(unencrypted.decode("ascii")))
+    hint = Fix("correct bastion.key in the inventory")
+    raise AuthenticationError(f"the private key {path} cannot be used", reason, hint=hint)
 
 
 def find_public_key(path: Path, data: bytes) -> bytes | None:
-    """The public key that belongs to a private key file, without its passphrase, if it can be had.
+    """Return the public key of a private key file without decrypting it, or None.
 
-    OpenSSH's format carries it in clear; for the others there may be a `.pub` file beside it.
+    OpenSSH's format contains the public key unencrypted. Other formats need a `.pub` file next to
+    the private key.
     """
     armoured = _OPENSSH_KEY_PATTERN.search(data)
     try:

@@ -1,6 +1,6 @@
-"""Verifies a host key against a known_hosts file, before anything secret is said to the host.
+"""Verifies a host key against a known_hosts file before any secret is sent to the host.
 
-paramiko's own reader drops whatever it does not understand, `@revoked` included.
+paramiko's own parser drops the lines that it does not understand, including `@revoked`.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ from cryptography.hazmat.primitives.serialization import (
 )
 
 from rke2_acceptance.inventory import small_file
+from rke2_acceptance.queries.findings import Diagnose, Fix
 from rke2_acceptance.transport.errors import AuthenticationError
 
 if TYPE_CHECKING:
@@ -39,7 +40,7 @@ _MAX_FILE_BYTES = 16 * small_file.MIB
 
 
 class KnownHostsEntry(NamedTuple):
-    """One line of the file, with its number."""
+    """One line of a known_hosts file, with its line number."""
 
     marker: str
     patterns: list[str]
@@ -48,11 +49,13 @@ class KnownHostsEntry(NamedTuple):
     line: int
 
     def matches_host(self, name: str) -> bool:
-        """Whether the line speaks of `name` (an address, or `[address]:port`)."""
+        """Return whether the entry applies to `name`, which is an address or `[address]:port`."""
         matching = [
-            each for each in self.patterns if _matches_pattern(each.removeprefix("!"), name)
+            pattern
+            for pattern in self.patterns
+            if _matches_pattern(pattern.removeprefix("!"), name)
         ]
-        return bool(matching) and not any(each.startswith("!") for each in matching)
+        return bool(matching) and not any(pattern.startswith("!") for pattern in matching)
 
 
 class KnownHosts:
@@ -62,25 +65,29 @@ class KnownHosts:
         try:
             text = small_file.read_small_file(path, _MAX_FILE_BYTES).data.decode(errors="replace")
         except small_file.UnreadableFileError as error:
-            look = "correct bastion.known_hosts in the inventory"
-            raise AuthenticationError(f"the known_hosts file {path} {error}", hint=look) from None
+            hint = Fix("correct bastion.known_hosts in the inventory")
+            raise AuthenticationError(f"the known_hosts file {path} {error}", hint=hint) from None
         self.path = path
         self._keys = list(filter(None, map(parse_known_hosts_line, text.splitlines(), count(1))))
         self._cached_search = cache(self._search)
 
     def _search(self, name: str, marker: str) -> list[KnownHostsEntry]:
+        """Return the entries that have this marker and apply to the host."""
         return [key for key in self._keys if key.marker == marker and key.matches_host(name)]
 
     def find_trusted_keys(self, name: str, marker: str = "") -> list[KnownHostsEntry]:
-        """Its keys; as in OpenSSH, a line without the port counts where there is none with it."""
+        """Return the entries for the host.
+
+        As in OpenSSH, entries without a port apply if there is none with the port.
+        """
         return self._cached_search(name, marker) or self._cached_search(_strip_port(name), marker)
 
     def find_authorities(self, name: str) -> list[KnownHostsEntry]:
-        """The keys that may vouch for it."""
+        """Return the `@cert-authority` entries that may sign the host's certificate."""
         return self.find_trusted_keys(name, "@cert-authority")
 
     def find_revocation(self, name: str, blob: bytes) -> KnownHostsEntry | None:
-        """The line that revokes this key for `name`, if there is one."""
+        """Return the entry that revokes this key for the host, or None."""
         keys = self._cached_search(name, "@revoked") + self._cached_search(
             _strip_port(name), "@revoked"
         )
@@ -88,7 +95,7 @@ class KnownHosts:
 
 
 def parse_known_hosts_line(line: str, line_number: int) -> KnownHostsEntry | None:
-    """The key on one line; None for blanks, comments and junk."""
+    """Parse one line, or return None if it is blank, a comment or malformed."""
     fields = line.split()
     marker = fields.pop(0) if fields and fields[0].startswith("@") else ""
     with suppress(ValueError):
@@ -101,7 +108,7 @@ def parse_known_hosts_line(line: str, line_number: int) -> KnownHostsEntry | Non
 
 
 def format_fingerprint(blob: bytes) -> str:
-    """`SHA256:…` of a public key, as `ssh-keygen -l` prints it."""
+    """Return the `SHA256:…` fingerprint of a public key, as `ssh-keygen -l` prints it."""
     return f"SHA256:{b64encode(hashlib.sha256(blob).digest()).decode().rstrip('=')}"
 
 
@@ -110,10 +117,11 @@ def _strip_port(name: str) -> str:
 
 
 def _matches_pattern(pattern: str, name: str) -> bool:
+    """Return whether a literal, wildcard or hashed known_hosts pattern matches the name."""
     if pattern.startswith("|1|"):
         salt, _, digest = pattern.removeprefix("|1|").partition("|")
         try:
-            # The format is OpenSSH's: HMAC-SHA1 hides names, it protects no key.
+            # OpenSSH's format requires HMAC-SHA1. It only hides names and protects no key.
             return hmac.digest(b64decode(salt), name.encode(), "sha1") == b64decode(digest)
         except ValueError:
             return False
@@ -124,12 +132,17 @@ def _matches_pattern(pattern: str, name: str) -> bool:
 
 
 def verify_host_key(known_hosts: KnownHosts, peer: Peer, key: paramiko.PKey) -> None:
-    """`AuthenticationError` unless the file lists exactly this key for the peer, or vouches for it."""
+    """Raise `AuthenticationError` unless known_hosts lists or certifies the peer's key."""
     name, blob, file = peer.known_hosts_name, key.asbytes(), shlex.quote(str(known_hosts.path))
     offered = f"it offers {key.get_name()} {format_fingerprint(blob)}"
     if revoked := known_hosts.find_revocation(name, blob):
-        seen, where = f"{peer.name} shows a revoked host key", f"see {file}, line {revoked.line}"
-        raise AuthenticationError(seen, offered, where, hint="find out why it still uses that key")
+        observed, where = (
+            f"{peer.name} presented a revoked host key",
+            f"see {file}, line {revoked.line}",
+        )
+        raise AuthenticationError(
+            observed, offered, where, hint=Diagnose("find out why it still uses that key")
+        )
     trusted = known_hosts.find_trusted_keys(name)
     if any(line.blob == blob for line in trusted) or _has_trusted_certificate(
         known_hosts, peer, key
@@ -139,38 +152,49 @@ def verify_host_key(known_hosts: KnownHosts, peer: Peer, key: paramiko.PKey) -> 
     compare = f"on the console of {peer.name}: ssh-keygen -lf /etc/ssh/ssh_host_{kind}_key.pub"
     add = f"add this line to {file}:\n{name} {key.get_name()} {key.get_base64()}"
     if not trusted:
-        look = f"{compare}\nif that is the same, {add}"
-        raise AuthenticationError(f"{peer.name} shows an unknown host key", offered, hint=look)
+        hint = Fix(f"{compare}\nif the fingerprints match, {add}")
+        raise AuthenticationError(f"{peer.name} presented an unknown host key", offered, hint=hint)
     remove = f"ssh-keygen -R {shlex.quote(name)} -f {file}"
     raise AuthenticationError(
-        f"THE HOST KEY OF {peer.name} HAS CHANGED: someone may be in between",
+        f"THE HOST KEY OF {peer.name} HAS CHANGED: possible man-in-the-middle attack",
         offered,
-        *(f"known is  {e.key_type} {format_fingerprint(e.blob)} (line {e.line})" for e in trusted),
+        *(
+            f"expected  {entry.key_type} {format_fingerprint(entry.blob)} (line {entry.line})"
+            for entry in trusted
+        ),
         "nothing was sent to it",
-        hint=f"{compare}\nonly if {peer.name} was rebuilt and it matches:\n{remove}\nthen {add}",
+        hint=Fix(
+            f"{compare}\nonly if {peer.name} was rebuilt and it matches:\n{remove}\nthen {add}"
+        ),
     )
 
 
 def _has_trusted_certificate(known_hosts: KnownHosts, peer: Peer, key: paramiko.PKey) -> bool:
-    """Whether it came with a host certificate, for this address and now, of a known authority."""
+    """Return whether the key has a valid host certificate for the peer from a trusted CA."""
     if key.public_blob is None:
         return False
     text = f"{key.public_blob.key_type} {b64encode(key.public_blob.key_blob).decode()}"
     try:
-        shown = load_ssh_public_identity(text.encode())
-        if not isinstance(shown, SSHCertificate):
+        certificate = load_ssh_public_identity(text.encode())
+        if not isinstance(certificate, SSHCertificate):
             return False
-        shown.verify_cert_signature()
+        certificate.verify_cert_signature()
     except (ValueError, InvalidSignature, UnsupportedAlgorithm):
         return False
     signer = b64decode(
-        shown.signature_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).split()[1]
+        certificate.signature_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).split()[1]
     )
     return (
-        any(each.blob == signer for each in known_hosts.find_authorities(peer.known_hosts_name))
+        any(
+            authority.blob == signer
+            for authority in known_hosts.find_authorities(peer.known_hosts_name)
+        )
         and not known_hosts.find_revocation(peer.known_hosts_name, signer)
-        and shown.type is SSHCertificateType.HOST
-        and shown.valid_after <= time.time() < shown.valid_before
-        and not shown.critical_options
-        and (not shown.valid_principals or peer.address.encode() in shown.valid_principals)
+        and certificate.type is SSHCertificateType.HOST
+        and certificate.valid_after <= time.time() < certificate.valid_before
+        and not certificate.critical_options
+        and (
+            not certificate.valid_principals
+            or peer.address.encode() in certificate.valid_principals
+        )
     )

@@ -1,15 +1,15 @@
-"""Whom a connection is made to."""
+"""The SSH server at the other end of a connection."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
-from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.findings import Diagnose, Finding
 
 
 @dataclass(frozen=True, slots=True)
 class Peer:
-    """An SSH server: inventory name, address as dialled, port, user to log in as."""
+    """An SSH server's inventory name, address and port, and the user to log in as."""
 
     name: str
     address: str
@@ -20,20 +20,24 @@ class Peer:
         return f"{self.name} ({self.address} port {self.port})"
 
     def build_no_response_finding(self, observed: str, *details: str) -> Finding:
-        """What was seen because it does not answer: one cause for all that is asked of it."""
-        look, cause = f"is {self.name} up? Look at its VM's console", f"{self.name} does not answer"
+        """Return a finding whose cause is that this host is unreachable.
+
+        All requests to the host share that cause, so it is reported once.
+        """
+        hint = Diagnose(f"is {self.name} up? Check its VM's console")
+        cause = f"{self.name} is unreachable"
         return Finding(
-            observed, where=self.name, hint=look, cause=cause, details=filter(None, details)
+            observed, where=self.name, hint=hint, cause=cause, details=filter(None, details)
         )
 
     def build_connect_finding(self, reason: str, *details: str) -> Finding:
-        """No connection to it came about."""
+        """Return the finding for a failed attempt to connect to this host."""
         port = "" if self.port == 22 else f" port {self.port}"
         return self.build_no_response_finding(
-            f"{self.name} does not answer on SSH ({self.address}{port}, {reason})", *details
+            f"{self.name} is unreachable over SSH ({self.address}{port}, {reason})", *details
         )
 
     @property
     def known_hosts_name(self) -> str:
-        """The name under which known_hosts files list it: `[address]:port` unless port 22."""
+        """Return the name in known_hosts, which is `[address]:port` unless the port is 22."""
         return self.address if self.port == 22 else f"[{self.address}]:{self.port}"

@@ -1,4 +1,4 @@
-"""Writes docs/gates.md from the table of gates: `make docs`."""
+"""Generates docs/gates.md from the table of gates; run it with `make docs`."""
 
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -16,33 +16,35 @@ TARGET = Path(__file__).with_name("gates.md")
 _PAGE_HEADER = """\
 # The gates
 
-Written by `make docs` from `rke2_acceptance/gates/`. A red gate's report has the runbook's STOP.
+`make docs` generates this page from `rke2_acceptance/gates/`. The report of a failed gate quotes
+the runbook's STOP clause.
 
-A gate only reads, unless it is marked:
+A gate is read-only unless it has one of these marks:
 
 - **drill**, **authorized**: it needs `--authorize=NAME`.
-- **creates**: it makes objects, and removes them. `-m "not creates"` leaves these out.
-- **attested**: a person states it, with `--attest=GATE=TEXT --operator=NAME`.
-- **CLEANUP STOP**: it can order [one](operating-guide.md#cleanup-stop).
+- **creates**: it creates temporary objects and deletes them. `-m "not creates"` skips these gates.
+- **attested**: a person signs it off with `--attest=GATE=TEXT --operator=NAME`.
+- **CLEANUP STOP**: it can order a [CLEANUP STOP](operating-guide.md#cleanup-stop).
 
 ## Order
 
-Gates run in the order of this page. One is BLOCKED until what it needs is green, in this run
-or [in the log](apply-log.md#what-counts). `--with-prerequisites` adds that, but never a drill.
-Once workers have joined, phase 0 blocks nothing.
+Gates run in the order of this page. A gate is BLOCKED until its prerequisites are satisfied, in
+this run or [in the log](apply-log.md#what-counts). `--with-prerequisites` adds them to the run,
+except for drills. Once workers have joined, phase 0 blocks nothing.
 
-Phase F6 is also `-m destructive`. Its P1 to P4 never count from an earlier run, and before a
-server is stopped P1 and P3 are proved again if they are older than their [limits](limits.md).
+`-m destructive` also selects phase F6. Verdicts of P1 to P4 from an earlier run never count.
+Before a server is stopped, P1 and P3 are checked again if they are older than their
+[limits](limits.md).
 """
 
 
 def render() -> str:
-    """The whole page, from the table as it is now."""
+    """Return the Markdown text of docs/gates.md for the current table of gates."""
     lines = [_PAGE_HEADER, *(line for phase in Phase for line in _render_phase(phase))]
     lines.append("## Where a gate differs from the runbook\n")
-    for why in dict.fromkeys(gate.deviation for gate in GATES if gate.deviation):
-        ids = [gate.id for gate in GATES if gate.deviation == why]
-        lines.append(f"- {_format_gate_ids(ids)}: {why}.")
+    for deviation in dict.fromkeys(gate.deviation for gate in GATES if gate.deviation):
+        ids = [gate.id for gate in GATES if gate.deviation == deviation]
+        lines.append(f"- {_format_gate_ids(ids)}: {deviation}.")
     return "\n".join(lines) + "\n"
 
 
@@ -72,6 +74,7 @@ def _render_row(gate: Gate) -> str:
 
 
 def _format_gate_ids(ids: Sequence[str]) -> str:
+    """Join the IDs with commas, or return `all of phase X` if they are exactly that phase."""
     for phase in Phase:
         if list(ids) == [gate.id for gate in list_phase_gates(phase)]:
             return f"all of phase {phase.value}"

@@ -1,1 +1,1 @@
-"""What is known of each part of a cluster: a file asks, reads and judges one thing."""
+"""The components of a cluster; each module queries, parses and checks one of them."""

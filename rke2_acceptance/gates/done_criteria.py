@@ -1,7 +1,7 @@
-"""The Definition of Done: the rows of the master plan's section 35 as the runbook maps them.
+"""The Definition of Done: section 35 of the master plan, as the runbook maps it to gates.
 
-A row stands on the gates whose verdicts are its evidence. Two rows no gate can meet: the runbook
-says so itself, and they are never shown as met.
+The evidence for a criterion is the verdicts of its gates. The runbook notes that no gate can meet
+two of the criteria, so those are never shown as met.
 """
 
 from dataclasses import dataclass
@@ -9,7 +9,7 @@ from enum import StrEnum
 
 
 class CriterionKind(StrEnum):
-    """What a row can come to."""
+    """Whether a criterion is proved by gates, is a known gap, or is only documented."""
 
     GATES = "gates"
     GAP = "explicit gap"
@@ -18,18 +18,18 @@ class CriterionKind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Criterion:
-    """One row of the Definition of Done."""
+    """One criterion of the Definition of Done."""
 
-    section: str  # of section 35
+    section: str  # The subsection of the master plan's section 35.
     claim: str
-    gates: tuple[str, ...] = ()  # its evidence
+    gates: tuple[str, ...] = ()  # The gates whose verdicts are the evidence.
     kind: CriterionKind = CriterionKind.GATES
-    note: str = ""  # what the runbook says beside it
+    note: str = ""  # The runbook's comment on the criterion.
 
 
 DONE_CRITERIA: tuple[Criterion, ...] = (
     Criterion("35.1", "losing one control plane does not break the API", ("C.6", "F6-2", "F6-2R")),
-    Criterion("35.1", "etcd's quorum is right", ("B.5", "C.1", "F6-1", "F6-1R")),
+    Criterion("35.1", "etcd has the expected quorum", ("B.5", "C.1", "F6-1", "F6-1R")),
     Criterion(
         "35.1",
         "the nodes are reproducible from infrastructure as code",
@@ -42,7 +42,7 @@ DONE_CRITERIA: tuple[Criterion, ...] = (
     ),
     Criterion(
         "35.1",
-        "the snapshot works and the restore is proved",
+        "the snapshot works and the restore is tested",
         ("P1", "P2", "P3", "P4", "F6-3", "F6-3.journal", "F6-1R", "F6-2R"),
         note="only a restore that really ran counts",
     ),
@@ -50,7 +50,7 @@ DONE_CRITERIA: tuple[Criterion, ...] = (
     Criterion("35.2", "pod to pod and pod to service", ("D2.connectivity",)),
     Criterion("35.2", "DNS", ("D2.dns", "D2.dns-utils")),
     Criterion("35.2", "Hubble sees flows", ("D2.hubble", "D2.flows")),
-    Criterion("35.2", "no CIDR collides", ("0.7", "F1.f", "D2.ciliumnodes")),
+    Criterion("35.2", "no CIDRs overlap", ("0.7", "F1.f", "D2.ciliumnodes")),
     Criterion(
         "35.2",
         "Ceph is reachable from the nodes",
@@ -64,14 +64,14 @@ DONE_CRITERIA: tuple[Criterion, ...] = (
     ),
     Criterion(
         "35.3",
-        "storage: a volume is made, persists, survives its pod, and is removed",
+        "storage: a volume is created, persists, survives its pod, and is removed",
         ("F2.bound", "F2.b", "F2.c", "F2.d"),
     ),
     Criterion(
         "35.3",
         "storage: performance",
         ("F2.bound", "F2.e"),
-        note="a claim binds within a minute, with no driver error; no gate measures throughput",
+        note="a PVC binds within a minute, with no driver error; no gate measures throughput",
     ),
     Criterion("35.4", "Argo CD reconciles from Git", ("G.5", "G.6", "G.7", "G.8")),
     Criterion("35.4", "drift is detectable", ("G.9",)),
@@ -80,6 +80,6 @@ DONE_CRITERIA: tuple[Criterion, ...] = (
         "35.4",
         "rollback proved",
         kind=CriterionKind.DOCUMENTED,
-        note="only a real incident tries the Git revert",
+        note="the Git revert is exercised only in a real incident",
     ),
 )

@@ -36,16 +36,16 @@ def test_a_worker_is_registered_under_its_own_name(
 
     STOP: a failed gate aborts before the next worker joins.
     """
-    seen, unit = nodes.node_object.polling(), units.rke2.polling()
+    poll_node, poll_unit = nodes.node_object.polling(), units.rke2.polling()
 
-    def look() -> Findings:
+    def check() -> Findings:
         return check_all(
-            lambda: check_worker_joined(seen(node), node, cluster),
-            lambda: check_unit_running(unit(node), node.name),
+            lambda: check_worker_joined(poll_node(node), node, cluster),
+            lambda: check_unit_running(poll_unit(node), node.name),
         )
 
     require_no_findings(
-        check_eventually(look, wait, node_join_policy(cluster.limits), f"{node.name} joins")
+        check_eventually(check, wait, node_join_policy(cluster.limits), f"{node.name} joins")
     )
     findings = check_all(
         lambda: check_worker_joins_through_vip(
@@ -91,9 +91,12 @@ def test_a_worker_becomes_ready_and_stays_so(
 
     STOP: a worker that stays NotReady is a failure to investigate, never expected.
     """
-    sign, staying = node_heartbeat.for_node.polling(), StableReadinessCheck(cluster.limits)
+    poll_heartbeat, check_stable = (
+        node_heartbeat.for_node.polling(),
+        StableReadinessCheck(cluster.limits),
+    )
     findings = check_eventually(
-        lambda: staying([sign(node)]),
+        lambda: check_stable([poll_heartbeat(node)]),
         wait,
         node_ready_policy(cluster.limits),
         f"{node.name} is Ready",
@@ -109,9 +112,9 @@ def test_no_taint_is_left_on_a_worker(
 
     STOP: a worker that stays NotReady is a failure to investigate, never expected.
     """
-    seen = nodes.node_object.polling()
+    poll_node = nodes.node_object.polling()
     findings = check_eventually(
-        lambda: check_node_untainted(seen(node), node),
+        lambda: check_node_untainted(poll_node(node), node),
         wait,
         node_ready_policy(cluster.limits),
         f"{node.name} has no taint",

@@ -9,8 +9,8 @@ from rke2_acceptance.components.cilium.status import (
     check_cilium_status,
     summarize_cilium_status,
 )
-from rke2_acceptance.components.cilium.traffic import connectivity as tried
-from rke2_acceptance.components.cilium.traffic import hubble as seen
+from rke2_acceptance.components.cilium.traffic import connectivity
+from rke2_acceptance.components.cilium.traffic import hubble as hubble_checks
 from rke2_acceptance.components.cilium.traffic.connectivity import run_connectivity_test
 from rke2_acceptance.components.pods.rollouts import Rollouts, check_rollout_completes_in_time
 from rke2_acceptance.queries.findings import check_all, require_no_findings
@@ -45,10 +45,10 @@ def test_cilium_status_is_good_on_every_node(
 
     STOP: missing cilium-ds pod on any node.
     """
-    told, listed = cilium_status.report.polling(), nodes.via_api.polling()
+    poll_status, poll_nodes = cilium_status.report.polling(), nodes.via_api.polling()
 
-    def look() -> Findings:
-        status, registered = told(), listed()
+    def check() -> Findings:
+        status, registered = poll_status(), poll_nodes()
         record("cilium status", summarize_cilium_status(status))
         return check_all(
             lambda: check_cilium_status(status, registered, cluster),
@@ -56,7 +56,9 @@ def test_cilium_status_is_good_on_every_node(
         )
 
     require_no_findings(
-        check_eventually(look, wait, cilium_start_policy(cluster.limits), "`cilium status` is good")
+        check_eventually(
+            check, wait, cilium_start_policy(cluster.limits), "`cilium status` is healthy"
+        )
     )
     require_no_findings(
         check_rollout_completes_in_time(
@@ -74,8 +76,8 @@ def test_pods_reach_pods_services_and_the_world(
     STOP: cilium connectivity test failures.
     """
     report = run_connectivity_test(trial, follow)
-    record("connectivity test", tried.summarize_connectivity_test(report))
-    require_no_findings(tried.check_connectivity_passed(report))
+    record("connectivity test", connectivity.summarize_connectivity_test(report))
+    require_no_findings(connectivity.check_connectivity_passed(report))
 
 
 @gate("D2.hubble")
@@ -86,23 +88,28 @@ def test_hubble_relay_hears_every_node(
 
     STOP: hubble observe empty.
     """
-    sample, listed = hubble.status.polling(), nodes.via_api.polling()
+    poll_status, poll_nodes = hubble.status.polling(), nodes.via_api.polling()
 
-    def look() -> Findings:
-        status = sample()
-        record("hubble status", seen.summarize_hubble_status(status))
+    def check() -> Findings:
+        status = poll_status()
+        record("hubble status", hubble_checks.summarize_hubble_status(status))
         return check_all(
-            lambda: seen.check_relay_reaches_all_nodes(status, cluster),
-            lambda: seen.check_relay_node_count(status, listed(), cluster),
+            lambda: hubble_checks.check_relay_reaches_all_nodes(status, cluster),
+            lambda: hubble_checks.check_relay_node_count(status, poll_nodes(), cluster),
         )
 
     require_no_findings(
         check_eventually(
-            look, wait, cilium_start_policy(cluster.limits), "hubble-relay hears every node"
+            check,
+            wait,
+            cilium_start_policy(cluster.limits),
+            "hubble-relay is connected to every node",
         )
     )
-    again = hubble.status.refresh
-    require_no_findings(seen.check_flow_count_grows(again(), again, wait, cluster.limits))
+    refresh_status = hubble.status.refresh
+    require_no_findings(
+        hubble_checks.check_flow_count_grows(refresh_status(), refresh_status, wait, cluster.limits)
+    )
 
 
 @gate("D2.flows")
@@ -113,13 +120,13 @@ def test_hubble_shows_real_flows(
 
     STOP: hubble observe empty.
     """
-    sample, listed = hubble.recent_flows.polling(), nodes.via_api.polling()
+    poll_flows, poll_nodes = hubble.recent_flows.polling(), nodes.via_api.polling()
 
-    def look() -> Findings:
-        flows = sample()
-        record("flows", seen.summarize_flows(flows))
-        return seen.check_flows_observed(flows, listed())
+    def check() -> Findings:
+        flows = poll_flows()
+        record("flows", hubble_checks.summarize_flows(flows))
+        return hubble_checks.check_flows_observed(flows, poll_nodes())
 
     require_no_findings(
-        check_eventually(look, wait, cilium_start_policy(cluster.limits), "Hubble shows flows")
+        check_eventually(check, wait, cilium_start_policy(cluster.limits), "Hubble shows flows")
     )

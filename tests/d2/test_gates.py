@@ -57,19 +57,22 @@ def test_all_nodes_are_ready_and_stay_so(
 
     STOP: any node not Ready after the retry window.
     """
-    sample, running = node_heartbeat.for_all_nodes.polling(), units.rke2_by_node.polling()
-    staying = StableReadinessCheck(cluster.limits)
+    poll_heartbeats, poll_units = (
+        node_heartbeat.for_all_nodes.polling(),
+        units.rke2_by_node.polling(),
+    )
+    check_stable = StableReadinessCheck(cluster.limits)
 
-    def look() -> Findings:
-        seen, states = sample(), running()
+    def check() -> Findings:
+        heartbeats, states = poll_heartbeats(), poll_units()
         return check_all(
-            lambda: check_no_unexpected_nodes(seen.registered_names, cluster),
-            lambda: staying(seen.heartbeats),
+            lambda: check_no_unexpected_nodes(heartbeats.registered_names, cluster),
+            lambda: check_stable(heartbeats.heartbeats),
             lambda: check_all_units_running(states),
         )
 
     require_no_findings(
-        check_eventually(look, wait, node_ready_policy(cluster.limits), "all nodes are Ready")
+        check_eventually(check, wait, node_ready_policy(cluster.limits), "all nodes are Ready")
     )
     findings = check_nodes_match_inventory(
         nodes.via_api(), cluster.nodes, cluster
@@ -92,43 +95,45 @@ def test_exactly_three_workers_carry_the_exact_label(nodes: Nodes, cluster: Clus
 
 
 def require_component_running(
-    sample: Callable[[], PodList],
+    poll_pods: Callable[[], PodList],
     component: Component,
     cluster: Cluster,
     wait: Wait,
     record: Record,
 ) -> None:
-    """What the gates of a component have in common."""
+    """Wait until the component's pods are Running and Ready, and fail the gate on timeout."""
 
-    def look() -> Findings:
-        seen = sample()
-        record("pods", map_pods_to_nodes(seen, component))
-        return check_component_running(seen, component)
+    def check() -> Findings:
+        pod_list = poll_pods()
+        record("pods", map_pods_to_nodes(pod_list, component))
+        return check_component_running(pod_list, component)
 
     require_no_findings(
-        check_eventually(look, wait, after_restart_policy(cluster.limits), f"{component.name} runs")
+        check_eventually(
+            check, wait, after_restart_policy(cluster.limits), f"{component.name} runs"
+        )
     )
 
 
 def require_component_on_all_nodes(
-    sample: Callable[[], PodList],
+    poll_pods: Callable[[], PodList],
     component: Component,
     cluster: Cluster,
     wait: Wait,
     record: Record,
 ) -> None:
-    """What the gates of a component of each node have in common."""
+    """Wait until every node has one Ready pod of the component, and fail the gate on timeout."""
 
-    def look() -> Findings:
-        seen = sample()
-        record("pods", map_pods_to_nodes(seen, component))
+    def check() -> Findings:
+        pod_list = poll_pods()
+        record("pods", map_pods_to_nodes(pod_list, component))
         return (
-            *check_one_ready_pod_per_node(seen, component, cluster.nodes),
-            *check_no_pods_on_unknown_nodes(seen, component, cluster),
+            *check_one_ready_pod_per_node(pod_list, component, cluster.nodes),
+            *check_no_pods_on_unknown_nodes(pod_list, component, cluster),
         )
 
     findings = check_eventually(
-        look, wait, after_restart_policy(cluster.limits), f"{component.name} runs on each node"
+        check, wait, after_restart_policy(cluster.limits), f"{component.name} runs on each node"
     )
     require_no_findings(findings)
 
@@ -227,15 +232,15 @@ def test_each_node_has_one_ciliumnode_with_addresses_of_its_own(
 
     STOP: any podCIDR outside 10.64.0.0/14; fewer than 6 CiliumNode objects.
     """
-    sample = ciliumnodes.by_name.polling()
+    poll_ciliumnodes = ciliumnodes.by_name.polling()
 
-    def look() -> Findings:
-        seen = sample()
-        record("podCIDRs", summarize_pod_cidrs(seen))
-        return check_ciliumnodes(seen, cluster)
+    def check() -> Findings:
+        by_name = poll_ciliumnodes()
+        record("podCIDRs", summarize_pod_cidrs(by_name))
+        return check_ciliumnodes(by_name, cluster)
 
     require_no_findings(
         check_eventually(
-            look, wait, after_restart_policy(cluster.limits), "each node has its CiliumNode"
+            check, wait, after_restart_policy(cluster.limits), "each node has its CiliumNode"
         )
     )

@@ -1,4 +1,4 @@
-"""Phase D2, full validation: what short-lived pods show (runbook, D2); they are removed again."""
+"""Phase D2, full validation: the gates that run temporary pods (runbook, D2)."""
 
 from __future__ import annotations
 
@@ -39,9 +39,9 @@ def test_the_kubernetes_service_resolves_from_a_pod(
     """
     (pod,) = trial.start(trial.build_idle_pod_spec("rke2-dns-check", "dns_check"))
     trial.wait_until_ready(pod, within=cluster.limits.dns_pod_ready)
-    (answer,) = dns.lookups(pod, KUBERNETES_SERVICE)
-    record("lookup", summarize_dns_lookup(answer))
-    require_no_findings(check_resolves_to_service_cidr(answer, cluster))
+    (lookup,) = dns.lookups(pod, KUBERNETES_SERVICE)
+    record("lookup", summarize_dns_lookup(lookup))
+    require_no_findings(check_resolves_to_service_cidr(lookup, cluster))
 
 
 @gate("D2.dns-utils")
@@ -54,11 +54,11 @@ def test_the_kubernetes_service_resolves_from_busybox(
     """
     (pod,) = trial.start(trial.build_idle_pod_spec("dns-utils", "dns_utils"))
     trial.wait_until_ready(pod, within=cluster.limits.dns_utils_ready)
-    answer = dns.lookups(pod, KUBERNETES_SERVICE)[0]
-    # Recorded only: with no way out, what the cluster does not know is answered late, or never.
-    short = value_or_unknown(lambda: dns.lookups(pod, KUBERNETES_SERVICE_SHORT)[0])
-    record("lookups", [summarize_dns_lookup(answer), summarize_dns_lookup(short)])
-    require_no_findings(check_resolves_to_service_cidr(answer, cluster))
+    lookup = dns.lookups(pod, KUBERNETES_SERVICE)[0]
+    # This is only recorded: without internet access, names outside the cluster can time out.
+    short_lookup = value_or_unknown(lambda: dns.lookups(pod, KUBERNETES_SERVICE_SHORT)[0])
+    record("lookups", [summarize_dns_lookup(lookup), summarize_dns_lookup(short_lookup)])
+    require_no_findings(check_resolves_to_service_cidr(lookup, cluster))
 
 
 @gate("D2.sched")
@@ -72,9 +72,9 @@ def test_pods_land_on_platform_workers(trial: Sandbox, cluster: Cluster, record:
     )
     unlabelled = trial.build_idle_pod_spec("rke2-sched-any", "sched_check")
     pods = trial.start(labelled, unlabelled)
-    landed = trial.wait_until_scheduled(*pods, within=cluster.limits.dns_pod_ready)
-    record("placement", describe_pod_placements(landed))
-    require_no_findings(check_pods_on_platform_workers(landed, cluster))
+    scheduled = trial.wait_until_scheduled(*pods, within=cluster.limits.dns_pod_ready)
+    record("placement", describe_pod_placements(scheduled))
+    require_no_findings(check_pods_on_platform_workers(scheduled, cluster))
 
 
 @gate("D2.netpol")

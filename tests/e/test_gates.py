@@ -68,9 +68,9 @@ def test_the_bastion_is_provisioned(
 
     STOP: any of it missing; a kubeconfig taken before the restore is stale.
     """
-    seen = provisioning.bastion_state()
-    record("provisioning", summarize_bastion_state(seen))
-    require_no_findings(check_bastion_provisioned(seen, cluster))
+    state = provisioning.bastion_state()
+    record("provisioning", summarize_bastion_state(state))
+    require_no_findings(check_bastion_provisioned(state, cluster))
 
 
 @gate("E.1")
@@ -88,19 +88,19 @@ def test_nothing_but_kube_proxy_came_before_cilium(
 
     STOP: any fail-closed probe rc != 0; absence is proven only by rc 0 with empty stdout.
     """
-    sets, everywhere = daemonsets.all_daemonsets.polling(), pods.via_api.polling()
+    poll_daemonsets, poll_pods = daemonsets.all_daemonsets.polling(), pods.via_api.polling()
 
-    def look() -> Findings:
-        found, seen = sets(), everywhere()
-        cilium = list_cilium_objects(found, seen)
+    def check() -> Findings:
+        all_daemonsets, pod_list = poll_daemonsets(), poll_pods()
+        cilium = list_cilium_objects(all_daemonsets, pod_list)
         record("before Cilium", describe_pre_install_evidence(cilium, standing))
         return check_all(
-            lambda: check_no_other_cni(found),
-            lambda: check_network_before_cilium(cilium, seen, cluster, standing, statement),
+            lambda: check_no_other_cni(all_daemonsets),
+            lambda: check_network_before_cilium(cilium, pod_list, cluster, standing, statement),
         )
 
     require_no_findings(
-        check_eventually(look, wait, cilium_start_policy(cluster.limits), "kube-proxy runs")
+        check_eventually(check, wait, cilium_start_policy(cluster.limits), "kube-proxy runs")
     )
 
 
@@ -118,25 +118,27 @@ def test_cilium_status_is_good(
 
     STOP: any fail-closed probe rc != 0.
     """
-    told, listed = cilium_status.report.polling(), nodes.via_api.polling()
-    everywhere = pods.via_api.polling()
+    poll_status, poll_nodes = cilium_status.report.polling(), nodes.via_api.polling()
+    poll_pods = pods.via_api.polling()
 
-    def status_is_good(seen: NodeList) -> Findings:
-        status = told()
+    def check_status(registered: NodeList) -> Findings:
+        status = poll_status()
         record("cilium status", summarize_cilium_status(status))
-        return check_cilium_status(status, seen, cluster)
+        return check_cilium_status(status, registered, cluster)
 
-    def look() -> Findings:
-        seen = listed()
+    def check() -> Findings:
+        registered = poll_nodes()
         return check_all(
-            lambda: status_is_good(seen),
+            lambda: check_status(registered),
             lambda: check_one_ready_pod_per_node(
-                everywhere(), CILIUM_AGENT, list_joined_nodes(seen, cluster)
+                poll_pods(), CILIUM_AGENT, list_joined_nodes(registered, cluster)
             ),
         )
 
     require_no_findings(
-        check_eventually(look, wait, cilium_start_policy(cluster.limits), "`cilium status` is good")
+        check_eventually(
+            check, wait, cilium_start_policy(cluster.limits), "`cilium status` is healthy"
+        )
     )
 
 
@@ -148,18 +150,18 @@ def test_an_agent_serves_each_control_plane(
 
     STOP: cilium-ds pod not Running+Ready on each of the 3 CPs.
     """
-    everywhere, listed = pods.via_api.polling(), nodes.via_api.polling()
+    poll_pods, poll_nodes = pods.via_api.polling(), nodes.via_api.polling()
 
-    def look() -> Findings:
-        seen, registered = everywhere(), listed()
-        record("agents", map_pods_to_nodes(seen, CILIUM_AGENT))
+    def check() -> Findings:
+        pod_list, registered = poll_pods(), poll_nodes()
+        record("agents", map_pods_to_nodes(pod_list, CILIUM_AGENT))
         return (
-            *check_one_ready_pod_per_node(seen, CILIUM_AGENT, cluster.control_planes),
+            *check_one_ready_pod_per_node(pod_list, CILIUM_AGENT, cluster.control_planes),
             *check_agent_taint_removed(registered, cluster.control_planes),
         )
 
     findings = check_eventually(
-        look, wait, cilium_start_policy(cluster.limits), "an agent serves each control plane"
+        check, wait, cilium_start_policy(cluster.limits), "an agent serves each control plane"
     )
     require_no_findings(findings)
 
@@ -170,16 +172,16 @@ def test_the_operator_runs(pods: Pods, cluster: Cluster, wait: Wait, record: Rec
 
     STOP: cilium-operator not Running+Ready.
     """
-    everywhere = pods.via_api.polling()
+    poll_pods = pods.via_api.polling()
 
-    def look() -> Findings:
-        seen = everywhere()
-        record("operators", map_pods_to_nodes(seen, CILIUM_OPERATOR))
-        return check_component_running(seen, CILIUM_OPERATOR, min_pods=1)
+    def check() -> Findings:
+        pod_list = poll_pods()
+        record("operators", map_pods_to_nodes(pod_list, CILIUM_OPERATOR))
+        return check_component_running(pod_list, CILIUM_OPERATOR, min_pods=1)
 
     require_no_findings(
         check_eventually(
-            look, wait, cilium_start_policy(cluster.limits), "the Cilium operator runs"
+            check, wait, cilium_start_policy(cluster.limits), "the Cilium operator runs"
         )
     )
 
@@ -207,17 +209,17 @@ def test_each_pod_has_its_endpoint(
 
     STOP: any fail-closed probe rc != 0.
     """
-    network = cilium_endpoints.pod_network.polling()
+    poll_network = cilium_endpoints.pod_network.polling()
 
-    def look() -> Findings:
-        seen = network()
-        record("covered", sorted(name for name, _ in seen.pod_cidrs_by_node))
-        record("pod network", summarize_pod_network(seen, cluster))
-        return check_pods_have_endpoints(seen, cluster)
+    def check() -> Findings:
+        pod_network = poll_network()
+        record("covered", sorted(name for name, _ in pod_network.pod_cidrs_by_node))
+        record("pod network", summarize_pod_network(pod_network, cluster))
+        return check_pods_have_endpoints(pod_network, cluster)
 
     require_no_findings(
         check_eventually(
-            look, wait, cilium_start_policy(cluster.limits), "each pod has its CiliumEndpoint"
+            check, wait, cilium_start_policy(cluster.limits), "each pod has its CiliumEndpoint"
         )
     )
 
@@ -230,9 +232,9 @@ def test_cilium_is_installed_as_designed(
 
     STOP: any fail-closed probe rc != 0.
     """
-    seen = cilium_release.installation()
-    record("installed", summarize_cilium_installation(seen))
-    require_no_findings(check_cilium_installation(seen, cluster))
+    installation = cilium_release.installation()
+    record("installed", summarize_cilium_installation(installation))
+    require_no_findings(check_cilium_installation(installation, cluster))
     require_no_findings(
         check_rollout_completes_in_time(
             rollouts.cilium.polling(), cluster, wait, cilium_start_policy(cluster.limits)

@@ -1,4 +1,4 @@
-"""Phase F, the gateway's leg into the Ceph network (runbook, F0 and F1)."""
+"""Phase F, the gateway's interface in the Ceph network (runbook, F0 and F1)."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ if TYPE_CHECKING:
 
     Record = Callable[[str, object], None]
     Fact = Callable[[str, str], Any]
-    Held = Callable[[], Sequence[Mapping[str, Any]]]
+    History = Callable[[], Sequence[Mapping[str, Any]]]
     Blocked = Callable[[str], NoReturn]
 
 
@@ -93,7 +93,7 @@ def test_the_address_is_allocated(
     *,
     statement: Callable[[], Attestation],
     claimants: ArpProbes,
-    held: Held,
+    held: History,
     ceph_routing: CephRouting,
     cluster: Cluster,
     record: Record,
@@ -102,18 +102,23 @@ def test_the_address_is_allocated(
 
     STOP: not verified and recorded before the vars are flipped.
     """
-    address, leg = get_attested_address(statement(), cluster), claimants.ceph_interface()
+    address, interface = get_attested_address(statement(), cluster), claimants.ceph_interface()
     record("allocation", str(address))
-    record("leg", str(leg) if leg else "none yet")
+    record("leg", str(interface) if interface else "none yet")
     findings = check_all(
         lambda: check_address_as_attested(address, ceph_routing.config()),
-        lambda: _check_address_unclaimed(address, leg, claimants) if leg and leg.up else (),
+        lambda: (
+            _check_address_unclaimed(address, interface, claimants)
+            if interface and interface.up
+            else ()
+        ),
     )
     require_no_findings(findings)
     _record_routing_order(ceph_routing, held, record)
 
 
-def _record_routing_order(ceph_routing: CephRouting, held: Held, record: Record) -> None:
+def _record_routing_order(ceph_routing: CephRouting, held: History, record: Record) -> None:
+    """Record whether this gate ran before or after Ceph routing was enabled."""
     for name, value in summarize_gate_order(
         value_or_unknown(ceph_routing.config), held(), int(time.time())
     ).items():
@@ -123,13 +128,14 @@ def _record_routing_order(ceph_routing: CephRouting, held: Held, record: Record)
 def _check_address_unclaimed(
     address: IPv4Address, interface: Interface, claimants: ArpProbes
 ) -> Findings:
+    """Return findings if another host replies to an ARP probe for the address."""
     require_carrier(interface)
     return check_no_address_conflict(claimants.replies(address))
 
 
 @gate("F1.b")
 def test_the_return_route_has_an_owner(
-    statement: Callable[[], Attestation], ceph_routing: CephRouting, held: Held, record: Record
+    statement: Callable[[], Attestation], ceph_routing: CephRouting, held: History, record: Record
 ) -> None:
     """Runbook F1 (b): who installs the return route on the Ceph hosts; record the mechanism.
 
@@ -146,7 +152,7 @@ def test_addresses_are_changed_towards_the_wan_only(
     routes: Routes,
     cluster: Cluster,
     ceph_routing: CephRouting,
-    held: Held,
+    held: History,
     record: Record,
 ) -> None:
     """Runbook F1 (c): `nft list table ip wetopi_nat` still scopes NAT to oifname WAN only.
@@ -161,14 +167,14 @@ def test_addresses_are_changed_towards_the_wan_only(
 
 @gate("F1.f")
 def test_no_network_overlaps_cephs(
-    routes: Routes, cluster: Cluster, ceph_routing: CephRouting, held: Held, record: Record
+    routes: Routes, cluster: Cluster, ceph_routing: CephRouting, held: History, record: Record
 ) -> None:
     """Runbook F1 (f): no CIDR overlap; `ip route get <ceph-host>` takes the gateway.
 
     STOP: not verified and recorded before the vars are flipped.
     """
-    seen = (routes.on_nodes(), routes.on_gateway(), routes.interfaces())
-    require_no_findings(check_no_ceph_network_overlap(*seen, cluster))
+    routing_state = (routes.on_nodes(), routes.on_gateway(), routes.interfaces())
+    require_no_findings(check_no_ceph_network_overlap(*routing_state, cluster))
     _record_routing_order(ceph_routing, held, record)
 
 
@@ -226,14 +232,14 @@ def test_the_mtu_is_1500(
 def test_the_gateway_is_connected(
     ceph_routing: CephRouting, routes: Routes, cluster: Cluster, blocked: Blocked, record: Record
 ) -> None:
-    """Runbook F1: 192.168.96.0/20 dev eth2 src <natgw_ceph_address>; the ways there and back.
+    """Runbook F1: 192.168.96.0/20 dev eth2 src <natgw_ceph_address>; routes in both directions.
 
     STOP: missing connected route, wrong next-hop.
     """
-    flip = ceph_routing.config()
-    require_routing_enabled(flip, blocked, record)
+    routing_config = ceph_routing.config()
+    require_routing_enabled(routing_config, blocked, record)
     require_no_findings(
-        check_gateway_routes(routes.on_gateway(), routes.interfaces(), flip, cluster)
+        check_gateway_routes(routes.on_gateway(), routes.interfaces(), routing_config, cluster)
     )
 
 
@@ -264,8 +270,10 @@ def test_only_the_gateway_is_between(
     STOP: wrong next-hop.
     """
     require_routing_enabled(ceph_routing.config(), blocked, record)
-    ways, interfaces = routes.on_nodes(), routes.interfaces()
-    require_no_findings(check_traces_use_gateway(hops.to_monitors(), ways, interfaces, cluster))
+    node_routes, interfaces = routes.on_nodes(), routes.interfaces()
+    require_no_findings(
+        check_traces_use_gateway(hops.to_monitors(), node_routes, interfaces, cluster)
+    )
 
 
 @gate("F1.3300")

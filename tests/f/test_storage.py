@@ -53,7 +53,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.findings import Wait
 
     Record = Callable[[str, object], None]
-    Held = Callable[[], Sequence[Mapping[str, object]]]
+    History = Callable[[], Sequence[Mapping[str, object]]]
 
 
 @gate("F2.enc-i")
@@ -62,7 +62,7 @@ def test_secrets_are_encrypted_before_the_ceph_secret_is_made(
     encryption: Encryption,
     at_rest: SecretsAtRest,
     wait: Wait,
-    held: Held,
+    held: History,
     record: Record,
     statement: Callable[[], Attestation],
 ) -> None:
@@ -103,19 +103,19 @@ def test_the_driver_may_be_installed_with_what_there_is(
 
     STOP: the playbook fails early on placeholders or a missing secret, by design.
     """
-    seen, cluster = ceph_settings.committed_config(), ceph_settings.cluster
-    record("files", summarize_cluster_ids(seen))
+    config, cluster = ceph_settings.committed_config(), ceph_settings.cluster
+    record("files", summarize_cluster_ids(config))
     findings = check_all(
-        lambda: check_csi_config_complete(seen),
+        lambda: check_csi_config_complete(config),
         lambda: check_dedicated_ceph_user(ceph_settings.user.refresh()),
     )
     findings = (
         findings
-        or check_csi_monitors_match(seen, cluster)
+        or check_csi_monitors_match(config, cluster)
         or check_checkout_on_clean_main(checkouts.infrastructure().checkout, cluster)
     )
     require_no_findings(findings)
-    require_attested_fsid_and_pool(statement(), seen, cluster)
+    require_attested_fsid_and_pool(statement(), config, cluster)
 
 
 @gate("F2.pods")
@@ -126,14 +126,14 @@ def test_the_csi_driver_runs(
 
     STOP: look at the provisioner's logs.
     """
-    pods = components.csi.polling()
-    lag = csi_start_policy(cluster.limits)
+    poll_pods = components.csi.polling()
+    policy = csi_start_policy(cluster.limits)
     findings = check_eventually(
-        lambda: check_csi_pods_running(pods(), cluster), wait, lag, "the CSI driver runs"
+        lambda: check_csi_pods_running(poll_pods(), cluster), wait, policy, "the CSI driver runs"
     )
     record("pods", map_pods_to_nodes(components.csi(), CEPH_CSI))
     findings = findings or check_rollout_completes_in_time(
-        rollouts.csi.polling(), cluster, wait, lag
+        rollouts.csi.polling(), cluster, wait, policy
     )
     require_no_findings(findings)
 
@@ -146,6 +146,6 @@ def test_the_storage_class_is_as_designed(
 
     STOP: run the playbook, or correct the class by a reviewed pull request.
     """
-    seen = storage_classes.rbd_class()
-    record("class", summarize_storage_class(seen))
-    require_no_findings(check_rbd_storage_class(seen, cluster))
+    storage_class = storage_classes.rbd_class()
+    record("class", summarize_storage_class(storage_class))
+    require_no_findings(check_rbd_storage_class(storage_class, cluster))

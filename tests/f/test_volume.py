@@ -1,4 +1,4 @@
-"""Phase F2, the CSI driver: the life of one volume (runbook, F2, PVC acceptance)."""
+"""Phase F2, the CSI driver: the lifecycle of one volume (runbook, F2, PVC acceptance)."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ def test_a_claim_is_bound_in_time(volume: VolumeLifecycle, record: Record) -> No
 
     STOP: PVC Pending (describe it; check provisioner logs).
     """
-    findings, seen = volume.provision()
-    record("volume", seen)
+    findings, summary = volume.provision()
+    record("volume", summary)
     require_no_findings(findings)
 
 

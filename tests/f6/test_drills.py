@@ -1,4 +1,4 @@
-"""Phase F6, what stops servers and restores: each needs a named authorization (runbook, F6)."""
+"""Phase F6, the snapshot, outage and restore gates, which need authorization (runbook, F6)."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def test_a_snapshot_is_saved_and_copied_off_cp01(
 
 @gate("P3")
 def test_both_copies_have_the_same_sha256(drill_context: DrillContext, snapshot: Snapshot) -> None:
-    """Runbook P3: sha256sum on cp01 and, by itself, on the host that holds the copy: identical.
+    """Runbook P3: sha256sum on cp01 and on the host that holds the copy → identical.
 
     STOP: mismatch → re-copy and re-verify before anything else.
     """

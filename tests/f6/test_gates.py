@@ -51,15 +51,15 @@ def test_the_journals_are_clean_since_the_restore(
     STOP: any such line, or a recurring failure to persist: the restore test is FAILED.
     """
 
-    def look(node: Node) -> Findings:
-        began, sample = restore_began[node.name], journals.for_node.polling()
+    def check_node(node: Node) -> Findings:
+        baseline, poll_journal = restore_began[node.name], journals.for_node.polling()
         limits = cluster.limits
         return check_journal_becomes_clean(
-            lambda: sample(node, began.clock), wait, limits, began.restarts
+            lambda: poll_journal(node, baseline.clock), wait, limits, baseline.restarts
         )
 
     require_no_findings(
-        check_all(*((lambda node=node: look(node)) for node in cluster.control_planes))
+        check_all(*((lambda node=node: check_node(node)) for node in cluster.control_planes))
     )
 
 

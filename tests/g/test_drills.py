@@ -20,8 +20,8 @@ if TYPE_CHECKING:
 def test_drift_is_seen_and_healed(
     drill_context: DrillContext, defer: Callable[[str], NoReturn], record: Record
 ) -> None:
-    """Runbook G: a manual change shows OutOfSync, then self-heals; DEFERRED while nothing is there.
+    """Runbook G: a manual change shows OutOfSync, then self-heals; DEFERRED with no objects yet.
 
-    STOP: drift is not seen, or not healed within the reconcile interval.
+    STOP: drift is not detected, or not healed within the reconcile interval.
     """
     DriftDrill(drill_context, record).run(defer)

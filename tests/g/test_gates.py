@@ -56,7 +56,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.findings import Wait
 
     Record = Callable[[str, object], None]
-    Held = Callable[..., Sequence[Mapping[str, object]]]
+    History = Callable[..., Sequence[Mapping[str, object]]]
 
 
 @gate("G.1")
@@ -65,9 +65,9 @@ def test_the_seven_pods_of_argo_cd_run(argocd: ArgoCd, cluster: Cluster, record:
 
     STOP: pods not all Running.
     """
-    seen = argocd.pods()
-    record("pods", summarize_argocd_pods(seen))
-    require_no_findings(check_argocd_pods_ready(seen, cluster))
+    pods = argocd.pods()
+    record("pods", summarize_argocd_pods(pods))
+    require_no_findings(check_argocd_pods_ready(pods, cluster))
 
 
 @gate("G.2")
@@ -75,9 +75,9 @@ def test_client_and_server_are_of_the_pinned_version(
     argocd_cli: ArgoCdCli, cluster: Cluster, record: Record
 ) -> None:
     """Runbook G: `argocd version --short` → v3.4.8, client and server."""
-    seen = argocd_cli.version()
-    record("versions", summarize_argocd_versions(seen))
-    require_no_findings(check_argocd_versions(seen, cluster))
+    versions = argocd_cli.version()
+    record("versions", summarize_argocd_versions(versions))
+    require_no_findings(check_argocd_versions(versions, cluster))
 
 
 @gate("G.3")
@@ -86,7 +86,7 @@ def test_secrets_were_encrypted_before_the_credential_was_made(
     encryption: Encryption,
     at_rest: SecretsAtRest,
     wait: Wait,
-    held: Held,
+    held: History,
     record: Record,
     statement: Callable[[], Attestation],
 ) -> None:
@@ -131,12 +131,14 @@ def test_argo_cd_reaches_the_repository_with_the_labelled_secret(
 
     STOP: argocd repo list not Successful.
     """
-    seen, clock = (
+    repositories, clock = (
         argocd_cli.repositories.refresh(),
         value_or_unknown(lambda: argocd.clock(ARGOCD_SERVER)),
     )
     require_no_findings(
-        check_repository_connected(seen, argocd_repository.secrets.refresh(), clock, cluster)
+        check_repository_connected(
+            repositories, argocd_repository.secrets.refresh(), clock, cluster
+        )
     )
 
 
@@ -148,16 +150,22 @@ def test_the_root_application_is_synced_healthy_and_as_reviewed(
 
     STOP: root app not Synced+Healthy after argocd app wait.
     """
-    sample, clock = (
+    poll_application, clock = (
         argocd.application.polling(),
         value_or_unknown(lambda: argocd.clock(APPLICATION_CONTROLLER)),
     )
-    what, lag = "the root Application is Synced and Healthy", sync_wait_policy(cluster.limits)
-    findings = check_eventually(
-        lambda: check_root_application(sample(), cluster, clock), wait, lag, what
+    description, policy = (
+        "the root Application is Synced and Healthy",
+        sync_wait_policy(cluster.limits),
     )
-    if seen := argocd.application():
-        record("application", summarize_application(seen))
+    findings = check_eventually(
+        lambda: check_root_application(poll_application(), cluster, clock),
+        wait,
+        policy,
+        description,
+    )
+    if application := argocd.application():
+        record("application", summarize_application(application))
     require_no_findings(findings)
 
 
@@ -166,17 +174,17 @@ def test_the_sync_of_the_root_application_succeeded(
     argocd: ArgoCd, cluster: Cluster, wait: Wait, record: Record
 ) -> None:
     """Runbook G: `argocd app sync root` → Succeeded (no-op, placeholders only)."""
-    sample = argocd.application.polling()
-    what = "the root Application's sync ends"
+    poll_application = argocd.application.polling()
+    description = "the root Application's sync finishes"
     findings = check_eventually(
-        lambda: check_last_sync_succeeded(sample(), cluster),
+        lambda: check_last_sync_succeeded(poll_application(), cluster),
         wait,
         sync_wait_policy(cluster.limits),
-        what,
+        description,
     )
     require_no_findings(findings)
-    if seen := argocd.application():
-        record("sync", summarize_last_sync(seen))
+    if application := argocd.application():
+        record("sync", summarize_last_sync(application))
 
 
 @gate("G.8")
@@ -190,9 +198,9 @@ def test_the_pinned_manifest_is_the_recorded_one(
     argocd_manifest: ArgoCdManifest, cluster: Cluster, record: Record, checkouts: Checkouts
 ) -> None:
     """Runbook G: the SHA-256 is the recorded one; the awk rule splits it into 1 and 58."""
-    seen = argocd_manifest.pinned()
-    if seen:
-        record("sha256", seen.sha256)
-    findings = check_argocd_manifest(seen, cluster)
+    manifest = argocd_manifest.pinned()
+    if manifest:
+        record("sha256", manifest.sha256)
+    findings = check_argocd_manifest(manifest, cluster)
     findings = findings or check_checkout_on_clean_main(checkouts.bastion_checkout(), cluster)
     require_no_findings(findings)

@@ -1,4 +1,4 @@
-"""Any day, read-only, one batch: `pytest -m health` (docs/health.md)."""
+"""Read-only health checks that can run at any time: `pytest -m health` (docs/health.md)."""
 
 from __future__ import annotations
 

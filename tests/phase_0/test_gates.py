@@ -58,9 +58,9 @@ def test_the_decisions_are_merged(checkouts: Checkouts, record: Record) -> None:
 
     STOP: the decisions are not merged.
     """
-    seen = checkouts.docs()
-    record("docs", summarize_checkout(seen.checkout))
-    require_no_findings(check_required_adrs_merged(seen))
+    docs = checkouts.docs()
+    record("docs", summarize_checkout(docs.checkout))
+    require_no_findings(check_required_adrs_merged(docs))
 
 
 @gate("0.2")
@@ -71,9 +71,9 @@ def test_the_infrastructure_checkout_is_reviewed_and_clean(
 
     STOP: 8d836e8 is no longer sufficient.
     """
-    seen = checkouts.infrastructure()
-    record("infrastructure", summarize_checkout(seen.checkout))
-    require_no_findings(check_infrastructure_checkout(seen))
+    infrastructure = checkouts.infrastructure()
+    record("infrastructure", summarize_checkout(infrastructure.checkout))
+    require_no_findings(check_infrastructure_checkout(infrastructure))
 
 
 @gate("0.3")
@@ -100,7 +100,7 @@ def test_the_ansible_inventory_reaches_every_vm(
 ) -> None:
     """Runbook 0.5: mode 600, ProxyJump for every non-bastion VM; 0.9: an ungrouped localhost.
 
-    STOP: render it anew.
+    STOP: render the inventory again.
     """
     require_no_findings(check_ansible_inventory(ansible_hosts.rendered_inventory(), cluster))
 
@@ -113,10 +113,10 @@ def test_each_vm_has_its_snapshot(
 
     STOP: a VM without its snapshot has no rollback.
     """
-    seen = proxmox.snapshots()
-    record("snapshots", summarize_vm_snapshots(seen, cluster))
+    snapshots = proxmox.snapshots()
+    record("snapshots", summarize_vm_snapshots(snapshots, cluster))
     findings = check_all(
-        lambda: check_vm_snapshots_predate_rke2(seen, cluster.limits),
+        lambda: check_vm_snapshots_predate_rke2(snapshots, cluster.limits),
         lambda: require_inaccessible_vms_attested(statement, cluster),
     )
     require_no_findings(findings)
@@ -128,7 +128,7 @@ def test_the_clusters_facts_agree(
 ) -> None:
     """Runbook 0.7: VIP in the node LAN, disjoint CIDRs, tls-san = VIP and control planes.
 
-    STOP: the facts do not fit together.
+    STOP: the network settings are inconsistent.
     """
     record("compared", summarize_compared_settings(cluster))
     findings = check_all(
@@ -148,7 +148,7 @@ def test_secrets_are_encrypted_at_rest(
     defer: Defer,
     record: Record,
 ) -> None:
-    """Runbook 0.8: the measured-protection checks (i) and (ii); before B there is nothing to ask.
+    """Runbook 0.8: the measured-protection checks (i) and (ii); deferred until phase B.
 
     STOP: plaintext visible: protection NOT confirmed.
     """
@@ -156,10 +156,10 @@ def test_secrets_are_encrypted_at_rest(
         defer(reason)
     record("covered", sorted(rke2.applied_servers().names))
     limits, cluster = encryption.cluster.limits, encryption.cluster
-    seen = wait_for_encryption_status(encryption.cluster_status.polling(), wait, limits)
+    status = wait_for_encryption_status(encryption.cluster_status.polling(), wait, limits)
     require_no_findings(
         check_all(
-            lambda: check_encryption_enabled(seen, cluster),
+            lambda: check_encryption_enabled(status, cluster),
             lambda: check_secret_encrypted(own_secret.create_and_read()),
         )
     )
@@ -171,6 +171,6 @@ def test_the_controller_is_ready(controller: Workstation, cluster: Cluster, reco
 
     STOP: verify before phases B and C.
     """
-    seen = controller.state()
-    record("ansible-core", str(seen.ansible.version))
-    require_no_findings(check_workstation_ready(seen, cluster))
+    state = controller.state()
+    record("ansible-core", str(state.ansible.version))
+    require_no_findings(check_workstation_ready(state, cluster))

@@ -56,9 +56,9 @@ def test_keepalived_runs_on_the_first_control_plane(
 
     STOP: keepalived not active on cp01.
     """
-    first, sample = cluster.first_control_plane, units.keepalived.polling()
+    first, poll_unit = cluster.first_control_plane, units.keepalived.polling()
     wait_for(
-        lambda: check_unit_running(sample(first), first.name),
+        lambda: check_unit_running(poll_unit(first), first.name),
         wait,
         cluster.limits,
         f"keepalived runs on {first.name}",
@@ -74,14 +74,14 @@ def test_the_best_ready_control_plane_alone_holds_the_vip(
 
     STOP: /readyz via VIP fails.
     """
-    sample = vip.status.polling()
+    poll_vip = vip.status.polling()
 
-    def look() -> Findings:
-        holding = sample()
-        record("vip", format_vip_locations(holding))
-        return check_vip_on_preferred_server(holding, cluster)
+    def check() -> Findings:
+        status = poll_vip()
+        record("vip", format_vip_locations(status))
+        return check_vip_on_preferred_server(status, cluster)
 
-    wait_for(look, wait, cluster.limits, "the best ready control plane alone holds the VIP")
+    wait_for(check, wait, cluster.limits, "only the preferred control plane holds the VIP")
     require_no_findings(check_vip_stable(vip, wait, record))
 
 
@@ -115,13 +115,15 @@ def test_etcd_has_one_voter_per_applied_control_plane(
 def test_the_first_control_plane_is_registered(
     nodes: Nodes, cluster: Cluster, record: Record
 ) -> None:
-    """Runbook B: `get nodes` shows cp01 NotReady, which is expected: recorded, not judged.
+    """Runbook B: `get nodes` shows cp01 NotReady, which is expected: it is only recorded.
 
     STOP: /readyz via VIP fails.
     """
-    seen = nodes.via_kubectl()
-    record("nodes", summarize_ready_states(seen, cluster))
-    require_no_findings(check_nodes_match_inventory(seen, [cluster.first_control_plane], cluster))
+    registered = nodes.via_kubectl()
+    record("nodes", summarize_ready_states(registered, cluster))
+    require_no_findings(
+        check_nodes_match_inventory(registered, [cluster.first_control_plane], cluster)
+    )
 
 
 @gate("B.7")

@@ -73,18 +73,18 @@ def test_keepalived_runs_and_one_control_plane_holds_the_vip(
 
     STOP: keepalived not active on all three CPs.
     """
-    unit, sample = units.keepalived.polling(), vip.status.polling()
+    poll_unit, poll_vip = units.keepalived.polling(), vip.status.polling()
 
-    def look() -> Findings:
-        holding = sample()
-        record("vip", format_vip_locations(holding))
+    def check() -> Findings:
+        status = poll_vip()
+        record("vip", format_vip_locations(status))
         return check_all(
-            lambda: check_unit_running(unit(node), node.name),
-            lambda: check_vip_on_preferred_server(holding, cluster),
+            lambda: check_unit_running(poll_unit(node), node.name),
+            lambda: check_vip_on_preferred_server(status, cluster),
         )
 
-    what = f"keepalived runs on {node.name} and one node holds the VIP"
-    wait_for(look, wait, cluster.limits, what)
+    description = f"keepalived runs on {node.name} and one node holds the VIP"
+    wait_for(check, wait, cluster.limits, description)
     require_no_findings(
         check_unit_stays_up(units.keepalived, node, wait) or check_vip_stable(vip, wait, record)
     )
@@ -96,9 +96,9 @@ def test_the_control_planes_are_registered(nodes: Nodes, cluster: Cluster, recor
 
     STOP: member count != 3.
     """
-    seen = nodes.via_kubectl()
-    record("nodes", summarize_ready_states(seen, cluster))
-    require_no_findings(check_nodes_match_inventory(seen, cluster.control_planes, cluster))
+    registered = nodes.via_kubectl()
+    record("nodes", summarize_ready_states(registered, cluster))
+    require_no_findings(check_nodes_match_inventory(registered, cluster.control_planes, cluster))
 
 
 @gate("C.7")
@@ -109,9 +109,9 @@ def test_the_taints_of_each_control_plane_are_recorded(
 
     STOP: any platform workload found on a CP.
     """
-    seen = nodes.via_kubectl()
-    record("taints", summarize_control_plane_taints(seen, cluster))
-    require_no_findings(check_nodes_registered(seen, cluster.control_planes))
+    registered = nodes.via_kubectl()
+    record("taints", summarize_control_plane_taints(registered, cluster))
+    require_no_findings(check_nodes_registered(registered, cluster.control_planes))
 
 
 @gate("C.8")
@@ -122,10 +122,10 @@ def test_no_platform_workload_runs_on_a_control_plane(
 
     STOP: any platform workload found on a CP.
     """
-    seen = pods.via_kubectl()
-    record("finished", list_finished_pods_on_servers(seen, cluster))
+    pod_list = pods.via_kubectl()
+    record("finished", list_finished_pods_on_servers(pod_list, cluster))
     findings = check_all(
-        lambda: check_no_workload_on_servers(seen, cluster),
+        lambda: check_no_workload_on_servers(pod_list, cluster),
         lambda: require_servers_registered(nodes.via_kubectl(), cluster),
     )
     require_no_findings(findings)

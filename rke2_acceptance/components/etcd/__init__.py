@@ -1,1 +1,1 @@
-"""etcd: members, leader, quorum."""
+"""Checks of etcd's members, leader and quorum."""

@@ -1,4 +1,7 @@
-"""etcd is one cluster of living voters, says each control plane's own member (B.5, C.1, C.6)."""
+"""Checks that etcd is one cluster of healthy voting members (gates B.5, C.1 and C.6).
+
+The member on every control-plane node is queried, so that a split cluster is noticed.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,7 @@ from rke2_acceptance.components.etcd.etcdctl import (
 from rke2_acceptance.components.nodes.rke2 import AppliedServers, Rke2
 from rke2_acceptance.inventory.text import format_count
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Findings, combine_findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, combine_findings
 from rke2_acceptance.queries.host.partial_results import (
     list_unknown_reasons,
     parse_or_unknown,
@@ -46,22 +49,25 @@ if TYPE_CHECKING:
 
 
 class Member(JsonModel, frozen=True):
-    """One row of a member list."""
+    """One entry of `etcdctl member list`."""
 
     id: int = field(name="ID")
     peer_urls: tuple[str, ...] = field(name="peerURLs")
-    name: str = ""  # the node's, a dash and 8 hex digits
+    name: str = ""  # The node's name, a dash and 8 hex digits.
     client_urls: tuple[str, ...] = field(name="clientURLs", default=())
     learner: bool = field(name="isLearner", default=False)
 
     @property
     def started(self) -> bool:
-        """It has published its name once; a dead member is still `started`."""
+        """Return whether the member has ever published its name.
+
+        A member that has since died still counts as started.
+        """
         return bool(self.name)
 
 
 class EndpointHealth(JsonModel, frozen=True):
-    """What one client endpoint answered to a proposal."""
+    """The result of `etcdctl endpoint health` for one client endpoint."""
 
     endpoint: str
     healthy: bool = field(name="health")
@@ -70,7 +76,7 @@ class EndpointHealth(JsonModel, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class MemberList:
-    """A member list, by id so that equal lists compare equal, and the cluster that gave it."""
+    """The members of one etcd cluster, sorted by ID so that equal lists compare equal."""
 
     cluster_id: int
     members: tuple[Member, ...]
@@ -78,7 +84,7 @@ class MemberList:
 
 @dataclass(frozen=True, slots=True)
 class NodeEtcdView:
-    """What the member on one control plane says of the whole cluster."""
+    """The member list and endpoint health that one control-plane node reports."""
 
     node: str
     member_list: MemberList | Unknown
@@ -87,80 +93,92 @@ class NodeEtcdView:
 
 @dataclass(frozen=True, slots=True)
 class Membership:
-    """The view of each control plane, in inventory order, and where RKE2 is applied."""
+    """Each control-plane node's view of etcd, in inventory order, and where RKE2 is applied."""
 
     views: tuple[NodeEtcdView, ...]
     applied: AppliedServers
 
 
 class Etcd(Observer):
-    """The embedded etcd."""
+    """Queries of the membership of RKE2's embedded etcd."""
 
     @query
     def membership(self) -> Query[Membership]:
-        """Member list and health as each control plane's own member gives them."""
-        each = tuple(self._query_node_view(node.name) for node in self.cluster.control_planes)
-        applied, views = yield self.observer_for(Rke2).applied_servers.subquery(), each
+        """Return the member list and endpoint health as each control-plane node reports them."""
+        queries = tuple(self._query_node_view(node.name) for node in self.cluster.control_planes)
+        applied, views = yield self.observer_for(Rke2).applied_servers.subquery(), queries
         return Membership(views, applied)
 
     def _query_node_view(self, node: str) -> Query[NodeEtcdView]:
-        ask = partial(build_etcdctl_command, self.cluster, node)
-        listed, probed = yield ask("member list"), ask("endpoint health --cluster")
+        """Query the etcd member on one node for the member list and the endpoints' health."""
+        build_command = partial(build_etcdctl_command, self.cluster, node)
+        list_result, health_result = yield (
+            build_command("member list"),
+            build_command("endpoint health --cluster"),
+        )
         return NodeEtcdView(
             node,
-            parse_or_unknown(listed, parse_member_list),
-            value_or_unknown(lambda: _read_endpoint_health(require_executed(probed))),
+            parse_or_unknown(list_result, parse_member_list),
+            value_or_unknown(lambda: _read_endpoint_health(require_executed(health_result))),
         )
 
 
 def parse_member_list(text: str) -> MemberList:
-    """`etcdctl member list -w json`; not with hexadecimal ids, which come without learners."""
-    answer = as_json(dict[str, Any])(text)
+    """Parse the output of `etcdctl member list -w json`.
+
+    Hexadecimal IDs are not accepted, because that output format does not mark learners.
+    """
+    document = as_json(dict[str, Any])(text)
     require_valid_etcd_ids(
-        cluster_id := convert_json(answer.get("header"), dict[str, Any]).get("cluster_id", 0)
+        cluster_id := convert_json(document.get("header"), dict[str, Any]).get("cluster_id", 0)
     )
-    members = sorted(convert_json(answer.get("members"), list[Member]), key=lambda each: each.id)
+    members = sorted(
+        convert_json(document.get("members"), list[Member]), key=lambda member: member.id
+    )
     if not members:
         raise ParseError("the list is empty")
-    require_valid_etcd_ids(*(each.id for each in members))
+    require_valid_etcd_ids(*(member.id for member in members))
     return MemberList(
-        cluster_id, require_unique(members, "a member id", lambda each: f"{each.id:x}")
+        cluster_id, require_unique(members, "a member id", lambda member: f"{member.id:x}")
     )
 
 
 def parse_endpoint_health(text: str) -> tuple[EndpointHealth, ...]:
-    """`etcdctl endpoint health --cluster -w json`."""
+    """Parse the output of `etcdctl endpoint health --cluster -w json`."""
     if not (health := as_json(tuple[EndpointHealth, ...])(text)):
         raise ParseError("no endpoint")
     return health
 
 
 def _read_endpoint_health(result: CommandResult) -> tuple[EndpointHealth, ...]:
+    """Parse etcdctl's health report, and require that its exit status agrees with it."""
     if not result.stdout.strip():
-        raise unexpected_result_error(result, "etcdctl gives no list")
+        raise unexpected_result_error(result, "etcdctl printed no endpoint list")
     health = parse_stdout(result, parse_endpoint_health)
-    well = sum(each.healthy for each in health)
-    if (result.rc == 0) != (well == len(health)):
+    healthy_count = sum(endpoint.healthy for endpoint in health)
+    if (result.rc == 0) != (healthy_count == len(health)):
         raise unexpected_result_error(
-            result, f"etcdctl contradicts itself: {well} of {len(health)} healthy"
+            result,
+            f"etcdctl's exit status contradicts its output: {healthy_count} of "
+            f"{len(health)} healthy",
         )
     return health
 
 
 def get_member_list(membership: Membership, node: Node) -> MemberList:
-    """The member list that this node's own etcd gave."""
+    """Return the member list that the etcd member on this node reported."""
     for view in membership.views:
         if view.node == node.name:
             return require_known(view.member_list)
-    raise InconclusiveError(Finding("etcd was not asked", where=node.name))
+    raise InconclusiveError(Finding("etcd was not queried", where=node.name))
 
 
 def check_etcd_voter_on_every_server(membership: Membership, cluster: Cluster) -> Findings:
-    """Exactly one started, living voter on each control plane, in one cluster."""
-    must = frozenset(node.name for node in cluster.control_planes)
+    """Return findings unless one etcd cluster has exactly one healthy voter per server."""
+    servers = frozenset(node.name for node in cluster.control_planes)
     return combine_findings(
-        _check_membership(membership, cluster, must, must),
-        _list_inconclusive_reasons(membership, must),
+        _check_membership(membership, cluster, servers, servers),
+        _list_inconclusive_reasons(membership, servers),
     )
 
 
@@ -170,35 +188,39 @@ def check_etcd_voters_where_applied(
     previously_applied: frozenset[str],
     cluster: Cluster,
 ) -> Findings:
-    """The same where RKE2 is applied, or was `previously_applied` by the log; on the first one in any case."""
-    must, silent = applied.names | previously_applied, dict(applied.unknown)
-    found = [
+    """Return findings unless etcd has exactly one healthy voter wherever RKE2 is applied.
+
+    A voter is also required on the first control-plane node, and on the nodes in
+    `previously_applied`, where the apply log shows that RKE2 was applied earlier.
+    """
+    required, unreachable = applied.names | previously_applied, dict(applied.unknown)
+    findings = [
         Finding(
-            f"{name} had RKE2 earlier and has none any more",
+            f"{name} had RKE2 earlier, but no longer has it",
             where=name,
-            hint="find out who removed RKE2 there",
+            hint=Diagnose("find out who removed RKE2 from this node"),
         )
-        for name in sorted(previously_applied.difference(applied.names, silent))
+        for name in sorted(previously_applied.difference(applied.names, unreachable))
     ]
-    if (first := cluster.first_control_plane.name) not in must.union(silent):
-        look = "see where the playbook failed"
-        found.append(Finding("RKE2 is not applied", where=first, hint=look))
-    found += _check_membership(membership, cluster, must, must.union(silent))
+    if (first := cluster.first_control_plane.name) not in required.union(unreachable):
+        hint = Diagnose("see where the playbook failed")
+        findings.append(Finding("RKE2 is not applied", where=first, hint=hint))
+    findings += _check_membership(membership, cluster, required, required.union(unreachable))
     return combine_findings(
-        found, (*silent.values(), *_list_inconclusive_reasons(membership, must))
+        findings, (*unreachable.values(), *_list_inconclusive_reasons(membership, required))
     )
 
 
 def check_etcd_tolerates_member_loss(membership: Membership, cluster: Cluster) -> Findings:
-    """Each control plane has a healthy voter, and one less is a quorum."""
-    found, voters = (
+    """Return findings unless every server has a healthy voter and quorum survives losing one."""
+    findings, voters = (
         check_etcd_voter_on_every_server(membership, cluster),
         len(cluster.control_planes),
     )
-    if found or voters - 1 >= (needed := voters // 2 + 1):
-        return found
-    seen = f"etcd has {voters} healthy voting members and {needed} are a quorum"
-    return (Finding(seen, expected="no server may be stopped"),)
+    if findings or voters - 1 >= (needed := voters // 2 + 1):
+        return findings
+    observed = f"etcd has {voters} healthy voting members and needs {needed} for quorum"
+    return (Finding(observed, expected="so no server may be stopped"),)
 
 
 def _check_membership(
@@ -207,25 +229,31 @@ def _check_membership(
     required_nodes: frozenset[str],
     allowed_nodes: frozenset[str],
 ) -> Iterator[Finding]:
+    """Yield a finding for each split, differing or wrong member list and unhealthy endpoint."""
     lists: dict[MemberList, list[str]] = {}
     for view in membership.views:
         if isinstance(view.member_list, MemberList):
             lists.setdefault(view.member_list, []).append(view.node)
-    rows = [
-        f"{', '.join(by)}: cluster {each.cluster_id:x}, {format_count(len(each.members), 'member')}"
-        for each, by in lists.items()
+    details = [
+        (
+            f"{', '.join(reporters)}: cluster {member_list.cluster_id:x}, "
+            f"{format_count(len(member_list.members), 'member')}"
+        )
+        for member_list, reporters in lists.items()
     ]
-    if (count := len({each.cluster_id for each in lists})) > 1:
+    if (count := len({member_list.cluster_id for member_list in lists})) > 1:
         yield build_etcd_finding(
-            f"there are {count} etcd clusters", expected="must be 1", details=rows
+            f"there are {count} etcd clusters", expected="expected 1", details=details
         )
     elif len(lists) > 1:
         yield build_etcd_finding(
-            "the member lists differ", expected="etcd must have 1", details=rows
+            "the etcd member lists differ", expected="expected identical lists", details=details
         )
-    for listing, by in lists.items():
-        for found in _check_member_list(listing, cluster, required_nodes, allowed_nodes):
-            yield Finding(found, details=[*found.details, f"in the list of {', '.join(by)}"])
+    for listing, reporters in lists.items():
+        for finding in _check_member_list(listing, cluster, required_nodes, allowed_nodes):
+            yield Finding(
+                finding, details=[*finding.details, f"in the member list of {', '.join(reporters)}"]
+            )
     for view in membership.views:
         for probe in () if isinstance(view.health, Unknown) else view.health:
             if not probe.healthy:
@@ -233,8 +261,10 @@ def _check_membership(
                     find_server_name_by_url(probe.endpoint, cluster),
                     excerpt(probe.endpoint),
                 )
-                seen = f"{view.node} says that etcd on {owner or url} is unhealthy"
-                yield build_etcd_finding(seen, owner, details=[f"{url}: {excerpt(probe.error)}"])
+                observed = f"{view.node} reports that etcd on {owner or url} is unhealthy"
+                yield build_etcd_finding(
+                    observed, owner, details=[f"{url}: {excerpt(probe.error)}"]
+                )
 
 
 def _check_member_list(
@@ -243,19 +273,20 @@ def _check_member_list(
     required_nodes: frozenset[str],
     allowed_nodes: frozenset[str],
 ) -> Iterator[Finding]:
+    """Yield findings unless each required node has one voter and only allowed nodes have any."""
     voters = Counter[str]()
     for member in member_list.members:
-        owners, rows = _find_member_nodes(member, cluster), [_format_member(member)]
+        owners, details = _find_member_nodes(member, cluster), [_format_member(member)]
         if not member.started:
-            yield build_etcd_finding("an etcd member has not started", details=rows)
+            yield build_etcd_finding("an etcd member has not started", details=details)
         elif member.learner:
             yield build_etcd_finding(
-                "an etcd member is a learner", ", ".join(owners), "must be a voter", rows
+                "an etcd member is a learner", ", ".join(owners), "expected a voter", details
             )
         elif len(owners) != 1:
-            whom = " and ".join(owners) or "no control plane of the inventory"
+            owner_names = " and ".join(owners) or "no control plane of the inventory"
             yield build_etcd_finding(
-                f"an etcd member belongs to {whom}", ", ".join(owners), details=rows
+                f"an etcd member belongs to {owner_names}", ", ".join(owners), details=details
             )
         else:
             voters.update(owners)
@@ -266,7 +297,7 @@ def _check_member_list(
         )
     for name, count in sorted(voters.items()):
         if count > 1:
-            yield build_etcd_finding(f"{name} has {count} members in etcd", name, "must be 1")
+            yield build_etcd_finding(f"{name} has {count} members in etcd", name, "expected 1")
         if name not in allowed_nodes:
             yield build_etcd_finding(
                 f"{name} has an etcd member though RKE2 is not applied there", name
@@ -276,22 +307,26 @@ def _check_member_list(
 def _list_inconclusive_reasons(
     membership: Membership, required_nodes: frozenset[str]
 ) -> Iterator[str]:
-    for view in (each for each in membership.views if each.node in required_nodes):
+    """Yield the reasons why the view of a required node is missing or incomplete."""
+    for view in (item for item in membership.views if item.node in required_nodes):
         if isinstance(view.member_list, Unknown) or isinstance(view.health, Unknown):
             yield from list_unknown_reasons(view.member_list, view.health)
             continue
         for member in view.member_list.members:
-            if not any(each.endpoint in member.client_urls for each in view.health):
+            if not any(item.endpoint in member.client_urls for item in view.health):
                 yield build_etcd_finding(
-                    f"etcd's health check says nothing of {_format_member(member)}", view.node
+                    f"etcd's health check does not include {_format_member(member)}", view.node
                 )
 
 
 def _find_member_nodes(member: Member, cluster: Cluster) -> list[str]:
-    """The control planes its name or peer addresses speak of: one, if it is as it should be."""
+    """Return the control-plane nodes that match the member's name or peer addresses.
+
+    A correctly configured member matches exactly one.
+    """
     names = {find_server_name_by_url(url, cluster) for url in member.peer_urls}
-    if named := re.fullmatch(r"(.+)-[0-9a-f]{8}", member.name):
-        names.add(named[1])
+    if match := re.fullmatch(r"(.+)-[0-9a-f]{8}", member.name):
+        names.add(match[1])
     return sorted(names & {node.name for node in cluster.control_planes})
 
 

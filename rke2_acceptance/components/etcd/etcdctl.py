@@ -1,4 +1,4 @@
-"""How etcd is asked, and what all its answers have in common."""
+"""Helpers that build etcdctl commands, validate their output and report etcd findings."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from rke2_acceptance.queries.commands import KUBECTL, TLS
-from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.findings import Diagnose, Finding
 from rke2_acceptance.queries.host.units import format_unit_hint
 from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import ParseError
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 def build_etcdctl_command(cluster: Cluster, node: str, arguments: str) -> HostCommand:
-    """Ask the member on that node something, in its own pod (handbook 3.2)."""
+    """Build a command that runs etcdctl in the etcd pod of the given node (handbook 3.2)."""
     command = (
         f"{KUBECTL} -n kube-system exec etcd-{node} -- etcdctl"
         f" --endpoints=https://127.0.0.1:2379 --cacert={TLS}/etcd/server-ca.crt"
@@ -29,13 +29,16 @@ def build_etcdctl_command(cluster: Cluster, node: str, arguments: str) -> HostCo
 
 
 def require_valid_etcd_ids(*ids: object) -> None:
-    """An id of etcd is a uint64, which is beyond msgspec's bounds, and never 0."""
-    if not all(type(each) is int and 0 < each < 2**64 for each in ids):
-        raise ParseError("an id is not an integer of 64 bits")
+    """Raise `ParseError` unless every ID is a non-zero, unsigned 64-bit integer.
+
+    The range exceeds the bounds that msgspec can validate.
+    """
+    if not all(type(value) is int and 0 < value < 2**64 for value in ids):
+        raise ParseError("an ID is not a 64-bit integer")
 
 
 def find_server_name_by_url(url: str, cluster: Cluster) -> str:
-    """The control plane that has the address of this URL; empty if none has."""
+    """Return the name of the control-plane node with the URL's address, or an empty string."""
     try:
         host = urlsplit(url).hostname
     except ValueError:
@@ -46,6 +49,6 @@ def find_server_name_by_url(url: str, cluster: Cluster) -> str:
 def build_etcd_finding(
     observed: str, where: str = "", expected: str = "", details: Iterable[str] = ()
 ) -> Finding:
-    """A finding about etcd, which a hasty repair can destroy."""
-    look = f"change nothing; {format_unit_hint(where or 'each control plane', 'rke2-server')}"
-    return Finding(observed, where=where, expected=expected, details=details, hint=look)
+    """Build a finding whose hint warns against changes, since a hasty repair can destroy etcd."""
+    hint = f"change nothing; {format_unit_hint(where or 'each control plane', 'rke2-server')}"
+    return Finding(observed, where=where, expected=expected, details=details, hint=Diagnose(hint))

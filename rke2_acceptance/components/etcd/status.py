@@ -1,4 +1,4 @@
-"""etcd's members follow one leader and have caught up with it (C.6, F6-2, F6-3)."""
+"""Checks that etcd's members follow one leader and have caught up (C.6, F6-2, F6-3)."""
 
 from __future__ import annotations
 
@@ -40,19 +40,22 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.kube.nodes import NodeList
 
 MAX_RAFT_LAG_ENTRIES: Final = 10
-"""Entries a member may be behind the leader: both go on while they are asked one after another."""
+"""How many Raft entries a member may lag behind the leader.
+
+Some lag is normal, because the log advances while the members are queried one after another.
+"""
 _FAILED_ENDPOINT_LINE = re.compile(
     r"Failed to get the status of endpoint (?P<endpoint>\S+) \((?P<reason>.*)\)"
 )
 
 
 class MemberStatus(JsonModel, frozen=True):
-    """One member's own account of itself, with its endpoint and its header's fields."""
+    """The status that one member reports, with its endpoint and its response header's fields."""
 
     endpoint: str
     cluster_id: int = field(name="cluster_id")
     member_id: int = field(name="member_id")
-    leader: int  # 0 if it knows none
+    leader: int  # This is 0 if the member knows of no leader.
     term: Count = field(name="raftTerm", default=0)
     index: Count = field(name="raftIndex", default=0)
     applied: Count = field(name="raftAppliedIndex", default=0)
@@ -66,7 +69,7 @@ class MemberStatus(JsonModel, frozen=True):
 
     @property
     def is_leader(self) -> bool:
-        """Whether it is the leader."""
+        """Return whether this member is the leader."""
         return self.leader == self.member_id
 
 
@@ -77,27 +80,27 @@ class _EndpointStatusJson(JsonModel, frozen=True, rename="pascal"):
 
 @dataclass(frozen=True, slots=True)
 class EtcdClusterStatus:
-    """All members that have started, asked from one node at about the same time."""
+    """The status of all started members, queried from one node at about the same time."""
 
     node: str
     statuses: tuple[MemberStatus, ...]
-    failed_endpoints: tuple[tuple[str, str], ...] = ()  # each endpoint that did not answer, and why
+    failed_endpoints: tuple[tuple[str, str], ...] = ()  # Pairs of endpoint and error.
 
 
 @dataclass(frozen=True, slots=True)
 class NodeStatusView:
-    """What was seen from one node, or why nothing was."""
+    """The cluster status as queried from one node, or the reason why it is unknown."""
 
     node: str
     cluster_status: EtcdClusterStatus | Unknown
 
 
 class EtcdStatus(Observer):
-    """The progress of etcd's members."""
+    """Queries of the Raft status of etcd's members."""
 
     @query
     def via_node(self, node: Node) -> Query[EtcdClusterStatus]:
-        """All members' progress, asked through the member on that node."""
+        """Return the status of all members, queried through the member on the given node."""
         output = require_executed(
             (yield build_etcdctl_command(self.cluster, node.name, "endpoint status --cluster"))
         )
@@ -108,24 +111,29 @@ class EtcdStatus(Observer):
         failed = tuple((line["endpoint"], line["reason"]) for line in lines if line)
         statuses = parse_stdout(output, parse_member_statuses) if output.stdout.strip() else ()
         if not (statuses or failed):
-            raise unexpected_result_error(output, "etcdctl gives no list")
+            raise unexpected_result_error(output, "etcdctl printed no endpoint list")
         if (output.rc == 0) == bool(failed):
             raise unexpected_result_error(
-                output, f"etcdctl contradicts itself: {len(failed)} endpoints failed"
+                output,
+                f"etcdctl's exit status contradicts its output: {len(failed)} endpoints failed",
             )
         return EtcdClusterStatus(node.name, statuses, failed)
 
     @query
     def via_all_servers(self) -> Query[tuple[NodeStatusView, ...]]:
-        """All members' progress, asked through each control plane's own member."""
-        seen = yield {
-            n.name: or_unknown(self.via_node.subquery(n)) for n in self.cluster.control_planes
+        """Return the status of all members as queried through each control-plane node."""
+        statuses = yield {
+            node.name: or_unknown(self.via_node.subquery(node))
+            for node in self.cluster.control_planes
         }
-        return tuple(NodeStatusView(*each) for each in seen.items())
+        return tuple(NodeStatusView(*item) for item in statuses.items())
 
 
 def parse_member_statuses(text: str) -> tuple[MemberStatus, ...]:
-    """`etcdctl endpoint status --cluster -w json`; `null` when no endpoint answered."""
+    """Parse the output of `etcdctl endpoint status --cluster -w json`.
+
+    etcdctl prints `null` if no endpoint responded, which yields an empty tuple.
+    """
     rows = fields.parse_json(text)
     statuses = (
         []
@@ -147,93 +155,120 @@ def _parse_member_status(row: _EndpointStatusJson) -> MemberStatus:
 def check_etcd_members_caught_up(
     status_views: Iterable[NodeStatusView], cluster: Cluster, nodes: Sequence[Node]
 ) -> Findings:
-    """Seen from each of these nodes: one leader, no errors, the member of each has caught up."""
+    """Return findings unless these nodes agree on a leader and their members have caught up.
+
+    The status is checked as seen from each of the nodes. An error that a member reports is also a
+    finding.
+    """
     names = [node.name for node in nodes]
     views = {view.node: view.cluster_status for view in status_views if view.node in names}
-    told = [each for each in views.values() if isinstance(each, EtcdClusterStatus)]
-    unasked = [Finding("etcd was not asked", where=name) for name in names if name not in views]
-    found = [
-        why
-        for each in told
-        for why in (*_check_member_statuses(each, cluster, names), *_check_single_leader(each))
+    statuses = [status for status in views.values() if isinstance(status, EtcdClusterStatus)]
+    not_queried = [
+        Finding("etcd was not queried", where=name) for name in names if name not in views
     ]
-    return combine_findings(found, [*unasked, *list_unknown_reasons(*views.values())])
+    findings = [
+        finding
+        for status in statuses
+        for finding in (
+            *_check_member_statuses(status, cluster, names),
+            *_check_single_leader(status),
+        )
+    ]
+    return combine_findings(findings, [*not_queried, *list_unknown_reasons(*views.values())])
 
 
 def _check_member_statuses(
     cluster_status: EtcdClusterStatus, cluster: Cluster, node_names: list[str]
 ) -> Iterator[str]:
-    found, silent = partial(build_etcd_finding, details=[f"seen from {cluster_status.node}"]), set()
-    for url, why in cluster_status.failed_endpoints:
-        silent.add(owner := find_server_name_by_url(url, cluster))
+    """Yield a finding for each member that is absent, a learner, lagging or reports an error."""
+    build_finding, unreachable = (
+        partial(build_etcd_finding, details=[f"seen from {cluster_status.node}"]),
+        set(),
+    )
+    for url, reason in cluster_status.failed_endpoints:
+        unreachable.add(owner := find_server_name_by_url(url, cluster))
         if not owner or owner in node_names:
-            seen = (
-                f"{cluster_status.node} says that etcd on {owner or excerpt(url)} gives no status"
+            observed = (
+                f"{cluster_status.node} cannot get the status of etcd on {owner or excerpt(url)}"
             )
-            yield build_etcd_finding(seen, owner, details=[f"{excerpt(url)}: {excerpt(why)}"])
+            yield build_etcd_finding(
+                observed, owner, details=[f"{excerpt(url)}: {excerpt(reason)}"]
+            )
     statuses = {
-        find_server_name_by_url(each.endpoint, cluster): each for each in cluster_status.statuses
+        find_server_name_by_url(member.endpoint, cluster): member
+        for member in cluster_status.statuses
     }
-    leader = next((each for each in cluster_status.statuses if each.is_leader), None)
+    leader = next((member for member in cluster_status.statuses if member.is_leader), None)
     for name in node_names:
         if (status := statuses.get(name)) is None:
-            if name not in silent:
-                yield found(f"{name} has no started member in etcd", name)
+            if name not in unreachable:
+                yield build_finding(f"{name} has no started member in etcd", name)
             continue
         if status.learner:
-            yield found(f"etcd on {name} is a learner", name, "must be a voter")
+            yield build_finding(f"etcd on {name} is a learner", name, "expected a voter")
         for error in status.errors:
-            yield found(f"etcd on {name} complains of {excerpt(error)}", name)
+            yield build_finding(f"etcd on {name} reports the error {excerpt(error)}", name)
         if leader and (lag := leader.applied - status.applied) > MAX_RAFT_LAG_ENTRIES:
-            yield found(
+            yield build_finding(
                 f"etcd on {name} is {lag} entries behind the leader",
                 name,
-                f"allowed {MAX_RAFT_LAG_ENTRIES}",
+                f"expected at most {MAX_RAFT_LAG_ENTRIES}",
             )
 
 
 def _check_single_leader(cluster_status: EtcdClusterStatus) -> Iterator[str]:
+    """Yield findings unless the members form one cluster and agree on a responding leader."""
     statuses = cluster_status.statuses
-    states = {f"cluster {e.cluster_id:x}, leader {e.leader:x}, term {e.term}" for e in statuses}
-    rows = [*sorted(states), f"seen from {cluster_status.node}"]
-    if (count := len({each.cluster_id for each in statuses})) > 1:
+    states = {
+        f"cluster {status.cluster_id:x}, leader {status.leader:x}, term {status.term}"
+        for status in statuses
+    }
+    details = [*sorted(states), f"seen from {cluster_status.node}"]
+    if (count := len({status.cluster_id for status in statuses})) > 1:
         yield build_etcd_finding(
-            f"{count} etcd clusters answer", expected="must be 1", details=rows
+            f"{count} separate etcd clusters respond", expected="expected 1", details=details
         )
-    if len({(each.leader, each.term) for each in statuses}) > 1:
-        yield build_etcd_finding("etcd's members do not agree on a leader", details=rows)
-    elif statuses and not any(each.is_leader for each in statuses):
-        yield build_etcd_finding("no etcd member that answers is the leader", details=rows)
+    if len({(status.leader, status.term) for status in statuses}) > 1:
+        yield build_etcd_finding("etcd's members do not agree on a leader", details=details)
+    elif statuses and not any(status.is_leader for status in statuses):
+        yield build_etcd_finding("no reachable etcd member is the leader", details=details)
 
 
 def check_etcd_voter_condition(registered: NodeList, nodes: Iterable[Node]) -> Findings:
-    """The condition EtcdIsVoter of each of these nodes is True."""
-    found = []
+    """Return a finding for each of these nodes whose EtcdIsVoter condition is not True."""
+    findings = []
     for name in (node.name for node in nodes):
-        if (seen := registered.find_node(name)) is None:
-            found.append(build_etcd_finding(f"{name} is not registered", name))
-        elif (voter := seen.get_condition("EtcdIsVoter")) is None:
-            found.append(build_etcd_finding(f"{name} has no condition EtcdIsVoter", name))
+        if (registered_node := registered.find_node(name)) is None:
+            findings.append(build_etcd_finding(f"{name} is not registered", name))
+        elif (voter := registered_node.get_condition("EtcdIsVoter")) is None:
+            findings.append(build_etcd_finding(f"{name} has no EtcdIsVoter condition", name))
         elif voter.status != "True":
-            says = f"EtcdIsVoter is {sanitize(voter.status, 40)} ({excerpt(voter.reason)})"
-            found.append(build_etcd_finding(says, name, "must be True"))
-    return tuple(found)
+            observed = f"EtcdIsVoter is {sanitize(voter.status, 40)} ({excerpt(voter.reason)})"
+            findings.append(build_etcd_finding(observed, name, "expected True"))
+    return tuple(findings)
 
 
 def check_etcd_version_matches(
     status_views: Sequence[NodeStatusView], cluster: Cluster
 ) -> Findings:
-    """Each member runs the inventory's version of etcd; one control plane can tell of all."""
-    told = [
-        each.cluster_status
-        for each in status_views
-        if isinstance(each.cluster_status, EtcdClusterStatus)
+    """Return a finding for each member that does not run the inventory's etcd version.
+
+    One reachable control-plane node is enough, because it reports on all members.
+    """
+    statuses = [
+        item.cluster_status
+        for item in status_views
+        if isinstance(item.cluster_status, EtcdClusterStatus)
     ]
-    runs = [(excerpt(each.endpoint), each.version) for view in told for each in view.statuses]
-    found = [
-        why
-        for url, version in runs
-        for why in check_version_matches_pin(url, "etcd", version, cluster)
+    versions = [
+        (excerpt(item.endpoint), item.version) for view in statuses for item in view.statuses
     ]
-    silent = list_unknown_reasons(*(each.cluster_status for each in status_views))
-    return combine_findings(found, silent if "etcd" in cluster.versions and not told else ())
+    findings = [
+        finding
+        for url, version in versions
+        for finding in check_version_matches_pin(url, "etcd", version, cluster)
+    ]
+    unknown_reasons = list_unknown_reasons(*(item.cluster_status for item in status_views))
+    return combine_findings(
+        findings, unknown_reasons if "etcd" in cluster.versions and not statuses else ()
+    )

@@ -1,1 +1,1 @@
-"""RKE2 on its nodes: configuration, units, API, registration, readiness."""
+"""Checks of RKE2 on the nodes: configuration, units, API, registration and readiness."""

@@ -1,4 +1,4 @@
-"""Which cluster this is: server CA and UID of namespace kube-system (design, section 2.4)."""
+"""Identifies a cluster by its server CA and the UID of its kube-system namespace."""
 
 from __future__ import annotations
 
@@ -42,13 +42,13 @@ class _Namespace(JsonModel, frozen=True):
 
 
 def build_kube_system_command(cluster: Cluster, node: Node) -> HostCommand:
-    """Ask that control plane for namespace kube-system."""
+    """Build a command that gets the kube-system namespace on the given control-plane node."""
     command = f"{KUBECTL} get namespace kube-system -o json"
     return HostCommand(node.name, command, cluster.limits.kubectl)
 
 
 def build_identity_requests(cluster: Cluster) -> list[Request]:
-    """What each phase asks with its batch, to know which cluster this is."""
+    """Build the requests that every phase adds to its batch to identify the cluster."""
     first = cluster.first_control_plane
     return [
         *Identity.cluster_id.first_requests(cluster, first),
@@ -57,59 +57,72 @@ def build_identity_requests(cluster: Cluster) -> list[Request]:
 
 
 class Identity(Observer):
-    """The cluster's identity."""
+    """Queries that identify and describe the cluster."""
 
     @query
     def cluster_id(self, node: Node) -> Query[str | None]:
-        """`<SHA-256 of the server CA>:<UID>` as that control plane has them; None before B."""
+        """Return `<SHA-256 of the server CA>:<kube-system UID>` as read on the given node.
+
+        Return None if the node has no server CA yet, as is the case before phase B.
+        """
         cat = self.command_on(node.name, f"sudo -n cat {TLS}/server-ca.crt")
         authority, namespace = yield cat, build_kube_system_command(self.cluster, node)
         if is_file_missing(require_executed(authority)):
             return None
         if authority.rc != 0 or _PEM_CERTIFICATE_HEADER not in authority.text:
             raise unexpected_result_error(
-                authority, "the cluster's CA is unreadable: no earlier verdict counts"
+                authority, "the cluster's CA is unreadable, so no earlier verdict counts"
             )
         uid = parse_stdout(require_success(namespace), parse_kube_system_uid)
         return f"{hashlib.sha256(authority.stdout).hexdigest()}:{uid}"
 
     def get_node_summary(self) -> dict[str, Any]:
-        """How many workers it has, and what a restore changes; nothing if that cannot be asked."""
+        """Return the worker count and the servers' etcd member names and Node revisions.
+
+        A restore changes the names and revisions. The result is empty if the nodes cannot be
+        listed.
+        """
         request = kube.build_kubectl_get(self.cluster, "nodes")
         try:
             return kube.parse_kubectl_result(
-                self.client.send([request])[request], lambda e: _parse_node_summary(e, self.cluster)
+                self.client.send([request])[request],
+                lambda text: _parse_node_summary(text, self.cluster),
             )
         except InconclusiveError:
             return {}
 
     def describe_cluster(self) -> tuple[str, bool]:
-        """`6 nodes, Cilium`, and whether it has that."""
+        """Return a description such as `6 nodes, Cilium`, and whether Cilium is installed."""
         first, limit = self.cluster.first_control_plane.name, self.cluster.limits.kubectl
-        ask = HostCommand(first, f"{KUBECTL} get daemonset cilium -n kube-system -o name", limit)
-        cilium = getattr(self.client.send([ask])[ask], "rc", None) == 0
+        request = HostCommand(
+            first, f"{KUBECTL} get daemonset cilium -n kube-system -o name", limit
+        )
+        cilium = getattr(self.client.send([request])[request], "rc", None) == 0
         nodes = value_or_unknown(self.observer_for(Nodes).via_kubectl)
         count = "workers" if isinstance(nodes, Unknown) else f"{len(nodes.nodes)} nodes"
         return count + ", Cilium" * cilium, cilium
 
 
 def parse_kube_system_uid(text: str) -> str:
-    """UID of the namespace kube-system."""
+    """Return the UID from the JSON of the kube-system namespace."""
     return as_json(_Namespace)(text).metadata.uid
 
 
 def _parse_node_summary(text: str, cluster: Cluster) -> dict[str, Any]:
+    """Extract the worker count, etcd member names and Node revisions from a node list."""
     nodes = {
         kube.get_object_name(item): kube.get_object_field(item, "metadata")
         for item in kube.parse_list_items(text)
     }
     members, revisions = {}, {}
     for name in (node.name for node in cluster.control_planes):
-        about = nodes.pop(name, {})
-        if member := kube.get_string_map(about, "annotations").get("etcd.rke2.cattle.io/node-name"):
+        metadata = nodes.pop(name, {})
+        if member := kube.get_string_map(metadata, "annotations").get(
+            "etcd.rke2.cattle.io/node-name"
+        ):
             members[name] = member
-        revision = str(about.get("resourceVersion"))
-        # A lab begins anew with each run, and its revisions with it.
+        revision = str(metadata.get("resourceVersion"))
+        # A lab is recreated for each run, so its revisions start over.
         if re.fullmatch("[0-9]{1,18}", revision) and not cluster.rehearsal:
             revisions[name] = int(revision)
     workers = sum(node.name in nodes for node in cluster.workers)

@@ -1,6 +1,6 @@
-"""What a control plane's server and its etcd wrote since a moment on that node's own clock.
+"""Reads the logs of rke2-server and etcd on a node, from a time on that node's clock.
 
-etcd and the API server run in pods: their lines are not in the unit's journal (facts, section 16).
+etcd and the API server run in pods, so their output is not in the unit's journal.
 """
 
 from __future__ import annotations
@@ -49,33 +49,40 @@ class _JournalRecord(JsonModel, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class LogEntry:
-    """One line."""
+    """One entry of a journal or a container log.
 
-    timestamp: float  # seconds since 1970 on the node's clock
-    text: str | None  # None if it is too long to be shown
-    is_from_unit: bool = True  # written by the unit's own processes, not by systemd about it
-    invocation: str = ""  # changes with every start of the unit
+    Attributes:
+        timestamp: Seconds since the epoch on the node's clock.
+        text: The message, or None if journalctl omitted it because of its length.
+        is_from_unit: Whether the unit's processes wrote it, rather than systemd.
+        invocation: The invocation ID, which changes with every start of the unit.
+    """
+
+    timestamp: float
+    text: str | None
+    is_from_unit: bool = True
+    invocation: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class Journal:
-    """One control plane's lines from `since` to `now`, oldest first."""
+    """One control-plane node's log entries from `since` to `now`, oldest first."""
 
     node: str
     since: int
     now: float
-    restarts: int  # the unit's automatic ones so far
+    restarts: int  # How often systemd has restarted the unit automatically.
     server: tuple[LogEntry, ...]
     etcd: tuple[LogEntry, ...] | Unknown
-    etcd_log_start: float = 0.0  # the oldest line of that log that the node still has
+    etcd_log_start: float = 0.0  # The time of the oldest etcd log line on the node.
 
 
 class Journals(Observer):
-    """The logs of control planes."""
+    """Queries of the logs of control-plane nodes."""
 
     @query
     def for_node(self, node: Node, since: int) -> Query[Journal]:
-        """What that node's server and etcd wrote since then; `since` is of the node's own clock."""
+        """Return what rke2-server and etcd logged after `since`, a time on the node's clock."""
         cluster, request = self.cluster, _build_journal_command(self.cluster, node, since)
         services, journal, pod, clock = yield (
             build_services_request(cluster, node),
@@ -85,47 +92,48 @@ class Journals(Observer):
         )
         restarts = parse_stdout(require_success(services), parse_server_services).server.restarts
         if restarts is None:
-            raise unexpected_result_error(services, "systemd tells no NRestarts")
+            raise unexpected_result_error(services, "systemd did not report NRestarts")
         now = parse_stdout(require_success(clock), parse_epoch_timestamp)
         server = read_journal({request: journal}, request, RKE2_SERVER_UNIT)
         if isinstance(
             etcd := value_or_unknown(lambda: _read_etcd_log(require_success(pod))), Unknown
         ):
             return Journal(node.name, since, now, restarts, server, etcd)
-        window = tuple(each for each in etcd if each.timestamp >= since)
+        window = tuple(entry for entry in etcd if entry.timestamp >= since)
         return Journal(node.name, since, now, restarts, server, window, etcd[0].timestamp)
 
 
 def build_timestamp_command(cluster: Cluster, host: str) -> HostCommand:
-    """Ask a host's clock."""
+    """Build a command that prints the host's time in seconds since the epoch."""
     return HostCommand(host, "date -u +%s.%N", cluster.limits.command)
 
 
 def _build_journal_command(cluster: Cluster, node: Node, since: int) -> HostCommand:
-    # Without --all, what is longer than 4096 bytes comes as null: the longest are panics.
+    # Without --all, messages over 4096 bytes are printed as null, and panics are that long.
     command = f"sudo -n journalctl -u {RKE2_SERVER_UNIT} --since=@{since} -o json --all --no-pager"
     command += " --output-fields=MESSAGE,_SYSTEMD_UNIT,_SYSTEMD_INVOCATION_ID"
     return HostCommand(node.name, command, cluster.limits.command)
 
 
 def _build_etcd_log_command(cluster: Cluster, node: Node) -> HostCommand:
+    """Build a command that prints the suspicious, first and last lines of etcd's log files."""
     files = "/var/log/pods/kube-system_etcd-*/etcd/*.log*"
-    # The kubelet keeps five files of 10 MiB, the older ones compressed. Of each: its two ends, and
-    # what is not known to be harmless.
-    words = "corrupt|checksum|mismatch|broken|hash|inconsisten|panic|damage"
+    # The kubelet keeps five files of 10 MiB and compresses the older ones. To limit the output,
+    # only the first and last line of each file and the lines that may show damage are printed.
+    damage_pattern = "corrupt|checksum|mismatch|broken|hash|inconsisten|panic|damage"
     filters = (
         "head -n 1",
         'grep -avE "level.:.(debug|info|warn)"',
-        f'grep -aiE "{words}"',
+        f'grep -aiE "{damage_pattern}"',
         "tail -n 1",
     )
-    each = "".join(f"gzip -cdf $f | {kept}; " for kept in filters)
-    command = f"sudo -n sh -c 'for f in {files}; do {each}done | tail -c {MAX_ETCD_LOG_BYTES}'"
+    pipelines = "".join(f"gzip -cdf $f | {line_filter}; " for line_filter in filters)
+    command = f"sudo -n sh -c 'for f in {files}; do {pipelines}done | tail -c {MAX_ETCD_LOG_BYTES}'"
     return HostCommand(node.name, command, cluster.limits.command)
 
 
 def parse_epoch_timestamp(text: str) -> float:
-    """`date -u +%s.%N`."""
+    """Parse the output of `date -u +%s.%N` into seconds since the epoch."""
     if not _TIMESTAMP_PATTERN.fullmatch(text):
         raise ParseError("not seconds and nanoseconds")
     return float(text)
@@ -134,15 +142,18 @@ def parse_epoch_timestamp(text: str) -> float:
 def read_journal(
     results: Mapping[Request, Result], request: HostCommand, unit: str
 ) -> tuple[LogEntry, ...]:
-    """Read the answer to `journalctl -u UNIT -o json --all`."""
+    """Return the entries from the result of `journalctl -u UNIT -o json --all`.
+
+    Raise `InconclusiveError` if the command failed or lacked permission to see all entries.
+    """
     output = require_success(results[request])
     if "Hint: You are currently not seeing" in output.stderr_text:
-        raise unexpected_result_error(output, "journalctl may not see everything")
+        raise unexpected_result_error(output, "journalctl lacks permission to read all entries")
     return parse_stdout(output, lambda text: parse_journal(text, unit))
 
 
 def parse_journal(text: str, unit: str = RKE2_SERVER_UNIT) -> tuple[LogEntry, ...]:
-    """`journalctl -u UNIT -o json --all`; no entries is an answer."""
+    """Parse the output of `journalctl -u UNIT -o json --all`, which may have no entries."""
     lines = [line for line in text.splitlines() if line.strip()]
     return (
         ()
@@ -160,7 +171,10 @@ def _parse_journal_line(line: str, unit: str) -> LogEntry:
 
 
 def _decode_message(value: object) -> str | None:
-    """Text; bytes that are no text, as numbers; several of them; or null, which is too long."""
+    """Convert a journal MESSAGE field to text, or to None if it was too long to be printed.
+
+    The field is a string, a list of byte values, a list of several such values, or null.
+    """
     if value is None or isinstance(value, str):
         return value
     parts = convert_json(value, list[Any])
@@ -171,8 +185,9 @@ def _decode_message(value: object) -> str | None:
 
 
 def _read_etcd_log(result: CommandResult) -> list[LogEntry]:
-    if any("Broken pipe" not in each for each in result.stderr_lines):
-        raise unexpected_result_error(result, "etcd's log cannot be read: is etcd's pod there?")
+    """Return etcd's distinct log entries in time order, unless the output is incomplete."""
+    if any("Broken pipe" not in line for line in result.stderr_lines):
+        raise unexpected_result_error(result, "etcd's log cannot be read: does the etcd pod exist?")
     entries = parse_stdout(result, parse_pod_log)
     if len(result.stdout) >= MAX_ETCD_LOG_BYTES:
         raise unexpected_result_error(
@@ -182,20 +197,20 @@ def _read_etcd_log(result: CommandResult) -> list[LogEntry]:
 
 
 def parse_pod_log(text: str) -> tuple[LogEntry, ...]:
-    """Container log files, one after another; the first line may have lost its beginning."""
-    entries, last, begun = [], None, ""
+    """Parse concatenated container log files, whose first line may be truncated."""
+    entries, last_timestamp, partial_text = [], None, ""
     for line in text.splitlines():
         if (match := _CRI_LOG_LINE.fullmatch(line)) and (
-            at := _parse_iso_timestamp(match["at"])
+            timestamp := _parse_iso_timestamp(match["at"])
         ) is not None:
-            last, begun = at, begun + match["text"]
+            last_timestamp, partial_text = timestamp, partial_text + match["text"]
             if match["part"] == "F":
-                entries.append(LogEntry(at, begun))
-                begun = ""
-        elif last is not None and line.strip():
-            entries.append(LogEntry(last, line))
+                entries.append(LogEntry(timestamp, partial_text))
+                partial_text = ""
+        elif last_timestamp is not None and line.strip():
+            entries.append(LogEntry(last_timestamp, line))
     if not entries:
-        raise ParseError("not one line of a container's log")
+        raise ParseError("no container log lines")
     return tuple(entries)
 
 

@@ -1,7 +1,8 @@
-"""What speaks for the life of a node: its Node object, its Lease, and the clock that wrote both.
+"""Queries a node's heartbeat: its Node object, its Lease, and its clock.
 
-Lease and Ready condition carry times of the node's own clock, so that clock is asked, not ours and
-not the API's: no difference between clocks can make a living node look dead, or a dead one alive.
+The Lease and the Ready condition carry timestamps from the node's clock, so they are compared with
+that clock rather than with the workstation's or the API server's. Clock skew therefore cannot make
+a live node look dead, or a dead node look alive.
 """
 
 from __future__ import annotations
@@ -42,7 +43,7 @@ _NODE_LEASES_PATH = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/lea
 
 @dataclass(frozen=True, slots=True)
 class Heartbeat:
-    """One node of the inventory, and when the API had its object and its Lease so."""
+    """A node's Node object, Lease renewal time and clock skew, and when they were read."""
 
     name: str
     node: RegisteredNode | None  # None if it is not registered
@@ -54,33 +55,38 @@ class Heartbeat:
 
 @dataclass(frozen=True, slots=True)
 class ClusterHeartbeats:
-    """Every node of the inventory; and the names the API has, those of foreign nodes too."""
+    """The heartbeats of the inventory's nodes, and the names of all registered nodes."""
 
     heartbeats: tuple[Heartbeat, ...]
     registered_names: frozenset[str]
 
 
 class NodeHeartbeat(Observer):
-    """The signs of life of the nodes, asked through the VIP and on the nodes."""
+    """Queries of node heartbeats, which use the API through the VIP and the nodes' clocks."""
 
     @query
     def for_node(self, node: Node) -> Query[Heartbeat]:
-        """Those of one node."""
+        """Return the heartbeat of one node."""
         get_lease = KubeGet(f"{_NODE_LEASES_PATH}/{node.name}", self.cluster.limits.kubectl)
         item, lease, clock = yield (
             build_node_request(self.cluster, node),
             get_lease,
             or_unknown(self._query_clock_skew(node)),
         )
-        found = objects.parse_response_or_none(item, parse_node)
+        registered_node = objects.parse_response_or_none(item, parse_node)
         renewed = objects.parse_response_or_none(lease, parse_lease_renew_time)
         return Heartbeat(
-            node.name, found, get_read_interval(item), renewed, get_read_interval(lease), clock
+            node.name,
+            registered_node,
+            get_read_interval(item),
+            renewed,
+            get_read_interval(lease),
+            clock,
         )
 
     @query
     def for_all_nodes(self) -> Query[ClusterHeartbeats]:
-        """Those of every node."""
+        """Return the heartbeat of every node in the inventory."""
         items, leases, skews = yield (
             build_node_list_request(self.cluster),
             objects.build_list_request(self.cluster, _NODE_LEASES_PATH),
@@ -90,7 +96,7 @@ class NodeHeartbeat(Observer):
             objects.parse_response(items, parse_nodes),
             objects.parse_response(leases, parse_lease_renew_times),
         )
-        signs = (
+        heartbeats = (
             Heartbeat(
                 name,
                 nodes.find_node(name),
@@ -101,14 +107,14 @@ class NodeHeartbeat(Observer):
             )
             for name, clock in skews.items()
         )
-        return ClusterHeartbeats(tuple(signs), nodes.names)
+        return ClusterHeartbeats(tuple(heartbeats), nodes.names)
 
     def _query_clock_skew(self, node: Node) -> Query[Skew]:
         return clocks.read_clock_skew((yield clocks.build_clock_request(self.cluster, node.name)))
 
 
 def parse_lease_renew_times(text: str) -> dict[str, datetime | None]:
-    """When each Lease of a list was renewed, by its node's name."""
+    """Parse a list of Leases into a mapping from node name to renewal time."""
     return dict(
         map(
             _parse_lease_item,
@@ -118,9 +124,9 @@ def parse_lease_renew_times(text: str) -> dict[str, datetime | None]:
 
 
 def parse_lease_renew_time(text: str) -> datetime | None:
-    """When one Lease was renewed."""
+    """Parse one Lease and return its renewal time, or None if it was never renewed."""
     if (item := as_json(dict[str, Any])(text)).get("kind") != "Lease":
-        raise ParseError("it is no Lease")
+        raise ParseError("the object is not a Lease")
     return _parse_lease_item(item)[1]
 
 
@@ -134,9 +140,12 @@ def _parse_lease_item(item: dict[str, Any]) -> tuple[str, datetime | None]:
 def compute_elapsed_bounds(
     since: datetime, read_interval: ReadInterval, skew: Skew
 ) -> tuple[float, float]:
-    """Seconds from a moment, of that clock, until something was so: at least, and at most."""
-    at = since.timestamp()
+    """Return the minimum and maximum seconds between `since` and the time of a read.
+
+    `since` is a time on the node's clock, and `skew` is that clock's offset from the workstation's.
+    """
+    start = since.timestamp()
     return (
-        read_interval.begin.timestamp() + skew.ahead - skew.within - at,
-        read_interval.end.timestamp() + skew.ahead + skew.within - at,
+        read_interval.begin.timestamp() + skew.ahead - skew.within - start,
+        read_interval.end.timestamp() + skew.ahead + skew.within - start,
     )

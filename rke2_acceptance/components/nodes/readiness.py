@@ -1,12 +1,13 @@
-"""Nodes are Ready, and stay so (D.5, D2.nodes; drills of phase W).
+"""Checks that nodes are Ready and stay Ready (gates D.5 and D2.nodes, phase W drills).
 
-Ready is more than the word: a dead node still says it for 40 s, and a living one says it before
-its Cilium agent serves (facts, section 9). So it counts only with a fresh Lease and without the
-taints that speak against it.
+The Ready condition alone is not enough: a dead node still reports it for 40 s, and a live node
+reports it before its Cilium agent works. A node therefore counts as Ready only if its Lease is
+fresh and it has none of the not-ready taints.
 
-A node that flaps is Ready at many a look. The time of the condition's last change tells it apart:
-what has been Ready for `ready_holds` by the node's own clock needs no watching, so that a healthy
-cluster is not slowed down; what has not is looked at until the same Ready has held so long.
+A flapping node is Ready in many polls, so the condition's last transition time is checked too. A
+node that has been Ready for `ready_holds` seconds by its clock passes at once, which keeps runs on
+a healthy cluster fast. Any other node is polled until it has been Ready for that long without
+interruption.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.components.nodes.node_heartbeat import Heartbeat, compute_elapsed_bounds
 from rke2_acceptance.inventory.text import format_times, sanitize
 from rke2_acceptance.queries.findings import (
+    Diagnose,
     Finding,
     Findings,
     PermanentFinding,
@@ -40,67 +42,70 @@ NOT_READY_TAINTS: Final = (
     "node.kubernetes.io/not-ready",
     "node.kubernetes.io/unreachable",
 )
-"""Keys of the taints that say that a node is not Ready, whatever its condition says."""
-# The API writes the times of conditions in whole seconds, cut off.
+"""The keys of taints that mark a node as not ready, regardless of its Ready condition."""
+# The API truncates the timestamps of conditions to whole seconds.
 _TIMESTAMP_RESOLUTION_SECONDS: Final = 1.0
 _MAX_TEXT_LENGTH: Final = 80
 _RKE2_UNIT_GLOB: Final = "'rke2-*'"
-_CILIUM_AGENT_HINT: Final = (
-    "its Cilium agent: kubectl -n kube-system get pods -l k8s-app=cilium -o wide"
+_CILIUM_AGENT_HINT: Final = Diagnose(
+    "check its Cilium agent: kubectl -n kube-system get pods -l k8s-app=cilium -o wide"
 )
 
 
 def check_nodes_ready(heartbeats: Iterable[Heartbeat], limits: Limits) -> Findings:
-    """Each of these nodes is Ready just now."""
+    """Return a finding for each of these nodes that is not Ready at this moment."""
     heartbeats = tuple(heartbeats)
     return combine_findings(
-        (why for e in heartbeats for why in _check_node_ready(e, limits)),
+        (finding for heartbeat in heartbeats for finding in _check_node_ready(heartbeat, limits)),
         _list_inconclusive_reasons(heartbeats, limits),
     )
 
 
 class StableReadinessCheck:
-    """Judges one look after the other: each node is Ready, and has been for `ready_holds`."""
+    """A check, called once per poll, that each node has been Ready for `ready_holds` seconds."""
 
     def __init__(self, limits: Limits) -> None:
         self._limits = limits
-        # Of each node that is Ready: since when by its condition, and when we first saw that.
+        # For each Ready node: the condition's transition time, and when it was first observed.
         self._ready_periods: dict[str, tuple[datetime | None, datetime]] = {}
         self._flap_counts = Counter[str]()
 
     def __call__(self, heartbeats: Iterable[Heartbeat]) -> Findings:
-        """What speaks against it at this look."""
+        """Return a finding for each node that is not Ready, or not yet for long enough."""
         heartbeats = tuple(heartbeats)
         return combine_findings(
-            [why for e in heartbeats for why in self._check_node(e)],
+            [finding for heartbeat in heartbeats for finding in self._check_node(heartbeat)],
             _list_inconclusive_reasons(heartbeats, self._limits),
         )
 
     def _check_node(self, heartbeat: Heartbeat) -> list[Finding]:
-        name, against = heartbeat.name, list(_check_node_ready(heartbeat, self._limits))
+        """Update the node's readiness history, and return findings unless it is stably Ready."""
+        name, findings = heartbeat.name, list(_check_node_ready(heartbeat, self._limits))
         condition = heartbeat.node.get_condition("Ready") if heartbeat.node else None
         since = condition.since if condition else None
-        if name in self._ready_periods and (against or self._ready_periods[name][0] != since):
+        if name in self._ready_periods and (findings or self._ready_periods[name][0] != since):
             del self._ready_periods[name]
             self._flap_counts[name] += 1
-        lost = self._flap_counts[name]
+        flap_count = self._flap_counts[name]
         flaps = (
-            [f"it flaps: Ready was lost {format_times(lost)} while it was watched"] if lost else []
+            [f"it is flapping: Ready was lost {format_times(flap_count)} during the check"]
+            if flap_count
+            else []
         )
-        if against:
-            return [Finding(why, details=[*why.details, *flaps]) for why in against]
+        if findings:
+            return [Finding(finding, details=[*finding.details, *flaps]) for finding in findings]
         if self._is_ready_long_enough(
             heartbeat,
             *self._ready_periods.setdefault(name, (since, heartbeat.node_read_interval.end)),
         ):
             return []
-        seen = f"{name} is Ready only since {_format_time(since)}"
-        right = f"must hold for {self._limits.ready_holds:g} s"
+        observed = f"{name} has been Ready only since {_format_time(since)}"
+        expected = f"expected to stay Ready for {self._limits.ready_holds:g} s"
         return [
             ProvisionalFinding(
-                seen,
+                observed,
                 where=name,
-                expected=right,
+                expected=expected,
                 details=flaps,
                 hint=format_unit_hint(name, _RKE2_UNIT_GLOB),
             )
@@ -109,100 +114,117 @@ class StableReadinessCheck:
     def _is_ready_long_enough(
         self, heartbeat: Heartbeat, ready_since: datetime | None, first_observed: datetime
     ) -> bool:
-        holds = self._limits.ready_holds
-        # An unknown clock is what decides then: watching longer tells nothing of the Lease.
+        required_seconds = self._limits.ready_holds
+        # An unknown clock makes the check inconclusive, and polling longer would not change that.
         if isinstance(
             heartbeat.clock, Unknown
-        ) or heartbeat.node_read_interval.begin - first_observed >= timedelta(seconds=holds):
+        ) or heartbeat.node_read_interval.begin - first_observed >= timedelta(
+            seconds=required_seconds
+        ):
             return True
-        return (
-            ready_since is not None
-            and compute_elapsed_bounds(ready_since, heartbeat.node_read_interval, heartbeat.clock)[
-                0
-            ]
-            - _TIMESTAMP_RESOLUTION_SECONDS
-            >= holds
-        )
+        if ready_since is None:
+            return False
+        age, _ = compute_elapsed_bounds(ready_since, heartbeat.node_read_interval, heartbeat.clock)
+        return age - _TIMESTAMP_RESOLUTION_SECONDS >= required_seconds
 
 
 def check_no_unexpected_nodes(registered_names: frozenset[str], cluster: Cluster) -> Findings:
-    """No node is registered that the inventory does not have; missing ones are for `check_nodes_ready`."""
-    look = "who joined it? Is it one of ours under another name? kubectl get nodes -o wide"
+    """Return a finding for each registered node that is not in the inventory.
+
+    Missing nodes are reported by `check_nodes_ready`.
+    """
+    hint = Diagnose("find out who joined it, or if it is a renamed node: kubectl get nodes -o wide")
     return tuple(
         PermanentFinding(
-            f"node `{sanitize(name, _MAX_TEXT_LENGTH)}` is registered and not in the inventory",
-            hint=look,
+            f"node `{sanitize(name, _MAX_TEXT_LENGTH)}` is registered but not in the inventory",
+            hint=hint,
         )
         for name in sorted(registered_names - {node.name for node in cluster.nodes})
     )
 
 
 def build_unregistered_finding(node: Node) -> str:
-    """A node of the inventory that the API does not have."""
-    seen = f"{node.name} is not registered under that name"
-    rows = [f"look for {node.address} under another name: kubectl get nodes -o wide"]
+    """Build the finding for an inventory node that has no Node object."""
+    observed = f"{node.name} is not registered under that name"
+    details = [f"look for {node.address} under another name: kubectl get nodes -o wide"]
     return Finding(
-        seen,
+        observed,
         where=node.name,
-        details=rows,
+        details=details,
         hint=format_unit_hint(node.name, get_rke2_unit_name(node)),
     )
 
 
 def _check_node_ready(heartbeat: Heartbeat, limits: Limits) -> Iterator[Finding]:
-    name, node, kubelet = (
+    """Yield a finding unless the node is Ready, with a fresh Lease and no not-ready taint."""
+    name, node, kubelet_hint = (
         heartbeat.name,
         heartbeat.node,
         format_unit_hint(heartbeat.name, _RKE2_UNIT_GLOB),
     )
-    found = partial(Finding, where=name, hint=kubelet)
+    build_finding = partial(Finding, where=name, hint=kubelet_hint)
     if node is None:
-        yield found(f"{name} is not registered")
+        yield build_finding(f"{name} is not registered")
     elif (state := node.get_condition("Ready")) is None:
-        yield found(
+        yield build_finding(
             f"{name} has no Ready condition: its kubelet has never reported",
             hint=_CILIUM_AGENT_HINT,
         )
     elif state.status != "True":
-        why = sanitize(f"{state.status}, {state.reason}: {state.message}", 2 * _MAX_TEXT_LENGTH)
-        look = kubelet if state.status == "Unknown" else _CILIUM_AGENT_HINT
-        yield found(
-            f"{name} is not Ready since {_format_time(state.since)}", details=[why], hint=look
+        detail = sanitize(f"{state.status}, {state.reason}: {state.message}", 2 * _MAX_TEXT_LENGTH)
+        hint = kubelet_hint if state.status == "Unknown" else _CILIUM_AGENT_HINT
+        yield build_finding(
+            f"{name} is not Ready since {_format_time(state.since)}", details=[detail], hint=hint
         )
-    elif taint := next((each for each in node.taints if each.key in NOT_READY_TAINTS), None):
-        seen = f"{name} still has the taint {taint.key}:{sanitize(taint.effect, _MAX_TEXT_LENGTH)}"
-        yield found(
-            seen,
-            details=[f"it says Ready since {_format_time(state.since)}"],
+    elif taint := next(
+        (candidate for candidate in node.taints if candidate.key in NOT_READY_TAINTS), None
+    ):
+        observed = (
+            f"{name} still has the taint {taint.key}:{sanitize(taint.effect, _MAX_TEXT_LENGTH)}"
+        )
+        yield build_finding(
+            observed,
+            details=[f"it reports Ready since {_format_time(state.since)}"],
             hint=_CILIUM_AGENT_HINT,
         )
     elif heartbeat.lease_renewed_at is None:
-        yield found(f"{name} says Ready, but its kubelet has never renewed a Lease")
+        yield build_finding(f"{name} reports Ready, but its kubelet has never renewed a Lease")
     elif not isinstance(heartbeat.clock, Unknown):
         age, _ = compute_elapsed_bounds(
             heartbeat.lease_renewed_at, heartbeat.lease_read_interval, heartbeat.clock
         )
         if age > limits.lease_age:
-            seen = (
+            observed = (
                 f"{name} has not renewed its Lease since {_format_time(heartbeat.lease_renewed_at)}"
             )
-            why = f"it says Ready; {age:.0f} s by its own clock, at most {limits.lease_age:g} s"
-            yield found(seen, details=[why])
+            detail = (
+                f"it reports Ready; the Lease is {age:.0f} s old by the node's clock, limit "
+                f"{limits.lease_age:g} s"
+            )
+            yield build_finding(observed, details=[detail])
 
 
 def _list_inconclusive_reasons(heartbeats: Iterable[Heartbeat], limits: Limits) -> Iterator[str]:
-    for sign in heartbeats:
-        if sign.lease_renewed_at is None:
+    """Yield a reason for each node whose clock is unknown or was set back behind its Lease."""
+    for heartbeat in heartbeats:
+        if heartbeat.lease_renewed_at is None:
             continue
-        if isinstance(sign.clock, Unknown):
-            yield sign.clock.reason
+        if isinstance(heartbeat.clock, Unknown):
+            yield heartbeat.clock.reason
         elif (
             age := compute_elapsed_bounds(
-                sign.lease_renewed_at, sign.lease_read_interval, sign.clock
+                heartbeat.lease_renewed_at, heartbeat.lease_read_interval, heartbeat.clock
             )[1]
         ) < -limits.clock_skew:
-            seen = f"its Lease is {-age:.0f} s ahead of its own clock, which was set back"
-            yield Finding(seen, where=sign.name, hint=f"on {sign.name}: chronyc tracking")
+            observed = (
+                f"its Lease is {-age:.0f} s ahead of the node's clock, which must have been "
+                f"set back"
+            )
+            yield Finding(
+                observed,
+                where=heartbeat.name,
+                hint=Diagnose(f"on {heartbeat.name}: chronyc tracking"),
+            )
 
 
 def _format_time(moment: datetime | None) -> str:

@@ -1,4 +1,4 @@
-"""Nodes are registered as the inventory has them; what the runbook says to record of them."""
+"""Checks that nodes are registered as in the inventory, and summaries for the apply log."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.commands import RKE2_CONFIG
-from rke2_acceptance.queries.findings import Finding, Findings, PermanentFinding
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, PermanentFinding
 from rke2_acceptance.queries.host.units import format_unit_hint, get_rke2_unit_name
 from rke2_acceptance.queries.results import excerpt
 
@@ -19,11 +19,19 @@ if TYPE_CHECKING:
 
 
 def check_nodes_registered(registered_nodes: NodeList, nodes: Iterable[Node]) -> Findings:
-    """Each of these nodes has a Node object of exactly its name; Ready is not judged."""
-    rows = [f"the API has {sanitize(', '.join(sorted(registered_nodes.names)), 300) or 'no node'}"]
+    """Return a finding for each node that has no Node object with exactly its name.
+
+    Readiness is not checked.
+    """
+    details = [
+        f"the API has {sanitize(', '.join(sorted(registered_nodes.names)), 300) or 'no node'}"
+    ]
     return tuple(
         Finding(
-            f"{name} is not registered", where=name, details=rows, hint=format_unit_hint(name, unit)
+            f"{name} is not registered",
+            where=name,
+            details=details,
+            hint=format_unit_hint(name, unit),
         )
         for name, unit in ((node.name, get_rke2_unit_name(node)) for node in nodes)
         if name not in registered_nodes.names
@@ -33,37 +41,39 @@ def check_nodes_registered(registered_nodes: NodeList, nodes: Iterable[Node]) ->
 def check_node_matches_inventory(
     registered_node: RegisteredNode | None, node: Node, cluster: Cluster
 ) -> Findings:
-    """A node that is registered has no other address than its own, and the pinned versions."""
+    """Return findings if a registered node's address or versions differ from the inventory."""
     if registered_node is None:
         return ()
-    found: list[str] = []
-    addresses = [each for each in registered_node.addresses if ip_address(each).version == 4]
+    findings: list[str] = []
+    addresses = [ip for ip in registered_node.addresses if ip_address(ip).version == 4]
     if addresses and addresses != [str(node.address)]:
-        has = f"{node.name} is registered with InternalIP {', '.join(addresses)}"
-        look = f"on {node.name}: hostname; sudo grep -r node-ip {RKE2_CONFIG}"
-        found.append(Finding(has, expected=f"must be {node.address}", hint=look))
-    for name, runs in (
+        observed = f"{node.name} is registered with InternalIP {', '.join(addresses)}"
+        hint = f"on {node.name}: hostname; sudo grep -r node-ip {RKE2_CONFIG}"
+        findings.append(Finding(observed, expected=f"expected {node.address}", hint=Diagnose(hint)))
+    for name, version in (
         ("rke2", registered_node.kubelet),
         ("kubernetes", registered_node.kubelet.partition("+")[0]),
     ):
-        found += check_version_matches_pin(node.name, name, runs, cluster)
-    return tuple(PermanentFinding(each, where=node.name) for each in found)
+        findings += check_version_matches_pin(node.name, name, version, cluster)
+    return tuple(PermanentFinding(finding, where=node.name) for finding in findings)
 
 
 def check_version_matches_pin(
     location: str, component: str, running_version: str, cluster: Cluster
 ) -> Findings:
-    """What runs there is the inventory's version of it, if that names one."""
-    wanted = cluster.versions.get(component, running_version)
-    if not running_version or running_version.removeprefix("v") == wanted.removeprefix("v"):
+    """Return a finding if the inventory pins another version of the component than is running."""
+    pinned = cluster.versions.get(component, running_version)
+    if not running_version or running_version.removeprefix("v") == pinned.removeprefix("v"):
         return ()
-    seen, right = (
+    observed, expected = (
         f"{location} runs {component} {excerpt(running_version)}",
-        f"the inventory pins {wanted}",
+        f"the inventory pins {pinned}",
     )
     return (
         Finding(
-            seen, expected=right, hint=f"finish the rollout, or correct `versions: {component}`"
+            observed,
+            expected=expected,
+            hint=Fix(f"finish the rollout, or correct `versions: {component}`"),
         ),
     )
 
@@ -71,33 +81,36 @@ def check_version_matches_pin(
 def check_nodes_match_inventory(
     registered_nodes: NodeList, nodes: Sequence[Node], cluster: Cluster
 ) -> Findings:
-    """Each of them is registered, and as the inventory has it."""
-    wrong = (
+    """Return findings for nodes that are unregistered or have the wrong address or version."""
+    mismatches = (
         check_node_matches_inventory(registered_nodes.find_node(node.name), node, cluster)
         for node in nodes
     )
-    return sum(wrong, check_nodes_registered(registered_nodes, nodes))
+    return sum(mismatches, check_nodes_registered(registered_nodes, nodes))
 
 
 def summarize_ready_states(registered_nodes: NodeList, cluster: Cluster) -> dict[str, Any]:
-    """Ready of each control plane (NotReady is expected before phase E), and unexpected nodes."""
-    ours = {node.name for node in cluster.nodes}
+    """Return each control-plane node's Ready status, and the nodes not in the inventory.
+
+    NotReady is expected before phase E.
+    """
+    inventory_names = {node.name for node in cluster.nodes}
     return {
         "ready": {
-            node.name: found.ready_status
+            node.name: registered_node.ready_status
             for node in cluster.control_planes
-            if (found := registered_nodes.find_node(node.name))
+            if (registered_node := registered_nodes.find_node(node.name))
         },
-        "not in the inventory": sorted(registered_nodes.names - ours),
+        "not in the inventory": sorted(registered_nodes.names - inventory_names),
     }
 
 
 def summarize_control_plane_taints(
     registered_nodes: NodeList, cluster: Cluster
 ) -> dict[str, list[str]]:
-    """The taints of each registered control plane as `key=value:effect`."""
+    """Return the taints of each registered control-plane node as `key=value:effect`."""
     return {
-        node.name: [f"{taint.key}={taint.value}:{taint.effect}" for taint in found.taints]
+        node.name: [f"{taint.key}={taint.value}:{taint.effect}" for taint in registered_node.taints]
         for node in cluster.control_planes
-        if (found := registered_nodes.find_node(node.name))
+        if (registered_node := registered_nodes.find_node(node.name))
     }

@@ -1,4 +1,4 @@
-"""Where RKE2 is applied; its effective configuration there matches the cluster facts (B.8)."""
+"""Finds the servers where RKE2 is applied, and checks their configuration (gate B.8)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from rke2_acceptance.components.nodes.rke2_config import (
 )
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.commands import RKE2_CONFIG
-from rke2_acceptance.queries.findings import Finding, Findings, combine_findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, combine_findings
 from rke2_acceptance.queries.host import files
 from rke2_acceptance.queries.host.files import FileStat
 from rke2_acceptance.queries.host.partial_results import (
@@ -41,8 +41,10 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 _CONFIG_PATH = f"{RKE2_CONFIG}/config.yaml"
 _EXPECTED_CONFIG_DIRECTORY = FileStat(0o750, "root", "root", "directory")
-_CONFIG_HINT = "compare with the cluster facts, re-run the rke2-server role; do not edit by hand"
-# The join token never leaves the host; it may also stand alone on the line after its key.
+_CONFIG_HINT = Fix(
+    "compare with the cluster facts, re-run the rke2-server role; do not edit by hand"
+)
+# The join token must never leave the host. It may also be alone on the line after its key.
 _DROP_SECRETS_SED_SCRIPT = (
     r"""'/^[[:space:]]*["'"'"']?[[:alnum:]-]*(token|secret|password|access-key|datastore-endpoint)"""
     r"""[[:alnum:]-]*["'"'"']?[[:space:]]*:|"""
@@ -52,41 +54,56 @@ _DROP_SECRETS_SED_SCRIPT = (
 
 @dataclass(frozen=True, slots=True)
 class AppliedServers:
-    """The control planes where `rke2-server` is enabled, or its configuration file is there."""
+    """The control-plane nodes where `rke2-server` is enabled or its config.yaml exists.
+
+    Attributes:
+        names: The nodes where RKE2 is applied.
+        unknown: The nodes that could not be queried, each with the reason.
+        running: The nodes where the unit is running or starting, whether RKE2 is applied or not.
+    """
 
     names: frozenset[str]
-    unknown: tuple[tuple[str, str], ...] = ()  # those that could not be asked, and why
-    running: frozenset[str] = frozenset()  # where it runs, or tries to, applied or not
+    unknown: tuple[tuple[str, str], ...] = ()
+    running: frozenset[str] = frozenset()
 
     def __contains__(self, name: str) -> bool:
         return name in self.names
 
     @property
     def is_empty(self) -> bool:
-        """As far as is known, it is applied to none."""
+        """Return whether no node is known to have RKE2 applied."""
         return not self.names
 
     def get_unknown_reason(self, name: str) -> str | None:
-        """The reason, if it is not known whether RKE2 is applied there."""
+        """Return why it is unknown whether RKE2 is applied on the node, or None if it is known."""
         return dict(self.unknown).get(name)
 
     def combine_node_findings(
         self, findings_by_node: Mapping[str, Iterable[str]], inconclusive: list[str], hint: str
     ) -> Findings:
-        """What is found on each of them; where there is none, nothing passes."""
+        """Merge the findings of all nodes, adding the node's name and the hint to each.
+
+        If RKE2 is applied on no node, that is itself a finding, so that a check of nothing never
+        passes.
+        """
         if not findings_by_node and not self.unknown:
-            return (Finding("RKE2 is applied nowhere", hint="see where the playbook failed"),)
-        placed = [
-            Finding(each, where=name, hint=hint)
+            return (
+                Finding(
+                    "RKE2 is not applied on any server",
+                    hint=Diagnose("see where the playbook failed"),
+                ),
+            )
+        findings = [
+            Finding(finding, where=name, hint=hint)
             for name in findings_by_node
-            for each in findings_by_node[name]
+            for finding in findings_by_node[name]
         ]
-        return combine_findings(placed, [*dict(self.unknown).values(), *inconclusive])
+        return combine_findings(findings, [*dict(self.unknown).values(), *inconclusive])
 
 
 @dataclass(frozen=True, slots=True)
 class Rke2NodeConfig:
-    """One control plane's effective configuration, and its folder if that is there."""
+    """One server's effective RKE2 configuration, and its configuration directory if it exists."""
 
     node: str
     folder: FileStat | Unknown | None
@@ -95,19 +112,19 @@ class Rke2NodeConfig:
 
 @dataclass(frozen=True, slots=True)
 class Rke2ClusterConfig:
-    """The settings of every control plane that RKE2 is applied to, in inventory order."""
+    """The configuration of every server where RKE2 is applied, in inventory order."""
 
     settings: tuple[Rke2NodeConfig, ...]
     applied: AppliedServers
 
 
 class Rke2(Observer):
-    """RKE2 on the control planes."""
+    """Queries of where RKE2 is applied and how it is configured."""
 
     @query
     def applied_servers(self) -> Query[AppliedServers]:
-        """Which control planes RKE2 has been applied to."""
-        seen = yield {
+        """Return the control-plane nodes where RKE2 has been applied."""
+        results = yield {
             node.name: (
                 or_unknown(self._query_server_unit(node.name)),
                 or_unknown(self._query_config_exists(node.name)),
@@ -115,11 +132,11 @@ class Rke2(Observer):
             for node in self.cluster.control_planes
         }
         names, unknown, running = set(), [], set()
-        for name, (unit, written) in seen.items():
-            if written is True or (isinstance(unit, Unit) and unit.enabled):
+        for name, (unit, has_config) in results.items():
+            if has_config is True or (isinstance(unit, Unit) and unit.enabled):
                 names.add(name)
-            elif why := list_unknown_reasons(unit, written):
-                unknown.append((name, why[0]))
+            elif reasons := list_unknown_reasons(unit, has_config):
+                unknown.append((name, reasons[0]))
             if isinstance(unit, Unit) and unit.active not in {"inactive", "failed"}:
                 running.add(name)
         return AppliedServers(frozenset(names), tuple(unknown), frozenset(running))
@@ -127,20 +144,25 @@ class Rke2(Observer):
     def query_applied_servers(
         self, query_node: Callable[[str], Query[T]]
     ) -> Query[tuple[tuple[T, ...], AppliedServers]]:
-        """Ask something of each control plane that RKE2 is applied to."""
+        """Run a query on each server where RKE2 is applied; return the results and the servers."""
         applied = yield self.applied_servers.subquery()
         names = [node.name for node in self.cluster.control_planes]
-        there = self.or_placeholder(lambda: [name for name in names if name in applied], names)
-        return (yield tuple(map(query_node, there))), applied
+        applied_names = self.or_placeholder(
+            lambda: [name for name in names if name in applied], names
+        )
+        return (yield tuple(map(query_node, applied_names))), applied
 
     @query
     def configuration(self) -> Query[Rke2ClusterConfig]:
-        """Effective configuration wherever RKE2 is applied."""
+        """Return the effective configuration of every server where RKE2 is applied."""
         return Rke2ClusterConfig(*(yield self.query_applied_servers(self._query_node_config)))
 
     @query
     def config_values(self, node: Node) -> Query[ConfigValues]:
-        """The effective configuration of any node; its main file comes with the batch."""
+        """Return the effective RKE2 configuration of a server or a worker.
+
+        The main file is requested in the first round, so that it is part of the phase's batch.
+        """
         values: ConfigValues
         values, _ = yield (
             self._query_config_values(node.name),
@@ -157,7 +179,7 @@ class Rke2(Observer):
         paths = output.text.splitlines()
         if (output.rc == 0 and paths in ([], [_CONFIG_PATH])) or files.is_file_missing(output):
             return _CONFIG_PATH in paths
-        raise unexpected_result_error(output, "find does not tell whether config.yaml is there")
+        raise unexpected_result_error(output, "find could not determine whether config.yaml exists")
 
     def _query_node_config(self, node: str) -> Query[Rke2NodeConfig]:
         stat = self.command_on(node, f"sudo -n stat -c '%a %U %G %F' {RKE2_CONFIG}")
@@ -166,60 +188,75 @@ class Rke2(Observer):
 
     def _query_config_values(self, node: str) -> Query[ConfigValues]:
         find = f"sudo -n find {RKE2_CONFIG} -maxdepth 2 -name '*.y*ml'"
-        found = yield self.command_on(node, find)
+        find_result = yield self.command_on(node, find)
         paths = self.or_placeholder(
-            lambda: list(list_config_files_in_load_order(files.read_found_paths(found))),
+            lambda: list(list_config_files_in_load_order(files.read_found_paths(find_result))),
             [_CONFIG_PATH],
         )
         texts = yield [self._build_config_read_command(node, path) for path in paths]
         return merge_rke2_configs(
-            parse_stdout(require_success(each), parse_rke2_config, quote=False) for each in texts
+            parse_stdout(require_success(result), parse_rke2_config, quote=False)
+            for result in texts
         )
 
     def _build_config_read_command(self, node: str, path: str) -> HostCommand:
+        """Build a command that prints a configuration file without the lines that hold secrets."""
         return self.command_on(
             node, f"sudo -n sed -E {_DROP_SECRETS_SED_SCRIPT} {shlex.quote(path)}"
         )
 
 
 def check_rke2_config(configuration: Rke2ClusterConfig, cluster: Cluster) -> Findings:
-    """Wherever RKE2 is applied: cni none, CIDRs, SANs, server and the folder as the facts say."""
-    found = {each.node: _check_node_config(each, cluster) for each in configuration.settings}
+    """Return a finding for each RKE2 setting on a server that differs from the inventory.
+
+    The settings are `cni`, both CIDRs, `tls-san`, `server`, and the mode and owner of the
+    configuration directory.
+    """
+    findings = {
+        settings.node: _check_node_config(settings, cluster) for settings in configuration.settings
+    }
     unknown = [
-        why
-        for each in configuration.settings
-        for why in list_unknown_reasons(each.folder, each.values)
+        reason
+        for settings in configuration.settings
+        for reason in list_unknown_reasons(settings.folder, settings.values)
     ]
-    return configuration.applied.combine_node_findings(found, unknown, _CONFIG_HINT)
+    return configuration.applied.combine_node_findings(findings, unknown, _CONFIG_HINT)
 
 
 def _check_node_config(settings: Rke2NodeConfig, cluster: Cluster) -> Iterator[Finding]:
-    folder, values, network = settings.folder, settings.values, cluster.network
-    if not isinstance(folder, Unknown) and folder != _EXPECTED_CONFIG_DIRECTORY:
-        seen = sanitize(str(folder or "not there"), 80)
-        yield Finding(f"{RKE2_CONFIG} is {seen}", details=[f"must be {_EXPECTED_CONFIG_DIRECTORY}"])
+    directory, values, network = settings.folder, settings.values, cluster.network
+    if not isinstance(directory, Unknown) and directory != _EXPECTED_CONFIG_DIRECTORY:
+        observed = sanitize(str(directory or "missing"), 80)
+        yield Finding(
+            f"{RKE2_CONFIG} is {observed}", details=[f"expected {_EXPECTED_CONFIG_DIRECTORY}"]
+        )
     if isinstance(values, Unknown):
         return
 
-    def wrong(key: str, right: str) -> Finding:
-        seen = sanitize(", ".join(values.get(key, ())), 80) or "not set"
-        return Finding(f"RKE2's {key} is {seen}", expected=right)
+    def build_mismatch(key: str, expected: str) -> Finding:
+        observed = sanitize(", ".join(values.get(key, ())), 80) or "not set"
+        return Finding(f"RKE2's {key} is {observed}", expected=expected)
 
     if values.get("cni") != ("none",):
-        yield wrong("cni", "must be none")
+        yield build_mismatch("cni", "expected none")
     for key, cidr in (("cluster-cidr", network.pods), ("service-cidr", network.services)):
-        if [_normalize_address(each, ip_network) for each in values.get(key, ())] != [str(cidr)]:
-            yield wrong(key, f"must be {cidr}")
-    names = {_normalize_address(each, ip_address) for each in values.get("tls-san", ())}
-    if missing := [str(each) for each in network.tls_san if str(each) not in names]:
-        yield Finding(f"RKE2's tls-san lacks {', '.join(missing)}", details=[wrong("tls-san", "")])
+        if [_normalize_address(value, ip_network) for value in values.get(key, ())] != [str(cidr)]:
+            yield build_mismatch(key, f"expected {cidr}")
+    names = {_normalize_address(value, ip_address) for value in values.get("tls-san", ())}
+    if missing := [str(value) for value in network.tls_san if str(value) not in names]:
+        yield Finding(
+            f"RKE2's tls-san lacks {', '.join(missing)}", details=[build_mismatch("tls-san", "")]
+        )
     first = settings.node == cluster.first_control_plane.name
     join = f"https://{network.vip}:{network.supervisor_port}"
-    if [each.removesuffix("/") for each in values.get("server", ())] != ([] if first else [join]):
-        yield wrong("server", f"must be {'unset on the first server' if first else join}")
+    if [value.removesuffix("/") for value in values.get("server", ())] != ([] if first else [join]):
+        yield build_mismatch(
+            "server", f"expected {'no value on the first server' if first else join}"
+        )
 
 
 def _normalize_address(text: str, parse: Callable[[str], object]) -> str:
+    """Return the canonical form of an address or network, or the text itself if it is invalid."""
     try:
         return str(parse(text))
     except ValueError:

@@ -1,4 +1,4 @@
-"""RKE2's configuration files: `config.yaml`, then `config.yaml.d`, merged key by key."""
+"""Parses and merges RKE2's configuration files: `config.yaml`, then `config.yaml.d`."""
 
 from __future__ import annotations
 
@@ -14,18 +14,18 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
 ConfigValues: TypeAlias = "Mapping[str, tuple[str, ...]]"
-"""Each key's values as strings, commas of list flags split."""
+"""The values of each key as strings, with comma-separated lists split."""
 
 _MAX_CONFIG_LENGTH = 256 * 1024
 
 RETAINED_CONFIG_KEYS = frozenset(
     {"cni", "cluster-cidr", "service-cidr", "tls-san", "server", "etcd-s3"}
 )
-"""The keys that are read; whatever else stands there, secrets included, is dropped at once."""
+"""The keys that are kept. All others, including secrets, are dropped during parsing."""
 
 
 def list_config_files_in_load_order(paths: Iterable[str]) -> tuple[str, ...]:
-    """Those of the found files that RKE2 reads, in its order: the main file, then by name."""
+    """Return the paths that RKE2 reads, in its order: the main file, then drop-ins by name."""
     main, folder = f"{RKE2_CONFIG}/config.yaml", f"{RKE2_CONFIG}/config.yaml.d"
     paths = tuple(paths)
     drop_ins = sorted(
@@ -37,7 +37,7 @@ def list_config_files_in_load_order(paths: Iterable[str]) -> tuple[str, ...]:
 
 
 def parse_rke2_config(text: str) -> ConfigValues:
-    """One file; keys keep their `+`."""
+    """Parse one configuration file into its retained keys, keeping any `+` suffix on a key."""
     if len(text) > _MAX_CONFIG_LENGTH:
         raise ParseError("too long to be a configuration")
     try:
@@ -56,6 +56,7 @@ def parse_rke2_config(text: str) -> ConfigValues:
 
 
 def _parse_string_list(value: object, key: str) -> tuple[str, ...]:
+    """Convert a scalar or list to strings, splitting at commas unless the key is `server`."""
     rows = value if isinstance(value, list) else [] if value is None else [value]
     if not all(isinstance(row, (str, int, float)) for row in rows):
         raise ParseError(f"{key} is neither a scalar nor a list of scalars")
@@ -66,7 +67,7 @@ def _parse_string_list(value: object, key: str) -> tuple[str, ...]:
 
 
 def merge_rke2_configs(configs: Iterable[ConfigValues]) -> ConfigValues:
-    """All files together: a later file's key wins, `key+` appends to what came before."""
+    """Merge configurations in order: a later key replaces a value, and `key+` appends to it."""
     values: dict[str, tuple[str, ...]] = {}
     for part in configs:
         for key, value in part.items():

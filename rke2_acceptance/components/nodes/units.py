@@ -1,4 +1,4 @@
-"""A unit runs, and stays up (B.2, C.3, D.1, D2.nodes)."""
+"""Checks that systemd units are running and stay up (gates B.2, C.3, D.1 and D2.nodes)."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.findings import (
+    Diagnose,
     Finding,
     Findings,
     PermanentFinding,
@@ -28,30 +29,33 @@ if TYPE_CHECKING:
 
 
 def check_unit_running(unit: Unit, host: str) -> Findings:
-    """The unit is loaded, active and running: each word exactly."""
+    """Return a finding unless the unit's states are exactly loaded, active and running."""
     if unit.load == "not-found":
-        look = "see where the playbook failed"
-        return (PermanentFinding(f"{unit.name} is not installed", where=host, hint=look),)
+        hint = Diagnose("see where the playbook failed")
+        return (PermanentFinding(f"{unit.name} is not installed", where=host, hint=hint),)
     if (unit.load, unit.active, unit.sub) == ("loaded", "active", "running"):
         return ()
     result = f", result {unit.result}" if unit.result not in {None, "", "success"} else ""
-    seen = sanitize(f"{unit.name} is {unit.load}, {unit.active} ({unit.sub}){result}", 200)
+    observed = sanitize(f"{unit.name} is {unit.load}, {unit.active} ({unit.sub}){result}", 200)
     return (
         Finding(
-            seen, where=host, expected="must be running", hint=format_unit_hint(host, unit.name)
+            observed,
+            where=host,
+            expected="expected running",
+            hint=format_unit_hint(host, unit.name),
         ),
     )
 
 
 def check_all_units_running(units: Mapping[str, Unit | Unknown]) -> Findings:
-    """The same for a unit of each host."""
-    found = [
-        why
-        for host, e in units.items()
-        if isinstance(e, Unit)
-        for why in check_unit_running(e, host)
+    """Return a finding for each host whose unit is not loaded, active and running."""
+    findings = [
+        finding
+        for host, unit in units.items()
+        if isinstance(unit, Unit)
+        for finding in check_unit_running(unit, host)
     ]
-    return combine_findings(found, list_unknown_reasons(*units.values()))
+    return combine_findings(findings, list_unknown_reasons(*units.values()))
 
 
 def check_units_stay_up(
@@ -60,22 +64,27 @@ def check_units_stay_up(
     wait: Wait,
     limits: Limits,
 ) -> Findings:
-    """Units that systemd has restarted are watched: one in a loop is active at most looks."""
+    """Watch the units that systemd has restarted, and return findings if they fail again.
 
-    def look(host: str, before: int) -> Findings:
+    A single poll is not enough, because a crash-looping unit is active most of the time.
+    """
+
+    def check_not_restarted(host: str, before: int) -> Findings:
         unit = refresh_unit(host)
         if (unit.restarts or 0) <= before:
             return check_unit_running(unit, host)
-        seen = f"systemd restarts {unit.name} again and again"
-        rows = [f"NRestarts {before}, then {unit.restarts}"]
-        return (Finding(seen, where=host, details=rows, hint=format_unit_hint(host, unit.name)),)
+        observed = f"{unit.name} is crash-looping"
+        details = [f"NRestarts rose from {before} to {unit.restarts}"]
+        return (
+            Finding(observed, where=host, details=details, hint=format_unit_hint(host, unit.name)),
+        )
 
     counts = {host: unit.restarts for host, unit in initial_units.items() if isinstance(unit, Unit)}
-    looks = [partial(look, host, count) for host, count in counts.items() if count]
-    lag = WaitPolicy("", limits.ready_holds, limits.nodes_ready_poll)
+    checks = [partial(check_not_restarted, host, count) for host, count in counts.items() if count]
+    policy = WaitPolicy("", limits.ready_holds, limits.nodes_ready_poll)
     return (
-        check_consistently(lambda: check_all(*looks), wait, lag, "the unit has stayed up")
-        if looks
+        check_consistently(lambda: check_all(*checks), wait, policy, "the unit has stayed up")
+        if checks
         else ()
     )
 
@@ -83,7 +92,7 @@ def check_units_stay_up(
 def check_unit_stays_up(
     unit_query: BoundQueryMethod[Units, [Node], Unit], node: Node, wait: Wait
 ) -> Findings:
-    """The same of one node's."""
+    """Watch one node's unit if systemd has restarted it, and return findings if it fails again."""
     limits = unit_query.observer.cluster.limits
     return check_units_stay_up(
         {node.name: unit_query(node)}, lambda _: unit_query.refresh(node), wait, limits

@@ -1,1 +1,1 @@
-"""What runs in the cluster: components of kube-system, their controllers, DNS."""
+"""Checks of what runs in the cluster: kube-system components, their controllers and DNS."""

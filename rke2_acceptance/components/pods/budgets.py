@@ -1,4 +1,4 @@
-"""PodDisruptionBudgets: what forbids an eviction."""
+"""Queries and parses PodDisruptionBudgets, which can block an eviction."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ if TYPE_CHECKING:
 
 
 class Budgets(Observer):
-    """The PodDisruptionBudgets."""
+    """Queries of PodDisruptionBudgets."""
 
     @query
     def all_budgets(self) -> Query[tuple[Budget, ...]]:
-        """Those of all namespaces, asked through the VIP."""
-        answer = yield objects.build_list_request(
+        """Return the PodDisruptionBudgets of all namespaces, queried through the VIP."""
+        result = yield objects.build_list_request(
             self.cluster, "/apis/policy/v1/poddisruptionbudgets"
         )
-        return objects.parse_response(answer, parse_budgets)
+        return objects.parse_response(result, parse_budgets)
 
 
 class Expression(JsonModel, frozen=True):
@@ -37,7 +37,7 @@ class Expression(JsonModel, frozen=True):
     values: tuple[str, ...] = ()
 
     def matches(self, labels: Mapping[str, str]) -> bool:
-        """Whether it holds for an object with these labels."""
+        """Return whether an object with these labels satisfies the expression."""
         if self.operator in {"Exists", "DoesNotExist"}:
             return (self.key in labels) is (self.operator == "Exists")
         return (labels.get(self.key) in self.values) is (self.operator == "In")
@@ -48,10 +48,12 @@ class Budget:
     """One PodDisruptionBudget.
 
     Attributes:
-        selector: what a pod's labels must fulfil, all of it; nothing is every pod of the namespace;
-            None is no pod.
-        allowed: evictions it allows just now.
-        healthy: of its pods, just now; `desired` is how many must stay so, `expected` is all.
+        selector: The expressions that a pod's labels must all satisfy. An empty tuple selects every
+            pod in the namespace, and None selects no pod.
+        allowed: The number of evictions that are currently allowed.
+        healthy: The number of selected pods that are currently healthy.
+        desired: The number of selected pods that must stay healthy.
+        expected: The total number of pods that the budget expects.
     """
 
     namespace: str
@@ -63,11 +65,11 @@ class Budget:
     expected: int
 
     def covers(self, pod: Pod) -> bool:
-        """Whether it speaks of that pod."""
+        """Return whether the budget applies to the pod."""
         if self.selector is None or pod.namespace != self.namespace:
             return False
         labels = {label.key: label.value for label in pod.labels}
-        return all(each.matches(labels) for each in self.selector)
+        return all(expression.matches(labels) for expression in self.selector)
 
     def __str__(self) -> str:
         return f"{self.namespace}/{self.name}"
@@ -81,18 +83,26 @@ class _Status(JsonModel, frozen=True):
 
 
 def parse_budgets(text: str) -> tuple[Budget, ...]:
-    """A list of PodDisruptionBudgets; none is an answer."""
+    """Parse a list of PodDisruptionBudgets, which may be empty."""
     return tuple(_parse_budget(item) for item in kube.parse_list_items(text))
 
 
 def _parse_budget(item: JsonObject) -> Budget:
-    about, now = (
+    metadata, status = (
         kube.read_field(item, "metadata", kube.NamespacedObjectMeta),
         kube.read_field(item, "status", _Status),
     )
-    counts = now.disruptions_allowed, now.current_healthy, now.desired_healthy, now.expected_pods
+    counts = (
+        status.disruptions_allowed,
+        status.current_healthy,
+        status.desired_healthy,
+        status.expected_pods,
+    )
     return Budget(
-        about.namespace, about.name, _parse_selector(kube.get_object_field(item, "spec")), *counts
+        metadata.namespace,
+        metadata.name,
+        _parse_selector(kube.get_object_field(item, "spec")),
+        *counts,
     )
 
 

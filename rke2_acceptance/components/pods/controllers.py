@@ -1,4 +1,4 @@
-"""The controllers that keep so many replicas of a pod."""
+"""Queries and parses Deployments, ReplicaSets and StatefulSets."""
 
 from __future__ import annotations
 
@@ -17,19 +17,19 @@ if TYPE_CHECKING:
 
 
 class Controllers(Observer):
-    """The controllers."""
+    """Queries of the controllers that maintain a number of pod replicas."""
 
     @query
     def all_controllers(self) -> Query[tuple[Controller, ...]]:
-        """Those of all namespaces, asked through the VIP."""
-        found = yield [
+        """Return all Deployments, ReplicaSets and StatefulSets, queried through the VIP."""
+        by_kind = yield [
             self._query_kind(kind) for kind in ("Deployment", "ReplicaSet", "StatefulSet")
         ]
-        return tuple(each for of_kind in found for each in of_kind)
+        return tuple(controller for controllers in by_kind for controller in controllers)
 
     def _query_kind(self, kind: str) -> Query[tuple[Controller, ...]]:
-        answer = yield objects.build_list_request(self.cluster, f"/apis/apps/v1/{kind.lower()}s")
-        return objects.parse_response(answer, lambda text: parse_controllers(text, kind))
+        result = yield objects.build_list_request(self.cluster, f"/apis/apps/v1/{kind.lower()}s")
+        return objects.parse_response(result, lambda text: parse_controllers(text, kind))
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,10 +37,10 @@ class Controller:
     """One Deployment, ReplicaSet or StatefulSet.
 
     Attributes:
-        desired: replicas it shall have.
-        ready: replicas that are, by its own count.
-        is_status_current: that count is of the present specification.
-        controller: of a Deployment's ReplicaSet, the Deployment.
+        desired: The number of replicas in its spec.
+        ready: The number of ready replicas in its status.
+        is_status_current: Whether the status reflects the current generation of the spec.
+        controller: Its owner, such as the Deployment of a ReplicaSet.
     """
 
     kind: str
@@ -67,23 +67,25 @@ class _Status(JsonModel, frozen=True):
 
 
 def parse_controllers(text: str, kind: str) -> tuple[Controller, ...]:
-    """A list of controllers of one kind, whose items may leave their kind out."""
+    """Parse a list of controllers of one kind, whose items may omit the `kind` field."""
     return tuple(_parse_controller(item, kind) for item in kube.parse_list_items(text))
 
 
 def _parse_controller(item: JsonObject, kind: str) -> Controller:
     if item.get("kind", kind) != kind:
-        raise ParseError(f"one of them is no {kind}")
-    about, status = (
+        raise ParseError(f"an item is not a {kind}")
+    metadata, status = (
         kube.read_field(item, "metadata", _Metadata),
         kube.read_field(item, "status", _Status),
     )
-    wanted, ready = (
+    desired, ready = (
         convert_json(kube.get_object_field(item, "spec").get("replicas", 1), int),
         status.ready_replicas,
     )
-    counted, owner = (
-        status.observed_generation >= about.generation,
+    is_current, owner = (
+        status.observed_generation >= metadata.generation,
         find_controller(item["metadata"]),
     )
-    return Controller(kind, about.namespace, about.name, about.uid, wanted, ready, counted, owner)
+    return Controller(
+        kind, metadata.namespace, metadata.name, metadata.uid, desired, ready, is_current, owner
+    )

@@ -1,4 +1,4 @@
-"""DaemonSets: what runs on every node, among it the pod network."""
+"""Queries and parses DaemonSets, which include the pod network's agents."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from rke2_acceptance.queries.results import require_unique
 
 
 class DaemonSets(Observer):
-    """The DaemonSets."""
+    """Queries of DaemonSets."""
 
     @query
     def all_daemonsets(self) -> Query[tuple[DaemonSet, ...]]:
-        """Those of all namespaces, asked through the VIP."""
-        answer = yield objects.build_list_request(self.cluster, "/apis/apps/v1/daemonsets")
-        return objects.parse_response(answer, parse_daemonsets)
+        """Return the DaemonSets of all namespaces, queried through the VIP."""
+        result = yield objects.build_list_request(self.cluster, "/apis/apps/v1/daemonsets")
+        return objects.parse_response(result, parse_daemonsets)
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,14 +46,14 @@ class _Status(JsonModel, frozen=True):
 
 
 def parse_daemonsets(text: str) -> tuple[DaemonSet, ...]:
-    """A list of DaemonSets; none is an answer."""
+    """Parse a list of DaemonSets, which may be empty."""
     return require_unique(
         [_parse_daemonset(item) for item in kube.parse_list_items(text)], "a DaemonSet", str
     )
 
 
 def _parse_daemonset(item: JsonObject) -> DaemonSet:
-    about, status = (
+    metadata, status = (
         kube.read_field(item, "metadata", kube.NamespacedObjectMeta),
         kube.read_field(item, "status", _Status),
     )
@@ -61,6 +61,10 @@ def _parse_daemonset(item: JsonObject) -> DaemonSet:
     containers = kube.get_object_list(pod, "initContainers") + kube.get_object_list(
         pod, "containers"
     )
-    images = tuple(convert_json(row.get("image", ""), str) for row in containers)
-    noticed = status.observed_generation >= convert_json(item["metadata"].get("generation", 0), int)
-    return DaemonSet(about.namespace, about.name, images, status.desired, status.updated, noticed)
+    images = tuple(convert_json(container.get("image", ""), str) for container in containers)
+    is_current = status.observed_generation >= convert_json(
+        item["metadata"].get("generation", 0), int
+    )
+    return DaemonSet(
+        metadata.namespace, metadata.name, images, status.desired, status.updated, is_current
+    )

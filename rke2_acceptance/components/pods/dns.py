@@ -1,7 +1,8 @@
-"""Whether a name resolves in a pod to addresses of the services' network (gates D2.dns, dns-utils).
+"""Checks that a name resolves from a pod into the service CIDR (D2.dns, D2.dns-utils).
 
-`nslookup` is BIND's or busybox's, old or new. Its errors are on stdout, and its exit status is 1 as
-soon as any suffix or record type is not found, beside a good answer too: so the answers decide.
+Old and new versions of BIND's and busybox's `nslookup` are supported. The tool prints errors on
+stdout, and exits with status 1 if any search suffix or record type is not found, even when it also
+gets a valid answer. The verdict therefore depends on the answers, not on the exit status.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries import fields
-from rke2_acceptance.queries.findings import Finding, Findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings
 from rke2_acceptance.queries.kube.pod_exec import ExecTarget, read_exec_output
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.results import ParseError, Unknown, excerpt
@@ -34,11 +35,11 @@ _ERROR_LINE = re.compile(
 
 
 class Dns(Observer):
-    """Names as a pod's resolver answers for them."""
+    """Queries of the DNS resolver inside a pod."""
 
     @query
     def lookups(self, pod: ExecTarget, *names: str) -> Query[tuple[DnsLookup, ...]]:
-        """What `nslookup` in that pod says of each name."""
+        """Run `nslookup` for each name in the pod, and return the parsed results."""
         return tuple((yield [self._lookup(pod, name) for name in names]))
 
     def _lookup(self, pod: ExecTarget, name: str) -> Query[DnsLookup]:
@@ -46,19 +47,24 @@ class Dns(Observer):
             (yield pod.build_request("nslookup", name, timeout=self.cluster.limits.dns_lookup))
         )
         try:
-            found, errors = parse_nslookup(output.stdout, output.stderr)
-            if output.rc in {0, 1} and (found or errors):
-                return DnsLookup(name, str(pod), output.rc, found, errors)
-            why = f"rc {output.rc}: {excerpt(output.stderr or output.stdout)}"
-        except ParseError as misread:
-            why = f"{misread}, seen {excerpt(output.stdout)}"
-        seen, look = f"`nslookup {name}` cannot be read", "see that the image has a sound nslookup"
-        raise InconclusiveError(Finding(seen, details=[f"in pod {pod}", why], hint=look))
+            answers, errors = parse_nslookup(output.stdout, output.stderr)
+            if output.rc in {0, 1} and (answers or errors):
+                return DnsLookup(name, str(pod), output.rc, answers, errors)
+            reason = f"rc {output.rc}: {excerpt(output.stderr or output.stdout)}"
+        except ParseError as error:
+            reason = f"{error}, output: {excerpt(output.stdout)}"
+        observed, hint = (
+            f"the output of `nslookup {name}` cannot be parsed",
+            "check that the image has a working nslookup",
+        )
+        raise InconclusiveError(
+            Finding(observed, details=[f"in pod {pod}", reason], hint=Diagnose(hint))
+        )
 
 
 @dataclass(frozen=True, slots=True)
 class DnsRecord:
-    """One answer: the name that the server gave, and its address."""
+    """One DNS answer: the name that the server returned, and its address."""
 
     name: str
     address: str
@@ -69,14 +75,15 @@ class DnsRecord:
 
 @dataclass(frozen=True, slots=True)
 class DnsLookup:
-    """One name asked for in a pod.
+    """The result of looking up one name in a pod.
 
     Attributes:
-        name: as it was asked for.
-        pod: where, `namespace/name`.
-        rc: of nslookup; 1 also beside a good answer.
-        answers: what followed a `Name:` line; the resolver's own address is none of them.
-        errors: what says that a name, suffix or record type was not found or nobody answered.
+        name: The name that was looked up.
+        pod: The pod that ran the lookup, as `namespace/name`.
+        rc: The exit status of nslookup, which can be 1 despite a valid answer.
+        answers: The records that follow a `Name:` line, which excludes the resolver's address.
+        errors: The lines reporting that a name, suffix or record type was not found, or that no
+            server responded.
     """
 
     name: str
@@ -87,15 +94,15 @@ class DnsLookup:
 
 
 def parse_nslookup(stdout: str, stderr: str = "") -> tuple[tuple[DnsRecord, ...], tuple[str, ...]]:
-    """The answers and the errors.
+    """Parse the output of nslookup into its answers and its error lines.
 
     An address counts only directly below a `Name:` line, or below another such address.
     """
     answers: list[DnsRecord] = []
     name = ""
     for line in stdout.splitlines():
-        if named := _NAME_LINE.fullmatch(line):
-            name = named[1].rstrip(".")
+        if name_match := _NAME_LINE.fullmatch(line):
+            name = name_match[1].rstrip(".")
         elif name and (address := _ADDRESS_LINE.fullmatch(line)):
             answers.append(DnsRecord(name, fields.require_address(address[1], "an answer")))
         else:
@@ -105,31 +112,40 @@ def parse_nslookup(stdout: str, stderr: str = "") -> tuple[tuple[DnsRecord, ...]
 
 
 def check_resolves_to_service_cidr(lookup: DnsLookup, cluster: Cluster) -> Findings:
-    """At least one answer, each for the name itself and inside the services' network."""
-    name, rows, services = lookup.name, [f"in pod {excerpt(lookup.pod)}"], cluster.network.services
+    """Return findings unless the lookup has answers, all for that name and in the service CIDR."""
+    name, details, services = (
+        lookup.name,
+        [f"in pod {excerpt(lookup.pod)}"],
+        cluster.network.services,
+    )
     if not lookup.answers:
-        rows.append(f"{excerpt(lookup.errors[0])}, rc {lookup.rc}")
-        look = "kubectl -n kube-system logs -l k8s-app=kube-dns"
-        return (Finding(f"`nslookup {name}` gets no answer", details=rows, hint=look),)
-    found = []
-    look = "kubectl -n kube-system get cm rke2-coredns-rke2-coredns -o yaml"
-    for each in lookup.answers:
-        if each.name.lower() != name.lower():
-            seen = f"DNS answers for another name, {excerpt(each.name)} {each}"
-            found.append(Finding(seen, details=rows, hint=look))
-        elif ip_address(each.address) not in services:
-            seen, right = f"{name} resolves to {each}", f"must be in {services}"
-            found.append(Finding(seen, expected=right, details=rows, hint=look))
-    return tuple(dict.fromkeys(found))
+        details.append(f"{excerpt(lookup.errors[0])}, rc {lookup.rc}")
+        hint = "kubectl -n kube-system logs -l k8s-app=kube-dns"
+        return (Finding(f"`nslookup {name}` gets no answer", details=details, hint=Diagnose(hint)),)
+    findings = []
+    hint = "kubectl -n kube-system get cm rke2-coredns-rke2-coredns -o yaml"
+    for record in lookup.answers:
+        if record.name.lower() != name.lower():
+            observed = f"DNS answers for another name, {excerpt(record.name)} {record}"
+            findings.append(Finding(observed, details=details, hint=Diagnose(hint)))
+        elif ip_address(record.address) not in services:
+            observed, expected = (
+                f"{name} resolves to {record}",
+                f"expected an address in {services}",
+            )
+            findings.append(
+                Finding(observed, expected=expected, details=details, hint=Diagnose(hint))
+            )
+    return tuple(dict.fromkeys(findings))
 
 
 def summarize_dns_lookup(lookup: DnsLookup | Unknown) -> dict[str, Any]:
-    """What is recorded of a look-up, or why there is nothing to record."""
+    """Return a lookup's details for the apply log, or the reason why they are unknown."""
     if isinstance(lookup, Unknown):
         return {"not known": lookup.reason}
     return {
         "name": lookup.name,
-        "answers": [f"{each.name} {each.address}" for each in lookup.answers],
+        "answers": [f"{record.name} {record.address}" for record in lookup.answers],
         "rc": lookup.rc,
         "errors": list(lookup.errors),
     }

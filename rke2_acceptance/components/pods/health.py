@@ -1,4 +1,4 @@
-"""What a pod is, in a sentence's part: how every gate about a workload tells of it."""
+"""Formats a pod's state for the findings of all gates that check workloads."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _MAX_TEXT_LENGTH: Final = 80
 
 
 def format_pod_state(pod: Pod) -> str:
-    """What it is, why, and since when: `Running, Ready since 2026-…`."""
+    """Describe the pod's state, its reason and its start, as in `Running, Ready since 2026-…`."""
     since = f" since {pod.since:%Y-%m-%dT%H:%M:%SZ}" if pod.since else ""
     reason = f" ({sanitize(pod.reason, _MAX_TEXT_LENGTH)})" if pod.reason else ""
     restarts = f", {format_count(pod.restarts, 'restart')}" if pod.restarts else ""
@@ -27,10 +27,15 @@ def format_pod_state(pod: Pod) -> str:
 
 
 def _format_unready_containers(pod: Pod) -> str:
-    """The containers that keep it from being Ready; of a silent node's pod, none does."""
+    """Describe the containers that keep the pod from being Ready.
+
+    A pod on an unreachable node is not Ready even though all its containers report ready.
+    """
     if not pod.containers:
         return ", no container yet"
-    waiting = ", ".join(sanitize(each.name, _MAX_TEXT_LENGTH) for each in pod.unready_containers)
+    waiting = ", ".join(
+        sanitize(container.name, _MAX_TEXT_LENGTH) for container in pod.unready_containers
+    )
     if waiting:
         return f", container {waiting}"
     ready = pod.get_condition("Ready")

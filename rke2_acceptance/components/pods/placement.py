@@ -1,11 +1,11 @@
-"""Whether platform workload runs on control planes (gate C.8)."""
+"""Checks that no platform workload runs on control-plane nodes (gate C.8)."""
 
 from __future__ import annotations
 
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.queries.findings import Finding, Findings, combine_findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, combine_findings
 from rke2_acceptance.queries.results import excerpt
 
 if TYPE_CHECKING:
@@ -18,42 +18,55 @@ if TYPE_CHECKING:
 
 
 def check_no_workload_on_servers(pod_list: PodList, cluster: Cluster) -> Findings:
-    """Nothing runs on a control plane but mirror pods, DaemonSets and kube-system's own."""
-    found, unknown = [], []
-    for node in (each.name for each in cluster.control_planes):
-        finding = partial(Finding, where=node, hint=f"kubectl describe node {node}")
-        found += [
-            finding(f"pod {excerpt(str(pod))} is on {node}", expected="must not be", details=[why])
+    """Return a finding for each platform workload pod on a control-plane node.
+
+    Only mirror pods, DaemonSet pods and pods of kube-system may run there.
+    """
+    findings, unknown = [], []
+    for node in (server.name for server in cluster.control_planes):
+        build_finding = partial(Finding, where=node, hint=Diagnose(f"kubectl describe node {node}"))
+        findings += [
+            build_finding(
+                f"pod {excerpt(str(pod))} is on {node}",
+                expected="expected on a worker",
+                details=[reason],
+            )
             for pod in pod_list.on_node(node)
             if not pod.finished
-            and (why := _get_platform_workload_reason(pod, cluster.worker_label))
+            and (reason := _get_platform_workload_reason(pod, cluster.worker_label))
         ]
         if not any(pod.mirror for pod in pod_list.on_node(node)):
-            why = "etcd and kube-apiserver run there, so the list is not complete"
-            unknown.append(finding(f"the API lists no mirror pod on {node}", details=[why]))
-    return combine_findings(found, unknown)
+            reason = "etcd and kube-apiserver run there, so the list is not complete"
+            unknown.append(
+                build_finding(f"the API lists no mirror pod on {node}", details=[reason])
+            )
+    return combine_findings(findings, unknown)
 
 
 def require_servers_registered(registered: NodeList, cluster: Cluster) -> Findings:
-    """Nothing is ever found; pods are looked up by node name, so without one it is `InconclusiveError`."""
+    """Raise `InconclusiveError` unless every control-plane node is registered.
+
+    Pods are looked up by node name, so placement cannot be checked for an unregistered node. The
+    return value is always empty, which lets this be combined with other checks.
+    """
     return combine_findings(
         (), check_node_names_registered(cluster.control_planes, registered.names)
     )
 
 
 def check_node_names_registered(nodes: Iterable[Node], registered_names: Iterable[str]) -> Findings:
-    """A finding for each of these nodes that is not among the registered names."""
-    there = set(registered_names)
-    absent = {each.name: f"{each.name} is not registered" for each in nodes}
+    """Return a finding for each of these nodes that is not among the registered names."""
+    registered = set(registered_names)
+    messages = {node.name: f"{node.name} is not registered" for node in nodes}
     return tuple(
-        Finding(seen, where=name, hint="kubectl get nodes", cause=seen)
-        for name, seen in absent.items()
-        if name not in there
+        Finding(message, where=name, hint=Diagnose("kubectl get nodes"), cause=message)
+        for name, message in messages.items()
+        if name not in registered
     )
 
 
 def list_finished_pods_on_servers(pod_list: PodList, cluster: Cluster) -> dict[str, Any]:
-    """Pods on control planes that run no more: recorded, not judged."""
+    """Return the finished pods on each control-plane node, which are recorded but not checked."""
     return {
         node.name: sorted(str(pod) for pod in pod_list.on_node(node.name) if pod.finished)
         for node in cluster.control_planes
@@ -61,10 +74,11 @@ def list_finished_pods_on_servers(pod_list: PodList, cluster: Cluster) -> dict[s
 
 
 def _get_platform_workload_reason(pod: Pod, label: Label) -> str:
+    """Return why the pod counts as a platform workload, or an empty string if it does not."""
     if label in pod.labels:
         return f"it has the label {label.key}={label.value}"
     if label in pod.requested_node_labels:
-        return f"it asks for nodes with {label.key}={label.value}"
+        return f"it selects nodes with {label.key}={label.value}"
     if pod.namespace != "kube-system" and not pod.mirror and "DaemonSet" not in pod.owners:
-        return f"neither a mirror pod nor of a DaemonSet, owner {', '.join(pod.owners) or 'none'}"
+        return f"neither a mirror pod nor a DaemonSet pod, owner {', '.join(pod.owners) or 'none'}"
     return ""

@@ -1,4 +1,8 @@
-"""Whether a DaemonSet is rolled out: half-way through, every pod is Running and Ready too."""
+"""Checks that a DaemonSet's rollout is complete.
+
+Pod readiness does not show this, because every pod can be Running and Ready halfway through a
+rollout.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +14,7 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.components.nodes.registration import check_version_matches_pin
 from rke2_acceptance.components.pods.daemonsets import DaemonSet, DaemonSets
 from rke2_acceptance.components.pods.system_components import SYSTEM_NAMESPACE, Components
-from rke2_acceptance.queries.findings import Finding, Findings, Wait
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Wait
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.results import excerpt
 from rke2_acceptance.queries.settling import WaitPolicy, check_eventually
@@ -24,7 +28,12 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Rollout:
-    """Of one chart, by its name under `versions:`; `versions` has a pod for each that runs."""
+    """The DaemonSets of one chart, and the versions that its pods run.
+
+    Attributes:
+        name: The chart's name under `versions:` in the inventory.
+        versions: For each running version, the name of one pod that runs it.
+    """
 
     name: str
     daemonsets: tuple[DaemonSet, ...]
@@ -32,63 +41,82 @@ class Rollout:
 
 
 class Rollouts(Observer):
-    """The charts that run on every node."""
+    """Queries of the rollout of the charts that run on every node."""
 
     @query
     def cilium(self) -> Query[Rollout]:
-        """Cilium's agents."""
+        """Return the rollout state of the Cilium agents."""
         return self._query_rollout(
             "cilium", "cilium", self.observer_for(Components).agents.subquery()
         )
 
     @query
     def csi(self) -> Query[Rollout]:
-        """The Ceph CSI driver."""
+        """Return the rollout state of the Ceph CSI driver."""
         return self._query_rollout(
             "ceph-csi-rbd", "cephcsi", self.observer_for(Components).csi.subquery()
         )
 
     def _query_rollout(self, chart: str, image: str, pods_query: Query[PodList]) -> Query[Rollout]:
-        sets, seen = yield self.observer_for(DaemonSets).all_daemonsets.subquery(), pods_query
-        versions = {
-            found[1]: pod.name
-            for pod in seen.pods
-            for text in (*pod.images, *(each.value for each in pod.labels if "chart" in each.key))
-            if (found := re.search(rf"(?:[/-]{image}:|^{chart}-)v?(\d+\.\d+\.\d+)", text))
-        }
-        own = (
-            each
-            for each in sets
-            if each.namespace == SYSTEM_NAMESPACE and each.name.startswith(chart)
+        daemonsets, pod_list = yield (
+            self.observer_for(DaemonSets).all_daemonsets.subquery(),
+            pods_query,
         )
-        return Rollout(chart, tuple(own), versions)
+        versions = {
+            match[1]: pod.name
+            for pod in pod_list.pods
+            for text in (
+                *pod.images,
+                *(label.value for label in pod.labels if "chart" in label.key),
+            )
+            if (match := re.search(rf"(?:[/-]{image}:|^{chart}-)v?(\d+\.\d+\.\d+)", text))
+        }
+        chart_daemonsets = (
+            daemonset
+            for daemonset in daemonsets
+            if daemonset.namespace == SYSTEM_NAMESPACE and daemonset.name.startswith(chart)
+        )
+        return Rollout(chart, tuple(chart_daemonsets), versions)
 
 
 def check_rollout_complete(rollout: Rollout, cluster: Cluster) -> Findings:
-    """Every pod is of its DaemonSet's present template, and of the one pinned version."""
-    found: list[str] = []
-    finding = partial(Finding, hint=f"kubectl -n {SYSTEM_NAMESPACE} get daemonsets -o wide")
-    for each in rollout.daemonsets:
-        if each.updated < each.desired or not each.is_status_current:
-            rows = [
-                f"{each.updated * each.is_status_current} of {each.desired} pods are up to date"
+    """Return findings unless all pods are up to date and run the same, pinned version."""
+    findings: list[str] = []
+    build_finding = partial(
+        Finding, hint=Diagnose(f"kubectl -n {SYSTEM_NAMESPACE} get daemonsets -o wide")
+    )
+    for daemonset in rollout.daemonsets:
+        if daemonset.updated < daemonset.desired or not daemonset.is_status_current:
+            details = [
+                (
+                    f"{daemonset.updated * daemonset.is_status_current} of {daemonset.desired} "
+                    f"pods are up to date"
+                )
             ]
-            found.append(finding(f"DaemonSet {excerpt(str(each))} is not rolled out", details=rows))
+            findings.append(
+                build_finding(
+                    f"DaemonSet {excerpt(str(daemonset))} is not rolled out", details=details
+                )
+            )
     for version, pod in rollout.versions.items():
-        found += check_version_matches_pin(f"pod {excerpt(pod)}", rollout.name, version, cluster)
-    if len(rollout.versions) > 1 and not found:
+        findings += check_version_matches_pin(f"pod {excerpt(pod)}", rollout.name, version, cluster)
+    if len(rollout.versions) > 1 and not findings:
         return (
-            finding(
-                f"{rollout.name} runs as {' and '.join(rollout.versions)}", expected="must be one"
+            build_finding(
+                f"{rollout.name} runs versions {' and '.join(rollout.versions)}",
+                expected="expected one version",
             ),
         )
-    return tuple(found)
+    return tuple(findings)
 
 
 def check_rollout_completes_in_time(
     get_rollout: Callable[[], Rollout], cluster: Cluster, wait: Wait, policy: WaitPolicy
 ) -> Findings:
-    """The same, once it has had its time."""
+    """Poll until the rollout is complete, and return the remaining findings on timeout."""
     return check_eventually(
-        lambda: check_rollout_complete(get_rollout(), cluster), wait, policy, "the rollout ends"
+        lambda: check_rollout_complete(get_rollout(), cluster),
+        wait,
+        policy,
+        "the rollout completes",
     )

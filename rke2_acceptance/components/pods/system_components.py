@@ -1,6 +1,7 @@
-"""Whether a component of kube-system runs (gates D2.coredns to D2.kube-proxy; E.3, E.4).
+"""Checks that kube-system components run (gates D2.coredns to D2.kube-proxy, E.3, E.4).
 
-The runbook's STOP: any selector that returns pods which are not all Running+Ready, or none at all.
+The runbook orders a STOP if any selector returns no pods, or pods that are not all Running and
+Ready.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.components.pods.health import format_pod_state
 from rke2_acceptance.inventory.cluster import Cluster, Label, Node
 from rke2_acceptance.inventory.text import sanitize
-from rke2_acceptance.queries.findings import Finding, Findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.kube.pods import PodList, parse_selected_pods
 from rke2_acceptance.queries.query import Observer, Query, query
@@ -28,7 +29,7 @@ _MAX_TEXT_LENGTH: Final = 80
 
 @dataclass(frozen=True, slots=True)
 class Component:
-    """A component as the runbook selects it: `min_pods` pods; `hint` is where to look for them."""
+    """A kube-system component, with its label, its minimum pod count and a diagnostic hint."""
 
     name: str
     label: Label
@@ -37,7 +38,7 @@ class Component:
 
     @property
     def selector(self) -> str:
-        """The label as kubectl takes it."""
+        """Return the label as a `key=value` selector for kubectl."""
         return f"{self.label.key}={self.label.value}"
 
 
@@ -60,7 +61,7 @@ HUBBLE_RELAY = _build_component("Hubble relay", "k8s-app=hubble-relay", "deploym
 CILIUM_AGENT = _build_component("Cilium agent", "k8s-app=cilium", "daemonset cilium")
 _KUBE_PROXY_HINT = "on the node: sudo cat /var/lib/rancher/rke2/agent/pod-manifests/kube-proxy.yaml"
 KUBE_PROXY = Component("kube-proxy", Label("component", "kube-proxy"), 1, _KUBE_PROXY_HINT)
-# The chart's labels; the runbook asks for both with app=ceph-csi-rbd.
+# These are the chart's labels. The runbook selects both kinds of pod with app=ceph-csi-rbd.
 _RBD_CHART_NAME = "ceph-csi-rbd"
 CEPH_CSI = Component(
     "Ceph CSI",
@@ -77,19 +78,21 @@ CSI_NODE_PLUGIN = _build_component(
 
 
 def _build_pod_query(component: Component) -> Callable[[Components], Query[PodList]]:
+    """Build a query method that lists the component's pods in kube-system."""
+
     def pods(self: Components) -> Query[PodList]:
-        """The pods that the runbook's selector finds."""
+        """Return the pods that match the runbook's selector for this component."""
         path = f"/api/v1/namespaces/{SYSTEM_NAMESPACE}/pods"
-        answer = yield objects.build_list_request(
+        result = yield objects.build_list_request(
             self.cluster, path, label_selector=component.selector
         )
-        return objects.parse_response(answer, parse_selected_pods)
+        return objects.parse_response(result, parse_selected_pods)
 
     return pods
 
 
 class Components(Observer):
-    """The pods of each component."""
+    """Queries of the pods of each kube-system component."""
 
     coredns = query(_build_pod_query(COREDNS))
     autoscaler = query(_build_pod_query(COREDNS_AUTOSCALER))
@@ -104,33 +107,42 @@ class Components(Observer):
 def check_component_running(
     pod_list: PodList, component: Component, min_pods: int | None = None
 ) -> Findings:
-    """All its pods are Running and Ready, and there are `min_pods` of them, or its own number."""
+    """Return findings unless the component has enough pods and all are Running and Ready.
+
+    `min_pods` overrides the component's minimum pod count.
+    """
     min_pods = component.min_pods if min_pods is None else min_pods
     if not (pods := _select_pods(pod_list, component)):
         return (_build_no_pods_finding(component),)
-    found = [_build_not_ready_finding(component, pod) for pod in pods if not pod.healthy]
+    findings = [_build_not_ready_finding(component, pod) for pod in pods if not pod.healthy]
     if len(pods) < min_pods:
-        few = f"{len(pods)} of at least {min_pods} pods with the label {component.selector}"
-        found.append(Finding(f"{component.name}: {few}", hint=component.hint))
-    return tuple(found)
+        shortfall = f"{len(pods)} of at least {min_pods} pods with the label {component.selector}"
+        findings.append(Finding(f"{component.name}: {shortfall}", hint=Diagnose(component.hint)))
+    return tuple(findings)
 
 
 def check_one_ready_pod_per_node(
     pod_list: PodList, component: Component, nodes: Iterable[Node]
 ) -> Findings:
-    """Each of these nodes has exactly one pod of the component, Running and Ready.
+    """Return a finding for each node that lacks exactly one Ready pod of the component.
 
-    Nodes are told by name: as many pods as nodes may still be two on one and none on another.
+    Nodes are matched by name, because equal totals could hide two pods on one node and none on
+    another.
     """
     pods = _select_pods(pod_list, component)
     if not pods:
         return (_build_no_pods_finding(component),)
-    return tuple(why for node in nodes for why in _check_one_ready_pod(pods, component, node.name))
+    return tuple(
+        finding for node in nodes for finding in _check_one_ready_pod(pods, component, node.name)
+    )
 
 
 def check_csi_pods_running(pod_list: PodList, cluster: Cluster) -> Findings:
-    """A provisioner runs, one node plugin on every worker, and whatever else the driver has."""
-    workers = {each.name for each in cluster.workers}
+    """Return findings unless all CSI pods are Ready, with a node plugin on every worker.
+
+    At least one provisioner is also required.
+    """
+    workers = {worker.name for worker in cluster.workers}
     return (
         *check_component_running(pod_list, CSI_PROVISIONER),
         *check_one_ready_pod_per_node(pod_list, CSI_NODE_PLUGIN, cluster.workers),
@@ -148,17 +160,17 @@ def check_csi_pods_running(pod_list: PodList, cluster: Cluster) -> Findings:
 def check_no_pods_on_unknown_nodes(
     pod_list: PodList, component: Component, cluster: Cluster
 ) -> Findings:
-    """No pod of the component is bound to a node that the inventory has not, or to none."""
-    ours = {node.name for node in cluster.nodes}
+    """Return a finding for each pod of the component that is not on an inventory node."""
+    inventory_names = {node.name for node in cluster.nodes}
     return tuple(
         _build_unknown_node_finding(component, pod)
         for pod in _select_pods(pod_list, component)
-        if pod.node not in ours
+        if pod.node not in inventory_names
     )
 
 
 def map_pods_to_nodes(pod_list: PodList, component: Component) -> dict[str, str]:
-    """The component's pods and their nodes, for the record."""
+    """Return a mapping from the component's pod names to their nodes, for the apply log."""
     return {pod.name: pod.node or "no node" for pod in _select_pods(pod_list, component)}
 
 
@@ -171,41 +183,46 @@ def _select_pods(pod_list: PodList, component: Component) -> list[Pod]:
 
 
 def _build_no_pods_finding(component: Component) -> Finding:
-    seen = f"{component.name}: no pod in {SYSTEM_NAMESPACE} has the label {component.selector}"
-    return Finding(seen, hint=component.hint)
+    observed = f"{component.name}: no pod in {SYSTEM_NAMESPACE} has the label {component.selector}"
+    return Finding(observed, hint=Diagnose(component.hint))
 
 
 def _check_one_ready_pod(pods: Iterable[Pod], component: Component, node: str) -> Iterator[Finding]:
-    here = [pod for pod in pods if pod.node == node]
-    if not here:
-        yield Finding(f"{component.name}: no pod on {node}", where=node, hint=component.hint)
-    elif len(here) > 1:
-        seen = f"{component.name}: {len(here)} pods on {node}"
-        rows = [
-            f"`{sanitize(pod.name, _MAX_TEXT_LENGTH)}` ({format_pod_state(pod)})" for pod in here
+    node_pods = [pod for pod in pods if pod.node == node]
+    if not node_pods:
+        yield Finding(
+            f"{component.name}: no pod on {node}", where=node, hint=Diagnose(component.hint)
+        )
+    elif len(node_pods) > 1:
+        observed = f"{component.name}: {len(node_pods)} pods on {node}"
+        details = [
+            f"`{sanitize(pod.name, _MAX_TEXT_LENGTH)}` ({format_pod_state(pod)})"
+            for pod in node_pods
         ]
-        look = f"{_KUBECTL} get pods -l {component.selector} -o yaml"
-        yield Finding(seen, where=node, expected="expected one", details=rows, hint=look)
-    elif not here[0].healthy:
-        yield _build_not_ready_finding(component, here[0])
+        hint = f"{_KUBECTL} get pods -l {component.selector} -o yaml"
+        yield Finding(
+            observed, where=node, expected="expected one", details=details, hint=Diagnose(hint)
+        )
+    elif not node_pods[0].healthy:
+        yield _build_not_ready_finding(component, node_pods[0])
 
 
 def _build_not_ready_finding(component: Component, pod: Pod) -> Finding:
     name, node = sanitize(pod.name, _MAX_TEXT_LENGTH), sanitize(pod.node, _MAX_TEXT_LENGTH)
-    look = f"{_KUBECTL} describe pod {name}"
+    hint = f"{_KUBECTL} describe pod {name}"
     if pod.phase == "Running" and not pod.deleting:
-        look = f"{_KUBECTL} logs {name}{' --previous' if pod.restarts else ''}"
-    row = f"pod `{name}` on {node or 'no node'} is {format_pod_state(pod)}"
-    seen = f"{component.name} is not Ready{node and f' on {node}'}"
-    return Finding(seen, where=node, details=[row], hint=look)
+        hint = f"{_KUBECTL} logs {name}{' --previous' if pod.restarts else ''}"
+    detail = f"pod `{name}` on {node or 'no node'} is {format_pod_state(pod)}"
+    observed = f"{component.name} is not Ready{node and f' on {node}'}"
+    return Finding(observed, where=node, details=[detail], hint=Diagnose(hint))
 
 
 def _build_unknown_node_finding(component: Component, pod: Pod) -> Finding:
-    to = (
-        f"`{sanitize(pod.node, _MAX_TEXT_LENGTH)}`, which the inventory has not"
+    location = (
+        f"`{sanitize(pod.node, _MAX_TEXT_LENGTH)}`, which is not in the inventory"
         if pod.node
         else "no node"
     )
-    seen = f"{component.name}: a pod is bound to {to}"
-    rows = [f"pod `{sanitize(pod.name, _MAX_TEXT_LENGTH)}` is {format_pod_state(pod)}"]
-    return Finding(seen, details=rows, hint="kubectl get nodes")
+    observed = f"{component.name}: a pod is bound to {location}"
+    details = [f"pod `{sanitize(pod.name, _MAX_TEXT_LENGTH)}` is {format_pod_state(pod)}"]
+    return Finding(observed, details=details, hint=Diagnose("kubectl get nodes"))

@@ -47,8 +47,9 @@ bench: .venv/.bench ## round trips, milliseconds and memory on 6, 24 and 100 nod
 	@.ci/step 'a health run' $(python) -m bench.health
 	@.ci/step 'a health run on 50,000 pods' $(python) -m bench.health_pods
 
-docs: .venv/.stamp ## write the pages of gates, limits and alerts from the code
+docs: .venv/.stamp ## write the pages of gates, limits, alerts and the API from the code
 	@.ci/step 'docs/gates.md' $(python) docs/gate_list.py
+	@.ci/step 'docs/api.md' $(python) docs/api_reference.py
 	@.ci/step 'docs/limits.md' $(python) docs/limit_list.py
 	@.ci/step 'docs/alerts.md' $(python) docs/alert_list.py
 

@@ -6,6 +6,7 @@ import json
 import re
 from contextlib import contextmanager
 from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -135,6 +136,14 @@ def _has_quorum(server: Container) -> bool:
     return "header" in cluster.etcdctl(server, "alarm", "list", "-w", "json")
 
 
+def _are_leases_fresh() -> bool:
+    """Return whether every node has renewed its Lease within the last 15 seconds."""
+    output = "--output=jsonpath={.items[*].spec.renewTime}"
+    times = cluster.kubectl("--namespace=kube-node-lease", "get", "leases", output).split()
+    oldest = min(map(datetime.fromisoformat, times))
+    return datetime.now(UTC) - oldest < timedelta(seconds=15)
+
+
 def _follow_nospace_advice(reports: Path) -> None:
     """Run each command of the advice unchanged, as the SSH user, and check that etcd recovers."""
     findings = json.loads(health.run_health_command(reports, "--format=json").stdout)["findings"]
@@ -155,6 +164,8 @@ def _follow_nospace_advice(reports: Path) -> None:
         raise UnexpectedResultError(
             f"etcd still has an alarm after the advice was followed: {alarms}"
         )
+    # Nodes could not renew their Leases during the alarm, and they retry with a back-off.
+    _SERVERS[0].wait_until("a new Lease from every node", _are_leases_fresh, timeout=240)
     health.require_health_passes(reports.with_name(f"{reports.name}-followed"))
 
 

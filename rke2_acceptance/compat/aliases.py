@@ -173,7 +173,16 @@ def _attribute(new: str, renames: Renames) -> property:
         __tracebackhide__ = True
         setattr(attrgetter(path)(instance) if path else instance, name, value)
 
-    return property(attrgetter(new), assign)
+    class Alias(property):
+        """A property that, read from the class, gives the default value of the new field."""
+
+        def __get__(self, instance: Any, owner: type | None = None) -> Any:
+            __tracebackhide__ = True
+            if instance is None:
+                return self if path else getattr(owner, name, self)
+            return super().__get__(instance, owner)
+
+    return Alias(attrgetter(new), assign)
 
 
 class _ChangedValue:

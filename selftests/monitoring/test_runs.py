@@ -8,12 +8,12 @@ import msgspec
 import pytest
 
 from rke2_acceptance import cli
+from rke2_acceptance.cli.health import to_pytest_arguments
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.monitoring import state
 from rke2_acceptance.monitoring.result import Result
 from rke2_acceptance.session import target
 from rke2_acceptance.session.commands import launcher
-from rke2_acceptance.session.health.command import to_pytest_arguments
 from selftests.monitoring.results import SECRET
 from selftests.session.suite import WETOPI, log_lines, suite
 

@@ -33,6 +33,7 @@ BELOW = {
     "compat": [],
     "compat.adapters": ["session"],
     "session": ["health", "monitoring", "compat"],
+    "api": ["session"],
     "cli": ["session"],
     "lab": ["inventory", "compat"],
     "machines": ["inventory"],
@@ -79,7 +80,7 @@ def test_imports_point_one_way():
     wrong = {}
     for module in modules():
         part = part_of(module)
-        allowed = may_import(part) | ({"session.marks"} if part == "tests" else set())
+        allowed = may_import(part) | ({"session.marks", "api"} if part == "tests" else set())
         allowed |= {"compat"} if module == "rke2_acceptance" else set()
         against = [name for name in own(module) if not any(within(name, each) for each in allowed)]
         if against:

@@ -6,7 +6,7 @@ import runpy
 import pytest
 import yaml
 
-from docs import alert_list, gate_list, limit_list
+from docs import alert_list, api_reference, gate_list, limit_list
 from rke2_acceptance.inventory.health.catalog import CHECKS
 from selftests.project.tree import ROOT
 
@@ -40,7 +40,7 @@ def test_named_targets_of_make_exist():
         assert page != "README.md" or {"rehearse", "check"} <= named
 
 
-@pytest.mark.parametrize("written", [alert_list, gate_list, limit_list])
+@pytest.mark.parametrize("written", [alert_list, api_reference, gate_list, limit_list])
 def test_a_page_made_from_the_code_is_up_to_date(written):
     assert written.TARGET.read_text("utf-8") == written.render(), "run `make docs`"
 

@@ -12,6 +12,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Final
 
+from rke2_acceptance.cli.usage import wants_help
 from rke2_acceptance.inventory.health.catalog import CHECKS, find_check
 from rke2_acceptance.inventory.installation import COMMAND_NAME, PACKAGE_DIR
 from rke2_acceptance.session.arguments.options import HEALTH_OPTIONS, add_prefixes
@@ -30,7 +31,7 @@ _OPTIONS_WITH_VALUE: Final = {"--inventory", "--reports", "--scenario", "--opera
 
 def main(arguments: list[str]) -> int:
     """Run the health checks and return the exit status."""
-    if {"-h", "--help"} & set(arguments):
+    if wants_help(arguments):
         print(_format_help())
         return 0
     if len(arguments) == 1 and arguments[0] in _PRINTED_FILES:
@@ -43,11 +44,11 @@ def main(arguments: list[str]) -> int:
 
 def to_pytest_arguments(arguments: list[str]) -> list[str]:
     """Return the arguments for pytest, with `--check` in front of each word that names a check."""
-    words = (
+    translated = (
         f"--check={word}" if _is_check(word, previous) else word
         for previous, word in pairwise(["", *arguments])
     )
-    return ["-m", "health", *add_prefixes(words)]
+    return ["-m", "health", *add_prefixes(translated)]
 
 
 def _is_check(argument: str, previous: str) -> bool:

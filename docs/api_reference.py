@@ -1,0 +1,134 @@
+"""Writes docs/api.md from the docstrings of `rke2_acceptance.api`. `make docs` runs it."""
+
+import ast
+import inspect
+import re
+from collections.abc import Iterator
+from functools import cache
+from importlib import import_module
+from pathlib import Path
+
+from rke2_acceptance import api
+
+TARGET = Path(__file__).with_name("api.md")
+_PAGE_HEADER = """\
+# API reference
+
+`make docs` writes this page from the docstrings in the code.
+
+Gates, drills and checks import these names from `rke2_acceptance.api`, which stays compatible from
+release to release. **Every other module is internal** and may change; see
+[compatibility](compatibility.md) for the names of releases 0.1 and 0.2.
+`pytest --lab --fixtures` describes the fixtures.
+"""
+SECTIONS = {
+    "Declaring gates and checks": "gate Gate GateScope Phase check HealthContext Cluster Node",
+    "Querying a cluster": (
+        "Observer query Query HostCommand CommandResult require_executed require_success "
+        "parse_stdout ParseError JsonModel as_json or_unknown Unknown require_known"
+    ),
+    "Findings and verdicts": (
+        "Finding Findings Diagnose Fix require_no_findings check_all combine_findings "
+        "CheckFailedError InconclusiveError"
+    ),
+    "Waiting": "Wait WaitPolicy check_eventually",
+    "Temporary objects": "Sandbox",
+    "Drills": (
+        "Drill run_drill DrillContext DrillMessages Step StepMode Undo NoUndo AllowedGap "
+        "AvailabilityMonitor make_placeholder_node"
+    ),
+}
+_Function = ast.FunctionDef | ast.AsyncFunctionDef
+
+
+def render() -> str:
+    """Return the whole page."""
+    parts = [_PAGE_HEADER]
+    for title, names in SECTIONS.items():
+        parts.append(f"## {title}\n")
+        parts += (f"### `{name}`\n\n{_describe(name)}\n" for name in names.split())
+    return "\n".join(parts)
+
+
+def _describe(name: str) -> str:
+    """Return the signature and the docstring of a name, and for a class its public members."""
+    module = next(
+        node.module
+        for node in _parse(api.__name__)
+        if isinstance(node, ast.ImportFrom) and name in {alias.name for alias in node.names}
+    )
+    value = getattr(api, name)
+    if getattr(value, "__name__", "") == name:
+        module = value.__module__
+    node, docstring = _find_definition(_parse(module), name)
+    parts = [f"`{_format_signature(node)}`"] if not isinstance(node, ast.ClassDef) else []
+    parts.append(_to_markdown(docstring or inspect.getdoc(value) or ""))
+    if isinstance(node, ast.ClassDef):
+        members = dict(member for cls in value.__mro__[::-1] for member in _list_members(cls))
+        parts.append("\n".join(members.values()))
+    return "\n\n".join(filter(None, parts))
+
+
+def _list_members(cls: type) -> Iterator[tuple[str, str]]:
+    """Yield the name and a list item for each public field and method that the class defines."""
+    if not cls.__module__.startswith("rke2_acceptance."):
+        return
+    body = _find_definition(_parse(cls.__module__), cls.__name__)[0].body
+    for name in dict.fromkeys(filter(None, map(_get_name, body))):
+        if not name.startswith("_") or name in {"__new__", "__call__"}:
+            node, docstring = _find_definition(body, name)
+            summary = " ".join(docstring.split("\n\n")[0].split())
+            yield name, f"- `{_format_signature(node)}`{summary and ': '}{summary}"
+
+
+@cache
+def _parse(module: str) -> list[ast.stmt]:
+    """Return the statements of a module."""
+    return ast.parse(inspect.getsource(import_module(module))).body
+
+
+def _get_name(node: ast.stmt) -> str:
+    """Return the name that a statement defines, or an empty string."""
+    match node:
+        case ast.FunctionDef(name) | ast.AsyncFunctionDef(name) | ast.ClassDef(name):
+            return name
+        case ast.AnnAssign(ast.Name(name)) | ast.Assign([ast.Name(name)]):
+            return name
+    return ""
+
+
+def _find_definition(body: list[ast.stmt], name: str) -> tuple[ast.stmt, str]:
+    """Return the statement that defines the name, and its docstring."""
+    index = max(index for index, node in enumerate(body) if _get_name(node) == name)
+    node = body[index]
+    if isinstance(node, _Function | ast.ClassDef):
+        return node, ast.get_docstring(node) or ""
+    return node, ast.get_docstring(ast.Module(body[index + 1 :], [])) or ""
+
+
+def _format_signature(node: ast.stmt) -> str:
+    """Return a function's signature, or the declaration of a field or a constant."""
+    if isinstance(node, _Function):
+        if "property" in ast.unparse(ast.Tuple(node.decorator_list)):
+            return f"{node.name}: {ast.unparse(node.returns)}"
+        parameters = re.sub(r"^(self|cls)(, )?", "", ast.unparse(node.args))
+        return f"{node.name}({parameters}) -> {ast.unparse(node.returns)}"
+    return re.sub(r" = field\(.*", "", ast.unparse(node))
+
+
+def _to_markdown(docstring: str) -> str:
+    """Return a docstring with its `Args:`, `Attributes:` and `Raises:` sections as lists."""
+    blocks = []
+    for block in docstring.split("\n\n"):
+        heading, _, entries = block.partition("\n")
+        if re.fullmatch(r"\w+:", heading):
+            items = (" ".join(item.split()) for item in re.split(r"\n(?= {4}\S)", entries))
+            lines = (re.sub(r"^([\w*]+):", r"`\1`:", item) for item in items)
+            blocks.append("\n".join([heading, "", *(f"- {line}" for line in lines)]))
+        else:
+            blocks.append(block if block.startswith(" ") else " ".join(block.split()))
+    return "\n\n".join(blocks)
+
+
+if __name__ == "__main__":
+    TARGET.write_text(render(), encoding="utf-8")

@@ -1,0 +1,192 @@
+"""The subcommands `list` and `explain`, which describe gates and checks and need no cluster.
+
+PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
+"""
+
+from __future__ import annotations
+
+import ast
+import textwrap
+from functools import cache
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.cli.selectors import find_gate, find_phase
+from rke2_acceptance.cli.usage import UsageError, find_similar, quote, wants_help
+from rke2_acceptance.gates import (
+    GATES,
+    Gate,
+    GateScope,
+    Phase,
+    list_phase_gates,
+    list_phase_prerequisites,
+)
+from rke2_acceptance.inventory.health.catalog import CHECKS, Check, find_check
+from rke2_acceptance.inventory.installation import COMMAND_NAME, SUITE_DIR
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+_WIDTH: Final = 100
+_LABEL_WIDTH: Final = 14
+_PHASE_TITLES: Final = {
+    Phase.ZERO: "preconditions",
+    Phase.B: "the first server",
+    Phase.C: "three servers with etcd quorum",
+    Phase.F6: "snapshot, outage and restore drills",
+    Phase.E: "Cilium",
+    Phase.D: "the workers join",
+    Phase.D2: "validation of the whole cluster",
+    Phase.W: "drain and reboot drills on the workers",
+    Phase.F: "Ceph storage",
+    Phase.G: "Argo CD",
+}
+_LIST_HELP: Final = f"""\
+usage: {COMMAND_NAME} list [gates|checks|PHASE]
+
+List the gates of the bring-up runbook in the order in which they run, and the health checks.
+With `gates`, `checks` or a phase such as `c`, list only those."""
+_EXPLAIN_HELP: Final = f"""\
+usage: {COMMAND_NAME} explain ID…
+
+Describe what a gate or a health check verifies, what it needs, and how to run it.
+ID is a gate (C.5), a check (H7 or etcd-quota), a finding's code (H7.nospace) or a phase (c)."""
+
+
+def list_items(arguments: list[str]) -> int:
+    """Print the gates, the health checks or both, and return the exit status."""
+    if wants_help(arguments):
+        print(_LIST_HELP)
+        return 0
+    sections: list[str] = []
+    for word in arguments or ("gates", "checks"):
+        if word == "gates":
+            sections += map(_format_phase, Phase)
+        elif word in {"checks", "health"}:
+            sections.append(_format_checks())
+        elif phase := find_phase(word):
+            sections.append(_format_phase(phase))
+        else:
+            raise UsageError(f"list takes `gates`, `checks` or a phase, not {quote(word)}")
+    print("\n\n".join(sections))
+    return 0
+
+
+def explain(arguments: list[str]) -> int:
+    """Print the description of each named gate or check, and return the exit status."""
+    if wants_help(arguments):
+        print(_EXPLAIN_HELP)
+        return 0
+    if not arguments:
+        raise UsageError(f"explain needs an id, for example: {COMMAND_NAME} explain C.5")
+    print("\n\n".join(map(_describe, arguments)))
+    return 0
+
+
+def _describe(word: str) -> str:
+    """Return the description of what the word names, which may carry a node, as in `C.3[cp1]`."""
+    if gate := find_gate(word.partition("[")[0]):
+        return _format_rows(f"{gate.id}: {gate.title}", _describe_gate(gate))
+    if check := find_check(word.partition(".")[0]):
+        return _format_rows(f"{check.id}: {check.name}", _describe_check(check))
+    if phase := find_phase(word):
+        return _format_phase(phase)
+    names = [*(gate.id for gate in GATES), *(name for c in CHECKS for name in (c.id, c.name))]
+    similar = find_similar(word, names)
+    raise UsageError(
+        f"{quote(word)} is not a gate or a health check. "
+        + (f"Did you mean {similar}? " if similar else "")
+        + f"`{COMMAND_NAME} list` shows them all."
+    )
+
+
+def _describe_gate(gate: Gate) -> Iterator[tuple[str, str]]:
+    """Yield the labelled rows that describe a gate. A row with an empty text is not shown."""
+    yield "phase", f"{gate.phase.value}, {_PHASE_TITLES[gate.phase]}"
+    yield "verifies", _read_claims()[gate.id].partition("\n\nSTOP")[0]
+    if gate.scope is not GateScope.CLUSTER:
+        yield "runs on", f"each {gate.scope.value} node, with a verdict for each"
+    yield "effect", _describe_effect(gate)
+    earlier = list_phase_prerequisites(gate.phase) if gate.needs_previous_phase else ()
+    phases = dict.fromkeys(f"phase {prerequisite.phase.value}" for prerequisite in earlier)
+    yield "requires", ", ".join([*phases, *gate.depends_on])
+    yield "runbook", gate.section
+    yield "STOP if", gate.stop
+    yield "deviation", gate.deviation or ""
+    yield "plan", f"{COMMAND_NAME} plan {gate.id}"
+    authorization = " --authorize=NAME" if gate.needs_authorization else ""
+    attestation = f" --operator=NAME --attest='{gate.id}=TEXT'" if gate.attested else ""
+    yield "run", f"{COMMAND_NAME} run {gate.id}{authorization}{attestation}"
+
+
+def _describe_effect(gate: Gate) -> str:
+    """Return a sentence about what running the gate does to the cluster."""
+    if gate.drill:
+        return "This is a drill: it disrupts the cluster, and a named person must authorize it."
+    if gate.needs_authorization:
+        return "It changes something, and a named person must authorize it."
+    if gate.attested:
+        return "The suite cannot measure this, so a named person attests it."
+    return "It creates temporary objects and removes them." if gate.creates else "It only reads."
+
+
+def _describe_check(check: Check) -> Iterator[tuple[str, str]]:
+    """Yield the labelled rows that describe a health check."""
+    yield "verifies", _read_claims()[check.id]
+    yield "effect", "It only reads."
+    yield "findings", ", ".join(check.codes)
+    yield "run", f"{COMMAND_NAME} health {check.name}"
+    yield "leave out", f"{COMMAND_NAME} health --skip-check={check.name}"
+
+
+def _format_rows(heading: str, rows: Iterable[tuple[str, str]]) -> str:
+    """Return the heading, followed by the rows with their labels in a column."""
+    lines = [_wrap("", heading)]
+    lines += (_wrap(f"  {label}".ljust(_LABEL_WIDTH), text) for label, text in rows if text)
+    return "\n".join(lines)
+
+
+def _format_phase(phase: Phase) -> str:
+    """Return a phase's heading and a line for each of its gates."""
+    gates = list_phase_gates(phase)
+    width = max(len(gate.id) for gate in gates) + 2
+    lines = (
+        _wrap(f"  {gate.id:<{width}}", f"{gate.title}{' (drill)' if gate.drill else ''}")
+        for gate in gates
+    )
+    return "\n".join([f"Phase {phase.value}: {_PHASE_TITLES[phase]}", *lines])
+
+
+def _format_checks() -> str:
+    """Return a heading and a line for each health check."""
+    width = max(len(check.name) for check in CHECKS) + 2
+    lines = (
+        _wrap(f"  {check.id:<5}{check.name:<{width}}", _read_claims()[check.id].split("\n\n")[0])
+        for check in CHECKS
+    )
+    return "\n".join(["Health checks", *lines])
+
+
+def _wrap(prefix: str, text: str) -> str:
+    """Return the text after the prefix, with further lines indented to the same column."""
+    return textwrap.fill(
+        " ".join(text.split()),
+        _WIDTH,
+        initial_indent=prefix,
+        subsequent_indent=" " * len(prefix),
+        break_long_words=False,
+        break_on_hyphens=False,
+    )
+
+
+@cache
+def _read_claims() -> dict[str, str]:
+    """Return the docstring of each gate's and check's test, by id, without importing the tests."""
+    claims = {}
+    for path in (SUITE_DIR / "tests").rglob("test_*.py"):
+        for node in ast.parse(path.read_bytes()).body:
+            for decorator in node.decorator_list if isinstance(node, ast.FunctionDef) else ():
+                match decorator:
+                    case ast.Call(ast.Name("gate" | "check"), [ast.Constant(str(item_id))]):
+                        assert isinstance(node, ast.FunctionDef)
+                        claims[item_id] = ast.get_docstring(node) or ""
+    return claims

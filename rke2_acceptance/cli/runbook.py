@@ -1,0 +1,191 @@
+"""The subcommands `run`, `plan`, `ping` and `adopt`, which translate into options of pytest.
+
+PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+from functools import cache, partial
+from itertools import pairwise
+from types import SimpleNamespace
+from typing import Any, Final, cast
+
+from rke2_acceptance.cli.selectors import find_gate, find_phase
+from rke2_acceptance.cli.usage import UsageError, find_similar, quote, wants_help
+from rke2_acceptance.gates import GATES, Phase
+from rke2_acceptance.inventory.installation import COMMAND_NAME, SUITE_DIR
+from rke2_acceptance.session.arguments.options import register_options
+from rke2_acceptance.session.commands import launcher
+
+_TARGET_OPTIONS: Final = ("--inventory", "--lab")
+_OTHER_FLAGS: Final = ("-v", "-vv", "-q", "-x", "-s", "--verbose", "--quiet", "--allow-skips")
+_SELECTION_HELP: Final = f"""\
+PHASE is one of {", ".join(phase.value.lower() for phase in Phase)}, in the order in which they run.
+GATE is an id such as C.1; `{COMMAND_NAME} list gates` shows them. PATH holds custom checks."""
+_RUN_HELP: Final = f"""\
+Run gates of the bring-up runbook, and record their verdicts in the apply log.
+{_SELECTION_HELP}
+A drill runs only with --authorize. pytest's options, such as -v and -m, work too.
+Exit status: 0 go on; 1 a gate did not pass; 2 interrupted; 3 the log cannot be written;
+4 the run was refused."""
+_PLAN_HELP: Final = f"""\
+Print every command that `run` would send, and to which host. Nothing is contacted.
+{_SELECTION_HELP}"""
+_PING_HELP: Final = """\
+Log in to the bastion and to every node, and say why a host is unreachable.
+No gate runs and nothing is recorded. Exit status: 0 if every host is reachable."""
+_ADOPT_HELP: Final = """\
+Start the apply log of a cluster that is already running. Gates that only read are run now.
+Drills and other steps that cannot be repeated are recorded as attested by a named person.
+PHASES is a list such as b,c,f6,e,d. The form 'PHASES=NAME: WHERE' of --adopt works too."""
+_ADOPT_OPTIONS: Final[dict[str, dict[str, Any]]] = {
+    "--by": {"metavar": "NAME", "help": "the person who attests that the phases were applied"},
+    "--record": {"metavar": "WHERE", "help": "where that is written down, such as a ticket"},
+    "--not-done": {"metavar": "REASON", "help": "instead of --record: their drills were left out"},
+}
+
+
+def run(arguments: list[str]) -> int:
+    """Run the selected gates, and return the exit status."""
+    if wants_help(arguments):
+        drill_options = ("--authorize", "--scope", "--window")
+        options = ("--attest", "--operator", "--with-prerequisites", "--reports", "--scenario")
+        return _print_help("run [PHASE|GATE|PATH…]", _RUN_HELP, *drill_options, *options)
+    return launcher.main(translate_selection(arguments))
+
+
+def plan(arguments: list[str]) -> int:
+    """Print the plan of the selected gates, and return the exit status."""
+    if wants_help(arguments):
+        return _print_help("plan [PHASE|GATE…]", _PLAN_HELP)
+    return launcher.main(["--plan", *translate_selection(arguments)])
+
+
+def ping(arguments: list[str]) -> int:
+    """Test the connection to every host, and return the exit status."""
+    if wants_help(arguments):
+        return _print_help("ping", _PING_HELP)
+    if words := _split_positional(arguments)[0]:
+        raise UsageError(f"ping tests every host and takes only options, not {quote(words[0])}")
+    return launcher.main(["--ping", *arguments])
+
+
+def adopt(arguments: list[str]) -> int:
+    """Adopt phases of a running cluster, and return the exit status."""
+    if wants_help(arguments):
+        options = (*_ADOPT_OPTIONS, "--adopt-details", "--attest", "--operator", "--reports")
+        return _print_help("adopt PHASES --by=NAME --record=WHERE", _ADOPT_HELP, *options)
+    return launcher.main(translate_adoption(arguments))
+
+
+def translate_selection(arguments: list[str]) -> list[str]:
+    """Return the arguments for pytest, with phases as `-m` and gate ids as `--gate`.
+
+    Raises:
+        UsageError: A word is no phase, gate or path, or phases are given together with `-m`.
+    """
+    words, options = _split_positional(arguments)
+    phases: list[Phase] = []
+    gate_ids: list[str] = []
+    paths: list[str] = []
+    for word in words:
+        if not all(find_phase(name) or find_gate(name) for name in word.split(",")):
+            paths.append(_require_path(word))
+            continue
+        phases += filter(None, map(find_phase, word.split(",")))
+        gate_ids += (gate.id for gate in map(find_gate, word.split(",")) if gate)
+    if phases and any(option.startswith("-m") for option in options):
+        raise UsageError("select phases either by name or with -m, not both")
+    if gate_ids or (phases and any(option.startswith("--gate") for option in options)):
+        # `-m` together with `--gate` would select only the gates that both of them name.
+        gate_ids += (gate.id for gate in GATES if gate.phase in phases)
+        return [f"--gate={','.join(dict.fromkeys(gate_ids))}", *paths, *options]
+    markers = " or ".join(dict.fromkeys(phase.marker for phase in phases))
+    return [*(("-m", markers) if markers else ()), *paths, *options]
+
+
+def translate_adoption(arguments: list[str]) -> list[str]:
+    """Return the arguments for pytest, with the phases and the attestation as `--adopt`.
+
+    Raises:
+        UsageError: The phases, the person or the record is missing.
+    """
+    parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False, exit_on_error=False)
+    for name, settings in _ADOPT_OPTIONS.items():
+        parser.add_argument(name, **settings)
+    try:
+        given, remaining = parser.parse_known_args(arguments)
+    except argparse.ArgumentError as error:
+        raise UsageError(str(error)) from None
+    words, options = _split_positional(remaining)
+    adoptions = [word for word in words if "=" in word]
+    phases = ",".join(word for word in words if "=" not in word)
+    if phases or not adoptions or any(vars(given).values()):
+        if not (phases and given.by) or bool(given.record) == bool(given.not_done):
+            raise UsageError(
+                "adopt needs the phases, --by, and either --record or --not-done, for example:\n"
+                f"  {COMMAND_NAME} adopt b,c,f6,e,d --by=NAME --record='where it is written down'"
+            )
+        if ("," if given.not_done else ":") in given.by:
+            raise UsageError(f"--by takes a person's name only, not {quote(given.by)}")
+        adoptions.append(
+            f"{phases}=not done: {given.by}, {given.not_done}"
+            if given.not_done
+            else f"{phases}={given.by}: {given.record}"
+        )
+    return [*(f"--adopt={adoption}" for adoption in adoptions), *options]
+
+
+def _split_positional(arguments: list[str]) -> tuple[list[str], list[str]]:
+    """Return the positional arguments, and the options with their values.
+
+    A word after an option that is not known to be a flag is taken for that option's value.
+    """
+    flags = {name for name, settings in _get_options().items() if "metavar" not in settings}
+    flags.update(_OTHER_FLAGS)
+    words: list[str] = []
+    options: list[str] = []
+    for previous, argument in pairwise(["", *arguments]):
+        is_value = previous.startswith("-") and "=" not in previous and previous not in flags
+        (options if is_value or argument.startswith("-") else words).append(argument)
+    return words, options
+
+
+def _require_path(word: str) -> str:
+    """Return the word if it is an existing path, and else raise `UsageError` with a suggestion."""
+    path = word.partition("::")[0]
+    if os.path.lexists(path) or os.path.lexists(SUITE_DIR / path):
+        return word
+    similar = find_similar(word, (gate.id for gate in GATES))
+    raise UsageError(
+        f"{quote(word)} is not a phase, a gate or an existing path. "
+        + (f"Did you mean {similar}? " if similar else "")
+        + f"`{COMMAND_NAME} list gates` shows the phases and their gates."
+    )
+
+
+@cache
+def _get_options() -> dict[str, dict[str, Any]]:
+    """Return the settings of the suite's pytest options, by name."""
+    options: dict[str, dict[str, Any]] = {}
+    group = SimpleNamespace(addoption=lambda name, **settings: options.update({name: settings}))
+    register_options(cast("Any", SimpleNamespace(getgroup=lambda *_: group)))
+    return options
+
+
+def _print_help(usage: str, description: str, *option_names: str) -> int:
+    """Print a subcommand's help with the named options, and return the exit status 0."""
+    parser = argparse.ArgumentParser(
+        usage=f"{COMMAND_NAME} {usage} [OPTIONS]",
+        description=description,
+        add_help=False,
+        formatter_class=partial(
+            argparse.RawDescriptionHelpFormatter, max_help_position=26, width=100
+        ),
+    )
+    for name in (*_TARGET_OPTIONS, *option_names):
+        parser.add_argument(name, **(_get_options() | _ADOPT_OPTIONS)[name])
+    print(parser.format_help().rstrip())
+    return 0

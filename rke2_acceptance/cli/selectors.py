@@ -1,0 +1,19 @@
+"""Finds the gate or the phase that a word on the command line names.
+
+PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
+"""
+
+from __future__ import annotations
+
+from rke2_acceptance.gates import GATES, Gate, Phase
+
+
+def find_gate(word: str) -> Gate | None:
+    """Return the gate with this id, in either case, or None if there is none."""
+    return next((gate for gate in GATES if gate.id.lower() == word.lower()), None)
+
+
+def find_phase(word: str) -> Phase | None:
+    """Return the phase that `c`, `C`, `gate_c` or `phase_c` names, or None if there is none."""
+    name = word.lower().removeprefix("gate_").removeprefix("phase_")
+    return next((phase for phase in Phase if phase.value.lower() == name), None)

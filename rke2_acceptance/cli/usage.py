@@ -1,0 +1,122 @@
+"""The list of subcommands, the top-level help, and suggestions for mistyped commands.
+
+PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
+"""
+
+from __future__ import annotations
+
+from difflib import get_close_matches
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from rke2_acceptance.inventory.installation import COMMAND_NAME, SUITE_DIR
+from rke2_acceptance.inventory.text import sanitize
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
+
+class UsageError(Exception):
+    """The command line is wrong. The command prints the message and exits with status 4."""
+
+
+class Subcommand(NamedTuple):
+    """A subcommand.
+
+    Attributes:
+        function: `module:function` below `rke2_acceptance`. It takes the remaining arguments and
+            returns the exit status.
+        summary: Its line in the help.
+    """
+
+    function: str
+    summary: str
+
+
+SUBCOMMANDS: Final = {
+    "health": Subcommand("cli.health:main", "check a running cluster without changing it"),
+    "run": Subcommand("cli.runbook:run", "run gates of the bring-up runbook, or custom checks"),
+    "plan": Subcommand("cli.runbook:plan", "print the commands that `run` would send; send none"),
+    "ping": Subcommand("cli.runbook:ping", "test the SSH connection to every host"),
+    "adopt": Subcommand("cli.runbook:adopt", "record phases that were applied before this log"),
+    "status": Subcommand("cli.tools:status", "show what has passed, what is open and what is next"),
+    "list": Subcommand("cli.catalog:list_items", "list the gates and the health checks"),
+    "explain": Subcommand("cli.catalog:explain", "describe one gate or health check"),
+    "log": Subcommand("cli.tools:log", "show, verify or render the apply log"),
+    "lab": Subcommand("cli.tools:lab", "start the simulated cluster, or list its faults"),
+}
+_LOG_COMMANDS: Final = ("show", "dod", "verify", "render")
+_EXAMPLES: Final = (
+    ("health --lab", "try it on the simulated cluster"),
+    ("health --inventory=cluster.yaml", "check a real cluster"),
+    ("run 0 --inventory=cluster.yaml", "run the gates of phase 0"),
+    ("plan C.5 --inventory=cluster.yaml", "see what a drill would do"),
+    ("explain etcd-quota", "see what a check means"),
+)
+_MAX_QUOTED_LENGTH: Final = 60
+
+
+def wants_help(arguments: Sequence[str]) -> bool:
+    """Return whether `-h` or `--help` is among the arguments."""
+    return "-h" in arguments or "--help" in arguments
+
+
+def format_overview() -> str:
+    """Return the text of `rke2-acceptance --help`."""
+    return "\n".join(
+        [
+            f"usage: {COMMAND_NAME} COMMAND [OPTIONS]",
+            f"       {COMMAND_NAME} [PYTEST OPTIONS] [PATH…]",
+            "",
+            "Check an RKE2 cluster, say whether the next step is safe, and record why.",
+            "",
+            "commands:",
+            *(f"  {name:<9}{command.summary}" for name, command in SUBCOMMANDS.items()),
+            "",
+            "options:",
+            f"  -h, --help  show this help; `{COMMAND_NAME} COMMAND --help` shows a command's",
+            "  --version   print the version",
+            "",
+            "examples:",
+            *(f"  {COMMAND_NAME} {example:<35}# {purpose}" for example, purpose in _EXAMPLES),
+            "",
+            (
+                "Without a command, the arguments go to pytest, as in `-m gate_c`; see `pytest "
+                "--help`."
+            ),
+            f"An inventory to start from: {SUITE_DIR / 'inventories' / 'wetopi.yaml'}",
+        ]
+    )
+
+
+def quote(word: str) -> str:
+    """Return a word from the command line in backticks, shortened and safe to print."""
+    return f"`{sanitize(word, _MAX_QUOTED_LENGTH)}`"
+
+
+def find_similar(word: str, choices: Iterable[str]) -> str | None:
+    """Return the choice that is most like the word, ignoring case, or None if none is close."""
+    by_lowercase = {choice.lower(): choice for choice in choices}
+    matches = get_close_matches(word[:_MAX_QUOTED_LENGTH].lower(), by_lowercase, n=1)
+    return by_lowercase[matches[0]] if matches else None
+
+
+def format_unknown_command(word: str) -> str:
+    """Return the error for a word that is neither a subcommand nor a path, with a suggestion."""
+    from rke2_acceptance.cli.selectors import find_gate, find_phase
+    from rke2_acceptance.inventory.health.catalog import find_check
+
+    commands = {name: name for name in SUBCOMMANDS} | {"version": "--version", "help": "--help"}
+    commands |= {name: f"log {name}" for name in _LOG_COMMANDS} | {"check": "health"}
+    if gate := find_gate(word):
+        suggestion = f"run {gate.id}"
+    elif phase := find_phase(word):
+        suggestion = f"run {phase.value.lower()}"
+    elif check := find_check(word):
+        suggestion = f"health {check.name}"
+    else:
+        suggestion = commands.get(find_similar(word, commands) or "", "")
+    advice = f"Did you mean `{COMMAND_NAME} {suggestion}`?\n" if suggestion else ""
+    return (
+        f"{quote(word)} is neither a command nor an existing path.\n{advice}"
+        f"The commands are {', '.join(SUBCOMMANDS)}; see `{COMMAND_NAME} --help`."
+    )

@@ -1,0 +1,131 @@
+"""The subcommands translate into pytest's options, and older command lines still reach pytest."""
+
+import shlex
+import sys
+
+import pytest
+
+from rke2_acceptance import cli
+from rke2_acceptance.cli.usage import SUBCOMMANDS
+from rke2_acceptance.gates import GATES
+from rke2_acceptance.inventory.health.catalog import CHECKS
+from rke2_acceptance.inventory.installation import COMMAND
+from rke2_acceptance.session.commands import launcher
+
+
+@pytest.fixture
+def command(monkeypatch, tmp_path, capsys):
+    """Return a function that runs a command line: its status, its output and pytest's arguments."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(type(COMMAND), "use_installed_command", lambda _: None)
+
+    def run(line):
+        calls = []
+        monkeypatch.setattr(launcher, "main", lambda arguments: calls.append(arguments) or 0)
+        monkeypatch.setattr(sys, "argv", ["rke2-acceptance", *shlex.split(line)])
+        try:
+            status = cli.main()
+        except SystemExit as error:
+            status = error.code
+        return status, "".join(capsys.readouterr()), calls[0] if calls else None
+
+    return run
+
+
+@pytest.mark.parametrize("line", ["--help", "-h", "help", "--lab --help"])
+def test_the_help_is_short_and_lists_every_subcommand(command, line):
+    status, output, arguments = command(line)
+    assert (status, arguments) == (0, None)
+    assert len(output.splitlines()) <= 40
+    assert all(f"\n  {name} " in output for name in SUBCOMMANDS)
+
+
+@pytest.mark.parametrize("name", SUBCOMMANDS)
+def test_each_subcommand_has_a_short_help(command, name):
+    status, output, arguments = command(f"{name} --help")
+    assert (status, arguments) == (0, None)
+    assert output.startswith("usage: ")
+    assert name in output.splitlines()[0]
+    assert len(output.splitlines()) <= 40
+
+
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        ("run c --lab", "-m gate_c --lab"),
+        ("run --lab 0 B gate_c", "-m 'gate_0 or gate_b or gate_c' --lab"),
+        ("run b,c", "-m 'gate_b or gate_c'"),
+        ("run c.1 C.3,d2.dns", "--gate=C.1,C.3,D2.dns"),
+        ("run w C.1", f"--gate=C.1,{','.join(g.id for g in GATES if g.phase.value == 'W')}"),
+        ("run --authorize c C.5", "--gate=C.5 --authorize c"),
+        ("run -m destructive --authorize=Ana", "-m destructive --authorize=Ana"),
+        ("run tests/phase_c", "tests/phase_c"),
+        ("plan f6 --inventory e", "--plan -m gate_f6 --inventory e"),
+        ("ping --lab", "--ping --lab"),
+        ("adopt b,c --by Ana --record 'ticket: 7' --lab", "'--adopt=b,c=Ana: ticket: 7' --lab"),
+        ("adopt f6 --by=Ana --not-done='no time'", "'--adopt=f6=not done: Ana, no time'"),
+        ("adopt 'b,c=Ana: the wiki'", "'--adopt=b,c=Ana: the wiki'"),
+    ],
+)
+def test_subcommands_translate_into_options(command, line, expected):
+    assert command(line) == (0, "", shlex.split(expected))
+
+
+@pytest.mark.parametrize(
+    "line",
+    ["", "-m gate_c", "--lab --plan", "tests", "tests/phase_b", "gone.py", "a/b", "pkg --pyargs"],
+)
+def test_other_command_lines_reach_pytest_unchanged(command, line):
+    assert command(line) == (0, "", line.split())
+
+
+@pytest.mark.parametrize("name", ["run", "plan", "status", "list", "help"])
+def test_a_directory_with_tests_wins_over_a_subcommand(command, tmp_path, name):
+    (tmp_path / name).mkdir()
+    (tmp_path / name / "test_a.py").touch()
+    assert command(f"{name} --lab") == (0, "", [name, "--lab"])
+
+
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        ("helth", "`rke2-acceptance health`"),
+        ("stauts --all", "`rke2-acceptance status`"),
+        ("verify", "`rke2-acceptance log verify`"),
+        ("gate_c", "`rke2-acceptance run c`"),
+        ("c.5", "`rke2-acceptance run C.5`"),
+        ("etcd-quota", "`rke2-acceptance health etcd-quota`"),
+        ("zzz", "The commands are health, run,"),
+        ("run D2.dsn", "Did you mean D2.dns?"),
+        ("run c -m drill", "not both"),
+        ("ping rke-cp01", "takes only options"),
+        ("adopt b,c", "--by=NAME"),
+        ("adopt b --by", "expected one argument"),
+        ("adopt b --by=A:B --record=x", "name only"),
+        ("explain etcd-qouta", "Did you mean etcd-quota?"),
+        ("explain", "needs an id"),
+        ("list everything", "`gates`, `checks` or a phase"),
+    ],
+)
+def test_mistakes_are_refused_with_advice(command, line, expected):
+    status, output, arguments = command(line)
+    assert (status, arguments) == (4, None)
+    assert expected in output
+
+
+def test_a_mistyped_word_is_printed_safely(command):
+    _, output, _ = command(shlex.quote("\x1b[2J" + "x" * 200))
+    assert "\x1b" not in output
+    assert len(output) < 400
+
+
+def test_every_gate_and_check_is_listed_and_explained(command):
+    listing = command("list")[1]
+    for item in (*GATES, *CHECKS):
+        assert f"\n  {item.id} " in listing
+        status, output, _ = command(f"explain {item.id}")
+        assert status == 0
+        assert output.startswith(f"{item.id}: ")
+        assert "\n  verifies " in output
+        advised = output.partition("\n  run ")[2].partition("\n  leave out")[0]
+        assert command(advised.partition("rke2-acceptance")[2])[2], output

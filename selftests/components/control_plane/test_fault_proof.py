@@ -1,4 +1,4 @@
-"""When a stop is proved: ports, listeners, and what forbids the stop."""
+"""Tests of the port checks that confirm a server's stop, and of the mounts that forbid it."""
 
 import pytest
 
@@ -36,32 +36,32 @@ def world(etcd="open", api="open", sockets=None):
     return world
 
 
-def reach(world):
+def query_ports(world):
     return Ports(world.cluster, world).for_node(node())
 
 
 def test_open_ports_before_the_fault():
-    assert check_server_ports_open(reach(world())) == ()
+    assert check_server_ports_open(query_ports(world())) == ()
 
 
-@pytest.mark.parametrize("door", [REFUSED, "No route to host"])
-def test_a_port_that_was_closed_before_proves_nothing(door):
-    (finding,) = check_server_ports_open(reach(world(etcd=door)))
+@pytest.mark.parametrize("error", [REFUSED, "No route to host"])
+def test_a_port_that_was_closed_before_proves_nothing(error):
+    (finding,) = check_server_ports_open(query_ports(world(etcd=error)))
     assert "rke-cp02: port 2379 is" in finding
-    assert f"`{door}`" in finding
+    assert f"`{error}`" in finding
 
 
-def test_a_silent_port_before_the_fault_is_undecided():
+def test_port_without_response_before_the_fault_is_inconclusive():
     with pytest.raises(InconclusiveError, match=r"no answer from 10\.72\.0\.22:6443"):
-        check_server_ports_open(reach(world(api=SILENT)))
+        check_server_ports_open(query_ports(world(api=SILENT)))
 
 
-def test_refused_and_nothing_listens_is_the_proof():
-    assert check_server_ports_closed(reach(world(REFUSED, REFUSED, Reply("")))) == ()
+def test_refused_ports_without_listeners_confirm_the_stop():
+    assert check_server_ports_closed(query_ports(world(REFUSED, REFUSED, Reply("")))) == ()
 
 
 @pytest.mark.parametrize(
-    ("etcd", "api", "sockets", "says"),
+    ("etcd", "api", "sockets", "expected_text"),
     [
         ("open", "open", Reply(LISTENERS), "port 2379 still accepts connections"),
         (REFUSED, "open", Reply(""), "port 6443 still accepts connections"),
@@ -70,13 +70,13 @@ def test_refused_and_nothing_listens_is_the_proof():
         ("open", SILENT, Reply(silent="x"), "port 2379 still accepts connections"),
     ],
 )
-def test_what_runs_on_is_not_an_outage(etcd, api, sockets, says):
-    found = check_server_ports_closed(reach(world(etcd, api, sockets)))
-    assert any(says in finding and "KillMode=process" in finding for finding in found)
+def test_open_or_listening_port_fails(etcd, api, sockets, expected_text):
+    findings = check_server_ports_closed(query_ports(world(etcd, api, sockets)))
+    assert any(expected_text in finding and "KillMode=process" in finding for finding in findings)
 
 
 @pytest.mark.parametrize(
-    ("etcd", "api", "sockets", "says"),
+    ("etcd", "api", "sockets", "expected_text"),
     [
         (SILENT, REFUSED, Reply(""), "no answer from 10.72.0.22:2379"),
         (REFUSED, "No route to host", Reply(""), "not a refusal by the node itself"),
@@ -86,13 +86,13 @@ def test_what_runs_on_is_not_an_outage(etcd, api, sockets, says):
         (REFUSED, REFUSED, Reply("State Recv-Q\n"), "not a listening TCP socket"),
     ],
 )
-def test_what_was_not_seen_is_no_proof(etcd, api, sockets, says):
-    with pytest.raises(InconclusiveError, match=says):
-        check_server_ports_closed(reach(world(etcd, api, sockets)))
+def test_unobservable_ports_are_inconclusive(etcd, api, sockets, expected_text):
+    with pytest.raises(InconclusiveError, match=expected_text):
+        check_server_ports_closed(query_ports(world(etcd, api, sockets)))
 
 
-def test_listeners():
-    assert [str(each) for each in parse_listeners(LISTENERS)] == [
+def test_parse_listeners():
+    assert [str(listener) for listener in parse_listeners(LISTENERS)] == [
         "127.0.0.1:2379",
         "10.72.0.22:2379",
         "10.72.0.22%eth0:2380",
@@ -123,7 +123,7 @@ def test_a_volume_forbids_the_stop(line):
     mounted = Mounts(world.cluster, world).for_node(node())
     (finding,) = check_no_volumes_mounted(mounted)
     assert line.partition(" ")[0] in finding
-    assert "rke2-killall.sh is not run on a node with 1 volume" in finding
+    assert "refusing to run rke2-killall.sh on a node with 1 volume" in finding
 
 
 @pytest.mark.parametrize(
@@ -135,7 +135,7 @@ def test_a_volume_forbids_the_stop(line):
         "overlay /run/k3s/containerd/x overlay rw 0 0",
     ],
 )
-def test_other_mounts_do_not(line):
+def test_other_mounts_allow_the_stop(line):
     world = drilled()
     world.say(HOST, "cat /proc/mounts", Reply(f"{ROOT}{line}\n"))
     assert check_no_volumes_mounted(Mounts(world.cluster, world).for_node(node())) == ()
@@ -147,7 +147,7 @@ def test_a_space_in_a_path_is_read():
 
 
 @pytest.mark.parametrize("text", ["", "x\n", "/dev/vda1 /mnt ext4 rw 0 0\n", f"{ROOT}half of\n"])
-def test_what_is_no_list_of_mounts_is_undecided(text):
+def test_malformed_mount_list_is_inconclusive(text):
     world = drilled()
     world.say(HOST, "cat /proc/mounts", Reply(text))
     with pytest.raises(InconclusiveError):

@@ -1,8 +1,8 @@
-"""Every order of steps and faults of the restore drill's seal.
+"""A model checker that explores every order of steps and faults in the seal protocol.
 
-A step is atomic, or stops half way.
-Timers fire at any moment, so no clock is needed. One peer on its old database after the reset began
-counts as wrong; two are a second cluster.
+A step is either atomic or stops halfway. Timers can fire at any moment, so no clock is needed. One
+peer that serves its old database after the reset began is a violation, because two would form a
+second cluster.
 """
 
 from __future__ import annotations
@@ -12,27 +12,27 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 CP = ("cp01", "cp02", "cp03")
-IDLE = ("none", "dead", "well", "told")
+IDLE = ("none", "dead", "succeeded", "reported")
 Step = tuple[str, int]
-Where = tuple[str, int, bool]  # a program, its step, and whether all was answered
+Position = tuple[str, int, bool]  # A program, its step index, and whether all steps responded.
 
 
 @dataclass(frozen=True)
 class Rules:
-    """What the protocol does beyond timers and masks, which are `Rules()`."""
+    """The protocol's rules in addition to timers and masks, which `Rules()` alone models."""
 
-    lasting: bool = True  # a seal outlives reboot and power cut: in /etc and /var, and synced
+    persistent: bool = True  # a seal outlives reboot and power cut: in /etc and /var, and synced
     fence: bool = False  # a node refuses a run's commands once that run is over there
     start_ends: bool = False  # whoever starts a server ends the run there
     cp01_first: bool = False  # cp01 is freed first, in one step that a begun reset refuses
     commit: bool = False  # cp01 is sealed by the reset itself, and heals itself until then
-    record: bool = False  # cp01's mark of the reset stays until all three are whole
+    record: bool = False  # cp01's mark of the reset stays until all three have recovered
     aside: bool = False  # a peer's seal moves its database aside
     evidence: bool = False  # a sealed peer's timer frees it once cp01 serves the old members
 
 
 class Node(NamedTuple):
-    """One server."""
+    """The state of one server."""
 
     serves: str = "old"  # old, new, nothing; lost: it runs, without a database and with nobody
     db: str = "old"  # old, aside, new
@@ -42,188 +42,198 @@ class Node(NamedTuple):
 
 
 class State(NamedTuple):
-    """The cluster, both runs, and the commands that nobody saw answered."""
+    """The state of the cluster and both runs, and the commands that may still arrive late."""
 
     nodes: tuple[Node, ...] = (Node(), Node(), Node())
-    run: Where = ("drill", 0, True)
-    next: Where = ("none", 0, True)
+    run: Position = ("drill", 0, True)
+    next: Position = ("none", 0, True)
     late: frozenset[Step] = frozenset()
     began: bool = False
     faults: int = 0
 
 
 def programs(rules):
-    """The steps of the drill, of its undo, and of the next run."""
+    """Return the steps of the drill, of its undo, and of the next run."""
     stops, lifts, free = ([(verb, i) for i in range(3)] for verb in ("stop", "lift", "free"))
     seals = [("seal", 1), ("seal", 2), *([] if rules.commit else [("seal", 0)])]
-    look = [] if rules.cp01_first else [("look", 0)]
-    return {"drill": [*stops, *seals, ("reset", 0), *lifts], "undo": free, "next": look + free}
+    inspect = [] if rules.cp01_first else [("inspect", 0)]
+    return {"drill": [*stops, *seals, ("reset", 0), *lifts], "undo": free, "next": inspect + free}
 
 
-def put(state, i, **change):
-    """The state with one node changed."""
+def update_node(state, i, **change):
+    """Return the state with one node changed."""
     node = state.nodes[i]._replace(**change)
     return state._replace(nodes=(*state.nodes[:i], node, *state.nodes[i + 1 :]))
 
 
 def start(state, i, rules):
-    """`systemctl start`, by whomever."""
+    """Return the state after anyone runs `systemctl start` on node `i`."""
     node = state.nodes[i]
     if node.mark in ("sealed", "reset") or node.serves:
         return state
     ends = {"open": False} if rules.start_ends else {}
     if node.db != "aside":
-        return put(state, i, serves=node.db, **ends)
+        return update_node(state, i, serves=node.db, **ends)
     if state.nodes[0].serves == "new":  # without a database it can only join
-        return put(state, i, serves="new", db="new", **ends)
-    return put(state, i, serves="lost", **ends)
+        return update_node(state, i, serves="new", db="new", **ends)
+    return update_node(state, i, serves="lost", **ends)
 
 
 def free(state, i, rules):
-    """The server starts again, on the database that it had."""
+    """Return the state after node `i` is started again on its old database."""
     if state.nodes[i].db == "aside":
-        state = put(state, i, db="old", serves="")
+        state = update_node(state, i, db="old", serves="")
     mark = state.nodes[i].mark.replace("sealed", "")
-    return start(put(state, i, mark=mark, open=False, timer=False), i, rules)
+    return start(update_node(state, i, mark=mark, open=False, timer=False), i, rules)
 
 
-def do(state, step, rules):  # noqa: PLR0911
-    """A command arrives: the state after it, and whether it was done."""
+def apply_step(state, step, rules):  # noqa: PLR0911
+    """Return the state after a command arrives, and whether the node executed it."""
     verb, i = step
     node = state.nodes[i]
     if verb in ("stop", "seal") and rules.fence and not node.open:
         return state, False
     if verb == "stop":
-        return put(state, i, serves=""), True
+        return update_node(state, i, serves=""), True
     if verb == "seal":
         db = "aside" if rules.aside and i else node.db
         timer = node.timer and rules.evidence
-        return put(state, i, serves="", mark="sealed", db=db, timer=timer), True
-    if verb == "look":
+        return update_node(state, i, serves="", mark="sealed", db=db, timer=timer), True
+    if verb == "inspect":
         return state, not state.began
     if verb == "reset":
-        may = (node.open or not rules.fence) and not node.serves
-        if state.began or not (may if rules.commit else node.mark == "sealed"):
+        allowed = (node.open or not rules.fence) and not node.serves
+        if state.began or not (allowed if rules.commit else node.mark == "sealed"):
             return state, False
-        return put(state, 0, mark="reset", db="new")._replace(began=True), True
+        return update_node(state, 0, mark="reset", db="new")._replace(began=True), True
     if verb == "lift":
         if node.mark != ("sealed" if i else "reset"):
             return state, False
         mark = "restored" if rules.record and not i else ""
-        return put(state, i, mark=mark, db="new", serves="new", timer=False), True
+        return update_node(state, i, mark=mark, db="new", serves="new", timer=False), True
     if i == 0 and node.mark in ("reset", "restored"):
         return state, not rules.cp01_first
     return free(state, i, rules), True
 
 
-def fire(state, i, rules):
-    """The node's timer fires."""
+def fire_timer(state, i, rules):
+    """Return the state after the timer on node `i` fires."""
     node, first = state.nodes[i], state.nodes[0].serves
     if node.mark in ("reset", "restored"):
-        return put(state, i, timer=False)
+        return update_node(state, i, timer=False)
     if (node.mark == "sealed" or node.db == "aside") and first != "old":
-        return put(state, i, timer=first != "new")
+        return update_node(state, i, timer=first != "new")
     return free(state, i, rules)
 
 
-def after(at, step, last, done=False, answered=False):
-    """Where a run stands after a step."""
-    name, index, sure = at
+def advance(at, step, last, done=False, answered=False):
+    """Return the position of a run after a step."""
+    name, index, all_answered = at
     if name == "drill" and not done:
         undoes = step[0] in ("stop", "seal") or (step[0] == "reset" and answered)
-        return ("undo" if undoes else "told", 0, True)  # told: FROZEN
+        return ("undo" if undoes else "reported", 0, True)  # The run reports FROZEN.
     if name == "next" and step[1] == 0 and not done:
-        return ("told", 0, True)  # frozen, or nobody knows: no peer is touched
+        return ("reported", 0, True)  # FROZEN or unknown: leave the peers alone.
     if last:
-        return ("well" if sure and answered else "told", 0, True)
-    return (name, index + 1, sure and answered)
+        return ("succeeded" if all_answered and answered else "reported", 0, True)
+    return (name, index + 1, all_answered and answered)
 
 
-def by_run(state, at, rules, fault):
-    """What the next step of a run may bring, and where the run stands then."""
+def run_moves(state, at, rules, fault):
+    """Yield a label, a state and the run's position for each outcome of its next step."""
     plan = programs(rules)[at[0]]
     step, last = plan[at[1]], at[1] + 1 == len(plan)
-    said = f"{at[0]}: {step[0]} {CP[step[1]]}"
-    new, done = do(state, step, rules)
-    yield said if done else f"{said} is refused", new, after(at, step, last, done, True)
+    label = f"{at[0]}: {step[0]} {CP[step[1]]}"
+    new, done = apply_step(state, step, rules)
+    yield label if done else f"{label} is refused", new, advance(at, step, last, done, True)
     if fault:
         late = fault._replace(late=state.late | {step})
-        yield f"{said} is not answered", late, after(at, step, last)
+        yield f"{label} is not answered", late, advance(at, step, last)
         dead = "none" if at[0] == "next" else "dead"
-        yield f"{said} is sent, and the run dies", late, (dead, 0, True)
-        if step[0] in ("seal", "reset") and done:  # marked, and no more: killed, power cut
-            half = put(fault, step[1], serves="", mark=step[0].replace("seal", "sealed"))
-            yield f"{said} fails half way", half, after(at, step, last)
+        yield f"{label} is sent, and the run dies", late, (dead, 0, True)
+        if step[0] in ("seal", "reset") and done:  # Killed right after setting the mark.
+            half = update_node(fault, step[1], serves="", mark=step[0].replace("seal", "sealed"))
+            yield f"{label} fails half way", half, advance(at, step, last)
 
 
-def moves(state, rules, most, *, disks):
-    """All that may happen next."""
-    fault = state._replace(faults=state.faults + 1) if state.faults < most else None
+def next_states(state, rules, max_faults, *, disks):
+    """Yield a label and a state for everything that can happen next."""
+    fault = state._replace(faults=state.faults + 1) if state.faults < max_faults else None
     for at in (state.run, state.next):
-        for said, new, where in by_run(state, at, rules, fault) if at[0] not in IDLE else ():
-            yield said, new._replace(**{"next" if at[0] == "next" else "run": where})
-    if state.next[0] == "none" and state.run[0] in ("dead", "told"):
+        for label, new, where in run_moves(state, at, rules, fault) if at[0] not in IDLE else ():
+            yield label, new._replace(**{"next" if at[0] == "next" else "run": where})
+    if state.next[0] == "none" and state.run[0] in ("dead", "reported"):
         yield "the next run begins", state._replace(next=("next", 0, True))
     elif state.next[0] == "none" and fault and state.run[0] not in IDLE:
         yield "the next run takes a slow one for dead", fault._replace(next=("next", 0, True))
     for late in state.late:
-        arrived = do(state, late, rules)[0]
+        arrived = apply_step(state, late, rules)[0]
         yield f"late: {late[0]} {CP[late[1]]}", arrived._replace(late=state.late - {late})
     for i, node in enumerate(state.nodes):
         if node.timer:
-            yield f"the timer of {CP[i]} fires", fire(state, i, rules)
+            yield f"the timer of {CP[i]} fires", fire_timer(state, i, rules)
         if fault:
-            yield from by_hand(fault, i, rules, disks=disks)
+            yield from manual_faults(fault, i, rules, disks=disks)
 
 
-def by_hand(fault, i, rules, *, disks):
-    """What colleagues and power cuts do to a node."""
+def manual_faults(fault, i, rules, *, disks):
+    """Yield a label and a state for each manual action or reboot on node `i`."""
     node = fault.nodes[i]
     yield f"{CP[i]} is started by hand", start(fault, i, rules)
     if node.timer and node.serves:
-        yield f"{CP[i]} is stopped by hand", put(fault, i, serves="")
+        yield f"{CP[i]} is stopped by hand", update_node(fault, i, serves="")
     if i and node.mark:
-        yield f"{CP[i]} is unsealed and started by hand", start(put(fault, i, mark=""), i, rules)
-    off = put(fault, i, serves="", open=False, timer=False, mark=node.mark if rules.lasting else "")
+        yield (
+            f"{CP[i]} is unsealed and started by hand",
+            start(update_node(fault, i, mark=""), i, rules),
+        )
+    off = update_node(
+        fault, i, serves="", open=False, timer=False, mark=node.mark if rules.persistent else ""
+    )
     yield f"{CP[i]} reboots", start(off, i, rules)
     if i and disks:
-        yield f"{CP[i]} gets an old disk back", put(fault, i, serves="old", db="old", mark="")
+        yield (
+            f"{CP[i]} gets an old disk back",
+            update_node(fault, i, serves="old", db="old", mark=""),
+        )
 
 
-def wrong(state, rules):
-    """What is wrong with a state; nothing, mostly."""
+def find_violation(state, rules):
+    """Describe the invariant that the state violates, or return an empty string."""
     if state.began and "old" in (state.nodes[1].serves, state.nodes[2].serves):
         return "A: a peer serves the old database after the reset began"
     if {state.run[0], state.next[0]} - set(IDLE) or state.nodes[0].mark in ("reset", "restored"):
-        return ""  # a run is at work, or cp01 says itself that a reset began
-    if any(node.timer and fire(state, i, rules) != state for i, node in enumerate(state.nodes)):
-        return ""  # a timer will do something yet
+        return ""  # A run is in progress, or cp01's mark shows that a reset began.
+    if any(
+        node.timer and fire_timer(state, i, rules) != state for i, node in enumerate(state.nodes)
+    ):
+        return ""  # A timer has yet to act.
     healed = state
     for step in programs(rules)["next"]:
-        healed = do(healed, step, rules)[0]
+        healed = apply_step(healed, step, rules)[0]
     if any(node.serves != "old" for node in healed.nodes) and not state.began:
         return "B: stopped, and not even another run heals it"
-    told = "told" in (state.run[0], state.next[0])
-    down = [node for node in state.nodes if node.serves in ("", "lost") and not told]
+    reported = "reported" in (state.run[0], state.next[0])
+    down = [node for node in state.nodes if node.serves in ("", "lost") and not reported]
     if any(not node.mark and not node.serves for node in down) or (down and state.run[0] != "dead"):
         return "B: stopped, and nothing starts it or says so"
     return "C: no quorum until somebody begins a run" if len(down) > 1 else ""
 
 
-def search(rules, most, *, disks=False):
-    """States, moves, and the shortest trace to each kind of wrong."""
-    came = {State(): None}
-    queue, count, found = deque(came), 0, dict[str, str]()
+def search(rules, max_faults, *, disks=False):
+    """Return the numbers of states and moves, and the shortest trace to each violation."""
+    predecessors = {State(): None}
+    queue, count, violations = deque(predecessors), 0, dict[str, str]()
     while queue:
         state = queue.popleft()
-        if kind := wrong(state, rules):
-            told, at = "", came[state]
+        if kind := find_violation(state, rules):
+            trace, at = "", predecessors[state]
             while at:
-                told, at = f"{at[1]}; {told}", came[at[0]]
-            found.setdefault(f"{kind}, by hand" if "unsealed" in told else kind, told)
-        for said, new in moves(state, rules, most, disks=disks):
+                trace, at = f"{at[1]}; {trace}", predecessors[at[0]]
+            violations.setdefault(f"{kind}, by hand" if "unsealed" in trace else kind, trace)
+        for label, new in next_states(state, rules, max_faults, disks=disks):
             count += 1
-            if new not in came:
-                came[new] = (state, said)
+            if new not in predecessors:
+                predecessors[new] = (state, label)
                 queue.append(new)
-    return len(came), count, found
+    return len(predecessors), count, violations

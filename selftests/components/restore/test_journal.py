@@ -1,4 +1,4 @@
-"""F6-3.journal: what is damage, what has ceased, and what nobody can know yet."""
+"""Tests of how F6-3.journal classifies corruption, transient errors and incomplete logs."""
 
 import json
 from dataclasses import replace
@@ -21,7 +21,7 @@ HOST = "rke-cp02"
 START = 1796044800
 NOW = START + 600.5
 _, JOURNAL, POD, _ = (
-    each.command for each in Journals.for_node.first_requests(wetopi(), node(HOST), START)
+    item.command for item in Journals.for_node.first_requests(wetopi(), node(HOST), START)
 )
 CLOCK = "date -u +%s.%N"
 LIMITS = Limits()
@@ -50,13 +50,13 @@ def read(*entries, etcd=None, restarts=0, journal=None):
     world = drilled()
     server = unit("rke2-server.service", NRestarts=str(restarts))
     world.say(HOST, SHOW_SERVICES, Reply(unit("keepalived.service") + "\n" + server))
-    world.say(HOST, JOURNAL, journal or Reply("".join(f"{each}\n" for each in entries)))
+    world.say(HOST, JOURNAL, journal or Reply("".join(f"{item}\n" for item in entries)))
     world.say(HOST, POD, etcd or Reply(ETCD))
     world.say(HOST, CLOCK, Reply(f"{NOW:.9f}\n"))
     return Journals(world.cluster, world).for_node(node(), START)
 
 
-def judged(*entries, etcd="", restarts=0):
+def check_entries(*entries, etcd="", restarts=0):
     journal = read(STARTED, *entries, etcd=Reply(ETCD + etcd), restarts=restarts)
     return check_journal_clean(journal, LIMITS, 0)
 
@@ -73,11 +73,11 @@ def judged(*entries, etcd="", restarts=0):
         "goroutine 1 [running]:",
     ],
 )
-def test_what_is_no_error(line):
-    assert judged(entry(line, at=599)) == ()
+def test_lines_below_error_level_pass(line):
+    assert check_entries(entry(line, at=599)) == ()
 
 
-CEASED = [
+TRANSIENT_ERRORS = [
     logged("error", "Failed to check local etcd status for learner management: context deadline"),
     logged("error", "Sending HTTP/2.0 503 response to 127.0.0.1:47170: starting"),
     'E1130 13:27:17.039634 5233 options.go:205] "manifest file is empty"',
@@ -87,17 +87,17 @@ CEASED = [
 ]
 
 
-@pytest.mark.parametrize("line", CEASED)
-def test_an_error_that_ceased_is_clean(line):
-    assert judged(*(entry(line, at) for at in (20, 30, 40))) == ()
-    assert judged(etcd=ETCD.replace('{"level":"info","msg":"ready"}', line)) == ()
+@pytest.mark.parametrize("line", TRANSIENT_ERRORS)
+def test_error_that_stopped_passes(line):
+    assert check_entries(*(entry(line, at) for at in (20, 30, 40))) == ()
+    assert check_entries(etcd=ETCD.replace('{"level":"info","msg":"ready"}', line)) == ()
 
 
-@pytest.mark.parametrize("line", CEASED)
+@pytest.mark.parametrize("line", TRANSIENT_ERRORS)
 @pytest.mark.parametrize("times", [1, 3])
-def test_an_error_that_may_recur_is_undecided_and_counted(line, times):
+def test_recent_error_is_inconclusive_and_counted(line, times):
     with pytest.raises(InconclusiveError) as raised:
-        judged(*(entry(line, 590 + n) for n in range(times)))
+        check_entries(*(entry(line, 590 + n) for n in range(times)))
     text = str(raised.value)
     assert text.startswith("rke-cp02: rke2-server still logs an error, ")
     assert ("once" if times == 1 else "3 times") in text
@@ -107,11 +107,11 @@ def test_an_error_that_may_recur_is_undecided_and_counted(line, times):
 def test_errors_that_differ_only_in_numbers_are_one_kind():
     lines = [entry(logged("error", f"error ID {n}: 10.72.0.{n}:{n}"), 599) for n in range(100, 105)]
     with pytest.raises(InconclusiveError, match="5 times"):
-        judged(*lines)
+        check_entries(*lines)
 
 
 @pytest.mark.parametrize(
-    ("line", "says"),
+    ("line", "expected_text"),
     [
         (logged("error", "database corruption found"), "`corruption`"),
         (logged("error", "file is corrupt"), "`corrupt`"),
@@ -134,10 +134,10 @@ def test_errors_that_differ_only_in_numbers_are_one_kind():
     ],
 )
 @pytest.mark.parametrize("at", [15, 599])
-def test_damage_is_a_failure_whenever_it_was(line, says, at):
-    (finding,) = judged(entry(line, at))
+def test_corruption_fails_whenever_it_was_logged(line, expected_text, at):
+    (finding,) = check_entries(entry(line, at))
     assert finding.startswith("rke-cp02: rke2-server: ")
-    assert says in finding
+    assert expected_text in finding
     assert "STOP" in finding
 
 
@@ -151,51 +151,53 @@ def test_damage_is_a_failure_whenever_it_was(line, says, at):
     ],
 )
 def test_damage_in_etcd_s_own_log_is_a_failure(line):
-    (finding,) = judged(etcd=f"2026-11-30T13:25:00Z stdout F {line}\n")
+    (finding,) = check_entries(etcd=f"2026-11-30T13:25:00Z stdout F {line}\n")
     assert finding.startswith("rke-cp02: etcd: ")
 
 
-def test_damage_as_bytes_that_are_no_text():
+def test_crash_in_invalid_utf8_fails():
     message = list(b"panic: \xff\xfe")
-    assert judged(entry(message))
+    assert check_entries(entry(message))
 
 
-def test_what_happened_before_the_window_is_not_judged():
-    assert judged(etcd="2026-11-30T13:00:00Z stderr F panic: old\n") == ()
+def test_lines_before_the_drill_are_ignored():
+    assert check_entries(etcd="2026-11-30T13:00:00Z stderr F panic: old\n") == ()
 
 
 @pytest.mark.parametrize(("at", "fails"), [(100, False), (129, False), (131, True)])
 def test_persisting_may_fail_for_two_minutes_after_the_start(at, fails):
-    assert bool(judged(entry(logged("warning", "failed to start persisting x"), at))) is fails
+    assert (
+        bool(check_entries(entry(logged("warning", "failed to start persisting x"), at))) is fails
+    )
 
 
-def test_the_two_minutes_begin_anew_with_each_start():
+def test_the_two_minutes_restart_with_each_start():
     second = {"_SYSTEMD_INVOCATION_ID": "two"}
     persisting = logged("info", "failed to start persisting x")
-    assert judged(entry("start", 400, **second), entry(persisting, 450, **second)) == ()
-    (finding,) = judged(entry("start", 400, **second), entry(persisting, 530, **second))
+    assert check_entries(entry("start", 400, **second), entry(persisting, 450, **second)) == ()
+    (finding,) = check_entries(entry("start", 400, **second), entry(persisting, 530, **second))
     assert "130 s after its start" in finding
 
 
 def test_a_restart_by_systemd_is_a_failure():
-    (finding,) = judged(restarts=2)
+    (finding,) = check_entries(restarts=2)
     assert "NRestarts is 2, it was 0" in finding
 
 
 @pytest.mark.parametrize(
-    ("journal", "says"),
+    ("journal", "expected_text"),
     [
-        (Reply(""), "wrote not one line"),
-        (Reply("-- No entries --\n"), "wrote not one line"),
+        (Reply(""), "logged nothing"),
+        (Reply("-- No entries --\n"), "logged nothing"),
         (
             Reply(entry("Started x.", _SYSTEMD_UNIT="init.scope", UNIT="rke2-server.service")),
-            "wrote not one line",
+            "logged nothing",
         ),
         (Reply(f"{STARTED}\n{entry(7).replace(': 7', ': null')}\n"), "too long"),
     ],
 )
-def test_a_journal_that_proves_nothing(journal, says):
-    with pytest.raises(InconclusiveError, match=says):
+def test_empty_or_unreadable_journal_is_inconclusive(journal, expected_text):
+    with pytest.raises(InconclusiveError, match=expected_text):
         check_journal_clean(read(journal=journal), LIMITS, 0)
 
 
@@ -210,16 +212,16 @@ def test_a_journal_that_proves_nothing(journal, says):
     ],
 )
 def test_etcd_s_log_is_needed_too(etcd):
-    with pytest.raises(InconclusiveError, match="etcd") as undecided:
+    with pytest.raises(InconclusiveError, match="etcd") as raised:
         check_journal_clean(read(STARTED, etcd=etcd), LIMITS, 0)
-    assert str(undecided.value).count("; next: ") == 1
+    assert str(raised.value).count("; next: ") == 1
 
 
 def test_damage_is_found_although_etcd_s_log_cannot_be_read():
     assert check_journal_clean(read(STARTED, entry("panic: x"), etcd=Reply("")), LIMITS, 0)
 
 
-def test_a_log_of_etcd_that_does_not_reach_back_is_undecided():
+def test_truncated_etcd_log_is_inconclusive():
     reply = Reply(ETCD * (8_000_000 // len(ETCD) + 1))
     journal = read(STARTED, etcd=reply)
     with pytest.raises(InconclusiveError, match="more than 8,000,000 bytes"):
@@ -227,13 +229,13 @@ def test_a_log_of_etcd_that_does_not_reach_back_is_undecided():
 
 
 def test_a_clean_restore_as_it_was_captured():
-    """The error lines of a clean restore run, ten minutes later; one artefact of that build."""
+    """The errors captured during a clean restore pass when they are read ten minutes later."""
     table = k3s.text("logs").partition("level tables: clean restore run no. 2")[2]
     lines = [
         line.split(" ", 2)[2] for line in map(str.strip, table.splitlines()) if ".." in line[:30]
     ]
     assert len(lines) > 25
-    assert judged(*(entry(line, 60) for line in lines)) == ()
+    assert check_entries(*(entry(line, 60) for line in lines)) == ()
 
 
 @pytest.mark.parametrize(
@@ -246,15 +248,15 @@ def test_a_clean_restore_as_it_was_captured():
     ],
 )
 def test_captured_damage(piece):
-    found = [
+    lines = [
         line for name in ("reset", "logs") for line in k3s.text(name).splitlines() if piece in line
     ]
-    assert found
-    for line in found:
-        assert judged(entry(line)), line
+    assert lines
+    for line in lines:
+        assert check_entries(entry(line)), line
 
 
-def test_the_quiet_time_is_a_limit():
+def test_quiet_period_is_configurable():
     journal = read(STARTED, entry(logged("error", "x"), 590))
     assert check_journal_clean(journal, replace(LIMITS, journal_quiet=5.0), 0) == ()
     with pytest.raises(InconclusiveError):
@@ -263,5 +265,5 @@ def test_the_quiet_time_is_a_limit():
 
 @given(st.text(max_size=60))
 def test_hostile_lines_stay_harmless(text):
-    findings = judged(entry(logged("error", f"the db {text} is damaged \x1b[2J")))
+    findings = check_entries(entry(logged("error", f"the db {text} is damaged \x1b[2J")))
     assert all(finding.isprintable() for finding in findings)

@@ -1,4 +1,4 @@
-"""Whether anybody but the control planes lives on the cluster."""
+"""Tests of the check that the cluster has nothing but its control plane."""
 
 import json
 
@@ -23,25 +23,25 @@ NO_TYPE = 'error: the server doesn\'t have a resource type "ciliumnodes"\n'
 BUILT_IN = ("default", "kube-node-lease", "kube-public", "kube-system")
 
 
-def thing(kind, name, namespace="", **more):
+def kube_object(kind, name, namespace="", **more):
     metadata = {"name": name} | ({"namespace": namespace} if namespace else {})
     return {"kind": kind, "metadata": metadata} | more
 
 
-def daemonset(name, *folders):
-    volumes = [{"name": "v", "hostPath": {"path": folder}} for folder in folders]
+def daemonset(name, *directories):
+    volumes = [{"name": "v", "hostPath": {"path": directory}} for directory in directories]
     template = {"spec": {"volumes": [*volumes, {"name": "c", "configMap": {}}]}}
-    return thing("DaemonSet", name, "kube-system", spec={"template": template})
+    return kube_object("DaemonSet", name, "kube-system", spec={"template": template})
 
 
 def namespaces(*names):
-    return items(thing("Namespace", name) for name in names)
+    return items(kube_object("Namespace", name) for name in names)
 
 
 def world(**replies):
     world = drilled()
     for command, reply in {
-        NODES: Reply(items(node_object(each) for each in CPS)),
+        NODES: Reply(items(node_object(name) for name in CPS)),
         DAEMONSETS: Reply(items([daemonset("rke2-traefik", "/var/log")])),
         NAMESPACES: Reply(namespaces(*BUILT_IN)),
         VOLUMES: Reply(items([])),
@@ -53,29 +53,29 @@ def world(**replies):
     return world
 
 
-def judged(world, own=frozenset()):
+def check_contents(world, allowed_namespaces=frozenset()):
     return check_only_control_planes(
-        ClusterWorkloads(world.cluster, world).contents(node()), world.cluster, own
+        ClusterWorkloads(world.cluster, world).contents(node()), world.cluster, allowed_namespaces
     )
 
 
-def test_control_planes_alone():
-    assert judged(world()) == ()
+def test_cluster_with_only_control_planes_passes():
+    assert check_contents(world()) == ()
 
 
-def test_no_cilium_node_is_none_although_the_type_exists():
-    assert judged(world(CILIUM=Reply(items([])))) == ()
+def test_empty_ciliumnode_list_passes():
+    assert check_contents(world(CILIUM=Reply(items([])))) == ()
 
 
 @pytest.mark.parametrize(
-    ("asked", "text", "says"),
+    ("query", "text", "expected_text"),
     [
         (
             "NODES",
-            items(node_object(each) for each in (*CPS, "rke-platform01")),
-            "registered beside the control planes: `rke-platform01`",
+            items(node_object(name) for name in (*CPS, "rke-platform01")),
+            "registered besides the control planes: `rke-platform01`",
         ),
-        ("NODES", items(node_object(each) for each in CPS[:2]), "not registered: `rke-cp03`"),
+        ("NODES", items(node_object(name) for name in CPS[:2]), "not registered: `rke-cp03`"),
         ("DAEMONSETS", items([daemonset("cilium")]), "DaemonSet kube-system/cilium"),
         ("DAEMONSETS", items([daemonset("rke2-canal")]), "a CNI is installed"),
         ("DAEMONSETS", items([daemonset("kube-flannel-ds")]), "a CNI is installed"),
@@ -83,38 +83,38 @@ def test_no_cilium_node_is_none_although_the_type_exists():
         ("DAEMONSETS", items([daemonset("x", "/opt/cni")]), "a CNI is installed"),
         (
             "CILIUM",
-            items([thing("CiliumNode", "rke-cp01")]),
-            "Cilium knows nodes: `CiliumNode rke-cp01`",
+            items([kube_object("CiliumNode", "rke-cp01")]),
+            "CiliumNode objects exist: `CiliumNode rke-cp01`",
         ),
         (
             "VOLUMES",
-            items([thing("PersistentVolume", "pvc-1")]),
+            items([kube_object("PersistentVolume", "pvc-1")]),
             "storage in use: `PersistentVolume pvc-1`",
         ),
         (
             "VOLUMES",
-            items([thing("PersistentVolumeClaim", "data", "app")]),
+            items([kube_object("PersistentVolumeClaim", "data", "app")]),
             "PersistentVolumeClaim app/data",
         ),
         ("NAMESPACES", namespaces(*BUILT_IN, "argocd"), "namespaces beyond RKE2's own: `argocd`"),
         ("NAMESPACES", namespaces(*BUILT_IN, *(f"n{n:02}" for n in range(20))), "and 12 more"),
     ],
 )
-def test_what_blocks(asked, text, says):
-    found = judged(world(**{asked: Reply(text)}))
-    assert any(says in finding for finding in found), found
-    assert all("whatever the options" in finding for finding in found)
+def test_other_nodes_or_workloads_block_the_drill(query, text, expected_text):
+    findings = check_contents(world(**{query: Reply(text)}))
+    assert any(expected_text in finding for finding in findings), findings
+    assert all("whatever the options" in finding for finding in findings)
 
 
 @pytest.mark.parametrize("name", ["rke2-ingress-nginx-controller", "my-ciliumish", "svclb-x"])
-def test_a_daemonset_that_is_no_cni(name):
-    assert judged(world(DAEMONSETS=Reply(items([daemonset(name, "/etc/cnix")])))) == ()
+def test_other_daemonsets_are_not_taken_for_a_cni(name):
+    assert check_contents(world(DAEMONSETS=Reply(items([daemonset(name, "/etc/cnix")])))) == ()
 
 
 def test_a_namespace_that_the_run_made_itself():
     reply = Reply(namespaces(*BUILT_IN, "rke2-acceptance-1"))
-    assert judged(world(NAMESPACES=reply), frozenset({"rke2-acceptance-1"})) == ()
-    assert judged(world(NAMESPACES=reply))
+    assert check_contents(world(NAMESPACES=reply), frozenset({"rke2-acceptance-1"})) == ()
+    assert check_contents(world(NAMESPACES=reply))
 
 
 REFUSED = "The connection to the server 127.0.0.1:6443 was refused\n"
@@ -130,9 +130,9 @@ REFUSED = "The connection to the server 127.0.0.1:6443 was refused\n"
         Reply(json.dumps({"kind": "List", "items": [{"kind": 7}]})),
     ],
 )
-def test_what_could_not_be_asked_is_never_nothing(name, reply):
+def test_failed_query_is_inconclusive(name, reply):
     with pytest.raises(InconclusiveError, match="rke-cp02"):
-        judged(world(**{name: reply}))
+        check_contents(world(**{name: reply}))
 
 
 KLOG = "E1130 12:58:35.959488     825 memcache.go:265] "
@@ -140,7 +140,7 @@ NOT_LISTED = "couldn't get resource list for {}: the server cannot handle the re
 
 
 @pytest.mark.parametrize(
-    "beside",
+    "noise",
     [
         KLOG + f'"Unhandled Error" err="{NOT_LISTED.format("metrics.k8s.io/v1beta1")}"\n',
         KLOG + NOT_LISTED.format("metrics.k8s.io/v1beta1") + "\n",
@@ -152,10 +152,10 @@ NOT_LISTED = "couldn't get resource list for {}: the server cannot handle the re
     ],
 )
 @pytest.mark.parametrize("after", [False, True])
-def test_what_stands_beside_the_answer_does_not_hide_it(beside, after):
-    """Without a CNI, nothing serves `metrics.k8s.io`: kubectl says so each time it is asked."""
-    stderr = NO_TYPE + beside if after else beside * 3 + NO_TYPE
-    assert judged(world(CILIUM=Reply(stderr=stderr, rc=1))) == ()
+def test_warnings_do_not_hide_the_missing_type_error(noise, after):
+    """Without a CNI nothing serves `metrics.k8s.io`, and kubectl warns about it on every call."""
+    stderr = NO_TYPE + noise if after else noise * 3 + NO_TYPE
+    assert check_contents(world(CILIUM=Reply(stderr=stderr, rc=1))) == ()
 
 
 @pytest.mark.parametrize(
@@ -176,14 +176,14 @@ def test_what_stands_beside_the_answer_does_not_hide_it(beside, after):
 )
 def test_only_the_api_itself_can_say_that_there_is_no_such_type(stderr):
     with pytest.raises(InconclusiveError):
-        judged(world(CILIUM=Reply(stderr=stderr, rc=1)))
+        check_contents(world(CILIUM=Reply(stderr=stderr, rc=1)))
 
 
 def test_a_list_without_kube_system_is_not_complete():
     with pytest.raises(InconclusiveError, match="kube-system is not in the list"):
-        judged(world(NAMESPACES=Reply(namespaces("default"))))
+        check_contents(world(NAMESPACES=Reply(namespaces("default"))))
 
 
-def test_a_finding_stands_beside_what_is_unknown():
+def test_finding_is_reported_although_another_query_failed():
     replies = {"NODES": Reply(silent="x"), "NAMESPACES": Reply(namespaces(*BUILT_IN, "argocd"))}
-    assert judged(world(**replies))
+    assert check_contents(world(**replies))

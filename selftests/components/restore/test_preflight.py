@@ -1,4 +1,4 @@
-"""What must be so before the first stop of a restore."""
+"""Tests of the preconditions that are checked before a restore stops any server."""
 
 import hashlib
 import os
@@ -39,7 +39,7 @@ DIGEST = hashlib.sha256(SECRET.encode()).hexdigest()
 
 
 @pytest.mark.parametrize(
-    ("path", "good"),
+    ("path", "passes"),
     [
         ("/var/lib/rancher/rke2/server/db/snapshots/x", True),
         ("", False),
@@ -49,11 +49,11 @@ DIGEST = hashlib.sha256(SECRET.encode()).hexdigest()
         ("/var/lib/rancher/rke2/server/db/snapshots/x.zip", False),
     ],
 )
-def test_a_restore_path(path, good):
-    assert (check_restore_path(path) == ()) is good
+def test_a_restore_path(path, passes):
+    assert (check_restore_path(path) == ()) is passes
 
 
-def judged(unit=UNIT, variables=frozenset(), values=None):
+def check_setup(unit=UNIT, variables=frozenset(), values=None):
     settings = Rke2NodeConfig(HOST, None, {"cni": ("none",)} if values is None else values)
     configuration = Rke2ClusterConfig((settings,), AppliedServers(frozenset({HOST})))
     return check_setup_allows_reset(
@@ -72,28 +72,31 @@ def judged(unit=UNIT, variables=frozenset(), values=None):
         UNIT.replace("rke2 server\n", "rke2 \\\n  server\n"),
     ],
 )
-def test_a_server_that_is_started_plainly(unit):
-    assert judged(unit) == ()
+def test_standard_unit_passes(unit):
+    assert check_setup(unit) == ()
 
 
 @pytest.mark.parametrize(
-    ("unit", "says"),
+    ("unit", "expected_text"),
     [
-        (UNIT.replace("rke2 server", "rke2 server --server https://x"), "must be `rke2 server`"),
-        (UNIT.replace("rke2 server", "rke2 agent"), "must be `rke2 server`"),
-        (UNIT + "ExecStart=/usr/local/bin/rke2 server\n", "must be `rke2 server`"),
+        (
+            UNIT.replace("rke2 server", "rke2 server --server https://x"),
+            "expected only `rke2 server`",
+        ),
+        (UNIT.replace("rke2 server", "rke2 agent"), "expected only `rke2 server`"),
+        (UNIT + "ExecStart=/usr/local/bin/rke2 server\n", "expected only `rke2 server`"),
         (UNIT + "Environment=RKE2_URL=https://x RKE2_TOKEN=t\n", "`RKE2_TOKEN, RKE2_URL`"),
         (UNIT + "EnvironmentFile=/etc/other\n", "reads `/etc/other`"),
     ],
 )
-def test_what_the_reset_would_not_get(unit, says):
-    (finding,) = judged(unit)
-    assert says in finding
+def test_unit_settings_that_the_reset_would_miss_fail(unit, expected_text):
+    (finding,) = check_setup(unit)
+    assert expected_text in finding
     assert finding.startswith("rke-cp01: ")
 
 
 @pytest.mark.parametrize(
-    ("variables", "good"),
+    ("variables", "passes"),
     [
         (frozenset({"HTTP_PROXY", "RKE2_TOKEN", "CONTAINERD_LOG_LEVEL"}), True),
         (frozenset({"RKE2_URL"}), False),
@@ -101,12 +104,12 @@ def test_what_the_reset_would_not_get(unit, says):
         (frozenset({"AWS_ACCESS_KEY_ID"}), False),
     ],
 )
-def test_variables_that_make_the_reset_another_one(variables, good):
-    assert (judged(variables=variables) == ()) is good
+def test_variables_that_change_the_reset_fail(variables, passes):
+    assert (check_setup(variables=variables) == ()) is passes
 
 
 @pytest.mark.parametrize(
-    ("values", "says"),
+    ("values", "expected_text"),
     [
         ({"server": ("https://10.72.0.20:9345",)}, "sets `server` to `https://10.72.0.20:9345`"),
         ({"etcd-s3": ("True",)}, "sets `etcd-s3`"),
@@ -114,22 +117,22 @@ def test_variables_that_make_the_reset_another_one(variables, good):
         ({"server": ()}, ""),
     ],
 )
-def test_keys_that_make_the_reset_another_one(values, says):
-    found = judged(values=values)
-    assert bool(found) is bool(says)
-    assert says in "".join(found)
+def test_config_keys_that_change_the_reset_fail(values, expected_text):
+    findings = check_setup(values=values)
+    assert bool(findings) is bool(expected_text)
+    assert expected_text in "".join(findings)
 
 
-def test_what_could_not_be_read_is_undecided():
+def test_unreadable_setup_is_inconclusive():
     with pytest.raises(InconclusiveError, match="no answer"):
-        judged(values=Unknown("rke-cp01: no answer"))
-    with pytest.raises(InconclusiveError, match="nothing in it starts anything"):
-        judged("[Service]\n")
+        check_setup(values=Unknown("rke-cp01: no answer"))
+    with pytest.raises(InconclusiveError, match="it has no ExecStart"):
+        check_setup("[Service]\n")
     empty = Rke2ClusterConfig((), AppliedServers(frozenset()))
     setup = ServerSetup(HOST, UNIT, frozenset(), DIGEST)
     with pytest.raises(InconclusiveError, match="was not read"):
         check_setup_allows_reset(empty, setup, node(HOST))
-    assert judged("[Service]\n", values={"server": ("x",)})
+    assert check_setup("[Service]\n", values={"server": ("x",)})
 
 
 @pytest.mark.parametrize("text", [f"K10abc::server:{SECRET}\n", f"{SECRET}\n", SECRET])
@@ -139,18 +142,18 @@ def test_the_same_token_in_either_form(tmp_path, text):
     assert check_token_matches(ServerSetup(HOST, UNIT, frozenset(), DIGEST), file) == ()
 
 
-def test_another_token(tmp_path):
+def test_different_token_fails(tmp_path):
     file = tmp_path / "node-token"
     file.write_text("K10abc::server:other")
     setup = ServerSetup(HOST, UNIT, frozenset(), DIGEST)
     (finding,) = check_token_matches(setup, file)
-    assert "is not the controller's" in finding
+    assert "differs from the workstation's" in finding
     assert "other" not in finding
     empty = ServerSetup(HOST, UNIT, frozenset(), hashlib.sha256(b"").hexdigest())
     assert "is empty" in check_token_matches(empty, file)[0]
 
 
-def test_no_token_to_compare_with_is_undecided(tmp_path):
+def test_unreadable_workstation_token_is_inconclusive(tmp_path):
     setup = ServerSetup(HOST, UNIT, frozenset(), DIGEST)
     os.mkfifo(tmp_path / "pipe")
     for path in (None, tmp_path / "absent", tmp_path, tmp_path / "pipe", Path("/dev/zero")):
@@ -165,15 +168,15 @@ def progress(size):
     return NodeStatusView(HOST, EtcdClusterStatus(HOST, (member,)))
 
 
-def test_room_for_three_databases():
+def test_space_for_three_databases_is_required():
     free = {"rke-cp01": 300, "rke-cp02": 299}
-    seen = (progress(50), progress(100), NodeStatusView("rke-cp03", Unknown("x")))
-    (finding,) = check_space_for_databases(free, seen, wetopi())
+    views = (progress(50), progress(100), NodeStatusView("rke-cp03", Unknown("x")))
+    (finding,) = check_space_for_databases(free, views, wetopi())
     assert finding.startswith("rke-cp02: ")
-    with pytest.raises(InconclusiveError, match="no member of etcd"):
+    with pytest.raises(InconclusiveError, match="no etcd member"):
         check_space_for_databases(free, (NodeStatusView(HOST, Unknown("x")),), wetopi())
 
 
 def test_a_unit_file_whose_quotes_are_open_is_refused():
     with pytest.raises(InconclusiveError, match="a quote is not closed"):
-        judged(f'{UNIT}Environment="A=b\n')
+        check_setup(f'{UNIT}Environment="A=b\n')

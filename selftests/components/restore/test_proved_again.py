@@ -1,4 +1,4 @@
-"""No server is stopped on an old proof: it is made again, and the log says so."""
+"""Tests that a stale P1 result is verified again, and logged, before a server is stopped."""
 
 import time
 
@@ -19,116 +19,118 @@ LIMIT = 300.0
 TITLE = "prove quorum and API (P1) again"
 
 
-class Stage:
-    """A context in a world of answers, and its log."""
+class QuorumHarness:
+    """A drill context on a fake cluster, with the steps that it logged."""
 
     def __init__(self, world):
         self.world = world
-        self.memory = RestoreState()
+        self.state = RestoreState()
         self.steps = []
         assert world.cluster.limits.p1_max_age == LIMIT
         self.context = context_in(world, "F6-2", self._log)
 
-    def _log(self, what, /, **fields):
-        self.steps.append((what, fields["state"], fields["why"]))
+    def _log(self, title, /, **fields):
+        self.steps.append((title, fields["state"], fields["why"]))
         return True
 
-    def proved(self, seconds):
-        """P1 passed so long ago."""
-        self.memory.quorum_verified_at = None if seconds is None else time.monotonic() - seconds
+    def set_age(self, seconds):
+        """Pretend that P1 passed this many seconds ago, or never if it is None."""
+        self.state.quorum_verified_at = None if seconds is None else time.monotonic() - seconds
 
-    def look(self):
-        quorum.reverify_quorum_if_stale(self.context, self.memory)
+    def reverify(self):
+        quorum.reverify_quorum_if_stale(self.context, self.state)
 
     @property
-    def asked(self):
-        """The hosts whose member list was asked for, and the API."""
+    def queried(self):
+        """Return the hosts whose member list was queried, and `API` for each API request."""
         return [
-            "API" if isinstance(each, ApiGet) else each.host
-            for each in self.world.sent
-            if not isinstance(each, HostCommand) or "member list" in each.command
+            "API" if isinstance(request, ApiGet) else request.host
+            for request in self.world.sent
+            if not isinstance(request, HostCommand) or "member list" in request.command
         ]
 
 
 @pytest.fixture
-def stage():
-    return Stage(healthy())
+def harness():
+    return QuorumHarness(healthy())
 
 
-EVERYBODY = ["rke-cp01", "rke-cp02", "rke-cp03", "API"]
+ALL_TARGETS = ["rke-cp01", "rke-cp02", "rke-cp03", "API"]
 
 
-def test_p1_remembers_when_it_asked(stage):
+def test_p1_records_when_it_queried(harness):
     cluster = wetopi()
-    etcd, api = Etcd(cluster, stage.world), Api(cluster, stage.world)
+    etcd, api = Etcd(cluster, harness.world), Api(cluster, harness.world)
     etcd.membership()
     before = time.monotonic()
-    quorum.verify_quorum(etcd, api, stage.memory)
-    assert stage.memory.quorum_verified_at is not None
-    assert before <= stage.memory.quorum_verified_at <= time.monotonic()
-    assert sorted(stage.asked) == sorted([*EVERYBODY, *EVERYBODY[:3]])
+    quorum.verify_quorum(etcd, api, harness.state)
+    assert harness.state.quorum_verified_at is not None
+    assert before <= harness.state.quorum_verified_at <= time.monotonic()
+    assert sorted(harness.queried) == sorted([*ALL_TARGETS, *ALL_TARGETS[:3]])
 
 
-def test_a_red_p1_is_no_proof(stage):
-    stage.world.readyz(500, b"etcd failed")
+def test_failed_p1_records_no_time(harness):
+    harness.world.readyz(500, b"etcd failed")
     with pytest.raises(AssertionError, match="500"):
-        quorum.verify_quorum(Etcd(wetopi(), stage.world), Api(wetopi(), stage.world), stage.memory)
-    assert stage.memory.quorum_verified_at is None
+        quorum.verify_quorum(
+            Etcd(wetopi(), harness.world), Api(wetopi(), harness.world), harness.state
+        )
+    assert harness.state.quorum_verified_at is None
 
 
 @pytest.mark.parametrize("seconds", [0.0, LIMIT - 5])
-def test_a_young_proof_is_enough(stage, seconds):
-    stage.proved(seconds)
-    stage.look()
-    assert (stage.asked, stage.steps) == ([], [])
+def test_recent_result_is_not_verified_again(harness, seconds):
+    harness.set_age(seconds)
+    harness.reverify()
+    assert (harness.queried, harness.steps) == ([], [])
 
 
 @pytest.mark.parametrize(
-    ("seconds", "why"),
+    ("seconds", "reason"),
     [
         (LIMIT + 1, "proved 301 s ago, at most 300 s are allowed"),
         (None, "this run has not proved it"),
     ],
 )
-def test_an_old_proof_is_made_again(stage, seconds, why):
-    stage.proved(seconds)
+def test_stale_result_is_verified_again(harness, seconds, reason):
+    harness.set_age(seconds)
     before = time.monotonic()
-    stage.look()
-    assert sorted(stage.asked) == sorted(EVERYBODY)
-    assert stage.steps == [(TITLE, "done", why)]
-    assert stage.memory.quorum_verified_at is not None
-    assert stage.memory.quorum_verified_at >= before
-    stage.look()
-    assert len(stage.steps) == 1
+    harness.reverify()
+    assert sorted(harness.queried) == sorted(ALL_TARGETS)
+    assert harness.steps == [(TITLE, "done", reason)]
+    assert harness.state.quorum_verified_at is not None
+    assert harness.state.quorum_verified_at >= before
+    harness.reverify()
+    assert len(harness.steps) == 1
 
 
-def test_what_does_not_hold_any_more_is_said(stage):
-    stage.proved(LIMIT + 1)
-    old = stage.memory.quorum_verified_at
-    stage.world.readyz(500, b"etcd failed")
+def test_failed_reverification_is_logged(harness):
+    harness.set_age(LIMIT + 1)
+    old = harness.state.quorum_verified_at
+    harness.world.readyz(500, b"etcd failed")
     with pytest.raises(AssertionError, match="500"):
-        stage.look()
-    ((title, state, why),) = stage.steps
+        harness.reverify()
+    ((title, state, reason),) = harness.steps
     assert (title, state) == (TITLE, "failed")
-    assert "301 s ago" in why
-    assert "500" in why
-    assert stage.memory.quorum_verified_at == old
+    assert "301 s ago" in reason
+    assert "500" in reason
+    assert harness.state.quorum_verified_at == old
 
 
-def test_what_nobody_answers_is_asked_once_more_and_then_not_known(stage):
-    stage.proved(LIMIT + 1)
-    stage.world.mute("10.72.0.20: no answer within 5 s")
+def test_unreachable_api_is_retried_once_and_then_inconclusive(harness):
+    harness.set_age(LIMIT + 1)
+    harness.world.mute("10.72.0.20: no answer within 5 s")
     with pytest.raises(InconclusiveError, match="no answer within 5 s"):
-        stage.look()
-    assert stage.asked.count("API") == 2
-    assert [step[:2] for step in stage.steps] == [(TITLE, "failed")]
+        harness.reverify()
+    assert harness.queried.count("API") == 2
+    assert [step[:2] for step in harness.steps] == [(TITLE, "failed")]
 
 
-def test_a_plan_has_it_as_what_may_be_and_counts_on_nothing_of_it():
+def test_plan_lists_reverification_as_conditional_and_caches_nothing():
     client = PlanningClient(wetopi())
     context = DryRunContext(wetopi(), client, "F6-2")
     quorum.reverify_quorum_if_stale(context, RestoreState(quorum_verified_at=time.monotonic()))
     entries = [entry for entry in client.pop_entries() if isinstance(entry, PlannedRequests)]
-    why = "the proof of quorum and API (P1) is older than 300 s"
-    assert {each.only_if for each in entries} == {why}
+    reason = "the proof of quorum and API (P1) is older than 300 s"
+    assert {request.only_if for request in entries} == {reason}
     assert client.cached_requests == frozenset()

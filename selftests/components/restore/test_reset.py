@@ -1,4 +1,4 @@
-"""A reset's ending: told by rc and sentence together, and by nothing else."""
+"""Tests that a reset succeeds only if it exits 0 and logs its success message."""
 
 import json
 
@@ -28,11 +28,11 @@ UNIT = f"rke2-reset-{RUN}.service"
 SHOW = f"systemctl show -p Id,LoadState,ActiveState,SubState,Result,ExecMainStatus {UNIT}"
 TAIL = f"sudo -n tail -c 2000000 /var/lib/rancher/rke2-acceptance/reset-{RUN}.err"
 HOST = "rke-cp01"
-SENTENCE = (
+SUCCESS_MESSAGE = (
     "Managed etcd cluster membership has been reset, restart without --cluster-reset flag now. "
     "Backup and delete ${datadir}/server/db on each peer etcd server and rejoin the nodes"
 )
-OLDER = SENTENCE.replace("Managed etcd cluster membership has been reset", "Etcd is running")
+OLDER = SUCCESS_MESSAGE.replace("Managed etcd cluster membership has been reset", "Etcd is running")
 NOISE = "\n".join(
     f'time="2026-11-30T13:22:40Z" level=error msg="Failed to test etcd connection {n}"'
     for n in range(10)
@@ -43,8 +43,8 @@ def line(message, level="error"):
     return f'time="2026-11-30T13:22:42Z" level={level} msg={json.dumps(message)}\n'
 
 
-GOOD = line(f'Shutdown request received: "{SENTENCE}"')
-ENDED = {
+GOOD = line(f'Shutdown request received: "{SUCCESS_MESSAGE}"')
+UNIT_STATES = {
     0: ("loaded", "active", "exited", "success"),
     "running": ("loaded", "activating", "start", "success"),
     "waiting": ("loaded", "inactive", "dead", "success"),
@@ -52,38 +52,38 @@ ENDED = {
 }
 
 
-def seen(rc, output, result="exit-code"):
-    load, active, sub, said = ENDED.get(rc, ("loaded", "failed", "failed", result))
+def query_reset(rc, output, result="exit-code"):
+    load, active, sub, unit_result = UNIT_STATES.get(rc, ("loaded", "failed", "failed", result))
     status = str(rc) if isinstance(rc, int) else "0"
     world = drilled()
-    text = shown(UNIT, load, active, sub, Result=said, ExecMainStatus=status)
+    text = shown(UNIT, load, active, sub, Result=unit_result, ExecMainStatus=status)
     world.say(HOST, SHOW, Reply(text))
     world.say(HOST, TAIL, output)
     return ClusterResets(world.cluster, world).reset_run(node(HOST), RUN)
 
 
-def ending(rc, text, result="exit-code"):
-    return evaluate_reset(seen(rc, Reply(text), result))
+def evaluate(rc, text, result="exit-code"):
+    return evaluate_reset(query_reset(rc, Reply(text), result))
 
 
 @pytest.mark.parametrize(
     "text",
     [
         GOOD,
-        line(f'Shutdown request received: "{SENTENCE}"', "info"),
-        line(SENTENCE, "info"),
-        line(SENTENCE, "fatal"),
-        line(f"{SENTENCE}.", "info"),
+        line(f'Shutdown request received: "{SUCCESS_MESSAGE}"', "info"),
+        line(SUCCESS_MESSAGE, "info"),
+        line(SUCCESS_MESSAGE, "fatal"),
+        line(f"{SUCCESS_MESSAGE}.", "info"),
         line(OLDER, "info"),
-        f'\x1b[31mERRO\x1b[0m[0042] Shutdown request received: "{SENTENCE}"  \r\n',
-        f"\x1b[36mINFO\x1b[0m[0042] {SENTENCE}  \r\n",
+        f'\x1b[31mERRO\x1b[0m[0042] Shutdown request received: "{SUCCESS_MESSAGE}"  \r\n',
+        f"\x1b[36mINFO\x1b[0m[0042] {SUCCESS_MESSAGE}  \r\n",
         f"{NOISE}\n{GOOD}",
         f"{GOOD}{line('Stopping etcd server...', 'info')}",
         f"half of a line that was cut off\n{GOOD}",
     ],
 )
-def test_rc_0_and_the_sentence_is_success(text):
-    assert ending(0, text).state is ResetState.SUCCEEDED
+def test_exit_0_with_the_success_message_succeeds(text):
+    assert evaluate(0, text).state is ResetState.SUCCEEDED
 
 
 @pytest.mark.parametrize(
@@ -92,47 +92,47 @@ def test_rc_0_and_the_sentence_is_success(text):
         "",
         NOISE,
         line("Running kube-apiserver --advertise-address=10.72.0.21", "info"),
-        line(f"it would print: {SENTENCE}", "info"),
-        line(f'it would print: level=error msg="{SENTENCE}"', "info"),
-        line(SENTENCE.replace("has been reset", "was previously reset")),
-        line(SENTENCE[:60]),
-        SENTENCE,
+        line(f"it would print: {SUCCESS_MESSAGE}", "info"),
+        line(f'it would print: level=error msg="{SUCCESS_MESSAGE}"', "info"),
+        line(SUCCESS_MESSAGE.replace("has been reset", "was previously reset")),
+        line(SUCCESS_MESSAGE[:60]),
+        SUCCESS_MESSAGE,
         line('Shutdown request received: "context canceled"'),
         line("k3s is up and running", "info"),
     ],
 )
-def test_rc_0_without_the_sentence_is_a_failure(text):
-    verdict = ending(0, text)
+def test_exit_0_without_the_success_message_fails(text):
+    verdict = evaluate(0, text)
     assert verdict.state is ResetState.FAILED
-    assert "ended with status 0 without its final sentence" in verdict.reason
+    assert "exited with status 0 without its success message" in verdict.reason
     assert "start nothing" in verdict.reason
 
 
-def test_a_server_that_just_started_is_told():
-    verdict = ending(0, line("Running kube-apiserver --x", "info"))
+def test_ordinary_server_start_is_reported():
+    verdict = evaluate(0, line("Running kube-apiserver --x", "info"))
     assert "it started as an ordinary server" in verdict.reason
 
 
 @pytest.mark.parametrize("rc", [1, 2, 137])
-def test_the_sentence_with_another_rc_is_a_failure(rc):
-    verdict = ending(rc, GOOD)
+def test_success_message_with_nonzero_exit_fails(rc):
+    verdict = evaluate(rc, GOOD)
     assert verdict.state is ResetState.FAILED
-    assert f"status {rc} although it printed its final sentence" in verdict.reason
+    assert f"status {rc} although it printed its success message" in verdict.reason
 
 
 @pytest.mark.parametrize("rc", ["running", "waiting"])
 @pytest.mark.parametrize("text", ["", NOISE, GOOD])
-def test_what_runs_has_not_ended_whatever_it_printed(rc, text):
-    assert ending(rc, text).state is ResetState.RUNNING
+def test_running_unit_is_running_whatever_it_printed(rc, text):
+    assert evaluate(rc, text).state is ResetState.RUNNING
 
 
 def test_a_running_reset_shows_its_last_line():
-    assert "Failed to test etcd connection 9" in ending("running", NOISE).reason
+    assert "Failed to test etcd connection 9" in evaluate("running", NOISE).reason
 
 
-def test_a_reset_that_is_not_there_is_undecided():
+def test_missing_unit_is_inconclusive():
     with pytest.raises(InconclusiveError, match="never began, or the node was rebooted"):
-        ending("absent", GOOD)
+        evaluate("absent", GOOD)
 
 
 ASIDE_LINE = line("Pre-restore etcd database moved to /var/lib/rancher/rke2/x/etcd-old-1", "info")
@@ -145,13 +145,21 @@ PREFIX = "Error: starting kubernetes: failed to start cluster: start managed dat
         (f"{PREFIX}etcd: snapshot path does not exist: /x", "not at that path", DB_UNTOUCHED),
         (
             f"{PREFIX}etcd: snapshot path must be a file, not a directory: /x",
-            "folder",
+            "is a directory",
             DB_UNTOUCHED,
         ),
         (f"{PREFIX}open /a/a/x.zip: no such file or directory", "compressed", DB_UNTOUCHED),
-        (f"{PREFIX}expected sha256 [211 88], got [27 112]", "is damaged", DB_MOVED_ASIDE),
-        (f"{PREFIX}snapshot missing hash but --skip-hash-check=false", "was cut", DB_MOVED_ASIDE),
-        (f"{PREFIX}seek /x/zero: invalid argument", "is empty or no snapshot", DB_MOVED_ASIDE),
+        (f"{PREFIX}expected sha256 [211 88], got [27 112]", "is corrupt", DB_MOVED_ASIDE),
+        (
+            f"{PREFIX}snapshot missing hash but --skip-hash-check=false",
+            "is truncated",
+            DB_MOVED_ASIDE,
+        ),
+        (
+            f"{PREFIX}seek /x/zero: invalid argument",
+            "is empty or is not a snapshot",
+            DB_MOVED_ASIDE,
+        ),
         (f'{PREFIX}data-dir "/x/db/etcd" not empty', "target is not empty", DB_STATE_UNKNOWN),
         (
             f"{PREFIX}rename /x/db/etcd /x/old: no such file or directory",
@@ -182,56 +190,60 @@ PREFIX = "Error: starting kubernetes: failed to start cluster: start managed dat
         ),
         (
             "Error: listen tcp 127.0.0.1:6444: bind: address already in use",
-            "still runs",
+            "still running",
             DB_STATE_UNKNOWN,
         ),
-        ("Error: static pod cleanup timed out", "static pods did not go away", DB_STATE_UNKNOWN),
+        ("Error: static pod cleanup timed out", "static pods timed out", DB_STATE_UNKNOWN),
         (
             "Error: /x/token does not exist, please pass --token to complete the restoration",
             "no token",
             DB_UNTOUCHED,
         ),
-        ("Error: can not mkdir /x/server: mkdir /x: permission denied", "folder", DB_UNTOUCHED),
+        (
+            "Error: can not mkdir /x/server: mkdir /x: permission denied",
+            "a directory cannot be created",
+            DB_UNTOUCHED,
+        ),
         ("Error: something nobody has seen", "Error: something nobody has seen", DB_STATE_UNKNOWN),
     ],
 )
 def test_a_known_failure_is_named(text, name, database):
-    verdict = ending(1, f"{NOISE}\n{line(text, 'fatal')}")
+    verdict = evaluate(1, f"{NOISE}\n{line(text, 'fatal')}")
     assert verdict.state is ResetState.FAILED
     assert name in verdict.reason
     assert database in verdict.reason
 
 
-def test_a_database_that_was_moved_is_told_whatever_failed():
-    verdict = ending(1, ASIDE_LINE + line("Error: static pod cleanup timed out", "fatal"))
+def test_moved_database_is_reported_whatever_failed():
+    verdict = evaluate(1, ASIDE_LINE + line("Error: static pod cleanup timed out", "fatal"))
     assert DB_MOVED_ASIDE in verdict.reason
 
 
-def test_a_wrong_token_is_told_by_the_shutdown_not_by_the_last_line():
+def test_wrong_token_is_recognized_from_the_shutdown_line():
     text = line(
         'Shutdown request received: "failed to save bootstrap data: bootstrap data already found '
         'and encrypted with different token"'
     )
-    verdict = ending(1, ASIDE_LINE + text + line("context canceled", "fatal"))
-    assert "the token is not the snapshot's" in verdict.reason
+    verdict = evaluate(1, ASIDE_LINE + text + line("context canceled", "fatal"))
+    assert "the token does not match the snapshot" in verdict.reason
     assert DB_RESTORED_WITH_FLAG in verdict.reason
 
 
 @pytest.mark.parametrize(
-    ("text", "says"),
+    ("text", "expected_text"),
     [
         ("panic: tocommit(640) is out of range\ngoroutine 1 [running]:\n", "panic: tocommit"),
         ("mv: cannot move '/x/spare': No space left on device\n", "mark could not be"),
-        ("/bin/sh: 1: exec: /usr/local/bin/rke2: not found\n", "there is no rke2"),
-        ("", "it said nothing of a failure"),
+        ("/bin/sh: 1: exec: /usr/local/bin/rke2: not found\n", "the rke2 command was not found"),
+        ("", "it logged no error"),
     ],
 )
-def test_other_ends(text, says):
-    assert says in ending(127, text).reason
+def test_other_failures_are_described(text, expected_text):
+    assert expected_text in evaluate(127, text).reason
 
 
 def test_a_reset_that_was_ended_by_a_signal():
-    assert "was ended by oom-kill (status 9)" in ending(9, NOISE, "oom-kill").reason
+    assert "was terminated by oom-kill (status 9)" in evaluate(9, NOISE, "oom-kill").reason
 
 
 CAPTURED = [run for _, run in k3s.runs("reset", r"^server .*cluster-reset") if run.stdout == ""]
@@ -239,21 +251,21 @@ CAPTURED = [run for _, run in k3s.runs("reset", r"^server .*cluster-reset") if r
 
 @pytest.mark.parametrize("run", CAPTURED, ids=range(len(CAPTURED)))
 def test_the_captured_resets(run):
-    verdict = ending(run.rc, run.stderr)
+    verdict = evaluate(run.rc, run.stderr)
     assert verdict.state is (ResetState.SUCCEEDED if run.rc == 0 else ResetState.FAILED)
     if run.rc:
         assert verdict.reason.observed != f"the reset failed; {DB_STATE_UNKNOWN}"
 
 
-def test_both_endings_were_captured():
+def test_captures_include_success_and_failure():
     assert {run.rc for run in CAPTURED} == {0, 1}
     assert len(CAPTURED) >= 15
 
 
-def test_no_output_yet_is_no_trouble():
+def test_missing_output_file_counts_as_empty():
     path = TAIL.rpartition(" ")[2]
     absent = f"tail: cannot open '{path}' for reading: No such file or directory\n"
-    run = seen("running", Reply(stderr=absent, rc=1))
+    run = query_reset("running", Reply(stderr=absent, rc=1))
     assert run.lines == ()
     assert evaluate_reset(run).state is ResetState.RUNNING
 
@@ -266,23 +278,23 @@ def test_no_output_yet_is_no_trouble():
         Reply(GOOD, cut=5),
     ],
 )
-def test_an_output_that_cannot_be_read_is_undecided(output):
+def test_unreadable_output_is_inconclusive(output):
     with pytest.raises(InconclusiveError, match="rke-cp01"):
-        seen(0, output)
+        query_reset(0, output)
 
 
-def test_bytes_that_are_no_text_do_not_hide_the_sentence():
-    run = seen(0, Reply(raw=b"\xff\xfe\n" + GOOD.encode()))
+def test_invalid_utf8_does_not_hide_the_success_message():
+    run = query_reset(0, Reply(raw=b"\xff\xfe\n" + GOOD.encode()))
     assert evaluate_reset(run).state is ResetState.SUCCEEDED
 
 
 @given(st.lists(st.text(max_size=60), max_size=6))
-def test_any_output_has_an_ending(lines):
-    verdict = ending(1, "\n".join(lines))
+def test_any_output_gets_a_printable_verdict(lines):
+    verdict = evaluate(1, "\n".join(lines))
     assert verdict.state is ResetState.FAILED
     assert verdict.reason.isprintable()
 
 
 @given(st.text(max_size=100))
-def test_nothing_else_is_the_sentence(text):
+def test_arbitrary_text_is_not_the_success_message(text):
     assert not is_reset_success_line(parse_log_line(text))

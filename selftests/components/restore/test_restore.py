@@ -1,4 +1,4 @@
-"""What proves a restore: markers, identity, members, units, and what really runs."""
+"""Tests of the checks that verify a restore: markers, identity, members, units and pods."""
 
 import json
 from datetime import UTC, datetime
@@ -52,7 +52,7 @@ def marker(uid="u1", name=NAME):
     return Marker(name, uid, datetime(2026, 11, 30, 13, 15, 9, tzinfo=UTC), RUN)
 
 
-def seen(reply):
+def query_marker(reply):
     world = drilled()
     world.say(HOST, GET, reply)
     return Markers(world.cluster, world).marker(node(), RUN, 1)
@@ -64,14 +64,14 @@ def test_a_marker_is_made_read_and_removed_by_name():
     assert request.command == CREATE
     world.say(HOST, CREATE, Reply(config_map()))
     assert markers.parse_created_marker(world.send([request]), request) == marker()
-    assert seen(Reply(config_map())) == marker()
+    assert query_marker(Reply(config_map())) == marker()
     assert markers.build_delete_marker_command(world.cluster, node(), RUN, 1).command == DELETE
 
 
 def test_a_marker_that_the_api_does_not_have():
-    assert seen(Reply(stderr=ABSENT, rc=1)) is None
-    remark = "sudo: unable to resolve host rke-cp02: Name or service not known\n"
-    assert seen(Reply(stderr=remark + ABSENT, rc=1)) is None
+    assert query_marker(Reply(stderr=ABSENT, rc=1)) is None
+    warning = "sudo: unable to resolve host rke-cp02: Name or service not known\n"
+    assert query_marker(Reply(stderr=warning + ABSENT, rc=1)) is None
 
 
 @pytest.mark.parametrize(
@@ -90,30 +90,30 @@ def test_a_marker_that_the_api_does_not_have():
 )
 def test_an_error_is_not_a_missing_marker(reply):
     with pytest.raises(InconclusiveError, match="rke-cp02"):
-        seen(reply)
+        query_marker(reply)
 
 
 @pytest.mark.parametrize("run", ["", "a b", "a;b", "ä"])
-def test_a_run_id_that_is_none_is_never_sent(run):
+def test_invalid_run_id_is_rejected(run):
     with pytest.raises(ValueError, match="not a run id"):
         markers.build_create_marker_command(wetopi(), node(), run, 1)
 
 
-def test_a_restore_brings_back_marker_1_and_takes_marker_2():
+def test_restore_keeps_marker_1_and_removes_marker_2():
     assert check_markers_restored(marker(), marker(), None) == ()
 
 
 @pytest.mark.parametrize(
-    ("first", "second", "says"),
+    ("first", "second", "expected_text"),
     [
         (None, None, "may have started empty"),
         (marker("other"), None, "has UID `other`, not `u1`"),
-        (marker(), marker("u2", "marker-2"), "marker-2 from after the snapshot is still there"),
+        (marker(), marker("u2", "marker-2"), "marker-2 from after the snapshot still exists"),
     ],
 )
-def test_what_is_no_restore(first, second, says):
+def test_wrong_markers_fail(first, second, expected_text):
     (finding,) = check_markers_restored(marker(), first, second)
-    assert says in finding
+    assert expected_text in finding
     assert "STOP" in finding
 
 
@@ -129,7 +129,7 @@ def test_both_markers_are_needed_before():
     ("before", "after", "same"),
     [("a:1", "a:1", True), ("a:1", "a:2", False), ("a:1", None, False), (None, None, False)],
 )
-def test_identity(before, after, same):
+def test_cluster_identity_must_be_unchanged(before, after, same):
     assert (check_same_cluster_identity(before, after) == ()) is same
 
 
@@ -146,7 +146,7 @@ def member(host, suffix="1" * 8, **changes):
 
 def membership(*members, clusters=(9, 9, 9)):
     health = tuple(
-        EndpointHealth(url, healthy=True) for each in members for url in each.client_urls
+        EndpointHealth(url, healthy=True) for entry in members for url in entry.client_urls
     )
     views = tuple(
         NodeEtcdView(name, MemberList(cluster, members), health)
@@ -160,7 +160,7 @@ def test_the_restored_node_is_alone_under_a_new_name():
 
 
 @pytest.mark.parametrize(
-    ("members", "says"),
+    ("members", "expected_text"),
     [
         ((member("rke-cp01"), member("rke-cp02")), "etcd has 2 members"),
         ((member("rke-cp01", "0" * 8),), "still has its old name"),
@@ -169,12 +169,12 @@ def test_the_restored_node_is_alone_under_a_new_name():
         ((member("rke-cp01", learner=True),), "has not started as a voter"),
     ],
 )
-def test_what_is_not_alone(members, says):
+def test_unexpected_members_after_the_reset_fail(members, expected_text):
     (finding,) = check_single_new_member(membership(*members), node("rke-cp01"), OLD)
-    assert says in finding
+    assert expected_text in finding
 
 
-def test_an_unknown_member_list_is_undecided():
+def test_unknown_member_list_is_inconclusive():
     view = NodeEtcdView("rke-cp01", Unknown("rke-cp01: no answer"), Unknown("x"))
     with pytest.raises(InconclusiveError, match="rke-cp01: no answer"):
         check_single_new_member(
@@ -197,14 +197,16 @@ def test_three_new_voters_in_one_cluster():
 
 
 def test_two_clusters_that_both_look_healthy():
-    found = check_members_rejoined(membership(*map(member, CPS), clusters=(9, 8, 8)), OLD, wetopi())
-    assert any("there are 2 etcd clusters" in finding for finding in found)
+    findings = check_members_rejoined(
+        membership(*map(member, CPS), clusters=(9, 8, 8)), OLD, wetopi()
+    )
+    assert any("there are 2 etcd clusters" in finding for finding in findings)
 
 
 def test_peers_that_never_left_the_old_cluster():
     members = (member("rke-cp01"), member("rke-cp02", "0" * 8), member("rke-cp03"))
-    found = check_members_rejoined(membership(*members), OLD, wetopi())
-    assert any("kept their names" in finding and "rke-cp02" in finding for finding in found)
+    findings = check_members_rejoined(membership(*members), OLD, wetopi())
+    assert any("kept their names" in finding and "rke-cp02" in finding for finding in findings)
 
 
 def services(**server):
@@ -260,7 +262,7 @@ SANDBOXES = [
 ]
 
 
-def compared(pods, sandboxes):
+def compare_with_runtime(pods, sandboxes):
     world = drilled()
     world.say("rke-cp01", GET_PODS, Reply(items(pods)))
     world.say(HOST, CRICTL, Reply(json.dumps({"items": sandboxes})))
@@ -269,36 +271,40 @@ def compared(pods, sandboxes):
 
 
 def test_api_and_runtime_agree_by_uid():
-    assert compared(PODS, SANDBOXES) == ()
+    assert compare_with_runtime(PODS, SANDBOXES) == ()
 
 
 @pytest.mark.parametrize(
-    ("pods", "sandboxes", "says"),
+    ("pods", "sandboxes", "expected_text"),
     [
-        (PODS, [*SANDBOXES, sandbox("ghost", "g")], "does not know there (`kube-system/ghost (g)`"),
+        (
+            PODS,
+            [*SANDBOXES, sandbox("ghost", "g")],
+            "does not list on that node (`kube-system/ghost (g)`",
+        ),
         (PODS, [*SANDBOXES, sandbox("proxy", "old-uid")], "kube-system/proxy (old-uid)"),
         (PODS, [*SANDBOXES, sandbox("e", "uid-kube-system-elsewhere")], "kube-system/e"),
-        (PODS, SANDBOXES[:1], "runs what it does not (`kube-system/proxy (uid-kube-system-proxy)`"),
+        (PODS, SANDBOXES[:1], "are not running there (`kube-system/proxy (uid-kube-system-proxy)`"),
         ([*PODS, mirror("kube-scheduler", "hash2")], SANDBOXES, "kube-system/kube-scheduler"),
         (
             PODS,
             [SANDBOXES[0], sandbox("proxy", "uid-kube-system-proxy", "SANDBOX_NOTREADY")],
-            "runs what it does not",
+            "are not running there",
         ),
     ],
 )
-def test_where_they_differ(pods, sandboxes, says):
-    (finding,) = compared(pods, sandboxes)
-    assert says in finding
+def test_differences_between_api_and_runtime_fail(pods, sandboxes, expected_text):
+    (finding,) = compare_with_runtime(pods, sandboxes)
+    assert expected_text in finding
 
 
-def test_a_runtime_that_runs_nothing_is_not_complete():
-    with pytest.raises(InconclusiveError, match="lists no pod that runs"):
-        compared(PODS, [])
+def test_empty_runtime_is_inconclusive():
+    with pytest.raises(InconclusiveError, match="lists no running pod"):
+        compare_with_runtime(PODS, [])
 
 
 @pytest.mark.parametrize("text", ["{}", '{"items": 7}', '{"items": [{}]}', "[]", ""])
-def test_what_is_no_list_of_sandboxes_is_undecided(text):
+def test_malformed_sandbox_list_is_inconclusive(text):
     world = drilled()
     world.say(HOST, CRICTL, Reply(text))
     with pytest.raises(InconclusiveError):

@@ -1,4 +1,4 @@
-"""The protocol of `seal.sh` has no trace to a second cluster, and needs each of its rules."""
+"""Tests that the protocol of `seal.sh` cannot split the cluster and needs all its rules."""
 
 from dataclasses import fields, replace
 
@@ -6,14 +6,14 @@ import pytest
 
 from selftests.components.restore.seal_model import Rules, search
 
-ALL = Rules(**{each.name: True for each in fields(Rules)})
+ALL = Rules(**{field.name: True for field in fields(Rules)})
 
 
 @pytest.mark.parametrize("faults", [2, pytest.param(5, marks=pytest.mark.thorough)])
 def test_no_second_cluster_and_no_silent_stop(faults):
-    states, _, found = search(ALL, faults)
+    states, _, violations = search(ALL, faults)
     assert states > 5_000
-    assert [kind for kind in found if not kind.startswith("C: no quorum until")] == []
+    assert [kind for kind in violations if not kind.startswith("C: no quorum until")] == []
 
 
 def test_timers_and_masks_alone_make_two_clusters():
@@ -21,6 +21,6 @@ def test_timers_and_masks_alone_make_two_clusters():
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("rule", [each.name for each in fields(Rules)])
+@pytest.mark.parametrize("rule", [field.name for field in fields(Rules)])
 def test_no_rule_can_be_left_out(rule):
     assert any(search(replace(ALL, **{rule: False}), faults)[2] for faults in (1, 2, 3))

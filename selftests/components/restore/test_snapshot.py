@@ -1,4 +1,4 @@
-"""P2 and P3: what is a saved, sound, private and distant snapshot, and what is not."""
+"""Tests that a snapshot is saved, intact, private and copied off its node (P2 and P3)."""
 
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -41,53 +41,61 @@ SNAPSHOT = SnapshotName(NAME, BASE, NODE, 1796044509, compressed=False)
 HASH = "a" * 64
 
 
-def only_if_it_says(found, says):
-    assert bool(found) is bool(says)
-    assert says in "".join(found)
+def assert_findings(findings, expected_text):
+    """Assert that the findings contain the text, or that there are none if it is empty."""
+    assert bool(findings) is bool(expected_text)
+    assert expected_text in "".join(findings)
 
 
-@pytest.mark.parametrize("folder", ["~/rke2-snapshots", "/srv/backup/rke2", "~/a.b/c-d_e"])
-def test_the_inventory_says_where_the_copy_is_kept(folder):
+@pytest.mark.parametrize("directory", ["~/rke2-snapshots", "/srv/backup/rke2", "~/a.b/c-d_e"])
+def test_the_inventory_says_where_the_copy_is_kept(directory):
     assert get_bastion_snapshot_dir(wetopi()) == "~/rke2-snapshots"
-    assert get_bastion_snapshot_dir(replace(wetopi(), operations={"snapshots": folder})) == folder
+    assert (
+        get_bastion_snapshot_dir(replace(wetopi(), operations={"snapshots": directory}))
+        == directory
+    )
     assert get_bastion_snapshot_dir(replace(wetopi(), operations={})) == "~/rke2-snapshots"
 
 
-@pytest.mark.parametrize("folder", ["", "snapshots", "~", "/", "/a b", "~/x;rm -rf ~", "/a/$HOME"])
-def test_a_folder_that_is_no_plain_path_is_undecided(folder):
+@pytest.mark.parametrize(
+    "directory", ["", "snapshots", "~", "/", "/a b", "~/x;rm -rf ~", "/a/$HOME"]
+)
+def test_unsafe_snapshot_directory_is_inconclusive(directory):
     with pytest.raises(InconclusiveError, match=r"operations\.snapshots is "):
-        get_bastion_snapshot_dir(replace(wetopi(), operations={"snapshots": folder}))
+        get_bastion_snapshot_dir(replace(wetopi(), operations={"snapshots": directory}))
 
 
 @pytest.mark.parametrize(
-    ("rc", "names", "said", "says"),
+    ("rc", "names", "error_message", "expected_text"),
     [
         (0, (NAME,), "", ""),
         (0, (), "", "it saved nothing"),
-        (0, (NAME, NAME), "", "must be one"),
-        (0, ("on-demand-rke-cp01-1",), "", "must be one"),
+        (0, (NAME, NAME), "", "expected one"),
+        (0, ("on-demand-rke-cp01-1",), "", "expected one"),
         (0, (f"{NAME}.zip",), "", "is compressed"),
         (1, (), "Error: see server log for details: etcd-snapshot error ID 1", "error ID 1"),
-        (1, (), "Error: failed to get CA certs: connection refused", "rc 1"),
-        (3, (), "No help topic for 'save'", "rc 3"),
-        (1, (NAME,), "", "rc 1"),
+        (1, (), "Error: failed to get CA certs: connection refused", "exited with status 1"),
+        (3, (), "No help topic for 'save'", "exited with status 3"),
+        (1, (NAME,), "", "exited with status 1"),
     ],
 )
-def test_a_save(rc, names, said, says):
-    only_if_it_says(check_snapshot_saved(SaveResult(NODE, BASE, rc, names, said)), says)
+def test_check_snapshot_saved(rc, names, error_message, expected_text):
+    assert_findings(
+        check_snapshot_saved(SaveResult(NODE, BASE, rc, names, error_message)), expected_text
+    )
 
 
 @pytest.mark.parametrize(
-    "said",
+    "error_message",
     [
         "Error: Post: context deadline exceeded (Client.Timeout exceeded while awaiting headers)",
         "Error: open /var/lib/rancher/rke2/server/token: permission denied",
         "Error: see server log for details: not authorized",
     ],
 )
-def test_a_save_of_which_nobody_knows(said):
+def test_denied_or_timed_out_save_is_inconclusive(error_message):
     with pytest.raises(InconclusiveError, match="is not known"):
-        check_snapshot_saved(SaveResult(NODE, BASE, 1, (), said))
+        check_snapshot_saved(SaveResult(NODE, BASE, 1, (), error_message))
 
 
 def row(**changes):
@@ -96,7 +104,7 @@ def row(**changes):
 
 
 @pytest.mark.parametrize(
-    ("rows", "says"),
+    ("rows", "expected_text"),
     [
         ([row()], ""),
         ([row(), row(location="s3://bucket/x")], ""),
@@ -108,57 +116,57 @@ def row(**changes):
         ([row(size=0)], "has 0 bytes"),
         ([row(ready=False, error="no space left")], "`no space left`"),
         ([row(node="rke-cp02")], "listed for node `rke-cp02`"),
-        ([row(location=f"file:///tmp/{NAME}")], "must be a plain path below"),
-        ([row(location=f"file:///var/lib/rancher/rke2/../{NAME}")], "must be a plain path"),
-        ([row(location="file://relative")], "must be a plain path"),
+        ([row(location=f"file:///tmp/{NAME}")], "expected a normalized path under"),
+        ([row(location=f"file:///var/lib/rancher/rke2/../{NAME}")], "expected a normalized path"),
+        ([row(location="file://relative")], "expected a normalized path"),
     ],
 )
-def test_a_list(rows, says):
-    only_if_it_says(check_snapshot_listed(rows, SNAPSHOT), says)
+def test_check_snapshot_listed(rows, expected_text):
+    assert_findings(check_snapshot_listed(rows, SNAPSHOT), expected_text)
 
 
-@pytest.mark.parametrize(("seconds", "good"), [(0, True), (5, True), (-1, False)])
-def test_the_snapshot_holds_the_marker_only_if_it_is_not_older(seconds, good):
+@pytest.mark.parametrize(("seconds", "passes"), [(0, True), (5, True), (-1, False)])
+def test_snapshot_must_not_be_older_than_the_marker(seconds, passes):
     created = datetime.fromtimestamp(SNAPSHOT.timestamp - seconds, UTC)
-    assert (check_taken_after_marker(SNAPSHOT, Marker("m", "u", created, "r")) == ()) is good
+    assert (check_taken_after_marker(SNAPSHOT, Marker("m", "u", created, "r")) == ()) is passes
 
 
 def file(host=NODE, path=PATH, **changes):
-    whole = SnapshotFile(host, path, "regular file", 651296, 1, "b" * 64, HASH, HASH)
-    return replace(whole, **changes)
+    intact = SnapshotFile(host, path, "regular file", 651296, 1, "b" * 64, HASH, HASH)
+    return replace(intact, **changes)
 
 
 @pytest.mark.parametrize(
-    ("seen", "says"),
+    ("snapshot_file", "expected_text"),
     [
         (file(), ""),
-        (None, "is not there"),
+        (None, "does not exist"),
         (file(kind="regular empty file", size=0, trailer=""), "is a `regular empty file`"),
         (file(kind="symbolic link"), "is a `symbolic link`"),
         (file(kind="directory"), "is a `directory`"),
-        (file(size=651264), "not whole pages of 512 and 32 more"),
-        (file(size=31), "not whole pages"),
-        (file(trailer="c" * 64), "it is damaged"),
-        (file(trailer="", body_sha256=""), "it is damaged"),
+        (file(size=651264), "not a multiple of 512 plus 32"),
+        (file(size=31), "not a multiple of"),
+        (file(trailer="c" * 64), "is corrupt"),
+        (file(trailer="", body_sha256=""), "is corrupt"),
         (file(path=f"{PATH}.zip"), "is compressed"),
     ],
 )
-def test_a_sound_file(seen, says):
-    only_if_it_says(check_snapshot_intact(seen, NODE, PATH), says)
+def test_check_snapshot_intact(snapshot_file, expected_text):
+    assert_findings(check_snapshot_intact(snapshot_file, NODE, PATH), expected_text)
 
 
 @pytest.mark.parametrize(
-    ("copy", "good"),
+    ("copy", "passes"),
     [
         (file("ops01"), True),
         (file("ops01", sha256="d" * 64), False),
         (file("ops01", size=544), False),
     ],
 )
-def test_both_digests_are_equal(copy, good):
-    found = check_copy_matches(file(), copy)
-    assert (found == ()) is good
-    assert good or "rke-cp01" in found[0]
+def test_both_digests_are_equal(copy, passes):
+    findings = check_copy_matches(file(), copy)
+    assert (findings == ()) is passes
+    assert passes or "rke-cp01" in findings[0]
 
 
 def test_two_files_without_a_digest_are_not_equal():
@@ -169,42 +177,43 @@ def facts(mode, kind, user="ubuntu"):
     return FileStat(mode, user, user, kind)
 
 
-FOLDER, COPY = facts(0o700, "directory"), facts(0o600, "regular file")
+DIRECTORY, COPY = facts(0o700, "directory"), facts(0o600, "regular file")
 
 
 @pytest.mark.parametrize(
-    ("folder", "copy", "says"),
+    ("directory", "copy", "expected_text"),
     [
-        (FOLDER, COPY, ""),
-        (facts(0o755, "directory"), COPY, "its folder is ubuntu:ubuntu 0755"),
-        (FOLDER, facts(0o644, "regular file"), "it is ubuntu:ubuntu 0644"),
-        (FOLDER, facts(0o600, "regular file", "root"), "belongs to `root`"),
-        (FOLDER, facts(0o600, "symbolic link"), "symbolic link"),
-        (None, COPY, "is not there"),
-        (FOLDER, None, "is not there"),
+        (DIRECTORY, COPY, ""),
+        (facts(0o755, "directory"), COPY, "its directory is ubuntu:ubuntu 0755"),
+        (DIRECTORY, facts(0o644, "regular file"), "it is ubuntu:ubuntu 0644"),
+        (DIRECTORY, facts(0o600, "regular file", "root"), "belongs to `root`"),
+        (DIRECTORY, facts(0o600, "symbolic link"), "symbolic link"),
+        (None, COPY, "does not exist"),
+        (DIRECTORY, None, "does not exist"),
     ],
 )
-def test_a_copy_is_private(folder, copy, says):
-    only_if_it_says(
-        check_copy_is_private(CopyPermissions("ops01", "~/rke2-snapshots/x", folder, copy)), says
+def test_a_copy_is_private(directory, copy, expected_text):
+    assert_findings(
+        check_copy_is_private(CopyPermissions("ops01", "~/rke2-snapshots/x", directory, copy)),
+        expected_text,
     )
 
 
-def test_the_bastion_of_this_cluster_is_outside():
+def test_separate_bastion_passes():
     assert check_bastion_is_not_server(wetopi()) == ()
 
 
-def test_a_control_plane_takes_no_copy():
+def test_bastion_that_is_a_server_fails():
     cluster = wetopi()
     lan = replace(cluster.bastion, lan_address=IPv4Address("10.72.0.22"))
     assert (
         "rke-cp02, a control plane" in check_bastion_is_not_server(replace(cluster, bastion=lan))[0]
     )
-    named = replace(cluster.bastion, name="rke-cp03")
-    assert check_bastion_is_not_server(replace(cluster, bastion=named))
+    renamed = replace(cluster.bastion, name="rke-cp03")
+    assert check_bastion_is_not_server(replace(cluster, bastion=renamed))
 
 
-def test_the_same_proxmox_node_is_a_remark():
+def test_same_proxmox_node_is_a_warning():
     cluster = wetopi()
     first = cluster.first_control_plane.vm
     assert first is not None
@@ -214,17 +223,17 @@ def test_the_same_proxmox_node_is_a_remark():
     assert f"runs on {first.proxmox_node}, like rke-cp01" in finding
 
 
-def test_an_unknown_proxmox_node_is_a_remark():
+def test_unknown_proxmox_node_is_a_warning():
     cluster = wetopi()
     assert "`proxmox_node`" in get_colocation_warning(
         replace(cluster, bastion=replace(cluster.bastion, vm=None))
     )
 
 
-@pytest.mark.parametrize(("free", "good"), [(100, True), (99, False)])
-def test_room(free, good):
-    found = check_enough_space(free, 100, "ops01", "~/rke2-snapshots")
-    assert (found == ()) is good
+@pytest.mark.parametrize(("free", "passes"), [(100, True), (99, False)])
+def test_check_enough_space(free, passes):
+    findings = check_enough_space(free, 100, "ops01", "~/rke2-snapshots")
+    assert (findings == ()) is passes
 
 
 def test_nothing_is_left_in_tmp():
@@ -233,7 +242,7 @@ def test_nothing_is_left_in_tmp():
     assert "`/tmp/a, /tmp/b`" in finding
 
 
-def test_a_snapshot_that_went_to_s3_too_is_one():
-    said = Reply(stderr='level=info msg="Snapshot pre-rke-cp01-1788059400 saved."\n' * 2)
-    output = answer(HostCommand("rke-cp01", "save", 1), said)
+def test_snapshot_also_saved_to_s3_counts_once():
+    reply = Reply(stderr='level=info msg="Snapshot pre-rke-cp01-1788059400 saved."\n' * 2)
+    output = answer(HostCommand("rke-cp01", "save", 1), reply)
     assert parse_save_output(output, "rke-cp01", "pre").names == ("pre-rke-cp01-1788059400",)

@@ -1,4 +1,4 @@
-"""Snapshots as the real tool told of them."""
+"""Tests of the parsers for `etcd-snapshot`, against output captured from the real tool."""
 
 import json
 from contextlib import suppress
@@ -27,12 +27,12 @@ from selftests.components.drilling import drilled, node
 from selftests.components.world import Reply
 
 AT = datetime(2026, 11, 30, tzinfo=UTC)
-FOLDER = "/var/lib/rancher/rke2/server/db/snapshots"
+DIRECTORY = "/var/lib/rancher/rke2/server/db/snapshots"
 SAVE = "sudo -n /usr/local/bin/rke2 etcd-snapshot save --name pre-addons-fase6"
 LIST = "sudo -n /usr/local/bin/rke2 etcd-snapshot ls -o json"
 
 
-def told(stderr, rc=0, base="pre-addons-fase6"):
+def parse_save(stderr, rc=0, base="pre-addons-fase6"):
     request = HostCommand("rke-cp01", SAVE, 1)
     return parse_save_output(
         CommandResult(request, rc, b"", stderr.encode(), AT, 0.1), "rke-cp01", base
@@ -42,21 +42,21 @@ def told(stderr, rc=0, base="pre-addons-fase6"):
 def test_a_good_save_among_warnings():
     ((host, run),) = k3s.runs("snapshot", r"^etcd-snapshot save --name pre-addons-fase6$")
     assert host == "rke-cp01"
-    snapshot = told(run.stderr, run.rc).snapshot
+    snapshot = parse_save(run.stderr, run.rc).snapshot
     assert snapshot is not None
     assert snapshot.name == "pre-addons-fase6-rke-cp01-1796044509"
     assert (snapshot.timestamp, snapshot.compressed) == (1796044509, False)
 
 
 @pytest.mark.parametrize("base", ["fulldisk", "readonly", "a/b"])
-def test_a_save_that_fails_without_a_word(base):
+def test_save_that_fails_silently(base):
     ((_, run),) = k3s.runs("snapshot", rf"^etcd-snapshot save --name {base}$")
-    save = told(run.stderr, run.rc, base)
+    save = parse_save(run.stderr, run.rc, base)
     assert (save.rc, save.names, save.error_message, save.snapshot) == (0, (), "", None)
 
 
 @pytest.mark.parametrize(
-    ("command", "says"),
+    ("command", "expected_text"),
     [
         ("save --name nodir .*", "etcd-snapshot error ID 62030"),
         ("save --name down", "connect: connection refused"),
@@ -65,17 +65,17 @@ def test_a_save_that_fails_without_a_word(base):
         ("save --nam x", "flag provided but not defined"),
     ],
 )
-def test_a_save_that_says_why_it_failed(command, says):
+def test_a_save_that_says_why_it_failed(command, expected_text):
     ((_, run),) = k3s.runs("snapshot", rf"^etcd-snapshot {command}$")
-    save = told(run.stderr, run.rc)
+    save = parse_save(run.stderr, run.rc)
     assert save.rc == 1
-    assert says in save.error_message
+    assert expected_text in save.error_message
     assert save.snapshot is None
 
 
 def test_a_compressed_save():
     run = k3s.runs("snapshot", r"save --name zipped --snapshot-compress")[0][1]
-    snapshot = told(run.stderr, run.rc, "zipped").snapshot
+    snapshot = parse_save(run.stderr, run.rc, "zipped").snapshot
     assert snapshot is not None
     assert snapshot.compressed
 
@@ -84,7 +84,7 @@ def test_a_save_on_a_terminal():
     line = (
         "\x1b[36mINFO\x1b[0m[0000] Snapshot pre-addons-fase6-rke-cp01-1796045898 saved.      \r\n"
     )
-    assert told(line).snapshot is not None
+    assert parse_save(line).snapshot is not None
 
 
 @pytest.mark.parametrize(
@@ -102,8 +102,8 @@ def test_a_save_on_a_terminal():
         ),
     ],
 )
-def test_what_names_no_snapshot_of_this_run(stderr):
-    assert told(stderr).snapshot is None
+def test_other_log_lines_name_no_snapshot(stderr):
+    assert parse_save(stderr).snapshot is None
 
 
 @given(st.text(max_size=60))
@@ -125,7 +125,7 @@ def test_saving_is_one_command_on_the_first_control_plane():
         get_save_result(world.cluster, world.send([request]))
 
 
-def listed(reply):
+def query_snapshots(reply):
     world = drilled()
     world.say("rke-cp01", LIST, reply)
     return Snapshots(world.cluster, world).on_node(node("rke-cp01"))
@@ -134,9 +134,9 @@ def listed(reply):
 def test_the_real_list():
     run = k3s.runs("snapshot", r"^etcd-snapshot ls -o json$")[0][1]
     name = "pre-addons-fase6-rke-cp01-1796044509"
-    (row,) = listed(Reply(run.stdout, run.stderr))
-    assert row == ListedSnapshot(name, "rke-cp01", f"file://{FOLDER}/{name}", 651296, ready=True)
-    assert row.path == f"{FOLDER}/{name}"
+    (row,) = query_snapshots(Reply(run.stdout, run.stderr))
+    assert row == ListedSnapshot(name, "rke-cp01", f"file://{DIRECTORY}/{name}", 651296, ready=True)
+    assert row.path == f"{DIRECTORY}/{name}"
 
 
 def item(**status):
@@ -148,9 +148,9 @@ def item(**status):
     }
 
 
-def test_a_failed_one_and_one_elsewhere():
+def test_failed_s3_snapshot_is_parsed():
     failed = item(size="0", readyToUse=False, error={"message": "no space left on device"})
-    (row,) = listed(Reply(json.dumps({"kind": "List", "items": [failed]})))
+    (row,) = query_snapshots(Reply(json.dumps({"kind": "List", "items": [failed]})))
     assert (row.size, row.ready, row.error, row.path) == (0, False, "no space left on device", None)
 
 
@@ -170,8 +170,8 @@ def test_the_flat_list_of_older_releases():
     )
 
 
-def test_an_empty_list_is_an_answer():
-    assert listed(Reply('{"kind": "List", "items": []}')) == ()
+def test_empty_list_is_valid():
+    assert query_snapshots(Reply('{"kind": "List", "items": []}')) == ()
     assert parse_snapshot_list("[]") == ()
 
 
@@ -185,21 +185,21 @@ def test_an_empty_list_is_an_answer():
         Reply(silent="rke-cp01: no answer"),
     ],
 )
-def test_what_is_no_list_is_undecided(reply):
+def test_malformed_list_is_inconclusive(reply):
     with pytest.raises(InconclusiveError, match="rke-cp01"):
-        listed(reply)
+        query_snapshots(reply)
 
 
 @pytest.mark.parametrize(
     ("text", "size"),
     [("0", 0), ("651296", 651296), ("4608Ki", 4718592), ("4M", 4000000), ("5k", 5000)],
 )
-def test_a_quantity(text, size):
+def test_parse_byte_quantity(text, size):
     assert parse_byte_quantity(text) == size
 
 
 @pytest.mark.parametrize("value", ["", "4.5Mi", "-1", "1m", "4 Ki", "K", 4, None])
-def test_what_is_no_quantity(value):
+def test_invalid_quantity_is_rejected(value):
     with pytest.raises(ParseError):
         parse_byte_quantity(value)
 
@@ -207,20 +207,20 @@ def test_what_is_no_quantity(value):
 @pytest.mark.parametrize(
     ("path", "below"),
     [
-        (f"{FOLDER}/x", True),
-        (FOLDER, False),
-        (f"{FOLDER}/../x", False),
-        (f"{FOLDER}//x", False),
+        (f"{DIRECTORY}/x", True),
+        (DIRECTORY, False),
+        (f"{DIRECTORY}/../x", False),
+        (f"{DIRECTORY}//x", False),
         ("x", False),
         ("/tmp/x", False),
-        (f"{FOLDER}x/y", False),
+        (f"{DIRECTORY}x/y", False),
     ],
 )
-def test_a_path_below_a_folder(path, below):
-    assert is_normalized_subpath(path, FOLDER) is below
+def test_is_normalized_subpath(path, below):
+    assert is_normalized_subpath(path, DIRECTORY) is below
 
 
 @given(st.text(max_size=80))
-def test_any_answer_is_read_or_refused(text):
+def test_any_text_parses_or_raises_parse_error(text):
     with suppress(ParseError):
         parse_snapshot_list(text)

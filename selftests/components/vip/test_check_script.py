@@ -1,4 +1,4 @@
-"""B.7: the check script is safe, probes what the design says, and works now."""
+"""Tests that B.7 requires a check script that is safe, works and probes as designed."""
 
 import pytest
 
@@ -21,7 +21,7 @@ DOUBLING = "A0=xxxxxxxxxx\n" + "".join(f"A{n + 1}=$A{n}$A{n}\n" for n in range(6
 
 
 @pytest.mark.parametrize(
-    ("command", "reply", "verdict", "says"),
+    ("command", "reply", "verdict", "expected_text"),
     [
         (STAT_CHECK, Reply("644 root root regular file\n"), "FAIL", "root:root 0644"),
         (STAT_CHECK, Reply("777 root root regular file\n"), "FAIL", "root:root 0777"),
@@ -33,8 +33,8 @@ DOUBLING = "A0=xxxxxxxxxx\n" + "".join(f"A{n + 1}=$A{n}$A{n}\n" for n in range(6
         (STAT_CHECK, Reply(stderr=f"stat: cannot statx '{CHECK}': {NO_FILE}", rc=1), "FAIL", "not"),
         (STAT_CHECK, Reply("rwx\n"), "UNKNOWN", ""),
         (STAT_CHECK, Reply(stderr="sudo: stat: command not found\n", rc=1), "UNKNOWN", ""),
-        (RUN_CHECK, Reply(rc=1), "FAIL", "gives rc 1"),
-        (RUN_CHECK, Reply(stderr="curl: command not found\n", rc=127), "FAIL", "gives rc 127"),
+        (RUN_CHECK, Reply(rc=1), "FAIL", "exits with status 1"),
+        (RUN_CHECK, Reply(stderr="curl: command not found\n", rc=127), "FAIL", "exits with status 127"),
         (RUN_CHECK, Reply(stderr="sudo: a password is required\n", rc=1), "UNKNOWN", ""),
         (RUN_CHECK, Reply(silent="rke-cp02: no answer within 15 s"), "UNKNOWN", ""),
         (CAT_CHECK, Reply("#!/bin/sh\nexit 0\n"), "FAIL", "does not probe"),
@@ -56,16 +56,16 @@ DOUBLING = "A0=xxxxxxxxxx\n" + "".join(f"A{n + 1}=$A{n}$A{n}\n" for n in range(6
         (CAT_CHECK, Reply(SCRIPT + "#" * 70_000), "UNKNOWN", "too long"),
         (CAT_CHECK, Reply(DOUBLING), "UNKNOWN", "does not probe"),
         (CAT_CHECK, Reply(silent="rke-cp02: no answer within 15 s"), "UNKNOWN", ""),
-        (CURL, Reply("\n000", rc=7), "FAIL", "gives rc 0 though the local /readyz is not ok"),
+        (CURL, Reply("\n000", rc=7), "FAIL", "exits 0 although the local /readyz is not ok"),
     ],
 )  # fmt: skip
-def test_the_check_script(command, reply, verdict, says):
+def test_the_check_script(command, reply, verdict, expected_text):
     world = healthy()
     world.say(CP, command, reply)
-    decide(world, "B.7").expect(verdict, says)
+    decide(world, "B.7").expect(verdict, expected_text)
 
 
-def test_a_check_that_says_no_on_a_control_plane_that_is_not_ready_is_undecided():
+def test_failing_script_on_an_unready_server_is_inconclusive():
     world = healthy()
     world.say(CP, CURL, Reply("\n000", rc=7))
     world.say(CP, RUN_CHECK, Reply(rc=1))
@@ -105,15 +105,17 @@ def test_the_script_runs_as_keepalived_would_run_it(users, getent, run, verdict)
         world.say(CP, run, Reply())
     decide(world, "B.7").expect(verdict)
     read = {CAT_CHECK, STAT_CHECK}
-    ran = [each for each in world.commands(CP) if each.endswith(CHECK) and each not in read]
-    assert ran == ([run] if run else [])
+    executed = [
+        command for command in world.commands(CP) if command.endswith(CHECK) and command not in read
+    ]
+    assert executed == ([run] if run else [])
 
 
 def test_a_user_that_cannot_read_the_key_fails():
     world = configured(CP, "script_user root", "script_user probe")
     refused = Reply(stderr="curl: (58) could not load PEM client certificate\n", rc=58)
     world.say(CP, f"sudo -n -u probe {CHECK}", refused)
-    decide(world, "B.7").expect("FAIL", "run as probe gives rc 58")
+    decide(world, "B.7").expect("FAIL", "run as probe exits with status 58")
 
 
 def test_the_blocks_own_user_wins():

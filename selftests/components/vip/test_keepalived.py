@@ -1,4 +1,4 @@
-"""B.7: the configuration is the design's, wherever it is written."""
+"""Tests that B.7 compares keepalived's configuration, including its includes, to the design."""
 
 import pytest
 
@@ -12,11 +12,11 @@ NO_FILE = "No such file or directory\n"
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "says"),
+    ("old", "new", "expected_text"),
     [
         ("virtual_router_id 51", "virtual_router_id 52", "virtual_router_id is 52"),
-        ("interface eth0", "interface eth1", "interface is eth1, must be eth0"),
-        ("priority 100", "priority 145", "priority is 145, must be 100"),
+        ("interface eth0", "interface eth1", "interface is eth1, expected eth0"),
+        ("priority 100", "priority 145", "priority is 145, expected 100"),
         ("    priority 100\n", "", "priority is not set"),
         ("advert_int 1", "advert_int 3", "advert_int is 3"),
         ("10.72.0.20/23", "10.72.0.20/32", "virtual_ipaddress is 10.72.0.20/32"),
@@ -39,10 +39,10 @@ NO_FILE = "No such file or directory\n"
         ("vrrp_instance VI_1 {", SECOND, "2 vrrp_instance blocks name the VIP"),
     ],
 )
-def test_a_configuration_that_differs_fails(old, new, says):
-    decided = decide(configured(CP, old, new), "B.7").expect("FAIL")
-    assert decided.text.startswith(f"{CP}: ")
-    assert says in decided.text
+def test_a_configuration_that_differs_fails(old, new, expected_text):
+    outcome = decide(configured(CP, old, new), "B.7").expect("FAIL")
+    assert outcome.text.startswith(f"{CP}: ")
+    assert expected_text in outcome.text
 
 
 @pytest.mark.parametrize(
@@ -85,15 +85,15 @@ def test_a_configuration_that_means_the_same_passes(old, new):
     ],
 )
 def test_a_configuration_that_is_not_understood_is_unknown(old, new):
-    decided = decide(configured(CP, old, new), "B.7").expect("UNKNOWN")
-    assert decided.text.startswith(f"{CP}: ")
+    outcome = decide(configured(CP, old, new), "B.7").expect("UNKNOWN")
+    assert outcome.text.startswith(f"{CP}: ")
 
 
 def test_a_known_difference_fails_though_another_cannot_be_read():
     world = configured(CP, "priority 100", "priority high")
     world.say("rke-cp03", CAT_CONF, Reply(conf("rke-cp03").replace("fall 3", "fall 4")))
-    decided = decide(world, "B.7").expect("FAIL")
-    assert decided.text.startswith("rke-cp03: ")
+    outcome = decide(world, "B.7").expect("FAIL")
+    assert outcome.text.startswith("rke-cp03: ")
 
 
 def test_a_missing_configuration_fails():
@@ -123,8 +123,8 @@ CONF_D = "sudo -n find /etc/keepalived/conf.d -maxdepth 1 -name '*.conf'"
 
 def test_included_files_are_read_in_order_and_relative_to_their_includer():
     world = healthy()
-    whole = conf(CP)
-    head, tail = whole.split("vrrp_instance VI_1 {\n")
+    text = conf(CP)
+    head, tail = text.split("vrrp_instance VI_1 {\n")
     script, rest = "vrrp_script" + head.split("vrrp_script")[1], head.split("vrrp_script")[0]
     world.say(CP, CAT_CONF, Reply(f"{rest}include conf.d/*.conf\n"))
     world.say(
@@ -148,7 +148,7 @@ def test_included_files_are_read_in_order_and_relative_to_their_includer():
     assert decide(world, "B.7").verdict == "FAIL"
 
 
-def test_an_include_that_matches_nothing_is_nothing():
+def test_include_without_matches_is_ignored():
     world = configured(CP, "global_defs {", "include conf.d/*.conf\ninclude extra\nglobal_defs {")
     world.say(CP, CONF_D, Reply(stderr=f"find: '/etc/keepalived/conf.d': {NO_FILE}", rc=1))
     absent = Reply(stderr=f"cat: /etc/keepalived/extra: {NO_FILE}", rc=1)
@@ -156,6 +156,6 @@ def test_an_include_that_matches_nothing_is_nothing():
     assert decide(world, "B.7").verdict == "PASS"
 
 
-def test_an_include_of_itself_ends():
+def test_recursive_include_is_inconclusive():
     world = configured(CP, "global_defs {", "include keepalived.conf\nglobal_defs {")
     assert decide(world, "B.7").verdict == "UNKNOWN"

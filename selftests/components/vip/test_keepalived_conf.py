@@ -1,4 +1,4 @@
-"""keepalived.conf: however it is written, it means the same."""
+"""Tests that the parser of keepalived.conf gives the same result for any formatting."""
 
 import re
 
@@ -34,14 +34,14 @@ GAP = st.sampled_from([" ", "\t", "  ", " \t "])
 END = st.sampled_from(["\n", " \n", " # it's } {\n", ' ! "x\n', "\n\n# x\n", "\r\n"])
 
 
-def written(draw, tree):
-    """A text of these statements: any spacing, quoting, comment and brace placement."""
+def render(draw, tree):
+    """Return the statements as text with random spacing, quoting, comments and brace placement."""
     text = ""
-    for each in tree:
-        text += draw(GAP) + draw(GAP).join(quoted(draw, word) for word in each.tokens)
-        if each.body is not None:
+    for item in tree:
+        text += draw(GAP) + draw(GAP).join(quoted(draw, word) for word in item.tokens)
+        if item.body is not None:
             text += draw(END | GAP) + "{" + draw(END | GAP)
-            body = written(draw, each.body)
+            body = render(draw, item.body)
             text += body + "}"
         text += draw(END)
     return text
@@ -57,7 +57,7 @@ def quoted(draw, word):
 @settings(max_examples=150, deadline=None)
 @given(data=st.data(), tree=st.lists(TREES, max_size=4).map(tuple))
 def test_a_text_of_any_style_gives_its_statements_back(data, tree):
-    text = written(data.draw, tree)
+    text = render(data.draw, tree)
     try:
         read = parse_config_statements("conf", {"conf": text}, {}, "host")
     except ParseError:
@@ -68,8 +68,8 @@ def test_a_text_of_any_style_gives_its_statements_back(data, tree):
 @settings(max_examples=50, deadline=None)
 @given(cuts=st.lists(st.integers(0, 60), max_size=4))
 def test_splitting_at_any_line_into_included_files_changes_nothing(cuts):
-    whole = conf("rke-cp01")
-    lines = whole.split("\n")
+    full_text = conf("rke-cp01")
+    lines = full_text.split("\n")
     parts, start = [], 0
     for cut in [*sorted(set(cuts)), len(lines)]:
         parts.append("\n".join(lines[start:cut]))
@@ -78,11 +78,11 @@ def test_splitting_at_any_line_into_included_files_changes_nothing(cuts):
     files["conf"] = "".join(f"include part{number}\n" for number in range(len(parts)))
     matches = {("conf", pattern): (pattern,) for pattern in list_include_patterns(files["conf"])}
     read = parse_config_statements("conf", files, matches, "rke-cp01")
-    assert read == parse_config_statements("conf", {"conf": whole}, {}, "rke-cp01")
+    assert read == parse_config_statements("conf", {"conf": full_text}, {}, "rke-cp01")
 
 
 @pytest.mark.parametrize(
-    ("line", "words"),
+    ("line", "tokens"),
     [
         ("", []),
         ("# include x", []),
@@ -96,11 +96,11 @@ def test_splitting_at_any_line_into_included_files_changes_nothing(cuts):
         ('a ""', ["a", ""]),
     ],
 )
-def test_words(line, words):
-    assert [word.text for word in tokenize_line(line)] == words
+def test_tokenize_line(line, tokens):
+    assert [word.text for word in tokenize_line(line)] == tokens
 
 
-def test_a_quoted_brace_is_a_word():
+def test_quoted_brace_is_an_ordinary_token():
     assert parse_config_statements("c", {"c": 'a "{" b'}, {}, "h") == (
         ConfigStatement(("a", "{", "b")),
     )
@@ -109,7 +109,7 @@ def test_a_quoted_brace_is_a_word():
 @pytest.mark.parametrize("word", ["k7$2~xQ", "$B", "${B}", "$", "~x", "a$_PWDx"])
 def test_a_dollar_sign_that_names_nothing_defined_is_an_ordinary_character(word):
     for line in (f"auth_pass {word} # $_PWD", f'auth_pass "{word}"'):
-        assert [each.text for each in tokenize_line(line)] == ["auth_pass", word]
+        assert [item.text for item in tokenize_line(line)] == ["auth_pass", word]
 
 
 @pytest.mark.parametrize(
@@ -126,7 +126,7 @@ def test_a_dollar_sign_that_names_nothing_defined_is_an_ordinary_character(word)
         "a $_HASH",
     ],
 )
-def test_what_is_not_followed_is_misread(line):
+def test_unsupported_syntax_is_rejected(line):
     with pytest.raises(ParseError):
         tokenize_line(line)
 
@@ -134,7 +134,7 @@ def test_what_is_not_followed_is_misread(line):
 @pytest.mark.parametrize(
     "line", ["include", "include a b", 'include ""', "include {", "@ a", "@^ a"]
 )
-def test_a_malformed_include_or_condition_is_misread(line):
+def test_malformed_include_or_condition_is_rejected(line):
     with pytest.raises(ParseError):
         parse_config_statements("c", {"c": line}, {}, "h")
 
@@ -148,7 +148,7 @@ def test_defaults_are_keepaliveds_own():
     assert (script.interval, script.fall, script.rise, script.weight) == (1.0, 1, 1, 0)
     assert script.path == "/x"
     assert instance.advert_int == 1.0
-    assert [str(each) for each in instance.addresses] == ["10.0.0.9/32"]
+    assert [str(item) for item in instance.addresses] == ["10.0.0.9/32"]
     assert script.user == ""
     text += "global_defs {\nscript_user u\n}\n"
     assert (
@@ -157,7 +157,7 @@ def test_defaults_are_keepaliveds_own():
     )
 
 
-def test_includes_that_multiply_end():
+def test_exponential_includes_are_rejected():
     files = {f"f{n}": f"include f{n + 1}\n" * 50 for n in range(7)} | {"f7": "\n"}
     matches = {(f"f{n}", f"f{n + 1}"): (f"f{n + 1}",) for n in range(7)}
     with pytest.raises(ParseError, match="more than"):

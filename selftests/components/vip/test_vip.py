@@ -1,4 +1,4 @@
-"""B.3 and C.3: who holds the VIP."""
+"""Tests of B.3 and C.3, which check which server holds the VIP."""
 
 import pytest
 
@@ -10,53 +10,53 @@ REFUSED = Reply("\n000", rc=7)
 world = pytest.fixture(healthy, name="world")
 
 
-def both(world):
-    """B.3 and C.3 of a node whose own keepalived is fine say the same."""
+def run_both_gates(world):
+    """Run B.3 and C.3, assert that their verdicts agree, and return the outcome of B.3."""
     verdicts = decide(world, "B.3"), decide(world, "C.3", "rke-cp03")
     assert verdicts[0].verdict == verdicts[1].verdict
     return verdicts[0]
 
 
 @pytest.mark.parametrize(
-    ("holders", "verdict", "says"),
+    ("holders", "verdict", "expected_text"),
     [
         (["rke-cp01"], "PASS", ""),
         ([], "FAIL", "no control plane holds the VIP"),
         (["rke-cp01", "rke-cp02"], "FAIL", "2 nodes hold the VIP"),
         (list(CPS), "FAIL", "3 nodes hold the VIP"),
         (["rke-cp02"], "FAIL", "rke-cp01  priority 150, API ready"),
-        (["rke-cp03"], "FAIL", "rke-cp03 holds the VIP 10.72.0.20, must be rke-cp01"),
+        (["rke-cp03"], "FAIL", "rke-cp03 holds the VIP 10.72.0.20, expected rke-cp01"),
     ],
 )
-def test_holders(world, holders, verdict, says):
+def test_holders(world, holders, verdict, expected_text):
     holder(world, *holders)
-    both(world).expect(verdict, says)
+    run_both_gates(world).expect(verdict, expected_text)
 
 
 def test_the_decoy_address_is_not_the_vip(world):
     world.say("rke-cp01", ADDRS, held("rke-cp01", "10.72.0.200/32", "10.72.0.201/32"))
-    assert both(world).verdict == "FAIL"
+    assert run_both_gates(world).verdict == "FAIL"
 
 
 @pytest.mark.parametrize("where", ["eth1", "lo0", "keepalived.51"])
 def test_the_vip_counts_on_any_interface(world, where):
     world.say("rke-cp02", ADDRS, held("rke-cp02", VIP, interface=where))
-    both(world).expect("FAIL", f"rke-cp02  10.72.0.20/23 on {where}")
+    run_both_gates(world).expect("FAIL", f"rke-cp02  10.72.0.20/23 on {where}")
 
 
 def test_a_wrong_prefix_is_held_and_recorded(world):
     world.say("rke-cp01", ADDRS, held("rke-cp01", "10.72.0.20/32"))
-    decided = decide(world, "B.3").expect("PASS")
-    assert decided.facts == {"vip": ["rke-cp01: 10.72.0.20/32 on eth0"]}
+    outcome = decide(world, "B.3").expect("PASS")
+    assert outcome.facts == {"vip": ["rke-cp01: 10.72.0.20/32 on eth0"]}
 
 
-def test_the_first_that_lost_its_api_must_have_given_the_vip_up(world):
+def test_server_without_a_ready_api_must_release_the_vip(world):
     world.say("rke-cp01", CURL, REFUSED)
-    both(world).expect("FAIL", "while its own API is not ready (refused)")
+    run_both_gates(world).expect("FAIL", "while its own API is not ready (refused)")
     holder(world, "rke-cp02")
-    assert both(world).verdict == "PASS"
+    assert run_both_gates(world).verdict == "PASS"
     holder(world, "rke-cp03")
-    assert both(world).verdict == "FAIL"
+    assert run_both_gates(world).verdict == "FAIL"
 
 
 @pytest.mark.parametrize(
@@ -87,31 +87,31 @@ def test_the_first_that_lost_its_api_must_have_given_the_vip_up(world):
     ],
 )
 def test_readiness_of_the_better_control_plane(world, reply, ready):
-    """The second holds the VIP: right if the first is not ready, else undecided."""
+    """The second server may hold the VIP only if the first is known not to be ready."""
     holder(world, "rke-cp02")
     world.say("rke-cp01", CURL, reply)
-    assert both(world).verdict == ("UNKNOWN" if ready is None else "PASS")
+    assert run_both_gates(world).verdict == ("UNKNOWN" if ready is None else "PASS")
 
 
-def test_a_worse_control_plane_whose_api_is_unknown_changes_nothing(world):
+def test_unknown_api_of_a_lower_priority_server_is_ignored(world):
     world.silence("rke-cp03", CURL)
-    assert both(world).verdict == "PASS"
+    assert run_both_gates(world).verdict == "PASS"
 
 
-def test_one_silent_control_plane_is_unknown_and_named(world):
+def test_unreachable_server_is_unknown_and_named(world):
     world.silence("rke-cp03")
     decide(world, "B.3").expect("UNKNOWN", "rke-cp03")
 
 
-def test_two_known_holders_fail_though_the_third_is_silent(world):
+def test_two_holders_fail_although_the_third_server_is_unreachable(world):
     holder(world, "rke-cp01", "rke-cp02")
     world.silence("rke-cp03")
-    for decided in (decide(world, "B.3"), decide(world, "C.3", "rke-cp03")):
-        assert decided.verdict == "FAIL"
-        assert "2 nodes hold the VIP" in decided.text
+    for outcome in (decide(world, "B.3"), decide(world, "C.3", "rke-cp03")):
+        assert outcome.verdict == "FAIL"
+        assert "2 nodes hold the VIP" in outcome.text
 
 
-def test_no_known_holder_and_one_silent_is_unknown(world):
+def test_no_holder_with_an_unreachable_server_is_unknown(world):
     holder(world)
     world.silence("rke-cp02")
     assert decide(world, "B.3").verdict == "UNKNOWN"
@@ -132,16 +132,16 @@ def test_no_known_holder_and_one_silent_is_unknown(world):
         Reply('[{"ifname":"e","addr_info":[{"family":"inet6","local":"fe80::1","prefixlen":64}]}]'),
     ],
 )
-def test_an_answer_without_addresses_is_unknown_never_zero_holders(world, reply):
+def test_output_without_addresses_is_unknown(world, reply):
     world.say("rke-cp01", ADDRS, reply)
-    assert both(world).verdict == "UNKNOWN"
+    assert run_both_gates(world).verdict == "UNKNOWN"
 
 
 def test_no_api_and_no_holder_anywhere_fails(world):
     holder(world)
     for node in CPS:
         world.say(node, CURL, REFUSED)
-    assert both(world).verdict == "FAIL"
+    assert run_both_gates(world).verdict == "FAIL"
 
 
 def test_where_rke2_is_not_applied_no_api_is_ready():
@@ -152,7 +152,7 @@ def test_where_rke2_is_not_applied_no_api_is_ready():
 
 
 @pytest.mark.parametrize("applied_by", ["unit", "file"])
-def test_an_applied_control_plane_that_cannot_be_asked_is_unknown(applied_by):
+def test_applied_server_that_cannot_be_queried_is_unknown(applied_by):
     world = healthy(["rke-cp02"])
     if applied_by == "unit":
         world.say("rke-cp01", SHOW_SERVER, Reply(unit("rke2-server.service")))
@@ -164,25 +164,27 @@ def test_an_applied_control_plane_that_cannot_be_asked_is_unknown(applied_by):
 def test_the_vip_may_be_moving_for_the_runbooks_ten_seconds(world):
     away, back = held("rke-cp01"), held("rke-cp01", VIP)
     world.say("rke-cp01", ADDRS, away, away, away, back)
-    decided = decide(world, "B.3").expect("PASS")
-    assert 0 < decided.waited - world.cluster.limits.vip_holds <= world.cluster.limits.vip_settle
+    outcome = decide(world, "B.3").expect("PASS")
+    assert 0 < outcome.waited - world.cluster.limits.vip_holds <= world.cluster.limits.vip_settle
     world = healthy()
     world.say("rke-cp01", ADDRS, *[away] * 40, back)
     decide(world, "B.3").expect("FAIL", waited=world.cluster.limits.vip_settle)
 
 
-def test_a_wait_that_ends_in_silence_is_unknown(world):
+def test_connection_lost_during_the_wait_is_unknown(world):
     world.say("rke-cp01", ADDRS, held("rke-cp01"), Reply(silent="rke-cp01: the link is gone"))
     decide(world, "B.3").expect("UNKNOWN", "the link is gone")
 
 
-def test_two_holders_are_told_in_parts(world):
+def test_finding_for_two_holders_has_all_its_fields(world):
     holder(world, "rke-cp01", "rke-cp02")
-    (found,) = decide(world, "B.3").text.findings
-    assert (found.observed, found.expected) == ("2 nodes hold the VIP 10.72.0.20", "must be 1")
-    assert found.where == "rke-cp01, rke-cp02"
-    assert found.details == (
+    (finding,) = decide(world, "B.3").text.findings
+    assert (finding.observed, finding.expected) == ("2 nodes hold the VIP 10.72.0.20", "expected 1")
+    assert finding.where == "rke-cp01, rke-cp02"
+    assert finding.details == (
         "rke-cp01  10.72.0.20/23 on eth0   belongs here (priority 150, API ready)",
         "rke-cp02  10.72.0.20/23 on eth0   must not be here",
     )
-    assert found.hint == "on rke-cp02: systemctl status keepalived; journalctl -u keepalived -n 50"
+    assert (
+        finding.hint == "on rke-cp02: systemctl status keepalived; journalctl -u keepalived -n 50"
+    )

@@ -1,4 +1,4 @@
-"""W-1: what a drain takes, how it ended, what it left, and what came back elsewhere."""
+"""Tests of the checks of a drain's result, its evicted pods and their replacements (W-1)."""
 
 import json
 from dataclasses import replace
@@ -38,26 +38,26 @@ SET, DEPLOYMENT = (
 
 
 def pod(name, *, controller=SET, on=NODE.name, **changes):
-    (found,) = parse_pods(items([pod_object(name, on, "default")])).pods
-    return replace(found, uid=f"{name}-{on}", controller=controller, **changes)
+    (parsed,) = parse_pods(items([pod_object(name, on, "default")])).pods
+    return replace(parsed, uid=f"{name}-{on}", controller=controller, **changes)
 
 
 DAEMON = pod("cilium-x", controller=OwnerReference("DaemonSet", "cilium", "ds"))
 MIRROR = pod("kube-proxy-x", controller=OwnerReference("Node", NODE.name, "n"), mirror=True)
 DONE = pod("helm-x", controller=None, phase="Succeeded")
 BARE = pod("bare", controller=None)
-WEB = pod("web-a", scratch=("tmp", "cache"))
+WEB = pod("web-a", empty_dir_volumes=("tmp", "cache"))
 
 
-def test_a_drain_evicts_neither_daemons_nor_mirrors_nor_what_has_finished():
+def test_daemonset_mirror_and_finished_pods_are_not_evicted():
     assert list_evictable_pods([DAEMON, MIRROR, DONE, BARE, WEB]) == (BARE, WEB)
 
 
-def test_what_is_lost_with_a_pod_is_told():
+def test_emptydir_volumes_are_listed():
     assert describe_pods_with_emptydir([DAEMON, WEB, BARE]) == ["default/web-a (tmp, cache)"]
 
 
-def test_a_pod_that_nobody_would_make_again_forbids_the_drill():
+def test_pod_without_a_controller_forbids_the_drill():
     assert check_pods_have_controllers([DAEMON, MIRROR, DONE, WEB], NODE) == ()
     (finding,) = check_pods_have_controllers([BARE, WEB, pod("b2", controller=None)], NODE)
     assert "without a controller: default/bare, default/b2;" in finding
@@ -69,65 +69,70 @@ def test_an_evicted_pod_is_gone_only_by_its_uid():
     (finding,) = check_node_emptied([DAEMON, replace(WEB, deleting=True)], [WEB], NODE)
     assert "default/web-a did not leave rke-platform01 (1 of 1 terminating)" in finding
     (finding,) = check_node_emptied([replace(WEB, uid="another")], [WEB], NODE)
-    assert finding.startswith("rke-platform01 took pods while it was drained: default/web-a")
+    assert finding.startswith("rke-platform01 received new pods during the drain: default/web-a")
 
 
-def keeps(kind="Deployment", uid="d", wanted=2, ready=2, **more):
-    told = {"counted": True, "controller": None} | more
-    return Controller(kind, "default", "web", uid, wanted, ready, **told)
+def make_controller(kind="Deployment", uid="d", desired=2, ready=2, **more):
+    fields = {"is_status_current": True, "controller": None} | more
+    return Controller(kind, "default", "web", uid, desired, ready, **fields)
 
 
-REPLICA_SET = keeps("ReplicaSet", "rs", controller=DEPLOYMENT)
+REPLICA_SET = make_controller("ReplicaSet", "rs", controller=DEPLOYMENT)
 
 
-def back(*controllers, pods, evicted=(WEB,)):
+def check_rescheduled(*controllers, pods, evicted=(WEB,)):
     return check_replicas_rescheduled(evicted, [REPLICA_SET, *controllers], pods, NODE)
 
 
-THERE = [pod(f"web-{name}", on="rke-platform02") for name in "bc"]
+RESCHEDULED = [pod(f"web-{name}", on="rke-platform02") for name in "bc"]
 
 
-def test_a_controller_is_back_when_its_count_and_its_pods_say_so():
-    assert back(keeps(), pods=THERE) == ()
+def test_controller_status_and_pods_must_both_show_all_replicas():
+    assert check_rescheduled(make_controller(), pods=RESCHEDULED) == ()
     for controller, pods in (
-        (keeps(ready=1), THERE),
-        (keeps(), THERE[:1]),
-        (keeps(), [THERE[0], WEB]),
-        (keeps(), [THERE[0], replace(THERE[1], deleting=True)]),
-        (keeps(), [THERE[0], replace(THERE[1], containers=())]),
+        (make_controller(ready=1), RESCHEDULED),
+        (make_controller(), RESCHEDULED[:1]),
+        (make_controller(), [RESCHEDULED[0], WEB]),
+        (make_controller(), [RESCHEDULED[0], replace(RESCHEDULED[1], deleting=True)]),
+        (make_controller(), [RESCHEDULED[0], replace(RESCHEDULED[1], containers=())]),
     ):
-        (finding,) = back(controller, pods=pods)
-        assert finding.startswith("Deployment default/web has 1 of 2 replicas ready away from")
-    (finding,) = back(keeps(counted=False), pods=THERE)
-    assert "has not counted its replicas" in finding
+        (finding,) = check_rescheduled(controller, pods=pods)
+        assert finding.startswith("Deployment default/web has 1 of 2 replicas ready on nodes other")
+    (finding,) = check_rescheduled(make_controller(is_status_current=False), pods=RESCHEDULED)
+    assert "has not updated its status" in finding
 
 
-def test_a_stateful_set_is_asked_itself_and_a_job_not_at_all():
-    mine = pod("db-0", controller=OwnerReference("StatefulSet", "db", "s"))
-    there = pod("db-0", controller=mine.controller, on="rke-platform03")
-    database = keeps("StatefulSet", "s", wanted=1, ready=1)
-    assert back(database, pods=[there], evicted=[mine]) == ()
-    assert back(database, pods=[mine], evicted=[mine]) != ()
-    assert back(pods=[], evicted=[pod("once", controller=OwnerReference("Job", "once", "j"))]) == ()
+def test_statefulset_is_checked_and_job_is_ignored():
+    evicted_pod = pod("db-0", controller=OwnerReference("StatefulSet", "db", "s"))
+    new_pod = pod("db-0", controller=evicted_pod.controller, on="rke-platform03")
+    database = make_controller("StatefulSet", "s", desired=1, ready=1)
+    assert check_rescheduled(database, pods=[new_pod], evicted=[evicted_pod]) == ()
+    assert check_rescheduled(database, pods=[evicted_pod], evicted=[evicted_pod]) != ()
+    assert (
+        check_rescheduled(
+            pods=[], evicted=[pod("once", controller=OwnerReference("Job", "once", "j"))]
+        )
+        == ()
+    )
 
 
 @pytest.mark.parametrize("owner", [OwnerReference("StrimziPodSet", "kafka", "k"), DEPLOYMENT])
-def test_of_a_controller_that_cannot_be_counted_nothing_is_said(owner):
+def test_unknown_controller_is_inconclusive(owner):
     with pytest.raises(
         InconclusiveError, match=f"{owner.kind}` {owner.name}`|{owner.kind} {owner.name}"
     ):
-        back(pods=THERE, evicted=[pod("x", controller=owner)])
+        check_rescheduled(pods=RESCHEDULED, evicted=[pod("x", controller=owner)])
 
 
-def test_a_replica_set_whose_deployment_is_gone_is_undecided():
+def test_replicaset_without_its_deployment_is_inconclusive():
     with pytest.raises(InconclusiveError, match="Deployment web"):
-        back(pods=THERE)
+        check_rescheduled(pods=RESCHEDULED)
 
 
-def test_what_is_incomplete_before_a_drain_cannot_come_back_by_it():
-    assert require_all_replicas_ready([WEB, DAEMON], [REPLICA_SET, keeps()]) == ()
+def test_missing_replicas_before_the_drain_are_inconclusive():
+    assert require_all_replicas_ready([WEB, DAEMON], [REPLICA_SET, make_controller()]) == ()
     with pytest.raises(InconclusiveError, match="has 1 of 2 replicas ready before the drain"):
-        require_all_replicas_ready([WEB], [REPLICA_SET, keeps(ready=1)])
+        require_all_replicas_ready([WEB], [REPLICA_SET, make_controller(ready=1)])
 
 
 def run(lines, *, active="failed", result="exit-code", status=1):
@@ -142,100 +147,101 @@ def captured(command):
     return capture.stdout + capture.stderr
 
 
-HELD = captured("drain rke-platform02 .*--timeout=8s")
+BLOCKED_OUTPUT = captured("drain rke-platform02 .*--timeout=8s")
 NAMES = ("xnch4", "k558h", "mgh2p", "s9zm2")
 WEBS = [pod(f"web-7d876db474-{name}", labels=(Label("app", "web"),)) for name in NAMES]
 ALL_OF_WEB = (Expression("app", "In", ("web",)),)
 BUDGET = Budget("default", "web", ALL_OF_WEB, allowed=0, healthy=4, desired=4, expected=4)
 
 
-def test_a_drain_that_ended_well():
-    well = run(captured("drain rke-platform01 "), active="active", result="success", status=0)
-    assert check_drain_succeeded(well, NODE, [], [BUDGET]) == ()
+def test_successful_drain_passes():
+    succeeded = run(captured("drain rke-platform01 "), active="active", result="success", status=0)
+    assert check_drain_succeeded(succeeded, NODE, [], [BUDGET]) == ()
 
 
 def test_pod_and_budget_of_a_drain_that_hung_are_named():
-    told, how = check_drain_succeeded(run(HELD), NODE, WEBS, [BUDGET])
-    assert told.rows == (
-        (
-            "PodDisruptionBudget default/web allows 0 disruptions (4 of 4 pods healthy, 4 must "
-            "stay so)"
-        ),
+    blocker, summary = check_drain_succeeded(run(BLOCKED_OUTPUT), NODE, WEBS, [BUDGET])
+    assert blocker.details == (
+        ("PodDisruptionBudget default/web allows 0 disruptions (4 of 4 pods healthy, 4 required)"),
         f"{WEBS[0]}, {WEBS[1]}, {WEBS[2]} and 1 more",
     )
-    assert "exit status 1" in how
-    assert "global timeout reached: 8s" in how
+    assert "exited with status 1" in summary
+    assert "global timeout reached: 8s" in summary
 
 
-def test_one_that_has_not_ended_is_told_by_what_it_said_so_far():
-    told, how = check_drain_succeeded(run(HELD, active="activating"), NODE, WEBS[:1], [BUDGET])
-    assert "default/web-7d876db474-xnch4" in told.rows
-    assert "has not ended within its limit" in how
-    told, _ = check_drain_succeeded(
+def test_timed_out_drain_is_explained_from_its_output():
+    blocker, summary = check_drain_succeeded(
+        run(BLOCKED_OUTPUT, active="activating"), NODE, WEBS[:1], [BUDGET]
+    )
+    assert "default/web-7d876db474-xnch4" in blocker.details
+    assert "the drain of rke-platform01 timed out" in summary
+    blocker, _ = check_drain_succeeded(
         run("", active="activating"), NODE, [replace(WEB, deleting=True)], []
     )
-    assert told.startswith("default/web-a did not leave rke-platform01 (1 of 1 terminating); next:")
+    assert blocker.startswith(
+        "default/web-a did not leave rke-platform01 (1 of 1 terminating); next:"
+    )
 
 
 @pytest.mark.parametrize(
-    ("budgets", "says"),
+    ("budgets", "expected_text"),
     [
         ([], "no PodDisruptionBudget covers it now"),
         ([replace(BUDGET, namespace="other")], "no PodDisruptionBudget covers it now"),
         ([BUDGET, replace(BUDGET, name="b2", selector=())], "several PodDisruptionBudgets"),
     ],
 )
-def test_budgets_that_do_not_explain_it(budgets, says):
-    told, _ = check_drain_succeeded(run(HELD), NODE, WEBS[:1], budgets)
-    assert says in told
+def test_budgets_that_do_not_explain_it(budgets, expected_text):
+    blocker, _ = check_drain_succeeded(run(BLOCKED_OUTPUT), NODE, WEBS[:1], budgets)
+    assert expected_text in blocker
 
 
-def test_a_drain_that_ends_at_once_as_two_budgets_speak_of_a_pod():
+def test_pod_with_two_budgets_fails_the_drain():
     error = (
         'error when evicting pods/"web-a" -n "default": This pod has more than one '
         "PodDisruptionBudget, which the eviction subresource does not support."
     )
     lines = f'evicting pod default/web-a\nerror: unable to drain node "x" due to error: {error}'
     two = [replace(BUDGET, selector=()), replace(BUDGET, name="b2", selector=())]
-    told, how = check_drain_succeeded(run(lines), NODE, [WEB], two)
-    assert told.startswith("a disruption budget keeps pods on rke-platform01 (several")
-    assert "(default/web, default/b2)" in told
-    assert "exit status 1" in how
+    blocker, summary = check_drain_succeeded(run(lines), NODE, [WEB], two)
+    assert blocker.startswith("a disruption budget blocks evictions from rke-platform01 (several")
+    assert "(default/web, default/b2)" in blocker
+    assert "exited with status 1" in summary
 
 
 def test_a_pod_that_left_after_all_is_not_blamed():
-    (how,) = check_drain_succeeded(run(HELD), NODE, [], [BUDGET])
-    assert "exit status 1" in how
+    (summary,) = check_drain_succeeded(run(BLOCKED_OUTPUT), NODE, [], [BUDGET])
+    assert "exited with status 1" in summary
 
 
 def test_a_bare_pod_that_kubectl_refuses_is_named():
     refused = captured("drain rke-platform01 ").replace("evicted", "")
     capture = next(
-        each for each in like("kube-1.36.3.out", "drain") if "no controller" in each.stderr
+        item for item in like("kube-1.36.3.out", "drain") if "no controller" in item.stderr
     )
-    told, how = check_drain_succeeded(run(refused + capture.stderr), NODE, [WEB], [])
-    assert "(use --force to override): default/bare" in told
-    assert "did not leave" not in told + how
+    blocker, summary = check_drain_succeeded(run(refused + capture.stderr), NODE, [WEB], [])
+    assert "(use --force to override): default/bare" in blocker
+    assert "did not leave" not in blocker + summary
 
 
 @pytest.mark.parametrize(
-    ("said", "changes"),
+    ("output", "changes"),
     [
         ("The connection to the server 127.0.0.1:6443 was refused - did you specify", {}),
         ("error: You must be logged in to the server (Unauthorized)", {}),
         ('Error from server (NotFound): nodes "rke-platform01" not found', {}),
         ("", {}),
-        (HELD, {"result": "signal", "status": 15}),
-        (HELD, {"result": "oom-kill", "status": 9}),
-        (HELD, {"active": "gone"}),
+        (BLOCKED_OUTPUT, {"result": "signal", "status": 15}),
+        (BLOCKED_OUTPUT, {"result": "oom-kill", "status": 9}),
+        (BLOCKED_OUTPUT, {"active": "gone"}),
     ],
 )
-def test_what_is_not_the_node_s_fault_decides_nothing(said, changes):
+def test_failure_that_no_pod_caused_is_inconclusive(output, changes):
     with pytest.raises(InconclusiveError):
-        check_drain_succeeded(run(said, **changes), NODE, WEBS, [BUDGET])
+        check_drain_succeeded(run(output, **changes), NODE, WEBS, [BUDGET])
 
 
-def seen(**spec):
+def registered_node(**spec):
     return parse_nodes(items([node_object(NODE.name, **spec)])).find_node(NODE.name)
 
 
@@ -243,38 +249,43 @@ TAINT = {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}
 
 
 def test_a_cordon_is_the_flag_and_the_taint():
-    assert check_node_cordoned(seen(unschedulable=True, taints=[TAINT]), NODE) == ()
-    assert check_node_cordoned(seen(unschedulable=True), NODE) != ()
-    assert check_node_cordoned(seen(taints=[TAINT]), NODE) != ()
+    assert check_node_cordoned(registered_node(unschedulable=True, taints=[TAINT]), NODE) == ()
+    assert check_node_cordoned(registered_node(unschedulable=True), NODE) != ()
+    assert check_node_cordoned(registered_node(taints=[TAINT]), NODE) != ()
     assert check_node_cordoned(None, NODE) != ()
 
 
-def test_a_node_takes_pods_without_flag_and_taints():
-    assert check_node_schedulable(seen(), NODE) == ()
+def test_node_without_cordon_or_taints_is_schedulable():
+    assert check_node_schedulable(registered_node(), NODE) == ()
     assert (
-        check_node_schedulable(seen(taints=[{"key": "a", "effect": "PreferNoSchedule"}]), NODE)
+        check_node_schedulable(
+            registered_node(taints=[{"key": "a", "effect": "PreferNoSchedule"}]), NODE
+        )
         == ()
     )
-    assert "cordoned" in check_node_schedulable(seen(unschedulable=True), NODE)[0]
+    assert "cordoned" in check_node_schedulable(registered_node(unschedulable=True), NODE)[0]
     assert (
-        f"taint {TAINT['key']}:NoSchedule" in check_node_schedulable(seen(taints=[TAINT]), NODE)[0]
+        f"taint {TAINT['key']}:NoSchedule"
+        in check_node_schedulable(registered_node(taints=[TAINT]), NODE)[0]
     )
     assert check_node_schedulable(None, NODE) != ()
 
 
 @given(st.text(max_size=80), st.sampled_from(["failed", "activating", "active"]))
-def test_whatever_kubectl_says_is_judged(said, active):
+def test_any_kubectl_output_gives_short_findings(output, active):
     try:
         findings = check_drain_succeeded(
-            run(f"{HELD}\n{said}", active=active), NODE, WEBS, [BUDGET]
+            run(f"{BLOCKED_OUTPUT}\n{output}", active=active), NODE, WEBS, [BUDGET]
         )
     except InconclusiveError:
         return
-    assert all("\n" not in each and len(each) < 1500 for each in findings)
+    assert all("\n" not in item and len(item) < 1500 for item in findings)
 
 
 def test_taints_are_compared_by_effect():
-    node = replace(seen() or pytest.fail("no node"), taints=(Taint("k\x1b", "", "NoExecute"),))
+    node = replace(
+        registered_node() or pytest.fail("no node"), taints=(Taint("k\x1b", "", "NoExecute"),)
+    )
     (finding,) = check_node_schedulable(node, NODE)
     assert "\x1b" not in finding
     assert json.dumps(finding)

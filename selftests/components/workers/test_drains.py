@@ -1,4 +1,4 @@
-"""What a drain is told by: its unit and journal, budgets, and controllers."""
+"""Tests of the queries behind a drain: its unit and journal, budgets and controllers."""
 
 from dataclasses import replace
 
@@ -43,8 +43,8 @@ def test_unit_and_own_lines_of_a_drain_are_read():
     ]
     journal = f"sudo -n journalctl -u {UNIT}.service -o json --all --no-pager"
     world.say("rke-cp01", journal, Reply("\n".join(lines)))
-    seen = Drains(world.cluster, world).for_unit(world.cluster.node("rke-cp01"), UNIT)
-    assert seen.lines == ("node/rke-platform01 cordoned", "\ufffdA")
+    drain = Drains(world.cluster, world).for_unit(world.cluster.node("rke-cp01"), UNIT)
+    assert drain.lines == ("node/rke-platform01 cordoned", "\ufffdA")
     world.forget()
     world.say("rke-cp01", journal, Reply("", rc=1, stderr="No journal files were found."))
     with pytest.raises(InconclusiveError, match="No journal files"):
@@ -71,7 +71,7 @@ def budgets(selector=None, **status):
         ({"matchExpressions": [{"key": "app", "operator": "DoesNotExist"}]}, False),
     ],
 )
-def test_which_pods_a_budget_speaks_of(selector, covers):
+def test_budget_selector_matches_pods(selector, covers):
     (budget,) = parse_budgets(budgets(selector, disruptionsAllowed=1, currentHealthy=3))
     assert budget.covers(POD) is covers
     assert not budget.covers(replace(POD, namespace="other"))
@@ -102,16 +102,16 @@ CONTROLLERS = items(
 )
 
 
-def test_a_controller_s_own_count():
-    (found,) = parse_controllers(CONTROLLERS, "ReplicaSet")
-    assert (found.desired, found.ready, found.is_status_current) == (2, 0, False)
-    assert found.controller == OwnerReference("Deployment", "web", "d")
+def test_controller_status_is_parsed():
+    (controller,) = parse_controllers(CONTROLLERS, "ReplicaSet")
+    assert (controller.desired, controller.ready, controller.is_status_current) == (2, 0, False)
+    assert controller.controller == OwnerReference("Deployment", "web", "d")
     named = CONTROLLERS.replace('"metadata"', '"kind": "StatefulSet", "metadata"', 1)
     with pytest.raises(ParseError):
         parse_controllers(named, "ReplicaSet")
 
 
-def test_controller_and_scratch_volumes_of_a_pod():
+def test_controller_and_emptydir_volumes_of_a_pod_are_parsed():
     item = pod_object("a", "n", spec={"volumes": [{"name": "t", "emptyDir": {}}, {"name": "s"}]})
     owners = [{"kind": "A", "name": "a", "uid": "1"}]
     owners.append({"kind": "B", "name": "b", "uid": "2", "controller": True})

@@ -1,4 +1,4 @@
-"""W-2: whether a machine was really rebooted, and what of it is as before."""
+"""Tests of the checks that a machine really rebooted and kept its identity (W-2)."""
 
 from dataclasses import replace
 
@@ -35,92 +35,101 @@ UNIT = "rke2-drill-x-W-2-1"
 ROLE = Label("wetopi.io/role", "platform")
 
 
-def seen(boot=NEW, ready="True", **changes):
+def registered_node(boot=NEW, ready="True", **changes):
     item = node_object(NODE.name, taints=changes.pop("taints", []))
     item["status"]["nodeInfo"] = {"bootID": boot}
     item["status"]["conditions"][0]["status"] = ready
-    found = parse_nodes(items([item])).find_node(NODE.name)
-    assert found is not None
-    return replace(found, **({"uid": "uid-1", "labels": (ROLE,)} | changes))
+    parsed = parse_nodes(items([item])).find_node(NODE.name)
+    assert parsed is not None
+    return replace(parsed, **({"uid": "uid-1", "labels": (ROLE,)} | changes))
 
 
-def told(boot, load="loaded"):
+def reboot_run(boot, load="loaded"):
     return RebootRun(boot, TransientUnit(f"{UNIT}.service", load, "active", "exited", "success", 0))
 
 
-def test_another_boot_proves_it_however_fast_it_was():
-    assert check_machine_rebooted(told(NEW, "not-found"), BEFORE, NODE) == ()
-    assert check_node_reports_new_boot(seen(), BEFORE, NODE) == ()
+def test_new_boot_id_confirms_the_reboot():
+    assert check_machine_rebooted(reboot_run(NEW, "not-found"), BEFORE, NODE) == ()
+    assert check_node_reports_new_boot(registered_node(), BEFORE, NODE) == ()
 
 
-def test_the_same_boot_after_it_was_told_to_is_a_known_no():
-    (finding,) = check_machine_rebooted(told(OLD), BEFORE, NODE)
+def test_unchanged_boot_id_after_the_request_fails():
+    (finding,) = check_machine_rebooted(reboot_run(OLD), BEFORE, NODE)
     assert finding.startswith(f"rke-platform02 was not rebooted: its boot id is still {OLD}")
 
 
-def test_a_machine_that_was_never_told_to_decides_nothing():
+def test_reboot_that_was_never_requested_is_inconclusive():
     with pytest.raises(InconclusiveError, match="was never told to"):
-        check_machine_rebooted(told(OLD, "not-found"), BEFORE, NODE)
+        check_machine_rebooted(reboot_run(OLD, "not-found"), BEFORE, NODE)
 
 
-def test_a_reboot_is_under_way_until_the_boot_is_another_one():
-    assert check_machine_rebooted(told(OLD), BEFORE, NODE) != ()
-    assert check_machine_rebooted(told(NEW, "not-found"), BEFORE, NODE) == ()
-    assert was_reboot_never_requested(told(OLD, "not-found"), BEFORE)
-    assert not was_reboot_never_requested(told(NEW, "not-found"), BEFORE)
+def test_reboot_is_in_progress_until_the_boot_id_changes():
+    assert check_machine_rebooted(reboot_run(OLD), BEFORE, NODE) != ()
+    assert check_machine_rebooted(reboot_run(NEW, "not-found"), BEFORE, NODE) == ()
+    assert was_reboot_never_requested(reboot_run(OLD, "not-found"), BEFORE)
+    assert not was_reboot_never_requested(reboot_run(NEW, "not-found"), BEFORE)
 
 
 @pytest.mark.parametrize("boot", [OLD, ""])
 def test_a_kubelet_that_has_not_reported(boot):
-    (finding,) = check_node_reports_new_boot(seen(boot, ready="Unknown"), BEFORE, NODE)
+    (finding,) = check_node_reports_new_boot(registered_node(boot, ready="Unknown"), BEFORE, NODE)
     assert "not Ready (Unknown)" in finding
     with pytest.raises(InconclusiveError, match="counts as Ready"):
-        check_node_reports_new_boot(seen(boot), BEFORE, NODE)
+        check_node_reports_new_boot(registered_node(boot), BEFORE, NODE)
     assert check_node_reports_new_boot(None, BEFORE, NODE) != ()
 
 
-def test_before_it_api_and_machine_must_tell_of_the_same_boot():
-    assert check_node_reports_boot_id(seen(OLD), OLD, NODE) == ()
-    assert f"the API has boot id {NEW}" in check_node_reports_boot_id(seen(NEW), OLD, NODE)[0]
-    assert "none" in check_node_reports_boot_id(seen(""), OLD, NODE)[0]
+def test_api_and_machine_must_agree_on_the_boot_id_beforehand():
+    assert check_node_reports_boot_id(registered_node(OLD), OLD, NODE) == ()
+    assert (
+        f"the API has boot id {NEW}"
+        in check_node_reports_boot_id(registered_node(NEW), OLD, NODE)[0]
+    )
+    assert "none" in check_node_reports_boot_id(registered_node(""), OLD, NODE)[0]
     assert check_node_reports_boot_id(None, OLD, NODE) != ()
 
 
 @pytest.mark.parametrize(
-    ("changes", "machine", "says"),
+    ("changes", "machine", "expected_text"),
     [
         ({}, "m", ""),
-        ({"uid": "uid-2"}, "m", "was registered anew"),
-        ({}, "n", "another machine answers"),
-        ({"labels": ()}, "m", "has no label wetopi.io/role, must be wetopi.io/role=platform"),
-        ({"labels": (Label(ROLE.key, "Platform"),)}, "m", "has `wetopi.io/role=Platform`, must be"),
+        ({"uid": "uid-2"}, "m", "was registered again"),
+        ({}, "n", "the machine ID changed"),
+        ({"labels": ()}, "m", "has no label wetopi.io/role, expected wetopi.io/role=platform"),
+        (
+            {"labels": (Label(ROLE.key, "Platform"),)},
+            "m",
+            "has `wetopi.io/role=Platform`, expected",
+        ),
     ],
 )
-def test_identity_and_label_are_kept(changes, machine, says):
+def test_identity_and_label_are_kept(changes, machine, expected_text):
     findings = check_node_identity_preserved(
-        seen(**changes), MachineIdentity(machine * 32, NODE.name), BEFORE, NODE, wetopi()
+        registered_node(**changes), MachineIdentity(machine * 32, NODE.name), BEFORE, NODE, wetopi()
     )
-    assert (says in findings[0]) if says else findings == ()
+    assert (expected_text in findings[0]) if expected_text else findings == ()
 
 
-def test_taints_of_a_node_that_is_not_ready_are_residue_and_others_are_not():
+def test_only_not_ready_taints_are_reported():
     other = {"key": "a", "effect": "NoSchedule"}
-    assert check_no_not_ready_taints(seen(taints=[other]), NODE) == ()
+    assert check_no_not_ready_taints(registered_node(taints=[other]), NODE) == ()
     for key in ("node.kubernetes.io/not-ready", "node.cilium.io/agent-not-ready"):
-        left = check_no_not_ready_taints(
-            seen(taints=[other, {"key": key, "effect": "NoExecute"}]), NODE
+        findings = check_no_not_ready_taints(
+            registered_node(taints=[other, {"key": key, "effect": "NoExecute"}]), NODE
         )
-        assert [each.seen for each in left] == [f"rke-platform02 has the taint {key}:NoExecute"]
+        assert [finding.observed for finding in findings] == [
+            f"rke-platform02 has the taint {key}:NoExecute"
+        ]
 
 
-@pytest.mark.parametrize(("state", "holds"), [("enabled", True), ("disabled", False), ("", False)])
-def test_an_agent_that_would_not_start_forbids_the_drill(state, holds):
+@pytest.mark.parametrize(("state", "passes"), [("enabled", True), ("disabled", False), ("", False)])
+def test_an_agent_that_would_not_start_forbids_the_drill(state, passes):
     name = "rke2-agent.service"
-    found = parse_unit(unit(name, UnitFileState=state), name)
-    assert (check_unit_enabled_at_boot(found, NODE) == ()) is holds
+    parsed = parse_unit(unit(name, UnitFileState=state), name)
+    assert (check_unit_enabled_at_boot(parsed, NODE) == ()) is passes
 
 
-def test_machine_and_unit_are_asked_at_once():
+def test_boot_id_and_unit_are_queried_together():
     world = drilled()
     show = (
         f"systemctl show -p Id,LoadState,ActiveState,SubState,Result,ExecMainStatus {UNIT}.service"
@@ -132,6 +141,6 @@ def test_machine_and_unit_are_asked_at_once():
 
 
 @pytest.mark.parametrize("text", ["", "x", OLD.upper().replace("1", "A"), f"{OLD}\n{OLD}"])
-def test_what_is_no_boot_id_is_refused(text):
+def test_invalid_boot_id_is_rejected(text):
     with pytest.raises(ParseError):
         parse_boot_id(text)

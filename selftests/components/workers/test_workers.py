@@ -1,4 +1,4 @@
-"""D.1 to D.4, D.6 and D2.labels: how workers have joined."""
+"""Tests of the gates that check how workers joined: D.1 to D.4, D.6 and D2.labels."""
 
 import pytest
 
@@ -9,16 +9,16 @@ from selftests.components.world import Reply
 WORKER = "rke-platform02"
 LABEL = "wetopi.io/role"
 PER_WORKER = ("D.1", "D.4", "D.6")
-OF_THE_CLUSTER = ("D.2", "D.3", "D2.labels")
+CLUSTER_WIDE = ("D.2", "D.3", "D2.labels")
 
 
-@pytest.mark.parametrize("gate", [*PER_WORKER, *OF_THE_CLUSTER])
+@pytest.mark.parametrize("gate", [*PER_WORKER, *CLUSTER_WIDE])
 def test_a_healthy_cluster_passes_at_once(gate):
-    decided = decide(joined(), gate, WORKER if gate in PER_WORKER else "")
-    assert (decided.verdict, decided.waited) == ("PASS", 0.0), decided.text
+    outcome = decide(joined(), gate, WORKER if gate in PER_WORKER else "")
+    assert (outcome.verdict, outcome.waited) == ("PASS", 0.0), outcome.text
 
 
-@pytest.mark.parametrize("gate", ["D.1", "D.6", *OF_THE_CLUSTER])
+@pytest.mark.parametrize("gate", ["D.1", "D.6", *CLUSTER_WIDE])
 @pytest.mark.parametrize(
     "body",
     [
@@ -29,11 +29,11 @@ def test_a_healthy_cluster_passes_at_once(gate):
         Reply(raw=b"\xff"),
     ],
 )
-def test_an_api_that_does_not_answer_is_unknown(gate, body):
+def test_failed_api_request_is_unknown(gate, body):
     world = joined()
     world.bodies = {LIST_NODES: body, f"{LIST_NODES}/{WORKER}": body}
-    decided = decide(world, gate, WORKER if gate in PER_WORKER else "")
-    assert (decided.verdict, decided.waited) == ("UNKNOWN", 0.0)
+    outcome = decide(world, gate, WORKER if gate in PER_WORKER else "")
+    assert (outcome.verdict, outcome.waited) == ("UNKNOWN", 0.0)
 
 
 @pytest.mark.parametrize(
@@ -52,10 +52,10 @@ def test_an_api_that_does_not_answer_is_unknown(gate, body):
 def test_the_address_is_the_inventorys(addresses, verdict, waited):
     world = joined()
     world.nodes[WORKER]["status"]["addresses"] = [
-        {"type": "InternalIP", "address": each} for each in addresses
+        {"type": "InternalIP", "address": address} for address in addresses
     ] + [{"type": "ExternalIP", "address": "192.0.2.1"}]
-    decided = decide(world, "D.1", WORKER)
-    assert (decided.verdict, decided.waited) == (verdict, waited), decided.text
+    outcome = decide(world, "D.1", WORKER)
+    assert (outcome.verdict, outcome.waited) == (verdict, waited), outcome.text
 
 
 def test_a_worker_that_is_late_is_waited_for():
@@ -69,18 +69,18 @@ def test_a_worker_that_is_late_is_waited_for():
             world.unit(WORKER)
 
     world.happens = arrive
-    decided = decide(world, "D.1", WORKER)
-    assert (decided.verdict, decided.waited) == ("PASS", 580), decided.text
+    outcome = decide(world, "D.1", WORKER)
+    assert (outcome.verdict, outcome.waited) == ("PASS", 580), outcome.text
 
 
 @pytest.mark.parametrize("name", ["rke-platform2", "RKE-PLATFORM02", "rke-platform02.local"])
 def test_a_worker_under_another_name_is_not_registered(name):
     world = joined()
     world.nodes[name] = world.nodes.pop(WORKER)
-    decided = decide(world, "D.1", WORKER)
-    assert (decided.verdict, decided.waited) == ("FAIL", 600)
-    assert "rke-platform02 is not registered under that name" in decided.text[:400]
-    assert "for 10.72.0.42 under another name" in decided.text[:400]
+    outcome = decide(world, "D.1", WORKER)
+    assert (outcome.verdict, outcome.waited) == ("FAIL", 600)
+    assert "rke-platform02 is not registered under that name" in outcome.text[:400]
+    assert "for 10.72.0.42 under another name" in outcome.text[:400]
 
 
 @pytest.mark.parametrize(
@@ -95,12 +95,12 @@ def test_a_worker_under_another_name_is_not_registered(name):
 def test_the_agent_must_be_active(reply, verdict, waited):
     world = joined()
     world.unit(WORKER, **reply)
-    decided = decide(world, "D.1", WORKER)
-    assert (decided.verdict, decided.waited) == (verdict, waited), decided.text
-    assert "rke2-agent.service" in decided.text[:400]
+    outcome = decide(world, "D.1", WORKER)
+    assert (outcome.verdict, outcome.waited) == (verdict, waited), outcome.text
+    assert "rke2-agent.service" in outcome.text[:400]
 
 
-def test_an_agent_that_cannot_be_asked_is_unknown():
+def test_unreachable_agent_is_unknown():
     world = joined()
     world.say(WORKER, show(WORKER), Reply(silent=f"{WORKER}: no answer within 15 s"))
     assert decide(world, "D.1", WORKER).verdict == "UNKNOWN"
@@ -128,10 +128,10 @@ def test_the_label_is_exact_and_on_exactly_the_workers(gate, name, labels, verdi
     if name == "foreign":
         world.nodes[name] = {"metadata": {"name": name}}
     world.nodes[name]["metadata"]["labels"] = labels
-    decided = decide(world, gate)
-    assert decided.verdict == verdict, decided.text
+    outcome = decide(world, gate)
+    assert outcome.verdict == verdict, outcome.text
     if verdict == "FAIL":
-        assert name in decided.text
+        assert name in outcome.text
 
 
 @pytest.mark.parametrize("gate", ["D.2", "D2.labels"])
@@ -164,11 +164,11 @@ OTHER = {"key": "CriticalAddonsOnly", "value": "true", "effect": "NoExecute"}
 def test_the_taint_is_exact_and_on_each_control_plane(taints, verdict):
     world = joined()
     world.taint("rke-cp03", *taints)
-    decided = decide(world, "D.3")
-    assert decided.verdict == verdict, decided.text
+    outcome = decide(world, "D.3")
+    assert outcome.verdict == verdict, outcome.text
     if verdict == "FAIL":
         assert "rke-cp03 lacks the taint node-role.kubernetes.io/control-plane=true" in (
-            decided.text
+            outcome.text
         )
 
 
@@ -205,12 +205,12 @@ def test_a_control_plane_that_is_missing_has_no_taint():
         (Reply("root root 600 regular file\n"), "UNKNOWN"),
     ],
 )
-def test_the_kubeconfig_is_roots_alone(reply, verdict):
+def test_kubeconfig_must_be_private_to_root(reply, verdict):
     world = joined()
     world.say(WORKER, STAT_KUBECONFIG, reply)
-    decided = decide(world, "D.4", WORKER)
-    assert decided.verdict == verdict, decided.text
-    assert WORKER in decided.text or verdict == "PASS"
+    outcome = decide(world, "D.4", WORKER)
+    assert outcome.verdict == verdict, outcome.text
+    assert WORKER in outcome.text or verdict == "PASS"
     assert decide(world, "D.4", WORKERS[0]).verdict == "PASS"
 
 
@@ -222,28 +222,28 @@ def test_the_kubeconfig_is_roots_alone(reply, verdict):
         {"key": "dedicated", "value": "x", "effect": "PreferNoSchedule"},
     ],
 )
-def test_a_lasting_taint_fails_and_a_passing_one_does_not(taint):
+def test_permanent_taint_fails_and_temporary_taint_passes(taint):
     world = joined()
     world.taint(WORKER, taint)
-    decided = decide(world, "D.6", WORKER)
-    assert (decided.verdict, decided.waited) == ("FAIL", 600)
-    assert f"{WORKER} has the taint {taint['key']}" in decided.text[:400]
+    outcome = decide(world, "D.6", WORKER)
+    assert (outcome.verdict, outcome.waited) == ("FAIL", 600)
+    assert f"{WORKER} has the taint {taint['key']}" in outcome.text[:400]
 
-    def goes(world, now):
+    def remove_taint_later(world, now):
         world.taint(WORKER, *([taint] if now < 500 else []))
 
-    world.happens = goes
-    decided = decide(world, "D.6", WORKER)
-    assert (decided.verdict, decided.waited) == ("PASS", 500)
+    world.happens = remove_taint_later
+    outcome = decide(world, "D.6", WORKER)
+    assert (outcome.verdict, outcome.waited) == ("PASS", 500)
 
 
-def test_a_taint_on_another_node_is_not_this_workers():
+def test_taint_on_another_node_is_ignored():
     world = joined()
     world.taint("rke-platform03", {"key": "x", "effect": "NoSchedule"})
     assert decide(world, "D.6", WORKER).verdict == "PASS"
 
 
-def test_a_worker_that_is_missing_is_no_worker_without_taints():
+def test_missing_worker_fails_the_taint_check():
     world = joined()
     del world.nodes[WORKER]
     assert decide(world, "D.6", WORKER).verdict == "FAIL"
@@ -260,6 +260,6 @@ def test_a_worker_that_is_missing_is_no_worker_without_taints():
 def test_hostile_text_is_harmless(gate, change):
     world = joined()
     change(world)
-    decided = decide(world, gate, WORKER if gate in PER_WORKER else "")
-    assert decided.verdict == "FAIL"
-    assert decided.text.isprintable()
+    outcome = decide(world, gate, WORKER if gate in PER_WORKER else "")
+    assert outcome.verdict == "FAIL"
+    assert outcome.text.isprintable()

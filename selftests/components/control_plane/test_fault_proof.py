@@ -82,7 +82,12 @@ def test_open_or_listening_port_fails(etcd, api, sockets, expected_text):
         (REFUSED, "No route to host", Reply(""), "not a refusal by the node itself"),
         (REFUSED, "Connection timed out", Reply(""), "not a refusal by the node itself"),
         (REFUSED, REFUSED, Reply(silent="rke-cp02: no answer"), "rke-cp02: no answer"),
-        (REFUSED, REFUSED, Reply(stderr="ss: command not found\n", rc=127), "tool missing"),
+        (
+            REFUSED,
+            REFUSED,
+            Reply(stderr="ss: command not found\n", rc=127),
+            "a required command is missing",
+        ),
         (REFUSED, REFUSED, Reply("State Recv-Q\n"), "not a listening TCP socket"),
     ],
 )

@@ -35,11 +35,11 @@ def test_unit_and_own_lines_of_a_drain_are_read():
         f"systemctl show -p Id,LoadState,ActiveState,SubState,Result,ExecMainStatus {UNIT}.service",
         Reply(state),
     )
-    own = {"_SYSTEMD_UNIT": f"{UNIT}.service"}
+    unit_field = {"_SYSTEMD_UNIT": f"{UNIT}.service"}
     lines = [
-        entry("node/rke-platform01 cordoned", **own),
+        entry("node/rke-platform01 cordoned", **unit_field),
         entry(f"Finished {UNIT}.service.", _SYSTEMD_UNIT="init.scope"),
-        entry([0xFF, 0x41], **own),
+        entry([0xFF, 0x41], **unit_field),
     ]
     journal = f"sudo -n journalctl -u {UNIT}.service -o json --all --no-pager"
     world.say("rke-cp01", journal, Reply("\n".join(lines)))
@@ -106,9 +106,9 @@ def test_controller_status_is_parsed():
     (controller,) = parse_controllers(CONTROLLERS, "ReplicaSet")
     assert (controller.desired, controller.ready, controller.is_status_current) == (2, 0, False)
     assert controller.controller == OwnerReference("Deployment", "web", "d")
-    named = CONTROLLERS.replace('"metadata"', '"kind": "StatefulSet", "metadata"', 1)
+    wrong_kind = CONTROLLERS.replace('"metadata"', '"kind": "StatefulSet", "metadata"', 1)
     with pytest.raises(ParseError):
-        parse_controllers(named, "ReplicaSet")
+        parse_controllers(wrong_kind, "ReplicaSet")
 
 
 def test_controller_and_emptydir_volumes_of_a_pod_are_parsed():

@@ -86,7 +86,7 @@ def test_open_or_listening_port_fails(etcd, api, sockets, expected_text):
             REFUSED,
             REFUSED,
             Reply(stderr="ss: command not found\n", rc=127),
-            "a required command is missing",
+            "command missing",
         ),
         (REFUSED, REFUSED, Reply("State Recv-Q\n"), "not a listening TCP socket"),
     ],

@@ -23,7 +23,7 @@ NO_TYPE = 'error: the server doesn\'t have a resource type "ciliumnodes"\n'
 BUILT_IN = ("default", "kube-node-lease", "kube-public", "kube-system")
 
 
-def kube_object(kind, name, namespace="", **more):
+def thing(kind, name, namespace="", **more):
     metadata = {"name": name} | ({"namespace": namespace} if namespace else {})
     return {"kind": kind, "metadata": metadata} | more
 
@@ -31,11 +31,11 @@ def kube_object(kind, name, namespace="", **more):
 def daemonset(name, *directories):
     volumes = [{"name": "v", "hostPath": {"path": directory}} for directory in directories]
     template = {"spec": {"volumes": [*volumes, {"name": "c", "configMap": {}}]}}
-    return kube_object("DaemonSet", name, "kube-system", spec={"template": template})
+    return thing("DaemonSet", name, "kube-system", spec={"template": template})
 
 
 def namespaces(*names):
-    return items(kube_object("Namespace", name) for name in names)
+    return items(thing("Namespace", name) for name in names)
 
 
 def world(**replies):
@@ -83,17 +83,17 @@ def test_empty_ciliumnode_list_passes():
         ("DAEMONSETS", items([daemonset("x", "/opt/cni")]), "a CNI is installed"),
         (
             "CILIUM",
-            items([kube_object("CiliumNode", "rke-cp01")]),
+            items([thing("CiliumNode", "rke-cp01")]),
             "CiliumNode objects exist: `CiliumNode rke-cp01`",
         ),
         (
             "VOLUMES",
-            items([kube_object("PersistentVolume", "pvc-1")]),
+            items([thing("PersistentVolume", "pvc-1")]),
             "storage in use: `PersistentVolume pvc-1`",
         ),
         (
             "VOLUMES",
-            items([kube_object("PersistentVolumeClaim", "data", "app")]),
+            items([thing("PersistentVolumeClaim", "data", "app")]),
             "PersistentVolumeClaim app/data",
         ),
         ("NAMESPACES", namespaces(*BUILT_IN, "argocd"), "namespaces beyond RKE2's own: `argocd`"),

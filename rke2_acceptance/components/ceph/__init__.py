@@ -1,1 +1,1 @@
-"""Ceph: the gateway's leg (F0), the way to the monitors (F1), volumes (F2)."""
+"""Checks of Ceph: the gateway's new NIC (F0), routing to the monitors (F1) and volumes (F2)."""

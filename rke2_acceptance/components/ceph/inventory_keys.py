@@ -1,11 +1,11 @@
-"""What the inventory must name before Ceph can be asked about; else a gate is `InconclusiveError`."""
+"""Inventory settings that the Ceph gates need. A gate is inconclusive if one is missing."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, TypeVar
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.findings import Finding, Fix
 
 if TYPE_CHECKING:
     from ipaddress import IPv4Address, IPv4Network
@@ -16,28 +16,30 @@ T = TypeVar("T")
 
 
 def require_inventory_key(value: T | None, key: str, cluster: Cluster) -> T:
-    """That part of the inventory, which stands under that key."""
+    """Return the value of an inventory key, or raise `InconclusiveError` if it is not set."""
     if value is None:
-        look = f"add it to {cluster.source} (docs/inventory.md)"
-        raise InconclusiveError(Finding(f"the inventory has no `{key}`", hint=look))
+        hint = f"add it to {cluster.source} (docs/inventory.md)"
+        raise InconclusiveError(Finding(f"the inventory has no `{key}`", hint=Fix(hint)))
     return value
 
 
 def require_ceph(cluster: Cluster) -> Ceph:
-    """The storage cluster."""
+    """Return the inventory's `ceph` section, or raise `InconclusiveError`."""
     return require_inventory_key(cluster.ceph, "ceph:", cluster)
 
 
 def require_ceph_network(cluster: Cluster) -> IPv4Network:
-    """The monitors' network."""
+    """Return the network of the Ceph monitors, or raise `InconclusiveError`."""
     return require_inventory_key(cluster.network.ceph, "network: {ceph: …}", cluster)
 
 
 def require_gateway(cluster: Cluster) -> Gateway:
-    """The machine between the nodes and that network."""
+    """Return the gateway between the nodes and Ceph, or raise `InconclusiveError`."""
     return require_inventory_key(cluster.gateway, "gateway:", cluster)
 
 
 def list_node_monitor_pairs(cluster: Cluster) -> list[tuple[str, IPv4Address]]:
-    """Each node's name with each monitor."""
-    return [(node.name, each) for node in cluster.nodes for each in require_ceph(cluster).monitors]
+    """Return every combination of a node's name and a Ceph monitor's address."""
+    return [
+        (node.name, monitor) for node in cluster.nodes for monitor in require_ceph(cluster).monitors
+    ]

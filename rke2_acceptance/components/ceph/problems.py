@@ -1,4 +1,7 @@
-"""A judge yields notes: what speaks against its claim, and an `Unknown` for what leaves it open."""
+"""Helpers that turn the problems that a check yields into findings.
+
+A problem is either a finding, or an `Unknown` for something that could not be determined.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +9,7 @@ from typing import TYPE_CHECKING, TypeAlias
 
 from rke2_acceptance.components.ceph.inventory_keys import list_node_monitor_pairs
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Findings, combine_findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, combine_findings
 from rke2_acceptance.queries.results import Unknown, format_exit_status, format_request
 
 if TYPE_CHECKING:
@@ -19,42 +22,65 @@ Problems: TypeAlias = "Iterable[str | Unknown]"
 
 
 def collect_findings(problems: Problems, *, where: str = "", hint: str = "") -> Findings:
-    """The findings, each with these parts; `InconclusiveError` if there are only unknowns."""
+    """Return the problems as findings with the given location and hint.
+
+    Raises:
+        InconclusiveError: all of the problems are `Unknown`.
+    """
     problems = list(problems)
     return combine_findings(
-        (Finding(each, where=where, hint=hint) for each in problems if isinstance(each, str)),
-        (each.reason for each in problems if isinstance(each, Unknown)),
+        (
+            Finding(problem, where=where, hint=hint)
+            for problem in problems
+            if isinstance(problem, str)
+        ),
+        (problem.reason for problem in problems if isinstance(problem, Unknown)),
     )
 
 
 def collect_node_monitor_findings(
     problems_by_pair: Sequence[tuple[str, object, Problems]], cluster: Cluster, hint: str = ""
 ) -> Findings:
-    """The same of the notes on each node and monitor; no pair may be missing."""
-    wanted = {(node, str(monitor)) for node, monitor in list_node_monitor_pairs(cluster)}
-    if {(node, str(monitor)) for node, monitor, _ in problems_by_pair} != wanted or not wanted:
-        seen = "not every node was asked about every monitor of the inventory"
+    """Return the problems of every node and monitor pair as findings located at the node.
+
+    Raises:
+        InconclusiveError: a pair is missing, or all of the problems are `Unknown`.
+    """
+    expected_pairs = {(node, str(monitor)) for node, monitor in list_node_monitor_pairs(cluster)}
+    if {
+        (node, str(monitor)) for node, monitor, _ in problems_by_pair
+    } != expected_pairs or not expected_pairs:
+        message = "not every monitor in the inventory was probed from every node"
         raise InconclusiveError(
-            Finding(seen, hint=f"`ceph: {{monitors: …}}` of {cluster.source.name}")
+            Finding(
+                message, hint=Diagnose(f"check `ceph: {{monitors: …}}` in {cluster.source.name}")
+            )
         )
-    placed = (
-        Finding(each, where=node)
-        if isinstance(each, str)
-        else Unknown(Finding(each.reason, where=node))
-        for node, _, notes in problems_by_pair
-        for each in notes
+    located = (
+        Finding(problem, where=node)
+        if isinstance(problem, str)
+        else Unknown(Finding(problem.reason, where=node))
+        for node, _, problems in problems_by_pair
+        for problem in problems
     )
     return collect_findings(
-        placed, hint=hint or "F1.gw, F1.c and the return route on the Ceph side (F1.b)"
+        located,
+        hint=hint or Diagnose("check F1.gw, F1.c and the return route on the Ceph side (F1.b)"),
     )
 
 
 def build_inconclusive_error(
     output: CommandResult, observed: str, hint: str = ""
 ) -> InconclusiveError:
-    """A command ran and says neither yes nor no; by default the operator runs it by hand."""
+    """Build the error for a command that ran but gave no usable result.
+
+    By default, the hint tells the operator to run the same command by hand.
+    """
     host, command = output.request.host, output.request.command
-    row = f"{format_request(output.request)} ended with {format_exit_status(output)}"
+    detail = f"{format_request(output.request)} exited with {format_exit_status(output)}"
+    hint_type = Fix if isinstance(hint, Fix) else Diagnose
     return InconclusiveError(
-        Finding(observed, where=host, details=[row], hint=f"on {host}: {hint or command}")
+        Finding(
+            observed, where=host, details=[detail], hint=hint_type(f"on {host}: {hint or command}")
+        )
     )

@@ -1,1 +1,1 @@
-"""What must be true before anything is applied: checkouts, token, VM snapshots."""
+"""Preconditions for applying the runbook: checkouts, the join token and VM snapshots."""

@@ -1,6 +1,6 @@
-"""A Git checkout: on the reviewed line, with the commit it must have, and clean (0.2, E.0).
+"""Check that a Git checkout is clean, on origin/main and contains the required commit (0.2, E.0).
 
-Plain `git status` is not enough: it calls a changed file clean that is "assumed unchanged".
+Plain `git status` is not enough, because it hides changes to files marked "assume unchanged".
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from rke2_acceptance.components.preconditions.finding_helpers import (
     truncate_detail_lines,
 )
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Findings, combine_findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, combine_findings
 from rke2_acceptance.queries.host.files import quote_path
 from rke2_acceptance.queries.host.git import (
     build_git_command,
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.query import Observer, Query
     from rke2_acceptance.queries.requests import CommandResult, HostCommand, Result
 
-# The reviewed line as it was last fetched. In full, so that no branch or tag stands for it.
+# The reviewed branch as last fetched. The full name keeps a branch or tag from shadowing it.
 REVIEWED_REF = "refs/remotes/origin/main"
 # `not a git repository: PATH` is a damaged checkout, not the absence of one.
 _NO_CHECKOUT_LINE = re.compile(
@@ -53,20 +53,19 @@ _AMBIGUOUS_ID_LINE = re.compile(r"error: short object ID \S+ is ambiguous")
 _GIT_ERROR_LINE = re.compile(r"(?:fatal|error): .*")
 _GIT_EXIT_FATAL = 128
 _UNKNOWN_COMMIT_LINE = re.compile(r"fatal: Not a valid (?:object|commit) name (?P<name>\S+)")
-# Whatever the checkout's configuration says: the files are looked at, all of what the system tells
-# of them, and names are quoted, what Git does not track and what changed in submodules is shown,
-# and nothing is written.
+# These options override the checkout's configuration. Git examines the files themselves with all
+# of their stat data, quotes names, shows untracked files and submodule changes, and writes nothing.
 _STRICT_GIT_OPTIONS = (
     "--no-optional-locks -c core.fsmonitor=false -c core.trustctime=true -c core.checkStat=default "
     "-c core.quotePath=true "
 )
 _STATUS_ARGUMENTS = "status --porcelain --untracked-files=normal --ignore-submodules=none"
-_UNSHALLOW_ARGUMENTS = "fetch --unshallow origin"
+_UNSHALLOW_ARGUMENTS = Fix("fetch --unshallow origin")
 
 
 @dataclass(frozen=True, slots=True)
 class CheckoutLocation:
-    """Where a checkout is looked for, and the commit that must be its HEAD or an ancestor of it."""
+    """The host and path of a checkout, and the commit that must be HEAD or an ancestor of it."""
 
     host: str
     path: str
@@ -78,18 +77,22 @@ class CheckoutLocation:
     def build_git_command(
         self, observer: Observer, arguments: str, options: str = ""
     ) -> HostCommand:
-        """That question to Git there."""
+        """Build a request that runs Git with these arguments in the checkout."""
         return observer.command_on(self.host, build_git_command(self.path, arguments, options))
 
     def build_finding(self, observed: str, git_hint: str, *details: str) -> Finding:
-        """What is seen of it; `git_hint` is what to tell Git there."""
-        git_hint = f"on {self.host}: git -C {quote_path(self.path)} {git_hint}"
-        return Finding(observed, where=self.host, hint=git_hint, details=details)
+        """Build a finding whose hint runs Git with the arguments `git_hint` in the checkout.
+
+        The hint is a `Fix` if `git_hint` is one, and a `Diagnose` otherwise.
+        """
+        command = f"on {self.host}: git -C {quote_path(self.path)} {git_hint}"
+        hint = Fix(command) if isinstance(git_hint, Fix) else Diagnose(command)
+        return Finding(observed, where=self.host, hint=hint, details=details)
 
 
 @dataclass(frozen=True, slots=True)
 class NoCheckout:
-    """Git answered that there is no checkout."""
+    """The result of querying a location where Git finds no checkout."""
 
     finding: Finding
     location: CheckoutLocation
@@ -97,13 +100,13 @@ class NoCheckout:
 
 @dataclass(frozen=True, slots=True)
 class Checkout:
-    """A checkout; each part is known or not by itself.
+    """The state of a checkout. Each attribute can be `Unknown` independently of the others.
 
     Attributes:
-        head: id of the commit that is checked out.
-        contains_commit: the place's commit is that one or an ancestor of it.
-        reviewed: HEAD is `REVIEWED_REF` or an ancestor of it.
-        changes: what `git status --porcelain` lists; not known where Git was told not to look.
+        head: the ID of the checked-out commit.
+        contains_commit: whether the required commit is HEAD or an ancestor of it.
+        reviewed: whether HEAD is `REVIEWED_REF` or an ancestor of it.
+        changes: the lines of `git status --porcelain`; unknown if Git is set to skip some files.
     """
 
     location: CheckoutLocation
@@ -114,7 +117,7 @@ class Checkout:
 
 
 def get_bastion_checkout_location(cluster: Cluster) -> CheckoutLocation:
-    """The infrastructure checkout on the bastion (runbook 0 item 9)."""
+    """Return the location of the bastion's infrastructure checkout (runbook 0 item 9)."""
     return CheckoutLocation(
         cluster.bastion.name,
         cluster.operations.get("infrastructure", "~/wetopi-infrastructure"),
@@ -123,38 +126,44 @@ def get_bastion_checkout_location(cluster: Cluster) -> CheckoutLocation:
 
 
 def query_checkout(observer: Observer, location: CheckoutLocation) -> Query[Checkout | NoCheckout]:
-    """Ask Git; undecided only if it is not even known whether there is a checkout."""
-    ask = partial(location.build_git_command, observer)
-    head, shallow, named, contains, reviewed, inside, status, hidden = yield (
-        ask("rev-parse HEAD"),
-        ask("rev-parse --is-shallow-repository"),
-        ask(f"rev-parse --verify {location.commit}^{{commit}}"),
-        ask(f"merge-base --is-ancestor {location.commit} HEAD"),
-        ask(f"merge-base --is-ancestor HEAD {REVIEWED_REF}"),
-        ask("rev-parse --is-inside-work-tree --show-prefix"),
-        ask(_STATUS_ARGUMENTS, _STRICT_GIT_OPTIONS),
-        ask("ls-files -v | grep -v '^H '", _STRICT_GIT_OPTIONS),
+    """Return the state of the checkout, or `NoCheckout` if there is none.
+
+    Raises:
+        InconclusiveError: it cannot even be determined whether there is a checkout.
+    """
+    git = partial(location.build_git_command, observer)
+    head, shallow, resolved, contains, reviewed, inside, status, hidden = yield (
+        git("rev-parse HEAD"),
+        git("rev-parse --is-shallow-repository"),
+        git(f"rev-parse --verify {location.commit}^{{commit}}"),
+        git(f"merge-base --is-ancestor {location.commit} HEAD"),
+        git(f"merge-base --is-ancestor HEAD {REVIEWED_REF}"),
+        git("rev-parse --is-inside-work-tree --show-prefix"),
+        git(_STATUS_ARGUMENTS, _STRICT_GIT_OPTIONS),
+        git("ls-files -v | grep -v '^H '", _STRICT_GIT_OPTIONS),
     )
     if require_executed(head).rc == _GIT_EXIT_FATAL and (
-        said := _match_stderr_line(head, _NO_CHECKOUT_LINE)
+        match := _match_stderr_line(head, _NO_CHECKOUT_LINE)
     ):
-        look = f"clone it to {location.path} (runbook 0 item 9)"
-        none = Finding(
-            "there is no checkout", where=location.host, hint=look, details=[excerpt(said[0])]
+        hint = Fix(f"clone it to {location.path} (runbook 0 item 9)")
+        finding = Finding(
+            "there is no checkout", where=location.host, hint=hint, details=[excerpt(match[0])]
         )
-        return NoCheckout(none, location)
-    if head.rc == _GIT_EXIT_FATAL and (said := _match_stderr_line(head, _GIT_ERROR_LINE)):
+        return NoCheckout(finding, location)
+    if head.rc == _GIT_EXIT_FATAL and (match := _match_stderr_line(head, _GIT_ERROR_LINE)):
         raise InconclusiveError(
-            location.build_finding("Git cannot read the checkout", "status", excerpt(said[0]))
+            location.build_finding("Git cannot read the checkout", "status", excerpt(match[0]))
         )
-    unnamed = build_missing_setting_finding(
+    missing_setting = build_missing_setting_finding(
         observer.cluster, "what the checkout must contain", "`commits: {infrastructure: COMMIT}`"
     )
-    has_it = partial(_contains_commit, location, contains, named, shallow)
+    read_contains = partial(_contains_commit, location, contains, resolved, shallow)
     return Checkout(
         location,
         head=parse_or_unknown(head, parse_commit_id),
-        contains_commit=Unknown(unnamed) if location.commit == "HEAD" else value_or_unknown(has_it),
+        contains_commit=Unknown(missing_setting)
+        if location.commit == "HEAD"
+        else value_or_unknown(read_contains),
         reviewed=value_or_unknown(lambda: _is_reviewed(location, reviewed, shallow)),
         changes=value_or_unknown(
             lambda: _list_uncommitted_changes(location, inside, status, hidden)
@@ -165,37 +174,42 @@ def query_checkout(observer: Observer, location: CheckoutLocation) -> Query[Chec
 def _contains_commit(
     location: CheckoutLocation, ancestry: Result, resolved_commit: Result, shallow: Result
 ) -> bool:
+    """Return whether Git's results show the required commit as HEAD or an ancestor of it."""
     missing = _find_unknown_revision(require_executed(ancestry))
     if missing == location.commit and not parse_stdout(require_success(shallow), parse_git_boolean):
-        # A whole history that does not have the commit cannot descend from it.
+        # If the complete history lacks the commit, HEAD cannot descend from it.
         return False
     if missing:
-        why = "that proves nothing: its history is cut off, or nothing is checked out"
+        reason = "this is inconclusive: the clone is shallow, or nothing is checked out"
         raise InconclusiveError(
             location.build_finding(
-                f"the checkout lacks {excerpt(missing)}", _UNSHALLOW_ARGUMENTS, why
+                f"the checkout lacks {excerpt(missing)}", _UNSHALLOW_ARGUMENTS, reason
             )
         )
-    found = parse_stdout(require_success(resolved_commit), parse_commit_id)
-    if not found.startswith(location.commit):
-        seen = f"{location.commit} is the name of a branch or a tag at {found[:12]}, which must go"
-        raise InconclusiveError(location.build_finding(seen, f"show-ref {location.commit}"))
+    commit_id = parse_stdout(require_success(resolved_commit), parse_commit_id)
+    if not commit_id.startswith(location.commit):
+        message = (
+            f"{location.commit} is also a branch or tag at {commit_id[:12]}, which must be removed"
+        )
+        raise InconclusiveError(location.build_finding(message, f"show-ref {location.commit}"))
     return _is_ancestor(location, ancestry, shallow)
 
 
 def _is_reviewed(location: CheckoutLocation, ancestry: Result, shallow: Result) -> bool:
+    """Return whether Git's results show that HEAD is in the history of origin/main."""
     if missing := _find_unknown_revision(require_executed(ancestry)):
         raise InconclusiveError(
-            location.build_finding(f"the checkout knows no {excerpt(missing)}", "fetch origin")
+            location.build_finding(f"the checkout has no {excerpt(missing)}", Fix("fetch origin"))
         )
     return _is_ancestor(location, ancestry, shallow)
 
 
 def _is_ancestor(location: CheckoutLocation, ancestry: Result, shallow: Result) -> bool:
+    """Return the result of `git merge-base --is-ancestor`. A shallow "no" is inconclusive."""
     descends = _require_exit_0_or_1(location, ancestry).rc == 0
     if not descends and parse_stdout(require_success(shallow), parse_git_boolean):
         raise InconclusiveError(
-            location.build_finding("the checkout's history is cut off", _UNSHALLOW_ARGUMENTS)
+            location.build_finding("the checkout is a shallow clone", _UNSHALLOW_ARGUMENTS)
         )
     return descends
 
@@ -203,35 +217,44 @@ def _is_ancestor(location: CheckoutLocation, ancestry: Result, shallow: Result) 
 def _list_uncommitted_changes(
     location: CheckoutLocation, work_tree: Result, status: Result, hidden_files: Result
 ) -> tuple[str, ...]:
-    below = parse_stdout(require_success(work_tree), parse_work_tree_prefix)
-    if below is None:
-        seen = "Git looks at another work tree than the checkout's folder"
-        raise InconclusiveError(location.build_finding(seen, "config --unset core.worktree"))
+    """Return the lines of `git status`, or raise `InconclusiveError` if it may hide changes."""
+    subdirectory = parse_stdout(require_success(work_tree), parse_work_tree_prefix)
+    if subdirectory is None:
+        message = "Git's work tree is not the checkout's directory"
+        raise InconclusiveError(
+            location.build_finding(message, Fix("config --unset core.worktree"))
+        )
     if changes := parse_stdout(require_success(status), parse_git_status):
         return changes
-    if below:
-        # What is hidden elsewhere in it does not show there.
-        seen = f"the inventory's folder is {excerpt(below)} of a checkout, must be its top"
-        raise InconclusiveError(location.build_finding(seen, "rev-parse --show-toplevel"))
+    if subdirectory:
+        # From a subdirectory, Git does not list the skipped files in the rest of the checkout.
+        message = (
+            f"the inventory names subdirectory {excerpt(subdirectory)} of a checkout, must be "
+            f"its root"
+        )
+        raise InconclusiveError(location.build_finding(message, "rev-parse --show-toplevel"))
     if paths := parse_stdout(_require_exit_0_or_1(location, hidden_files), parse_hidden_paths):
-        seen = "Git was told not to look at some files, which may be changed"
-        look = "update-index --no-assume-unchanged --no-skip-worktree FILE"
-        raise InconclusiveError(location.build_finding(seen, look, *truncate_detail_lines(paths)))
+        message = "Git is set to skip some files, which may have changed"
+        hint = Fix("update-index --no-assume-unchanged --no-skip-worktree FILE")
+        raise InconclusiveError(
+            location.build_finding(message, hint, *truncate_detail_lines(paths))
+        )
     return ()
 
 
 def _require_exit_0_or_1(location: CheckoutLocation, result: Result) -> CommandResult:
+    """Return the result if Git exited 0 or 1 without an error, or raise `InconclusiveError`."""
     output = require_executed(result)
     if output.rc not in {0, 1} or _match_stderr_line(output, _GIT_ERROR_LINE):
-        seen = f"Git fails with {format_exit_status(output)}"
+        message = f"Git failed with {format_exit_status(output)}"
         raise InconclusiveError(
-            location.build_finding(seen, "status", format_request(output.request))
+            location.build_finding(message, "status", format_request(output.request))
         )
     return output
 
 
 def _find_unknown_revision(result: CommandResult) -> str | None:
-    """The name that Git does not know, if that is its answer."""
+    """Return the revision that Git rejected as unknown, or None if it rejected none."""
     match = _match_stderr_line(result, _UNKNOWN_COMMIT_LINE)
     return (
         match["name"]
@@ -243,31 +266,39 @@ def _find_unknown_revision(result: CommandResult) -> str | None:
 
 
 def _match_stderr_line(result: CommandResult, pattern: re.Pattern[str]) -> re.Match[str] | None:
-    """The first line of stderr of that form; others may be noise of the shell."""
+    """Return the match of the first stderr line that fits the pattern, ignoring shell noise."""
     return next(filter(None, map(pattern.fullmatch, result.stderr_text.splitlines())), None)
 
 
 def check_checkout_clean_and_reviewed(checkout: Checkout | NoCheckout | Unknown) -> Findings:
-    """HEAD is the commit or a descendant of it, on origin/main, and nothing is changed."""
+    """Return findings unless the checkout is clean, on origin/main and has the commit."""
     if isinstance(checkout, Unknown):
         raise InconclusiveError(checkout.reason)
     if isinstance(checkout, NoCheckout):
         return (checkout.finding,)
-    place, found = checkout.location, []
-    at = f"the checkout is at {checkout.head[:12] if isinstance(checkout.head, str) else 'HEAD'}"
+    location, findings = checkout.location, []
+    prefix = (
+        f"the checkout is at {checkout.head[:12] if isinstance(checkout.head, str) else 'HEAD'}"
+    )
     if checkout.contains_commit is False:
-        said = f"{at}, neither {place.commit} nor a descendant"
-        pull = f"checkout main &&\ngit -C {quote_path(place.path)} pull --ff-only"
-        found.append(place.build_finding(said, pull, "look at what was applied from it"))
+        message = f"{prefix}, neither {location.commit} nor a descendant"
+        pull = f"checkout main &&\ngit -C {quote_path(location.path)} pull --ff-only"
+        findings.append(
+            location.build_finding(message, Fix(pull), "review what was applied from it")
+        )
     if checkout.reviewed is False:
-        found.append(
-            place.build_finding(f"{at}, not on origin/main as it was fetched", "fetch origin")
+        findings.append(
+            location.build_finding(
+                f"{prefix}, not on origin/main as last fetched", Fix("fetch origin")
+            )
         )
     if not isinstance(checkout.changes, Unknown) and checkout.changes:
-        said = "the checkout has changes that are not committed"
-        found.append(place.build_finding(said, "status", *truncate_detail_lines(checkout.changes)))
+        message = "the checkout has uncommitted changes"
+        findings.append(
+            location.build_finding(message, "status", *truncate_detail_lines(checkout.changes))
+        )
     return combine_findings(
-        found,
+        findings,
         list_unknown_reasons(
             checkout.head, checkout.contains_commit, checkout.reviewed, checkout.changes
         ),
@@ -275,21 +306,27 @@ def check_checkout_clean_and_reviewed(checkout: Checkout | NoCheckout | Unknown)
 
 
 def check_checkout_on_clean_main(checkout: Checkout | NoCheckout, cluster: Cluster) -> Findings:
-    """What a gate reads there is reviewed now; what it must contain is for 0.2 and E.0."""
+    """Return findings unless the checkout is clean and on origin/main.
+
+    This shows that the files that a gate reads there are reviewed. Gates 0.2 and E.0 check for the
+    required commit.
+    """
     if isinstance(checkout, NoCheckout):
         return check_checkout_clean_and_reviewed(checkout)
     changes = checkout.changes
     if cluster.tofu and not isinstance(changes, Unknown):
-        # The saved plan lies there on purpose.
+        # The saved plan is expected to be an untracked file in the checkout.
         plan = f"/{cluster.tofu.plan}"
-        changes = tuple(e for e in changes if not (e.startswith("?? ") and e.endswith(plan)))
+        changes = tuple(
+            change for change in changes if not (change.startswith("?? ") and change.endswith(plan))
+        )
     return check_checkout_clean_and_reviewed(
         replace(checkout, contains_commit=True, changes=changes)
     )
 
 
 def summarize_checkout(checkout: Checkout | NoCheckout) -> dict[str, Any]:
-    """What the runbook says to record of it."""
+    """Return the location and HEAD of the checkout, which the runbook says to record."""
     head = "no checkout" if isinstance(checkout, NoCheckout) else checkout.head
     return {
         "checkout": str(checkout.location),

@@ -1,4 +1,4 @@
-"""The checkouts from which the runbook is applied (gates 0.1 and 0.2)."""
+"""Checks of the checkouts from which the runbook is applied (gates 0.1 and 0.2)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from rke2_acceptance.components.preconditions.checkout import (
 )
 from rke2_acceptance.components.preconditions.finding_helpers import build_missing_setting_finding
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Findings, check_all, combine_findings
+from rke2_acceptance.queries.findings import Findings, Fix, check_all, combine_findings
 from rke2_acceptance.queries.host.partial_results import list_unknown_reasons, parse_or_unknown
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import WORKSTATION
@@ -27,81 +27,86 @@ RKE2_ANSIBLE_ROLES: Final = ("rke2-server", "rke2-agent")
 
 @dataclass(frozen=True, slots=True)
 class CheckoutWithPaths:
-    """A checkout on the controller, and the paths that were asked of it."""
+    """A checkout on the workstation, and a list of paths that was queried from it."""
 
     checkout: Checkout | NoCheckout
     paths: tuple[str, ...] | Unknown
 
 
 class Checkouts(Observer):
-    """The checkouts on the controller and the bastion."""
+    """Queries about the checkouts on the workstation and the bastion."""
 
     @query
     def infrastructure(self) -> Query[CheckoutWithPaths]:
-        """The one that the playbooks are run from, with the paths that its fix touched."""
-        # Against its first parent, so that a merge commit shows what it brought.
+        """Return the playbooks' checkout, with the paths that the required commit changed."""
+        # Comparing with the first parent also shows the changes that a merge commit brought in.
         return self._query_checkout_with_paths(
             "infrastructure", "diff --name-only {commit}^1 {commit}"
         )
 
     @query
     def docs(self) -> Query[CheckoutWithPaths]:
-        """The one of the design documents, with the paths that are checked out."""
+        """Return the checkout of the design documents, with the paths at its HEAD."""
         return self._query_checkout_with_paths("docs", "ls-tree -r --name-only HEAD")
 
     @query
     def bastion_checkout(self) -> Query[Checkout | NoCheckout]:
-        """The one from which phases E to G are applied."""
+        """Return the bastion's checkout, from which phases E to G are applied."""
         return query_checkout(self, get_bastion_checkout_location(self.cluster))
 
     @query
     def tofu_plan_checkout(self) -> Query[Checkout | NoCheckout]:
-        """The one of the machine on which OpenTofu has planned."""
+        """Return the checkout on the machine where the OpenTofu plan was created."""
         if self.cluster.tofu and self.cluster.tofu.on_workstation:
             return (yield from self.infrastructure.subquery()).checkout
         return (yield from self.bastion_checkout.subquery())
 
     def _query_checkout_with_paths(self, name: str, git_arguments: str) -> Query[CheckoutWithPaths]:
+        """Return the named workstation checkout, with the paths that a Git command lists."""
         path, commit = self.cluster.controller.get(name), self.cluster.commits.get(name)
         if not (path and commit):
             keys = f"`controller: {{{name}: PATH}}` and `commits: {{{name}: COMMIT}}`"
-            what = f"where the {name} checkout is and what it must contain"
-            raise InconclusiveError(build_missing_setting_finding(self.cluster, what, keys))
-        place = CheckoutLocation(WORKSTATION, str(path), commit)
-        seen, paths = yield (
-            query_checkout(self, place),
-            place.build_git_command(self, git_arguments.format(commit=commit)),
+            description = f"where the {name} checkout is and what it must contain"
+            raise InconclusiveError(build_missing_setting_finding(self.cluster, description, keys))
+        location = CheckoutLocation(WORKSTATION, str(path), commit)
+        checkout, paths = yield (
+            query_checkout(self, location),
+            location.build_git_command(self, git_arguments.format(commit=commit)),
         )
-        return CheckoutWithPaths(seen, parse_or_unknown(paths, parse_git_paths))
+        return CheckoutWithPaths(checkout, parse_or_unknown(paths, parse_git_paths))
 
 
 def parse_git_paths(text: str) -> tuple[str, ...]:
-    """Paths as Git lists them, one a line."""
+    """Parse a non-empty list of paths from Git, one per line."""
     paths = tuple(text.splitlines())
     if not paths or not all(paths):
-        raise ParseError("no list of paths")
+        raise ParseError("not a list of paths")
     return paths
 
 
 def check_required_adrs_merged(docs: CheckoutWithPaths) -> Findings:
-    """The commit that merged both decisions is in HEAD, and so are both files."""
-    at, found = docs.checkout, []
-    if isinstance(at, NoCheckout):
-        return (at.finding,)
-    if at.contains_commit is False:
-        said = f"the docs lack {at.location.commit}, which merged ADR-0004 and ADR-0005"
-        found.append(at.location.build_finding(said, "pull --ff-only"))
+    """Return findings unless HEAD contains both ADR files and the commit that merged them."""
+    checkout, findings = docs.checkout, []
+    if isinstance(checkout, NoCheckout):
+        return (checkout.finding,)
+    if checkout.contains_commit is False:
+        message = f"the docs lack {checkout.location.commit}, which merged ADR-0004 and ADR-0005"
+        findings.append(checkout.location.build_finding(message, Fix("pull --ff-only")))
     if not isinstance(docs.paths, Unknown):
-        found += [
-            at.location.build_finding(f"the docs have no decisions/{name}", f"log -- '*{name}'")
+        findings += [
+            checkout.location.build_finding(
+                f"the docs have no decisions/{name}", f"log -- '*{name}'"
+            )
             for name in REQUIRED_ADR_FILES
             if not any(f"/{path}".endswith(f"/decisions/{name}") for path in docs.paths)
         ]
-    return combine_findings(found, list_unknown_reasons(at.head, at.contains_commit, docs.paths))
+    return combine_findings(
+        findings, list_unknown_reasons(checkout.head, checkout.contains_commit, docs.paths)
+    )
 
 
 def check_infrastructure_checkout(infrastructure: CheckoutWithPaths) -> Findings:
-    """Clean, on the reviewed line, and the fix it must contain touches both roles."""
+    """Return findings unless the checkout is clean, reviewed and has the fix to both roles."""
     return check_all(
         lambda: check_checkout_clean_and_reviewed(infrastructure.checkout),
         lambda: _check_fix_touches_both_roles(infrastructure),
@@ -109,14 +114,15 @@ def check_infrastructure_checkout(infrastructure: CheckoutWithPaths) -> Findings
 
 
 def _check_fix_touches_both_roles(infrastructure: CheckoutWithPaths) -> Findings:
+    """Return a finding for each RKE2 role whose tasks the required commit does not change."""
     if (
         isinstance(infrastructure.checkout, NoCheckout)
         or infrastructure.checkout.contains_commit is False
     ):
         return ()
-    place, fix = infrastructure.checkout.location, infrastructure.checkout.location.commit
+    location, fix = infrastructure.checkout.location, infrastructure.checkout.location.commit
     return tuple(
-        place.build_finding(
+        location.build_finding(
             f"fix {fix} does not touch the tasks of role {role}", f"show {fix} --stat"
         )
         for role in RKE2_ANSIBLE_ROLES

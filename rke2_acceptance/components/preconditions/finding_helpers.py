@@ -1,10 +1,10 @@
-"""Parts of findings that the gates of phase 0 share."""
+"""Helpers for building findings, shared by the gates of phase 0."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.findings import Finding, Fix
 from rke2_acceptance.queries.results import excerpt
 
 if TYPE_CHECKING:
@@ -16,13 +16,16 @@ _MAX_DETAIL_LINES = 5
 
 
 def truncate_detail_lines(lines: Sequence[str]) -> list[str]:
-    """What a host listed, as the rows of a finding."""
-    rest = len(lines) - _MAX_DETAIL_LINES
-    return [*map(excerpt, lines[:_MAX_DETAIL_LINES]), *([f"and {rest} more"] if rest > 0 else [])]
+    """Return the first few lines as details of a finding, followed by a count of the rest."""
+    omitted = len(lines) - _MAX_DETAIL_LINES
+    return [
+        *map(excerpt, lines[:_MAX_DETAIL_LINES]),
+        *([f"and {omitted} more"] if omitted > 0 else []),
+    ]
 
 
 def build_missing_setting_finding(cluster: Cluster, description: str, keys: str) -> Finding:
-    """Why nothing can be asked, and which keys mend that."""
+    """Build a finding that says which setting the inventory lacks and which keys to add."""
     return Finding(
-        f"the inventory does not say {description}", hint=f"add {keys} to {cluster.source}"
+        f"the inventory does not say {description}", hint=Fix(f"add {keys} to {cluster.source}")
     )

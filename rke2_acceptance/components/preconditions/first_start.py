@@ -1,8 +1,8 @@
-"""When rke2-server started for the first time on the first control plane.
+"""Queries for when rke2-server first started on the first control-plane node.
 
-No journal reaches back far enough for ever. The server makes its folder when it starts for the
-first time, and the file system remembers when. A machine that was made anew and took an old cluster
-in has a young folder: the cluster's own first namespace tells.
+The journal does not go back far enough. The server creates its directory on first start, and the
+file system records that time. A rebuilt machine that hosts an older cluster has a newer directory,
+so the creation time of the kube-system namespace is read too.
 """
 
 from __future__ import annotations
@@ -40,12 +40,12 @@ _BIRTH_TIME_LINE = re.compile(r"(?P<seconds>[1-9]\d{8,10}) directory\n?")
 
 @dataclass(frozen=True, slots=True)
 class FirstStart:
-    """What is left of it, on that host's own clock.
+    """The evidence of the server's first start, with times by that host's clock.
 
     Attributes:
-        node: where.
-        directory_created: when the server's folder was made; None if rke2-server has not started yet.
-        cluster_created: when namespace kube-system was made.
+        node: the name of the host.
+        directory_created: when the server's directory was created, or None if it has never started.
+        cluster_created: when the kube-system namespace was created.
         clock: how far the host's clock is ahead of this machine's.
     """
 
@@ -60,9 +60,9 @@ class _Namespace(JsonModel, frozen=True):
 
 
 def query_first_server_start(observer: Observer) -> Query[FirstStart]:
-    """Ask the first control plane."""
+    """Return the evidence of when rke2-server first started on the first control-plane node."""
     cluster, node = observer.cluster, observer.cluster.first_control_plane
-    folder, unit, namespace, clock = yield (
+    directory, unit, namespace, clock = yield (
         observer.command_on(node.name, f"sudo -n stat -c '%W %F' {SERVER_DATA_DIRECTORY}"),
         units.build_systemctl_show(
             cluster, node.name, units.SERVICE_PROPERTIES, "rke2-server.service"
@@ -72,38 +72,38 @@ def query_first_server_start(observer: Observer) -> Query[FirstStart]:
     )
     return FirstStart(
         node.name,
-        value_or_unknown(lambda: _read_directory_birth_time(node.name, folder, unit)),
+        value_or_unknown(lambda: _read_directory_birth_time(node.name, directory, unit)),
         parse_or_unknown(namespace, parse_namespace_creation_time),
         value_or_unknown(lambda: clocks.read_clock_skew(clock)),
     )
 
 
 def parse_directory_birth_time(text: str) -> datetime:
-    """`stat -c '%W %F'` of a folder."""
+    """Parse a directory's creation time from the output of `stat -c '%W %F'`."""
     if (match := _BIRTH_TIME_LINE.fullmatch(text)) is None:
-        raise ParseError("no folder with the time of its making")
+        raise ParseError("not a directory with a creation time")
     return datetime.fromtimestamp(int(match["seconds"]), UTC)
 
 
 def parse_namespace_creation_time(text: str) -> datetime:
-    """When namespace kube-system was made."""
+    """Parse the creation time from the JSON of the kube-system namespace."""
     identity.parse_kube_system_uid(text)
-    made = as_json(_Namespace)(text).metadata.get("creationTimestamp")
-    return fields.require_time(made, "creationTimestamp")
+    created = as_json(_Namespace)(text).metadata.get("creationTimestamp")
+    return fields.require_time(created, "creationTimestamp")
 
 
 def _read_directory_birth_time(
     host: str, stat_result: Result, unit_result: Result
 ) -> datetime | None:
-    """When the folder was made; None if it is not there, and the unit never ran."""
+    """Return when the directory was created, or None if it is missing and RKE2 never ran."""
     if not is_file_missing(require_executed(stat_result)):
         return parse_stdout(require_success(stat_result), parse_directory_birth_time)
     server = units.read_unit(unit_result)
     if server.started or server.active not in {"inactive", "failed"}:
-        seen = f"rke2-server has run (now {server.active}), but its folder is not there"
+        message = f"rke2-server has run (now {server.active}), but its directory is missing"
         raise InconclusiveError(
             Finding(
-                seen, where=host, details=[SERVER_DATA_DIRECTORY], hint="find out who removed it"
+                message, where=host, details=[SERVER_DATA_DIRECTORY], hint="find out who removed it"
             )
         )
     return None

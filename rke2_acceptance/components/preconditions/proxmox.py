@@ -1,8 +1,8 @@
-"""Whether each VM can be rolled back to what it was before RKE2 (gate 0.6).
+"""Check that each VM can be rolled back to its state before RKE2 (gate 0.6).
 
-`qm listsnapshot` prints a tree, one snapshot a line with its time, which is in the host's own time
-zone and therefore not read; one whose making was cut short is a line like any other. The snapshot's
-part of the VM's configuration has the time as a number, and a `snapstate` if it is not whole.
+`qm listsnapshot` prints a tree with one snapshot per line. Its times are in the host's time zone
+and are therefore not used, and an interrupted snapshot looks like any other. The snapshot's section
+of the VM configuration has a Unix time, and a `snapstate` if the snapshot is incomplete.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from rke2_acceptance.components.preconditions.first_start import (
     query_first_server_start,
 )
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Findings, check_all
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, check_all
 from rke2_acceptance.queries.host import clocks
 from rke2_acceptance.queries.host.partial_results import parse_or_unknown
 from rke2_acceptance.queries.query import Observer, Query, query
@@ -51,12 +51,12 @@ _CURRENT_STATE_NAME = "current"
 _VM_NOT_FOUND_PATTERN = re.compile(r"Configuration file '[^']*' does not exist")
 _SNAPSHOT_DETAIL_LINE = re.compile(r"(?P<key>snapstate|snaptime): (?P<value>\S+)")
 _EPOCH_PATTERN = re.compile(r"[1-9]\d{8,10}", re.ASCII)
-_NO_ROLLBACK_HINT = "nothing brings back what was before; tell the lead before anything goes on"
+_NO_ROLLBACK_HINT = "the VM cannot be rolled back; tell the lead before you continue"
 
 
 @dataclass(frozen=True, slots=True)
 class SnapshotDetail:
-    """When a snapshot was begun, by its node's clock; `prepare` or `delete` if it is not whole."""
+    """A snapshot's start time by its node's clock, and `prepare` or `delete` if incomplete."""
 
     taken: datetime
     state: str
@@ -64,7 +64,7 @@ class SnapshotDetail:
 
 @dataclass(frozen=True, slots=True)
 class VmSnapshots:
-    """One VM's snapshots, the detail of the one it must have, and its Proxmox node's clock."""
+    """A VM's snapshot names, the details of the required one, and its Proxmox node's clock."""
 
     machine: str
     vm: Vm
@@ -78,7 +78,7 @@ class VmSnapshots:
 
 @dataclass(frozen=True, slots=True)
 class ProxmoxSnapshots:
-    """The name that each VM's must have, and the VMs that were asked; without any, no start."""
+    """The required snapshot name and the queried VMs. Without VMs, `first_start` is None."""
 
     name: str
     vms: tuple[VmSnapshots, ...]
@@ -86,11 +86,11 @@ class ProxmoxSnapshots:
 
 
 class Proxmox(Observer):
-    """The Proxmox nodes that the inventory gives access to."""
+    """Queries to the Proxmox nodes that the inventory gives access to."""
 
     @query
     def snapshots(self) -> Query[ProxmoxSnapshots]:
-        """The snapshots of every VM that can be asked for; a silent node hides no other."""
+        """Return the snapshots of every accessible VM, even if some nodes are unreachable."""
         name = self.cluster.names.get("proxmox_snapshot", "pre-rke2-apply")
         accessible = tuple(
             self._query_vm_snapshots(machine, vm, node, name)
@@ -103,13 +103,15 @@ class Proxmox(Observer):
     def _query_vm_snapshots(
         self, machine: str, vm: Vm, node: ProxmoxNode, snapshot_name: str
     ) -> Query[VmSnapshots]:
-        # root needs no sudo, and a Proxmox node has none unless somebody installs it.
+        # root needs no sudo, and a Proxmox node has no sudo by default.
         qm = "qm" if node.user == "root" else "sudo -n qm"
-        # The rest of a VM's configuration stays there.
-        only = "| grep -E '^(snapstate|snaptime):'"
+        # The rest of the VM's configuration must not leave the Proxmox node.
+        line_filter = "| grep -E '^(snapstate|snaptime):'"
         tree, config, clock = yield (
             self.command_on(node.name, f"{qm} listsnapshot {vm.vm_id}"),
-            self.command_on(node.name, f"{qm} config {vm.vm_id} --snapshot {snapshot_name} {only}"),
+            self.command_on(
+                node.name, f"{qm} config {vm.vm_id} --snapshot {snapshot_name} {line_filter}"
+            ),
             clocks.build_clock_request(self.cluster, node.name),
         )
         names = value_or_unknown(lambda: _read_snapshot_names(require_executed(tree), machine, vm))
@@ -120,25 +122,26 @@ class Proxmox(Observer):
 
 
 def _read_snapshot_names(result: CommandResult, machine: str, vm: Vm) -> tuple[str, ...]:
+    """Return the names from a `qm listsnapshot` result, or raise `InconclusiveError`."""
     if result.rc != 0 and _VM_NOT_FOUND_PATTERN.search(result.stderr_text):
-        seen = f"{vm.proxmox_node} knows no VM {vm.vm_id}, so {machine} cannot be asked for there"
-        look = "was it moved? Correct its `proxmox_node` and `vm_id` in the inventory"
-        raise InconclusiveError(Finding(seen, where=machine, hint=look))
+        message = f"{vm.proxmox_node} has no VM {vm.vm_id}, so {machine} cannot be queried there"
+        hint = "was it moved? Correct its `proxmox_node` and `vm_id` in the inventory"
+        raise InconclusiveError(Finding(message, where=machine, hint=Fix(hint)))
     # Names are ASCII; a description may be in any encoding.
     stdout = require_success(result).stdout.decode(errors="replace").encode()
     return parse_stdout(replace(result, stdout=stdout), parse_snapshot_names)
 
 
 def parse_snapshot_names(text: str) -> tuple[str, ...]:
-    """The names in `qm listsnapshot`, in its order."""
+    """Parse the snapshot names from `qm listsnapshot`, in order."""
     names: list[str] = []
     for line in text.removesuffix("\n").split("\n"):
         match = _SNAPSHOT_LINE.fullmatch(line)
         if match is None or (match["time"] is None) != (match["name"] == _CURRENT_STATE_NAME):
-            raise ParseError("a line is no snapshot with its time")
+            raise ParseError("a line is not a snapshot with a time")
         names.append(match["name"])
     if _CURRENT_STATE_NAME not in names:
-        raise ParseError(f"`{_CURRENT_STATE_NAME}` is missing, which every list has")
+        raise ParseError(f"`{_CURRENT_STATE_NAME}` is missing from the list")
     return tuple(
         name
         for name in require_unique(names, "a snapshot", lambda name: name)
@@ -147,12 +150,12 @@ def parse_snapshot_names(text: str) -> tuple[str, ...]:
 
 
 def parse_snapshot_detail(text: str) -> SnapshotDetail:
-    """The lines `snaptime` and `snapstate` of `qm config --snapshot`."""
+    """Parse the `snaptime` and `snapstate` lines of `qm config --snapshot`."""
     values: dict[str, str] = {}
     for line in text.splitlines():
         match = _SNAPSHOT_DETAIL_LINE.fullmatch(line)
         if match is None or match["key"] in values:
-            raise ParseError("a line is neither its time nor its state")
+            raise ParseError("a line is repeated, or is neither snaptime nor snapstate")
         values[match["key"]] = match["value"]
     time = values.get("snaptime", "")
     if not _EPOCH_PATTERN.fullmatch(time):
@@ -161,7 +164,7 @@ def parse_snapshot_detail(text: str) -> SnapshotDetail:
 
 
 def check_vm_snapshots_predate_rke2(snapshots: ProxmoxSnapshots, limits: Limits) -> Findings:
-    """Every VM that was asked for has the whole snapshot, from before the first start."""
+    """Return a finding for each VM without a complete snapshot from before RKE2 first ran."""
     started = snapshots.first_start
     if started is None:
         return ()
@@ -173,95 +176,112 @@ def check_vm_snapshots_predate_rke2(snapshots: ProxmoxSnapshots, limits: Limits)
 def _check_vm_snapshot(
     vm: VmSnapshots, snapshot_name: str, server_start: FirstStart, limits: Limits
 ) -> Findings:
-    take = f"before phase B, on {vm.vm.proxmox_node}: qm snapshot {vm.vm.vm_id} {snapshot_name}"
+    """Return a finding if the VM's snapshot is missing, incomplete or newer than RKE2."""
+    snapshot_hint = (
+        f"before phase B, on {vm.vm.proxmox_node}: qm snapshot {vm.vm.vm_id} {snapshot_name}"
+    )
     finding = partial(
         Finding,
         where=vm.machine,
-        hint=take if server_start.directory_created is None else _NO_ROLLBACK_HINT,
+        hint=Fix(snapshot_hint) if server_start.directory_created is None else _NO_ROLLBACK_HINT,
     )
     if snapshot_name not in (names := require_known(vm.names)):
-        others = f"only {', '.join(truncate_detail_lines(names))}" if names else "nor any other"
+        others = (
+            f"it only has {', '.join(truncate_detail_lines(names))}"
+            if names
+            else "it has no snapshots at all"
+        )
         return (finding(f"{vm} has no snapshot {snapshot_name}", details=[others]),)
     if state := require_known(vm.detail).state:
-        return (finding(f"snapshot {snapshot_name} is not whole (snapstate {excerpt(state)})"),)
+        return (finding(f"snapshot {snapshot_name} is incomplete (snapstate {excerpt(state)})"),)
     return _check_taken_before_start(vm, snapshot_name, server_start, limits)
 
 
 def _check_taken_before_start(
     vm: VmSnapshots, snapshot_name: str, server_start: FirstStart, limits: Limits
 ) -> Findings:
+    """Return a finding if the snapshot was taken after rke2-server first started."""
     if server_start.directory_created is None:
         return ()
-    taken, one, other = (
-        require_known(vm.detail).taken,
-        require_known(vm.clock),
-        require_known(server_start.clock),
-    )
-    apart = abs(one.ahead - other.ahead)
-    if apart - one.within - other.within > limits.clock_skew:
-        seen = f"the clocks of {vm.vm.proxmox_node} and {server_start.node} differ by {apart:.1f} s"
-        right = f"allowed {limits.clock_skew:g} s"
-        raise InconclusiveError(Finding(seen, expected=right, hint="on both: chronyc tracking"))
-    # A machine that was made anew and took the cluster in has a folder younger than that.
-    traces = [
-        each
-        for each in (server_start.directory_created, server_start.cluster_created)
-        if not isinstance(each, Unknown)
+    taken = require_known(vm.detail).taken
+    proxmox_clock, server_clock = require_known(vm.clock), require_known(server_start.clock)
+    skew = abs(proxmox_clock.ahead - server_clock.ahead)
+    if skew - proxmox_clock.within - server_clock.within > limits.clock_skew:
+        message = (
+            f"the clocks of {vm.vm.proxmox_node} and {server_start.node} differ by {skew:.1f} s"
+        )
+        expected = f"the limit is {limits.clock_skew:g} s"
+        raise InconclusiveError(
+            Finding(message, expected=expected, hint=Diagnose("on both: chronyc tracking"))
+        )
+    # On a rebuilt machine, the server's directory is newer than the cluster.
+    creation_times = [
+        created
+        for created in (server_start.directory_created, server_start.cluster_created)
+        if not isinstance(created, Unknown)
     ]
-    first = min(traces or [require_known(server_start.directory_created)])
-    # Both times are whole seconds.
-    ahead, margin = (first - taken).total_seconds(), limits.clock_skew + 1
+    first = min(creation_times or [require_known(server_start.directory_created)])
+    # The margin includes one extra second because both times are truncated to seconds.
+    lead_seconds, margin = (first - taken).total_seconds(), limits.clock_skew + 1
     start = f"rke2-server had started on {server_start.node} by {_format_time(first)}"
-    rows = [f"{vm} took it at {_format_time(taken)}", start]
+    details = [f"{vm} took it at {_format_time(taken)}", start]
     finding = partial(
-        Finding, where=vm.machine, details=rows, hint="the lead decides if it will do"
+        Finding, where=vm.machine, details=details, hint="the lead decides whether it is acceptable"
     )
-    if ahead < -margin:
+    if lead_seconds < -margin:
         return (
             finding(
-                f"snapshot {snapshot_name} is younger than RKE2",
+                f"snapshot {snapshot_name} is newer than RKE2's first start",
                 expected="must be older",
                 hint=_NO_ROLLBACK_HINT,
             ),
         )
-    if ahead <= margin:
+    if lead_seconds <= margin:
         raise InconclusiveError(
-            finding(f"snapshot {snapshot_name} and RKE2's start are too close to tell apart")
+            finding(f"snapshot {snapshot_name} and RKE2's start are too close in time to order")
         )
     if (
         require_known(server_start.directory_created) - require_known(server_start.cluster_created)
     ).total_seconds() > margin:
-        seen = f"order not proved: the server's folder on {server_start.node} was made anew"
-        raise InconclusiveError(finding(seen))
+        message = (
+            f"the order is unknown: the server's directory on {server_start.node} was recreated"
+        )
+        raise InconclusiveError(finding(message))
     return ()
 
 
 def require_inaccessible_vms_attested(
     get_statement: Callable[[], Attestation], cluster: Cluster
 ) -> Findings:
-    """A statement names, by name or by id, each VM that cannot be asked for; else undecided."""
-    if not (rest := cluster.vms_without_access):
+    """Require an attestation that names each inaccessible VM, by name or by ID.
+
+    Raises:
+        InconclusiveError: there is no attestation, or it omits a VM.
+    """
+    if not (inaccessible := cluster.vms_without_access):
         return ()
     try:
-        stated = get_statement()
-    except InconclusiveError as undecided:
-        rows = [f"{', '.join(rest)}: no access by `proxmox:` of the inventory"]
-        raise InconclusiveError(Finding(str(undecided), details=rows)) from None
-    words = {word.strip(".-").casefold() for word in re.findall(r"[\w.-]+", stated.text)}
-    by_id = {name for name, vm in cluster.vms.items() if vm and str(vm.vm_id) in words}
-    if missing := ", ".join(name for name in rest if name not in words and name not in by_id):
-        seen = f"the statement of {stated.name} does not name {missing}"
-        look = "on its Proxmox node: qm listsnapshot VMID; then name each VM in --attest=0.6=…"
-        raise InconclusiveError(Finding(seen, where=missing, hint=look))
+        attestation = get_statement()
+    except InconclusiveError as error:
+        details = [f"{', '.join(inaccessible)}: not accessible through the inventory's `proxmox:`"]
+        raise InconclusiveError(Finding(str(error), details=details)) from None
+    tokens = {token.strip(".-").casefold() for token in re.findall(r"[\w.-]+", attestation.text)}
+    by_id = {name for name, vm in cluster.vms.items() if vm and str(vm.vm_id) in tokens}
+    if missing := ", ".join(
+        name for name in inaccessible if name not in tokens and name not in by_id
+    ):
+        message = f"the attestation by {attestation.name} does not name {missing}"
+        hint = "on its Proxmox node: qm listsnapshot VMID; then name each VM in --attest=0.6=…"
+        raise InconclusiveError(Finding(message, where=missing, hint=hint))
     return ()
 
 
 def summarize_vm_snapshots(snapshots: ProxmoxSnapshots, cluster: Cluster) -> dict[str, Any]:
-    """When each VM's snapshot was begun, for the record."""
+    """Return the time of each VM's snapshot, to record in the apply log."""
     return {
         vm.machine: "not known" if isinstance(vm.detail, Unknown) else _format_time(vm.detail.taken)
         for vm in snapshots.vms
-    } | dict.fromkeys(cluster.vms_without_access, "not asked for: no access")
+    } | dict.fromkeys(cluster.vms_without_access, "not queried: no access")
 
 
 def _format_time(time: datetime) -> str:

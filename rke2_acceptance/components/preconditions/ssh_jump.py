@@ -1,6 +1,6 @@
-"""Where an OpenSSH client jumps first: `ssh -G` is asked, and its options are read.
+"""Detection of the jump host that an OpenSSH client uses, from `ssh -G` and from its options.
 
-`ssh -G` alone is not enough: it leaves a ProxyCommand unread, and a rehearsal may have no ssh.
+`ssh -G` alone is not enough: it does not interpret a ProxyCommand, and a rehearsal may have no ssh.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _HOSTNAME_OPTION: Final = "hostname"
 
 @dataclass(frozen=True, slots=True)
 class JumpHost:
-    """The one host that is jumped through. `port` is None where none is named."""
+    """A single SSH jump host. `port` is None if the arguments do not specify one."""
 
     user: str
     host: str
@@ -38,69 +38,81 @@ class JumpHost:
 
 
 class JumpHostError(ValueError):
-    """Such arguments do not jump through exactly one named host: what they do, quoting none."""
+    """The SSH arguments do not jump through exactly one named host.
+
+    The message completes the sentence "its SSH arguments ..." and never quotes them.
+    """
 
 
 def query_effective_ssh_arguments(cluster: Cluster, arguments: str, address: str) -> Query[str]:
-    """The options that decide the way, ssh_config included; as given, where no ssh tells."""
+    """Return the host name and proxy options that ssh would use, including ssh_config.
+
+    Return the arguments unchanged if `ssh -G` is unavailable or fails.
+    """
     try:
-        words = _split_arguments(arguments)
+        argv = _split_arguments(arguments)
     except JumpHostError:
         return arguments
-    if not (told := (yield from _query_ssh_config(cluster, *words, "--", address))):
+    if not (settings := (yield from _query_ssh_config(cluster, *argv, "--", address))):
         return arguments
-    if (jump := told.get("proxyjump")) and "," not in jump:
-        # It may be an alias, and leave user and port to ssh_config.
-        file = words[words.index("-F") :][:2] if "-F" in words else []
-        if hop := (yield from _query_ssh_config(cluster, *file, f"ssh://{jump}")):
-            told["proxyjump"] = f"{hop.get('user')}@{hop.get('hostname')}:{hop.get('port')}"
-    if told.get("hostname") == address.lower():
-        del told["hostname"]
-    deciding = ("hostname", "proxyjump", "proxycommand")
-    return shlex.join(f"-o{key}={told[key]}" for key in deciding if key in told)
+    if (jump := settings.get("proxyjump")) and "," not in jump:
+        # The jump host may be an alias whose user and port come from ssh_config.
+        config_option = argv[argv.index("-F") :][:2] if "-F" in argv else []
+        if hop := (yield from _query_ssh_config(cluster, *config_option, f"ssh://{jump}")):
+            settings["proxyjump"] = f"{hop.get('user')}@{hop.get('hostname')}:{hop.get('port')}"
+    if settings.get("hostname") == address.lower():
+        del settings["hostname"]
+    routing_keys = ("hostname", "proxyjump", "proxycommand")
+    return shlex.join(f"-o{key}={settings[key]}" for key in routing_keys if key in settings)
 
 
 def _query_ssh_config(cluster: Cluster, *arguments: str) -> Query[dict[str, str]]:
-    """`ssh -G` connects nowhere. Its arguments come on stdin: they are no evidence."""
-    given = "\0".join(arguments).encode(errors="replace")
-    answer = yield HostCommand(WORKSTATION, "xargs -0 ssh -G", cluster.limits.command, True, given)
-    if not isinstance(answer, CommandResult) or answer.rc:
+    """Return the settings that `ssh -G` prints, or an empty dictionary if it fails.
+
+    `ssh -G` does not connect. Its arguments are passed on stdin to keep them out of the evidence.
+    """
+    stdin = "\0".join(arguments).encode(errors="replace")
+    result = yield HostCommand(WORKSTATION, "xargs -0 ssh -G", cluster.limits.command, True, stdin)
+    if not isinstance(result, CommandResult) or result.rc:
         return {}
-    return dict(line.partition(" ")[::2] for line in answer.text.splitlines())
+    return dict(line.partition(" ")[::2] for line in result.text.splitlines())
 
 
 def parse_jump_host(arguments: str) -> JumpHost:
-    """The host that `ssh ARGUMENTS target` jumps through.
+    """Return the host that `ssh ARGUMENTS target` jumps through, or raise `JumpHostError`.
 
-    Of `ProxyJump` and `ProxyCommand` the one that comes first counts, whatever follows.
+    Of `ProxyJump` and `ProxyCommand`, the one that comes first takes effect.
     """
-    given = list(_parse_options(_split_arguments(arguments)))
-    if any(not key or key == _HOSTNAME_OPTION for key, _ in given):
-        # ssh takes the first word for the host, and a HostName for its address.
-        raise JumpHostError("name another host than the one that is meant")
-    for key, value in given:
+    options = list(_parse_options(_split_arguments(arguments)))
+    if any(not key or key == _HOSTNAME_OPTION for key, _ in options):
+        # ssh treats the first positional argument as the host, and HostName as its address.
+        raise JumpHostError("connect to a different host than the intended one")
+    for key, value in options:
         if key == "proxyjump":
             return _parse_proxy_jump(value)
         if key == "proxycommand":
             return _parse_proxy_command(value)
-    raise JumpHostError("name no jump at all")
+    raise JumpHostError("specify no jump host")
 
 
 def _split_arguments(text: str) -> list[str]:
     try:
         return shlex.split(text)
     except ValueError:
-        raise JumpHostError("have quotation marks that do not match") from None
+        raise JumpHostError("have unbalanced quotes") from None
 
 
 def _parse_options(arguments: list[str]) -> Iterator[tuple[str, str]]:
-    """Each option with its value; `-o` and `-J` as the setting they mean, other words as `""`."""
+    """Yield each ssh option as a key and a value.
+
+    `-o` and `-J` yield the setting that they stand for. A positional argument has the key `""`.
+    """
     queue = list(arguments)
     while queue:
-        word = queue.pop(0)
-        letter, value = word[1:2], word[2:]
-        if not word.startswith("-") or not letter or word == "--":
-            yield "", word
+        argument = queue.pop(0)
+        letter, value = argument[1:2], argument[2:]
+        if not argument.startswith("-") or not letter or argument == "--":
+            yield "", argument
         elif letter not in _OPTIONS_WITH_VALUE:
             # Flags may be written together, the last one with a value: `-qW %h:%p`.
             if value:
@@ -112,6 +124,7 @@ def _parse_options(arguments: list[str]) -> Iterator[tuple[str, str]]:
 
 
 def _normalize_option(letter: str, value: str) -> tuple[str, str]:
+    """Return an ssh option as a key and a value, translating `-J` and `-o` to their settings."""
     if letter == "J":
         return "proxyjump", value
     if letter != "o":
@@ -121,37 +134,38 @@ def _normalize_option(letter: str, value: str) -> tuple[str, str]:
 
 
 def _parse_proxy_jump(value: str) -> JumpHost:
+    """Parse a ProxyJump value of the form `USER@HOST[:PORT]`."""
     if "," in value:
         raise JumpHostError("jump through several hosts")
     match = _JUMP_HOST_PATTERN.fullmatch(value.strip())
     if match is None:
-        raise JumpHostError("name no user and host to jump through")
+        raise JumpHostError("do not give the jump host as USER@HOST")
     return JumpHost(match["user"], match["host"], int(match["port"]) if match["port"] else None)
 
 
 def _parse_proxy_command(value: str) -> JumpHost:
-    """The host of `ssh … -W %h:%p USER@HOST`."""
-    program, *words = _split_arguments(value) or [""]
+    """Return the jump host of a ProxyCommand of the form `ssh … -W %h:%p USER@HOST`."""
+    program, *argv = _split_arguments(value) or [""]
     if program.rpartition("/")[2] != "ssh":
         raise JumpHostError("have a ProxyCommand that is not ssh -W %h:%p")
-    given = list(_parse_options(words))
-    values = dict(reversed(given))
-    hosts = [word for key, word in given if not key]
+    options = list(_parse_options(argv))
+    values = dict(reversed(options))
+    hosts = [argument for key, argument in options if not key]
     if _PROXY_OPTIONS & values.keys():
         raise JumpHostError("jump through several hosts")
     if values.get("W") not in _FORWARD_TARGETS or len(hosts) != 1 or _HOSTNAME_OPTION in values:
         raise JumpHostError("have a ProxyCommand that is not ssh -W %h:%p")
     if ":" in hosts[0] and not hosts[0].startswith("ssh://"):
-        raise JumpHostError("take a port for a part of the host's name, which only ssh:// has")
+        raise JumpHostError("use HOST:PORT, which ssh only accepts in an ssh:// URL")
     hop = _parse_proxy_jump(
-        hosts[0] if "@" in hosts[0] else f"{_get_first_option(given, 'l', 'user')}@{hosts[0]}"
+        hosts[0] if "@" in hosts[0] else f"{_get_first_option(options, 'l', 'user')}@{hosts[0]}"
     )
-    # Of an option and what the host's own word says the first counts.
-    before = given[: given.index(("", hosts[0]))]
+    # If both an option and the destination set the user or port, the first one takes effect.
+    before = options[: options.index(("", hosts[0]))]
     port = (
         _get_first_option(before, "p", "port")
         or str(hop.port or "")
-        or _get_first_option(given, "p", "port")
+        or _get_first_option(options, "p", "port")
     )
     if port and not (port.isascii() and port.isdigit()):
         raise JumpHostError("have a ProxyCommand that is not ssh -W %h:%p")
@@ -160,5 +174,5 @@ def _parse_proxy_command(value: str) -> JumpHost:
 
 
 def _get_first_option(options: list[tuple[str, str]], *keys: str) -> str:
-    """The value of the first of these options; empty if there is none."""
+    """Return the value of the first option with one of the keys, or an empty string."""
     return next((value for key, value in options if key in keys), "")

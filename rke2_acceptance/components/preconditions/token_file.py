@@ -1,4 +1,4 @@
-"""The cluster's join token on the controller: never its content (gate 0.4)."""
+"""Check the join token file on the workstation without reading the token itself (gate 0.4)."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from rke2_acceptance.components.preconditions.checkout import CheckoutLocation
 from rke2_acceptance.components.preconditions.finding_helpers import build_missing_setting_finding
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Findings, combine_findings
+from rke2_acceptance.queries.findings import Finding, Findings, Fix, combine_findings
 from rke2_acceptance.queries.host import files
 from rke2_acceptance.queries.host.files import FileStat, quote_path
 from rke2_acceptance.queries.host.git import build_git_command, parse_git_boolean
@@ -33,15 +33,15 @@ if TYPE_CHECKING:
 
 _GREP_COUNT_PATTERN = re.compile(r"\s*(\d{1,9})\n?", re.ASCII)
 _WC_COUNTS_PATTERN = re.compile(r"\s*(?P<lines>\d{1,9})\s+(?P<bytes>\d{1,9})\n?", re.ASCII)
-# A path is no pattern, whatever is in its name; check-ignore takes none.
+# This keeps Git from treating a path as a pattern. check-ignore does not accept the option.
 _LITERAL_PATHSPECS_OPTION = "--literal-pathspecs "
-_TOKEN_IN_USE_HINT = (
-    "runbook 0 item 4; once a server has started, only the token that it has may lie here"
+_TOKEN_IN_USE_HINT = Fix(
+    "see runbook 0 item 4; once a server has started, this file must contain its token"
 )
 
 
 class FileSize(NamedTuple):
-    """What `wc -lc` counts in a file."""
+    """The number of newlines and bytes in a file, as `wc -lc` counts them."""
 
     newlines: int
     bytes: int
@@ -49,12 +49,12 @@ class FileSize(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class TokenFile:
-    """What is known of it; the content stays in the file.
+    """The properties of the token file, without its content.
 
     Attributes:
-        facts: None if there is no such file.
+        facts: the result of `stat`, or None if the file does not exist.
         starts_with_hex: whether its first 32 bytes are hex characters.
-        tracked: Git has it in the index or in a commit of some branch, under whatever name.
+        tracked: whether it is in Git's index or in a commit of any branch, under any name.
     """
 
     path: str
@@ -66,25 +66,30 @@ class TokenFile:
 
 
 class TokenFiles(Observer):
-    """The token file."""
+    """Queries about the join token file."""
 
     @query
     def join_token(self) -> Query[TokenFile]:
-        """What is known of the file that the inventory's `controller.node_token` names."""
+        """Return the properties of the file that `controller.node_token` names."""
         token, checkout = map(self.cluster.controller.get, ("node_token", "infrastructure"))
         if token is None or checkout is None:
             keys = "`controller: {node_token: PATH, infrastructure: PATH}`"
             raise InconclusiveError(
-                build_missing_setting_finding(self.cluster, "where token and checkout are", keys)
+                build_missing_setting_finding(
+                    self.cluster, "where the token and the checkout are", keys
+                )
             )
-        path, place = quote_path(str(token)), CheckoutLocation(WORKSTATION, str(checkout), "HEAD")
-        facts, size, begins, ignored, tracked = yield (
+        path, location = (
+            quote_path(str(token)),
+            CheckoutLocation(WORKSTATION, str(checkout), "HEAD"),
+        )
+        facts, size, hex_result, ignored, tracked = yield (
             self.command_on(WORKSTATION, files.build_local_stat_command(str(token))),
-            # Counts leave the shell, the token does not.
+            # These commands print only counts, never the token.
             self.command_on(WORKSTATION, f"wc -lc < {path}"),
             self.command_on(WORKSTATION, f"head -c 32 {path} | grep -cE '^[0-9a-fA-F]{{32}}$'"),
-            place.build_git_command(self, f"check-ignore -q -- {path}"),
-            or_unknown(self._query_tracked_by_git(place, path)),
+            location.build_git_command(self, f"check-ignore -q -- {path}"),
+            or_unknown(self._query_tracked_by_git(location, path)),
         )
         return TokenFile(
             path=str(token),
@@ -93,60 +98,69 @@ class TokenFiles(Observer):
                 size, lambda text: FileSize(*_parse_counts(_WC_COUNTS_PATTERN, text))
             ),
             starts_with_hex=value_or_unknown(
-                lambda: _starts_with_hex(_require_exit_0_or_1(begins))
+                lambda: _starts_with_hex(_require_exit_0_or_1(hex_result))
             ),
             ignored=value_or_unknown(lambda: _require_exit_0_or_1(ignored).rc == 0),
             tracked=tracked,
         )
 
     def _query_tracked_by_git(self, location: CheckoutLocation, path: str) -> Query[bool]:
-        ask = partial(location.build_git_command, self)
+        """Return whether the token is in Git's index or history, by path or by content."""
+        git = partial(location.build_git_command, self)
         digest = build_git_command(location.path, f"hash-object --no-filters -- {path}")
-        *lists, shallow = yield (
-            ask(f"ls-files -- {path}", _LITERAL_PATHSPECS_OPTION),
-            # In full: of a branch that was merged after it took the file back, only that shows it.
-            ask(f"log --all --full-history --format=%H -1 -- {path}", _LITERAL_PATHSPECS_OPTION),
-            # The same content under another name is the same secret; only its digest is looked for.
-            ask(f'log --all --full-history -m --find-object="$({digest})" --format=%H -1'),
-            ask("rev-parse --is-shallow-repository"),
+        *listings, shallow = yield (
+            git(f"ls-files -- {path}", _LITERAL_PATHSPECS_OPTION),
+            # Only --full-history shows a file that a branch added and removed before its merge.
+            git(f"log --all --full-history --format=%H -1 -- {path}", _LITERAL_PATHSPECS_OPTION),
+            # A copy under another name exposes the same secret, so search for its digest.
+            git(f'log --all --full-history -m --find-object="$({digest})" --format=%H -1'),
+            git("rev-parse --is-shallow-repository"),
         )
-        tracked = any(require_success(each).text.strip() for each in lists)
+        tracked = any(require_success(listing).text.strip() for listing in listings)
         if not tracked and parse_stdout(require_success(shallow), parse_git_boolean):
-            seen = "the checkout's history is cut off: the token may have been in it"
-            raise InconclusiveError(location.build_finding(seen, "fetch --unshallow origin"))
+            message = "the checkout is a shallow clone, so older commits may contain the token"
+            raise InconclusiveError(
+                location.build_finding(message, Fix("fetch --unshallow origin"))
+            )
         return tracked
 
 
 def _parse_counts(pattern: re.Pattern[str], text: str) -> tuple[int, ...]:
+    """Return the pattern's groups as integers, or raise `ParseError` if it does not match."""
     if (match := pattern.fullmatch(text)) is None:
-        raise ParseError("not the counts that were asked for")
+        raise ParseError("not the expected counts")
     return tuple(map(int, match.groups()))
 
 
 def _require_exit_0_or_1(result: Result) -> CommandResult:
-    """The answer of a tool that says yes with rc 0 and no with rc 1."""
+    """Return the result of a command that exits 0 for yes and 1 for no, or raise an error."""
     output = require_executed(result)
     return output if output.rc == 1 else require_success(output)
 
 
 def _starts_with_hex(result: CommandResult) -> bool:
+    """Return whether the `grep -c` result shows that the token starts with 32 hex digits."""
     if result.stderr_lines:
-        # The first program of a pipe has no say in its rc.
-        rows, look = [stderr_reason(result)], "run this as the account that owns it"
+        # The exit status of a pipeline does not show that its first command failed.
+        details, hint = [stderr_reason(result)], "run this as the account that owns it"
         raise InconclusiveError(
-            Finding("the token cannot be read", where=WORKSTATION, details=rows, hint=look)
+            Finding("the token cannot be read", where=WORKSTATION, details=details, hint=hint)
         )
     return parse_stdout(result, partial(_parse_counts, _GREP_COUNT_PATTERN)) == (1,)
 
 
 def check_join_token_file(token_file: TokenFile) -> Findings:
-    """Exactly mode 600, one line of 32 hex characters, ignored by Git and nowhere in it."""
-    found = (
-        Finding(each, where=WORKSTATION, details=[token_file.path])
-        for each in _check_token_properties(token_file)
+    """Return a finding for each requirement that the join token file violates.
+
+    It must have mode 600, contain one line of 32 hex characters, be ignored by Git, and never have
+    been tracked.
+    """
+    findings = (
+        Finding(problem, where=WORKSTATION, details=[token_file.path])
+        for problem in _check_token_properties(token_file)
     )
     return combine_findings(
-        found,
+        findings,
         list_unknown_reasons(
             token_file.facts,
             token_file.size,
@@ -158,31 +172,36 @@ def check_join_token_file(token_file: TokenFile) -> Findings:
 
 
 def _check_token_properties(token_file: TokenFile) -> Iterator[str]:
+    """Yield a finding for each problem with the token's type, mode, format or Git status."""
     facts, size = token_file.facts, token_file.size
     if facts is None:
-        yield Finding("the join token is not there", hint=_TOKEN_IN_USE_HINT)
+        yield Finding("the join token file does not exist", hint=_TOKEN_IN_USE_HINT)
         return
     if not isinstance(facts, Unknown) and facts.kind != "regular file":
-        said = f"the join token is a {excerpt(facts.kind)}"
-        yield Finding(said, expected="must be a regular file", hint=_TOKEN_IN_USE_HINT)
+        message = f"the join token is a {excerpt(facts.kind)}"
+        yield Finding(message, expected="must be a regular file", hint=_TOKEN_IN_USE_HINT)
     if not isinstance(facts, Unknown) and facts.mode != 0o600:
-        look = f"tell the lead, and: chmod 600 {quote_path(token_file.path)}"
+        hint = Fix(f"tell the lead, then run: chmod 600 {quote_path(token_file.path)}")
         yield Finding(
-            f"the join token has mode {facts.mode:04o}", expected="must be 0600", hint=look
+            f"the join token has mode {facts.mode:04o}", expected="must be 0600", hint=hint
         )
-    # The one byte that may follow is a newline.
-    whole = token_file.starts_with_hex and size in {(0, 32), (1, 33)}
-    if not (isinstance(size, Unknown) or isinstance(token_file.starts_with_hex, Unknown) or whole):
-        right = "must be one line of 32 hex characters"
+    # Only a single newline may follow the 32 characters.
+    is_well_formed = token_file.starts_with_hex and size in {(0, 32), (1, 33)}
+    if not (
+        isinstance(size, Unknown)
+        or isinstance(token_file.starts_with_hex, Unknown)
+        or is_well_formed
+    ):
+        expected = "must be one line of 32 hex characters"
         yield Finding(
             f"the join token is malformed ({size.bytes} bytes)",
-            expected=right,
+            expected=expected,
             hint=_TOKEN_IN_USE_HINT,
         )
     if token_file.ignored is False:
-        yield Finding("Git does not ignore the join token", hint="add it to .gitignore")
+        yield Finding("Git does not ignore the join token", hint=Fix("add it to .gitignore"))
     if token_file.tracked is True:
-        look = "treat the token as exposed, and tell the lead"
+        hint = "treat the token as exposed, and tell the lead"
         yield Finding(
-            "Git tracks or once tracked the join token, by this name or another", hint=look
+            "Git tracks or once tracked the join token, by this name or another", hint=hint
         )

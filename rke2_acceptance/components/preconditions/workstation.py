@@ -1,4 +1,4 @@
-"""The controller: Ansible in its venv, and its way to cp01 (gate 0.9)."""
+"""Check the workstation's Ansible version and its SSH access to the first server (gate 0.9)."""
 
 from __future__ import annotations
 
@@ -27,43 +27,50 @@ ANSIBLE_PACKAGE: Final = "ansible-core"
 
 @dataclass(frozen=True, slots=True)
 class WorkstationState:
-    """Its Ansible, and the host on which SSH opens a shell that may use sudo, or why not."""
+    """The workstation's Ansible version, and the server on which SSH and sudo were verified."""
 
     ansible: ToolVersion
     reachable_server: str | Unknown
 
 
 class Workstation(Observer):
-    """The machine that this process runs on."""
+    """Queries about the machine that this process runs on."""
 
     @query
     def state(self) -> Query[WorkstationState]:
-        """Ansible and the way to the first control plane."""
+        """Return the Ansible version, and whether SSH and sudo work on the first server."""
         cluster, path = self.cluster, self.cluster.controller.get("ansible_playbook")
         version = query_tool_version(
             cluster, WORKSTATION, ANSIBLE_PACKAGE, f"{quote_path(str(path))} --version"
         )
-        way, ansible = yield or_unknown(self._query_sudo_access()), version if path else None
+        server, ansible = yield or_unknown(self._query_sudo_access()), version if path else None
         if ansible is None:
             keys = "`controller: {ansible_playbook: PATH}`"
             raise InconclusiveError(
                 build_missing_setting_finding(cluster, "where ansible-playbook is", keys)
             )
-        return WorkstationState(ansible, way)
+        return WorkstationState(ansible, server)
 
     def _query_sudo_access(self) -> Query[str]:
-        first = self.cluster.first_control_plane.name
-        require_success((yield self.command_on(first, "sudo -n true")))
-        return first
+        """Run `sudo -n true` on the first server, and return its name if that succeeds."""
+        server = self.cluster.first_control_plane.name
+        require_success((yield self.command_on(server, "sudo -n true")))
+        return server
 
 
 def check_workstation_ready(state: WorkstationState, cluster: Cluster) -> Findings:
-    """Ansible is the pinned one, and the first control plane opens a shell that may use sudo."""
+    """Return a finding unless the workstation has the pinned version of Ansible.
+
+    Raises:
+        InconclusiveError: no version is pinned, or SSH or sudo fails on the first server.
+    """
     unknown = list_unknown_reasons(state.reachable_server)
     if ANSIBLE_PACKAGE not in cluster.versions:
         keys = f"`versions: {{{ANSIBLE_PACKAGE}: VERSION}}`"
         unknown.append(
-            build_missing_setting_finding(cluster, f"which {ANSIBLE_PACKAGE} it must be", keys)
+            build_missing_setting_finding(
+                cluster, f"which {ANSIBLE_PACKAGE} version is required", keys
+            )
         )
     return check_all(
         lambda: check_tool_version(state.ansible, cluster), lambda: combine_findings((), unknown)

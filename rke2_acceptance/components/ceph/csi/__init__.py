@@ -1,1 +1,1 @@
-"""The CSI driver, and the life of one volume (F2)."""
+"""Checks of the CSI driver and of the lifecycle of a test volume (F2)."""

@@ -1,6 +1,6 @@
-"""The CSI driver may be installed with the tracked files and the Ceph user's Secret (F2.pre).
+"""Checks of the committed CSI configuration and of the Ceph user's Secret (F2.pre).
 
-The Secret's content stays in this process, and of it only verdicts leave this module.
+The content of the Secret never leaves this module; only conclusions about it do.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from rke2_acceptance.components.ceph.problems import Problems, collect_findings
 from rke2_acceptance.components.secrets.at_rest import get_ceph_secret_ref
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.queries.host.git import build_git_command
 from rke2_acceptance.queries.json_models import JsonModel, as_json
 from rke2_acceptance.queries.kube import objects
@@ -51,27 +51,27 @@ _PLACEHOLDER = re.compile(
 
 
 class CsiConfigFile(NamedTuple):
-    """One file as the checked-out commit has it, without its comments."""
+    """The settings in one configuration file at HEAD, ignoring comments."""
 
     path: str
-    placeholders: tuple[tuple[int, str], ...]  # the lines that still hold one, with their numbers
-    cluster_ids: tuple[str, ...]  # what YAML takes for nothing is empty
+    placeholders: tuple[tuple[int, str], ...]  # number and text of each line with a placeholder
+    cluster_ids: tuple[str, ...]  # a YAML null becomes an empty string
     monitors: tuple[str, ...]
 
 
 class CsiConfig(NamedTuple):
-    """The tracked files by path; None for one that the commit does not have."""
+    """The configuration files by path. A file that HEAD does not contain is None."""
 
     files: tuple[tuple[str, CsiConfigFile | Unknown | None], ...]
 
     @property
     def readable_files(self) -> list[CsiConfigFile]:
-        """Those that could be read."""
+        """Return the files that exist and could be read."""
         return [file for _, file in self.files if isinstance(file, CsiConfigFile)]
 
 
 class CephUser(NamedTuple):
-    """The keys that the Secret lacks or has empty, and whether its user is the administrator."""
+    """The Secret's missing or empty keys, and whether its user is Ceph's administrator."""
 
     missing_keys: tuple[str, ...]
     is_admin: bool
@@ -82,21 +82,23 @@ class _Secret(JsonModel, frozen=True):
 
 
 class CephSettings(Observer):
-    """What the CSI driver is installed with."""
+    """Queries about the configuration that the CSI driver is installed with."""
 
     @query
     def committed_config(self) -> Query[CsiConfig]:
-        """The tracked files of the controller's checkout."""
+        """Return the CSI configuration files at HEAD of the workstation's checkout."""
         key = "controller: {infrastructure: …}"
-        folder = str(
+        directory = str(
             require_inventory_key(self.cluster.controller.get("infrastructure"), key, self.cluster)
         )
-        found = yield {
-            path: or_unknown(self._read_committed_file(folder, path)) for path in CSI_CONFIG_PATHS
+        files = yield {
+            path: or_unknown(self._read_committed_file(directory, path))
+            for path in CSI_CONFIG_PATHS
         }
-        return CsiConfig(tuple(found.items()))
+        return CsiConfig(tuple(files.items()))
 
     def _read_committed_file(self, directory: str, path: str) -> Query[CsiConfigFile | None]:
+        """Return the parsed file at HEAD, or None if HEAD does not contain it."""
         output = require_executed(
             (yield self.command_on(WORKSTATION, build_git_command(directory, f"show HEAD:{path}")))
         )
@@ -105,113 +107,130 @@ class CephSettings(Observer):
 
     @query
     def user(self) -> Query[CephUser]:
-        """The verdicts on the Ceph user's Secret."""
+        """Return whether the Ceph user's Secret is complete and whether the user is admin."""
         secret = get_ceph_secret_ref(self.cluster)
         path = f"/api/v1/namespaces/{secret.namespace}/secrets/{secret.name}"
-        answer = yield KubeGet(path, self.cluster.limits.kubectl, secret=True)
-        there = objects.parse_response_or_none(answer, lambda text: (parse_ceph_user(text),))
-        if there is None:
-            look = "once F2.enc-i holds, make it from the Ceph user's keyring (secret.example.yaml)"
-            raise InconclusiveError(Finding(f"Secret {secret} is not there", hint=look))
-        if (user := there[0]) is None:
+        result = yield KubeGet(path, self.cluster.limits.kubectl, secret=True)
+        parsed = objects.parse_response_or_none(result, lambda text: (parse_ceph_user(text),))
+        if parsed is None:
+            hint = (
+                "once F2.enc-i passes, create it from the Ceph user's keyring (secret.example.yaml)"
+            )
+            raise InconclusiveError(Finding(f"Secret {secret} does not exist", hint=Fix(hint)))
+        if (user := parsed[0]) is None:
             raise InconclusiveError(Finding(f"the keys of Secret {secret} cannot be read"))
         return user
 
 
 def parse_csi_config_file(path: str, text: str) -> CsiConfigFile:
-    """A tracked YAML file, line by line."""
+    """Extract the placeholders, clusterIDs and monitors from a YAML file, line by line."""
     lines = [_COMMENT.sub("", line) for line in text.splitlines()]
     ids = [match["value"].strip() for match in map(_CLUSTER_ID.search, lines) if match]
     return CsiConfigFile(
         path,
         tuple((n, line.strip()) for n, line in enumerate(lines, 1) if _PLACEHOLDER.search(line)),
-        tuple(_YAML_NULL.sub("", each).strip("'\"") for each in ids),
+        tuple(_YAML_NULL.sub("", value).strip("'\"") for value in ids),
         tuple(_IPV4.findall(" ".join(_MONITORS.findall("\n".join(lines))))),
     )
 
 
 def parse_ceph_user(text: str) -> CephUser | None:
-    """The verdicts on a Secret; None for what is no Secret. Nothing of its content is kept."""
+    """Summarize a Secret without keeping its content. Return None if it cannot be decoded."""
     try:
         data, keys = as_json(_Secret)(text).data, ("userID", "userKey")
-        held = {key: b64decode(data.get(key, ""), validate=True).decode().strip() for key in keys}
+        values = {key: b64decode(data.get(key, ""), validate=True).decode().strip() for key in keys}
     except ValueError:
         return None
-    admin = held["userID"].removeprefix("client.").casefold() == "admin"
-    return CephUser(tuple(key for key in keys if not held[key]), admin)
+    admin = values["userID"].removeprefix("client.").casefold() == "admin"
+    return CephUser(tuple(key for key in keys if not values[key]), admin)
 
 
 def check_csi_config_complete(config: CsiConfig) -> Findings:
-    """The tracked files hold no placeholder and name one and the same clusterID."""
-    look = "a reviewed pull request, merged, and a clean checkout; never edit them at apply time"
-    return collect_findings(_check_config_files(config), hint=look)
+    """Return a finding for each missing file, placeholder, or missing or differing clusterID."""
+    hint = "merge a reviewed pull request and pull it; never edit these files at apply time"
+    return collect_findings(_check_config_files(config), hint=Fix(hint))
 
 
 def _check_config_files(config: CsiConfig) -> Problems:
+    """Yield a problem for each missing file, placeholder, or missing or differing clusterID."""
     for path, file in config.files:
         if not isinstance(file, CsiConfigFile):
-            yield file or f"the commit that is checked out has no {path}"
+            yield file or f"the checked-out commit has no {path}"
             continue
         for number, line in file.placeholders:
             yield Finding(f"{path}:{number} still has a placeholder", details=[excerpt(line)])
         if not file.cluster_ids:
-            yield f"{path} names no clusterID"
+            yield f"{path} has no clusterID"
         elif not all(file.cluster_ids):
             yield f"{path} has an empty clusterID"
-    ids = sorted({each for file in config.readable_files for each in file.cluster_ids if each})
+    ids = sorted({value for file in config.readable_files for value in file.cluster_ids if value})
     if len(ids) > 1:
-        yield Finding("the files name different clusterIDs", details=map(excerpt, ids))
+        yield Finding("the files have different clusterIDs", details=map(excerpt, ids))
 
 
 def check_csi_monitors_match(config: CsiConfig, cluster: Cluster) -> Findings:
-    """The driver gets the monitors to which F1 has proved the way; no address is `InconclusiveError`."""
-    given = ", ".join(sorted({each for file in config.readable_files for each in file.monitors}))
-    proved = ", ".join(sorted(map(str, require_ceph(cluster).monitors)))
-    other = Finding(
-        "values.yaml does not name the monitors that F1 has asked",
-        details=[f"values.yaml has {excerpt(given)}", f"the inventory's `ceph: monitors` {proved}"],
-        hint="on a Ceph host: ceph mon dump",
+    """Return a finding unless the driver is configured with the monitors that F1 tested.
+
+    Raises:
+        InconclusiveError: the files contain no monitor address.
+    """
+    configured = ", ".join(
+        sorted({value for file in config.readable_files for value in file.monitors})
     )
-    if not given:
-        raise InconclusiveError(other)
-    return () if given == proved else (other,)
+    tested = ", ".join(sorted(map(str, require_ceph(cluster).monitors)))
+    mismatch = Finding(
+        "values.yaml does not list the monitors that F1 tested",
+        details=[
+            f"values.yaml has {excerpt(configured)}",
+            f"the inventory's `ceph: monitors` has {tested}",
+        ],
+        hint=Diagnose("on a Ceph host: ceph mon dump"),
+    )
+    if not configured:
+        raise InconclusiveError(mismatch)
+    return () if configured == tested else (mismatch,)
 
 
 def check_dedicated_ceph_user(user: CephUser) -> Findings:
-    """The Secret has a user and its key, and the user is not Ceph's administrator."""
-    found = [Finding(f"the Ceph Secret has no {key}, or an empty one") for key in user.missing_keys]
+    """Return a finding if the Secret lacks the user or the key, or if the user is admin."""
+    findings = [
+        Finding(f"the Ceph Secret has no {key}, or an empty one") for key in user.missing_keys
+    ]
     if user.is_admin:
-        look = "make a user of its own with the caps of README, and the Secret anew"
-        found.append(Finding("the Ceph Secret's user is admin", hint=look))
-    return tuple(found)
+        hint = "create a dedicated user with the caps from the README, then recreate the Secret"
+        findings.append(Finding("the Ceph Secret's user is admin", hint=Fix(hint)))
+    return tuple(findings)
 
 
 def require_attested_fsid_and_pool(
     statement: Attestation, config: CsiConfig, cluster: Cluster
 ) -> None:
-    """`InconclusiveError` unless the statement names the clusterID at HEAD and the pool."""
-    ids = dict.fromkeys(each for file in config.readable_files for each in file.cluster_ids)
+    """Raise `InconclusiveError` unless the attestation names HEAD's clusterID and the pool."""
+    ids = dict.fromkeys(value for file in config.readable_files for value in file.cluster_ids)
     pool, text = require_ceph(cluster).pool, statement.text.casefold()
-    if absent := ", ".join(
-        excerpt(each) for each in [*ids, pool] if not _mentions_name(text, each)
+    if missing := ", ".join(
+        excerpt(value) for value in [*ids, pool] if not _mentions_name(text, value)
     ):
-        words = f"clusterID {sanitize(' '.join(ids), 200)} is the fsid, pool {pool} is dedicated"
-        look = (
-            "compare the clusterID with `ceph fsid`, and see that the pool is nobody else's, then\n"
-            f'--attest="{statement.gate}={words}"'
+        example = f"clusterID {sanitize(' '.join(ids), 200)} is the fsid, pool {pool} is dedicated"
+        hint = (
+            "compare the clusterID with `ceph fsid`, check that nothing else uses the pool, then\n"
+            f'--attest="{statement.gate}={example}"'
         )
-        rows = [excerpt(statement.text)]
+        details = [excerpt(statement.text)]
         raise InconclusiveError(
-            Finding(f"the statement does not name {absent}", details=rows, hint=look)
+            Finding(f"the attestation does not mention {missing}", details=details, hint=hint)
         )
 
 
 def _mentions_name(text: str, name: str) -> bool:
-    """Whether the name stands there whole: `client.kubernetes-csi` names no pool `kubernetes`."""
-    whole = rf"(?<![\w.-]){re.escape(name.casefold())}(?![\w-]|\.\w)"
-    return re.search(whole, text) is not None
+    """Return whether the text contains the name as a whole word.
+
+    For example, `client.kubernetes-csi` does not mention the pool `kubernetes`.
+    """
+    pattern = rf"(?<![\w.-]){re.escape(name.casefold())}(?![\w-]|\.\w)"
+    return re.search(pattern, text) is not None
 
 
 def summarize_cluster_ids(config: CsiConfig) -> dict[str, list[str]]:
-    """The clusterIDs that the files name, for the record."""
+    """Return the clusterIDs in each file, to record in the apply log."""
     return {file.path: list(file.cluster_ids) for file in config.readable_files}

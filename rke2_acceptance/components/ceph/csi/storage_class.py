@@ -1,4 +1,4 @@
-"""The StorageClass of the RBD driver is the runbook's (F2.class)."""
+"""Check that the RBD driver's StorageClass is configured as the runbook requires (F2.class)."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from rke2_acceptance.components.ceph.csi.volumes import RBD_DRIVER, Metadata, Na
 from rke2_acceptance.components.ceph.inventory_keys import require_ceph
 from rke2_acceptance.components.ceph.problems import Problems, collect_findings
 from rke2_acceptance.components.secrets.at_rest import get_ceph_secret_ref
-from rke2_acceptance.queries.findings import Finding, Findings
+from rke2_acceptance.queries.findings import Finding, Findings, Fix
 from rke2_acceptance.queries.json_models import JsonModel, as_json
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.query import Observer, Query, query
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 class StorageClass(JsonModel, frozen=True):
-    """A StorageClass; what is absent is as the API fills it in."""
+    """A StorageClass. Missing fields take the defaults of the Kubernetes API."""
 
     kind: Literal["StorageClass"]
     metadata: Metadata
@@ -33,7 +33,7 @@ class StorageClass(JsonModel, frozen=True):
     parameters: dict[str, str] = field(default_factory=dict)
 
     def get_parameter(self, key: str) -> str:
-        """One of the driver's; empty if it has none."""
+        """Return a driver parameter, or an empty string if it is not set."""
         return self.parameters.get(key, "")
 
 
@@ -41,26 +41,33 @@ parse_storage_class = as_json(StorageClass)
 
 
 class StorageClasses(Observer):
-    """The StorageClass."""
+    """Queries about the RBD StorageClass."""
 
     @query
     def rbd_class(self) -> Query[StorageClass | None]:
-        """The inventory's StorageClass; None if the API answers that there is none."""
+        """Return the StorageClass that the inventory names, or None if it does not exist."""
         path = f"/apis/storage.k8s.io/v1/storageclasses/{require_ceph(self.cluster).storage_class}"
-        answer = yield KubeGet(path, self.cluster.limits.kubectl)
-        return objects.parse_response_or_none(answer, parse_storage_class)
+        result = yield KubeGet(path, self.cluster.limits.kubectl)
+        return objects.parse_response_or_none(result, parse_storage_class)
 
 
 def check_rbd_storage_class(storage_class: StorageClass | None, cluster: Cluster) -> Findings:
-    """It makes RBD images in the inventory's pool, which can grow and go with their claims."""
+    """Return a finding if the RBD StorageClass is missing, and for each wrong setting.
+
+    It must create RBD images in the inventory's pool that can be expanded and that are deleted with
+    their claims.
+    """
     name = f"StorageClass {require_ceph(cluster).storage_class}"
     if storage_class is None:
-        return (Finding(f"there is no {name}", hint="run the playbook ceph-csi.yml"),)
-    look = "correct kubernetes/ceph-csi/storageclass.yaml by a reviewed pull request"
-    return collect_findings(_check_class_settings(storage_class, cluster), where=name, hint=look)
+        return (Finding(f"{name} does not exist", hint=Fix("run the playbook ceph-csi.yml")),)
+    hint = "correct kubernetes/ceph-csi/storageclass.yaml in a reviewed pull request"
+    return collect_findings(
+        _check_class_settings(storage_class, cluster), where=name, hint=Fix(hint)
+    )
 
 
 def _check_class_settings(storage_class: StorageClass, cluster: Cluster) -> Problems:
+    """Yield a problem for each setting of the StorageClass that differs from the runbook."""
     if storage_class.provisioner != RBD_DRIVER:
         yield Finding(
             f"provisioner is {excerpt(storage_class.provisioner)}", expected=f"must be {RBD_DRIVER}"
@@ -79,13 +86,17 @@ def _check_class_settings(storage_class: StorageClass, cluster: Cluster) -> Prob
     secret = get_ceph_secret_ref(cluster)
     for step in ("provisioner", "node-stage"):
         key = f"csi.storage.k8s.io/{step}-secret"
-        used = f"{storage_class.get_parameter(f'{key}-namespace')}/{storage_class.get_parameter(f'{key}-name')}"
-        if used != f"{secret.namespace}/{secret.name}":
-            yield Finding(f"its {step} Secret is {excerpt(used)}", expected=f"must be {secret}")
+        namespace = storage_class.get_parameter(f"{key}-namespace")
+        name = storage_class.get_parameter(f"{key}-name")
+        reference = f"{namespace}/{name}"
+        if reference != f"{secret.namespace}/{secret.name}":
+            yield Finding(
+                f"its {step} Secret is {excerpt(reference)}", expected=f"must be {secret}"
+            )
 
 
 def summarize_storage_class(storage_class: StorageClass | None) -> dict[str, Any]:
-    """For the record."""
+    """Return the settings of the StorageClass to record in the apply log."""
     if storage_class is None:
         return {}
     return {

@@ -1,7 +1,7 @@
-"""The life of one volume: claimed, mounted, written, read by the next pod, deleted (runbook, F2).
+"""The lifecycle of a test volume: claim, mount, write, read from a new pod, delete (runbook, F2).
 
-Its gates run one after the other in one run; what one found is what the next one begins with.
-A step is `InconclusiveError` where something else than the volume keeps it from its end.
+These gates run in order within one run, and each continues where the previous one stopped. A step
+is inconclusive if something other than the volume prevents it from finishing.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ from rke2_acceptance.components.ceph.inventory_keys import require_ceph
 from rke2_acceptance.components.pods.system_components import Components
 from rke2_acceptance.inventory.ownership import format_run_scoped_name
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, combine_findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, combine_findings
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.kube.pod_logs import PodLogs
 from rke2_acceptance.queries.requests import KUBERNETES, KubeGet, format_kube_request
@@ -59,12 +59,15 @@ if TYPE_CHECKING:
 
 _RUN_TOGETHER_HINT: Final = "select F2.bound to F2.e together"
 LOG_LOOKBACK: Final = timedelta(minutes=10)
-"""So much of the logs is read from before the claim: its names are the run's own, and a node whose
-clock lags behind the API's stamps its lines earlier."""
+"""How far before the creation of the claim the logs are read.
+
+A node whose clock lags behind the API server's writes earlier timestamps. Reading older lines is
+harmless, because the names that are searched for are unique to the run.
+"""
 
 
 class ProvisionedVolume(NamedTuple):
-    """The claim that is bound, its volume, and the driver's pods when it was made."""
+    """A bound claim, its volume, and the driver's pods at the time the claim was created."""
 
     claim: Claim
     volume: Volume
@@ -72,7 +75,7 @@ class ProvisionedVolume(NamedTuple):
 
 
 class VolumeLifecycle:
-    """One volume from its claim to its end."""
+    """The steps that take one test volume from its claim to its deletion."""
 
     def __init__(self, sandbox: Sandbox) -> None:
         self._sandbox = sandbox
@@ -85,199 +88,218 @@ class VolumeLifecycle:
         self.needs_cleanup = False
 
     def provision(self) -> tuple[Findings, dict[str, Any]]:
-        """Claim a volume, and see the claim bound; what was found, and the record.
+        """Create a claim, wait until it is bound, and return the findings and facts.
 
-        A pod that mounts it is made at once: a class may wait for its first consumer.
+        A pod that mounts the claim is created at once, because the StorageClass may wait for its
+        first consumer.
         """
-        trial, cluster = self._sandbox, self._sandbox.cluster
+        sandbox, cluster = self._sandbox, self._sandbox.cluster
         self.needs_cleanup = True
-        trial.start()
-        drivers = Components(cluster, trial.client).csi.refresh()
-        wanted = manifests.build_volume_claim(
-            trial.namespace, self._name, require_ceph(cluster), trial.run
+        sandbox.start()
+        drivers = Components(cluster, sandbox.client).csi.refresh()
+        manifest = manifests.build_volume_claim(
+            sandbox.namespace, self._name, require_ceph(cluster), sandbox.run
         )
-        if not trial.log(CLAIM_STEP, state="sending", host=KUBERNETES, space=trial.namespace):
-            raise InconclusiveError(Finding(f"{wanted}: not made, the apply log is broken"))
+        if not sandbox.log(CLAIM_STEP, state="sending", host=KUBERNETES, space=sandbox.namespace):
+            raise InconclusiveError(
+                Finding(f"{manifest}: not created, because the apply log is broken")
+            )
         self._claimed = True
-        trial.create(wanted)
-        began = time.monotonic()
-        (self._writer,) = trial.create_pods(self._build_pod_spec("ceph-rbd-test"))
-        volumes = Volumes(cluster, trial.client)
-        claim = trial.poll_last_result(
-            lambda: volumes.claim.refresh(trial.namespace, self._name),
-            lambda seen: seen is not None and seen.phase == "Bound",
+        sandbox.create(manifest)
+        started_at = time.monotonic()
+        (self._writer,) = sandbox.create_pods(self._build_pod_spec("ceph-rbd-test"))
+        volumes = Volumes(cluster, sandbox.client)
+        claim = sandbox.poll_last_result(
+            lambda: volumes.claim.refresh(sandbox.namespace, self._name),
+            lambda current: current is not None and current.phase == "Bound",
             within=cluster.limits.pvc_bound,
             description=f"claim {self._name} is Bound",
         )
-        record: dict[str, Any] = {"seconds": round(time.monotonic() - began, 1)}
-        findings = check_claim_bound(claim, trial.get_warning_events(self._name), cluster)
+        record: dict[str, Any] = {"seconds": round(time.monotonic() - started_at, 1)}
+        findings = check_claim_bound(claim, sandbox.get_warning_events(self._name), cluster)
         if findings or claim is None:
             return findings, record
-        name = trial.value_or_placeholder(claim.volume, "volume")
-        seen = require_provisioned_volume(volumes.volume.refresh(name), claim, cluster)
-        self._provisioned = ProvisionedVolume(claim, seen, drivers)
-        record |= {"volume": seen.name, "handle": seen.handle, "image": seen.image}
+        name = sandbox.value_or_placeholder(claim.volume, "volume")
+        volume = require_provisioned_volume(volumes.volume.refresh(name), claim, cluster)
+        self._provisioned = ProvisionedVolume(claim, volume, drivers)
+        record |= {"volume": volume.name, "handle": volume.handle, "image": volume.image}
         return (), record
 
     def write_marker(self) -> Findings:
-        """See the volume mounted in the pod, and write the marker to it."""
-        trial, pod = self._sandbox, self._require_pod()
+        """Write a marker file to the pod's RBD volume, and return any findings."""
+        sandbox, pod = self._sandbox, self._require_pod()
         if findings := self._check_pod_starts(pod):
             return findings
         self._marker = (
-            f"{trial.run} {trial.value_or_placeholder(self._require_volume().claim.uid, 'uid')}"
+            f"{sandbox.run} {sandbox.value_or_placeholder(self._require_volume().claim.uid, 'uid')}"
         )
-        inside = MountedVolume(trial.cluster, trial.client)
-        findings = check_device_is_rbd(inside.device.refresh(pod), pod)
+        mounted = MountedVolume(sandbox.cluster, sandbox.client)
+        findings = check_device_is_rbd(mounted.device.refresh(pod), pod)
         return findings or check_marker_content(
-            inside.write_marker.refresh(pod, self._marker), self._marker, pod
+            mounted.write_marker.refresh(pod, self._marker), self._marker, pod
         )
 
     def recreate_pod_and_read(self) -> Findings:
-        """Delete the pod, make the next one, and read the marker in it."""
-        trial, first = self._sandbox, self._require_pod()
-        self._delete_and_wait("Pod", _build_pod_path(first))
-        (self._writer,) = trial.create_pods(self._build_pod_spec("ceph-rbd-test-again"))
+        """Replace the pod, and return a finding unless the new pod can read the marker."""
+        sandbox, old_pod = self._sandbox, self._require_pod()
+        self._delete_and_wait("Pod", _build_pod_path(old_pod))
+        (self._writer,) = sandbox.create_pods(self._build_pod_spec("ceph-rbd-test-again"))
         if findings := self._check_pod_starts(self._writer):
             return findings
-        seen = MountedVolume(trial.cluster, trial.client).read_marker.refresh(self._writer)
-        return check_marker_content(seen, self._marker, self._writer)
+        result = MountedVolume(sandbox.cluster, sandbox.client).read_marker.refresh(self._writer)
+        return check_marker_content(result, self._marker, self._writer)
 
     def delete_claim(self) -> Findings:
-        """Delete pod and claim, and see that the claim's own image is gone, from the trash too."""
-        trial, begun = self._sandbox, self._require_volume()
-        pool = require_ceph(trial.cluster).pool
-        rbd = Rbd(trial.cluster, trial.client)
-        require_image_listed(rbd.pool_contents.refresh(pool), begun.volume.image)
+        """Delete the pod and claim. Return a finding if the image stays in the pool or trash."""
+        sandbox, provisioned = self._sandbox, self._require_volume()
+        pool = require_ceph(sandbox.cluster).pool
+        rbd = Rbd(sandbox.cluster, sandbox.client)
+        require_image_listed(rbd.pool_contents.refresh(pool), provisioned.volume.image)
         self._delete_and_wait("Pod", _build_pod_path(self._require_pod()))
         self._delete_and_wait(
-            "PersistentVolumeClaim", build_claim_path(trial.namespace, self._name)
+            "PersistentVolumeClaim", build_claim_path(sandbox.namespace, self._name)
         )
 
-        def look() -> PoolContents:
-            seen = rbd.pool_contents.refresh(pool)
-            # Images and trash are listed at the same time: what is moved between the two is in
-            # neither, and is in the trash a moment later.
+        def list_pool() -> PoolContents:
+            contents = rbd.pool_contents.refresh(pool)
+            # The pool and the trash are listed concurrently, so an image that is being moved can be
+            # missing from both lists. A second listing finds it in the trash.
             return (
-                seen if check_image_deleted(seen, begun.volume) else rbd.pool_contents.refresh(pool)
+                contents
+                if check_image_deleted(contents, provisioned.volume)
+                else rbd.pool_contents.refresh(pool)
             )
 
-        held = trial.poll_last_result(
-            look,
-            lambda seen: not check_image_deleted(seen, begun.volume),
-            within=trial.cluster.limits.trial_removal,
-            description=f"image {trial.value_or_placeholder(begun.volume.image, 'image')} is gone",
+        final_contents = sandbox.poll_last_result(
+            list_pool,
+            lambda contents: not check_image_deleted(contents, provisioned.volume),
+            within=sandbox.cluster.limits.trial_removal,
+            description=(
+                f"image {sandbox.value_or_placeholder(provisioned.volume.image, 'image')} is gone"
+            ),
         )
-        findings = check_image_deleted(held, begun.volume)
+        findings = check_image_deleted(final_contents, provisioned.volume)
         try:
-            # An image that is found to stay is not waited for again.
+            # If the image was not deleted in time, do not wait for it a second time.
             self._clean_up(wait=not findings)
-        except InconclusiveError as left:
-            return combine_findings(findings, [str(left)])
+        except InconclusiveError as error:
+            return combine_findings(findings, [str(error)])
         self._deleted = True
         return findings
 
     def fetch_driver_logs(self) -> tuple[Sequence[PodLog], tuple[str, ...]]:
-        """What the driver has logged since the claim was made, and the names of the volume."""
-        trial, begun = self._sandbox, self._require_volume()
+        """Return the driver's logs since the claim, and the names that identify the volume."""
+        sandbox, provisioned = self._sandbox, self._require_volume()
         if not self._deleted:
             raise InconclusiveError(
-                Finding("F2.d of this run did not come to its end", hint=_RUN_TOGETHER_HINT)
+                Finding("F2.d did not finish in this run", hint=_RUN_TOGETHER_HINT)
             )
-        drivers = Components(trial.cluster, trial.client).csi
-        now = drivers.refresh()
-        require_no_lost_logs(begun.driver_pods, now)
-        since = begun.claim.created - LOG_LOOKBACK
-        moment = trial.value_or_placeholder(f"{since:%Y-%m-%dT%H:%M:%SZ}", "claimed")
-        of = trial.get_log_sources(now.pods, begun.driver_pods.pods)
-        logs = PodLogs(trial.cluster, trial.client).logs_since.refresh(of, moment)
-        require_no_restarts(now, drivers.refresh())
-        claim, volume = begun.claim, begun.volume
+        drivers = Components(sandbox.cluster, sandbox.client).csi
+        current_pods = drivers.refresh()
+        require_no_lost_logs(provisioned.driver_pods, current_pods)
+        since = provisioned.claim.created - LOG_LOOKBACK
+        since_time = sandbox.value_or_placeholder(f"{since:%Y-%m-%dT%H:%M:%SZ}", "claimed")
+        sources = sandbox.get_log_sources(current_pods.pods, provisioned.driver_pods.pods)
+        logs = PodLogs(sandbox.cluster, sandbox.client).logs_since.refresh(sources, since_time)
+        require_no_restarts(current_pods, drivers.refresh())
+        claim, volume = provisioned.claim, provisioned.volume
         return logs, (claim.name, claim.uid, volume.name, volume.handle, volume.image)
 
     def close(self) -> None:
-        """Remove all of it; `InconclusiveError` says what is left. To be called with signals held."""
+        """Delete all test objects, and raise `InconclusiveError` if any remain.
+
+        Call this while signals are deferred.
+        """
         if self.needs_cleanup:
             self._clean_up(wait=True)
 
     def _clean_up(self, *, wait: bool) -> None:
-        """Remove all of it, and see that the driver has deleted its volume."""
-        trial, limits = self._sandbox, self._sandbox.cluster.limits
-        trial.clean_up()
+        """Delete all test objects, and verify that the driver has deleted the volume."""
+        sandbox, limits = self._sandbox, self._sandbox.cluster.limits
+        sandbox.clean_up()
         self.needs_cleanup = False
         if not self._claimed:
             return
-        volumes, space = Volumes(trial.cluster, trial.client), trial.namespace
-        left = trial.poll_last_result(
-            lambda: filter_volumes_by_namespace(volumes.all_volumes.refresh(), {space}),
+        volumes, namespace = Volumes(sandbox.cluster, sandbox.client), sandbox.namespace
+        remaining = sandbox.poll_last_result(
+            lambda: filter_volumes_by_namespace(volumes.all_volumes.refresh(), {namespace}),
             are_all_retained,
             within=limits.trial_removal if wait else 0.0,
-            description=f"no volume of {space} is left",
+            description=f"no volume of {namespace} is left",
         )
-        state = "failed" if left else "done"
-        trial.log(CLAIM_STEP, state=state, host=KUBERNETES, space=space)
-        if left and wait:
-            raise InconclusiveError(format_leftover_volumes(left))
+        state = "failed" if remaining else "done"
+        sandbox.log(CLAIM_STEP, state=state, host=KUBERNETES, space=namespace)
+        if remaining and wait:
+            raise InconclusiveError(format_leftover_volumes(remaining))
 
     def _build_pod_spec(self, name: str) -> manifests.PodSpec:
+        """Build the spec of an idle pod that mounts the test claim."""
         pod = self._sandbox.build_idle_pod_spec(name, "ceph_writer")
         return replace(pod, claim=self._name, mount=MOUNT_PATH)
 
     def _check_pod_starts(self, pod: ExecTarget) -> Findings:
-        """Why the volume keeps the pod from running."""
-        trial = self._sandbox
+        """Wait for the pod, and return a finding if a mount failure keeps it from starting."""
+        sandbox = self._sandbox
         try:
-            trial.wait_until_ready(pod, within=trial.cluster.limits.pod_ready)
+            sandbox.wait_until_ready(pod, within=sandbox.cluster.limits.pod_ready)
         except InconclusiveError:
-            if findings := check_no_mount_failure(pod, trial.get_warning_events(pod.pod)):
+            if findings := check_no_mount_failure(pod, sandbox.get_warning_events(pod.pod)):
                 return findings
             raise
         return ()
 
     def _delete_and_wait(self, kind: str, path: str) -> None:
-        """Delete one object of ours, and see it gone."""
-        trial, limits = self._sandbox, self._sandbox.cluster.limits
-        look = KubeGet(path, limits.kubectl)
+        """Delete an object that this run created, and wait until it is gone."""
+        sandbox, limits = self._sandbox, self._sandbox.cluster.limits
+        get_request = KubeGet(path, limits.kubectl)
 
-        def seen() -> str | None:
-            return objects.parse_response_or_none(trial.client.refresh([look])[look], parse_uid)
+        def read_uid() -> str | None:
+            return objects.parse_response_or_none(
+                sandbox.client.refresh([get_request])[get_request], parse_uid
+            )
 
         name = f"{kind} {path.rpartition('/')[2]}"
-        found = trial.poll_last_result(
-            seen, lambda _: True, within=limits.kubectl, description=f"the API tells of {name}"
+        initial_uid = sandbox.poll_last_result(
+            read_uid, lambda _: True, within=limits.kubectl, description=f"the API returns {name}"
         )
-        if found is None:
-            raise InconclusiveError(Finding(f"{name} is gone: somebody has deleted it"))
-        uid = trial.value_or_placeholder(found, "uid")
-        order = build_delete_request(path, uid, limits.kubectl)
-        about = {"host": KUBERNETES, "command": format_kube_request(order)}
-        trial.log(f"remove {name}", state="sending", uid=uid, **about)
-        trial.client.refresh([order])
-        left = trial.poll_last_result(
-            seen, lambda now: now != uid, within=limits.trial_removal, description=f"{name} is gone"
+        if initial_uid is None:
+            raise InconclusiveError(Finding(f"{name} is gone: someone else deleted it"))
+        uid = sandbox.value_or_placeholder(initial_uid, "uid")
+        delete_request = build_delete_request(path, uid, limits.kubectl)
+        log_fields = {"host": KUBERNETES, "command": format_kube_request(delete_request)}
+        sandbox.log(f"remove {name}", state="sending", uid=uid, **log_fields)
+        sandbox.client.refresh([delete_request])
+        final_uid = sandbox.poll_last_result(
+            read_uid,
+            lambda current_uid: current_uid != uid,
+            within=limits.trial_removal,
+            description=f"{name} is gone",
         )
-        stays = (left or "") == uid
-        trial.log(f"remove {name}", state="failed" if stays else "done", host=KUBERNETES)
-        if stays:
-            what = f"{name} was deleted and is still there after {limits.trial_removal:g} s"
+        still_exists = (final_uid or "") == uid
+        sandbox.log(f"remove {name}", state="failed" if still_exists else "done", host=KUBERNETES)
+        if still_exists:
+            message = f"{name} was deleted but still exists after {limits.trial_removal:g} s"
             raise InconclusiveError(
-                Finding(what, hint=f"kubectl -n {trial.namespace} describe {name}")
+                Finding(message, hint=Diagnose(f"kubectl -n {sandbox.namespace} describe {name}"))
             )
 
     def _require_volume(self) -> ProvisionedVolume:
+        """Return the volume that F2.bound provisioned, or raise `InconclusiveError`."""
         if self._provisioned is None:
             raise InconclusiveError(
-                Finding("F2.bound of this run left no volume", hint=_RUN_TOGETHER_HINT)
+                Finding("F2.bound provisioned no volume in this run", hint=_RUN_TOGETHER_HINT)
             )
         return self._provisioned
 
     def _require_pod(self) -> ExecTarget:
+        """Return the pod that mounts the volume, or raise `InconclusiveError`."""
         if self._writer is None:
             raise InconclusiveError(
-                Finding("F2.bound of this run left no pod", hint=_RUN_TOGETHER_HINT)
+                Finding("F2.bound created no pod in this run", hint=_RUN_TOGETHER_HINT)
             )
         return self._writer
 
 
 def _build_pod_path(pod: ExecTarget) -> str:
+    """Return the API path of the pod."""
     return f"/api/v1/namespaces/{pod.namespace}/pods/{pod.pod}"

@@ -1,1 +1,1 @@
-"""The routed way from the nodes to Ceph's monitors (F1)."""
+"""Checks of the routed path from the nodes to the Ceph monitors (F1)."""

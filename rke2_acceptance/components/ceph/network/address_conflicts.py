@@ -1,4 +1,4 @@
-"""The gateway's address in the Ceph network is allocated, and nobody else claims it (F1.a)."""
+"""Check that the gateway's Ceph address is allocated and not used by another host (F1.a)."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from rke2_acceptance.components.ceph.network.ceph_routing import ADDRESS_VARIABL
 from rke2_acceptance.components.ceph.network.routes import Interface, Routes
 from rke2_acceptance.components.ceph.problems import build_inconclusive_error
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
 from rke2_acceptance.queries.requests import CommandResult, HostCommand, Result
 from rke2_acceptance.queries.results import (
@@ -36,14 +36,14 @@ _ARP_REPLY: Final = re.compile(
 _REPLY_COUNT: Final = re.compile(r"Received (?P<count>\d{1,6}) response\(s\).*")
 _PROBE_COUNT: Final = 3
 _COMMAND_NOT_FOUND: Final = re.compile(r"sudo: \S+: command not found")
-# The other program of that name: it tells of packets, not of machines.
+# This matches a different program named arping, which reports packets rather than hosts.
 _UNSUPPORTED_ARPING: Final = re.compile(r"\d{1,3}% packet loss \(\d+ extra\)")
 _IPV4_ADDRESS: Final = re.compile(r"(?<![\d.])(?:\d{1,3}\.){3}\d{1,3}(?![\d.]*\d)")
 _ARPING_COMMANDS: Final = ("arping", "busybox arping")
 
 
 class ArpReplies(NamedTuple):
-    """The hardware addresses that answered for an address, and how many replies arping counted."""
+    """The MAC addresses that replied for an IP address, and the number of replies."""
 
     address: IPv4Address
     mac_addresses: tuple[str, ...]
@@ -51,50 +51,57 @@ class ArpReplies(NamedTuple):
 
 
 class ArpProbes(Observer):
-    """Who claims an address on the gateway's leg."""
+    """ARP probes from the gateway's interface in the Ceph network."""
 
     @query
     def ceph_interface(self) -> Query[Interface | None]:
-        """The gateway's leg into the Ceph network; None if it has none yet."""
+        """Return the gateway's interface in the Ceph network, or None if it has none yet."""
         name = require_ceph(self.cluster).gateway_interface
-        found = yield or_unknown(self.observer_for(Routes).interfaces.subquery())
-        # A plan knows neither leg nor address, and still lists what `of_address` may send.
+        interfaces = yield or_unknown(self.observer_for(Routes).interfaces.subquery())
+        # A dry run knows neither interface nor address, but must list what `replies` may send.
         yield self.or_placeholder(
             list,
             [
-                self._build_arping_request(each, "<the allocated address>")
-                for each in _ARPING_COMMANDS
+                self._build_arping_request(tool, "<the allocated address>")
+                for tool in _ARPING_COMMANDS
             ],
         )
-        return next((each for each in require_known(found) if each.name == name), None)
+        return next(
+            (interface for interface in require_known(interfaces) if interface.name == name), None
+        )
 
     @query
     def replies(self, address: IPv4Address) -> Query[ArpReplies]:
-        """Who answers ARP for it, asked by the gateway on its own leg."""
-        answer = yield self._build_arping_request("arping", address)
-        if self.or_placeholder(lambda: _is_arping_unusable(answer), placeholder=True):
-            answer = yield self._build_arping_request("busybox arping", address)
-        if _is_arping_unusable(answer):
+        """Probe the address from the gateway's Ceph interface, and return the ARP replies."""
+        result = yield self._build_arping_request("arping", address)
+        if self.or_placeholder(lambda: _is_arping_unusable(result), placeholder=True):
+            result = yield self._build_arping_request("busybox arping", address)
+        if _is_arping_unusable(result):
             raise build_inconclusive_error(
-                answer, "no usable arping", "sudo apt install iputils-arping"
+                result, "no usable arping", Fix("sudo apt install iputils-arping")
             )
-        if require_executed(answer).rc not in {0, 1}:
-            raise build_inconclusive_error(answer, "arping fails: is the leg up?", "ip -br link")
-        return ArpReplies(address, *parse_stdout(answer, parse_arping))
+        if require_executed(result).rc not in {0, 1}:
+            raise build_inconclusive_error(
+                result, "arping failed: is the Ceph interface up?", "ip -br link"
+            )
+        return ArpReplies(address, *parse_stdout(result, parse_arping))
 
     def _build_arping_request(self, tool: str, address: object) -> HostCommand:
-        # Without a source address, as for an address that is not one's own yet: its owner answers,
-        # this host itself does not.
+        # Duplicate address detection (-D) sends no source address. Another owner of the address
+        # replies, but this host does not.
         options = (
             f"-D -c {_PROBE_COUNT} -w {_PROBE_COUNT} -I "
             f"{require_ceph(self.cluster).gateway_interface}"
         )
-        host, limit = require_gateway(self.cluster).name, _PROBE_COUNT + self.cluster.limits.command
-        return HostCommand(host, f"sudo -n {tool} {options} {address}", limit)
+        host, timeout = (
+            require_gateway(self.cluster).name,
+            _PROBE_COUNT + self.cluster.limits.command,
+        )
+        return HostCommand(host, f"sudo -n {tool} {options} {address}", timeout)
 
 
 def _is_arping_unusable(result: Result) -> bool:
-    """Whether there is no arping, or not one whose answers are known."""
+    """Return whether arping is missing or is a variant whose output is not supported."""
     return isinstance(result, CommandResult) and (
         result.rc in {126, 127}
         or any(map(_COMMAND_NOT_FOUND.fullmatch, result.stderr_text.splitlines()))
@@ -103,7 +110,7 @@ def _is_arping_unusable(result: Result) -> bool:
 
 
 def parse_arping(text: str) -> tuple[tuple[str, ...], int]:
-    """What arping prints, that of iputils or of busybox: who replied, and how often."""
+    """Return the MAC addresses and the reply count from iputils or BusyBox arping output."""
     replies, counts = [], []
     for line in text.splitlines():
         if match := _ARP_REPLY.fullmatch(line.strip()):
@@ -111,53 +118,73 @@ def parse_arping(text: str) -> tuple[tuple[str, ...], int]:
         elif match := _REPLY_COUNT.fullmatch(line.strip()):
             counts.append(int(match["count"]))
     if len(counts) != 1 or (counts[0] == 0) != (not replies):
-        raise ParseError("no single count of responses that fits them")
+        raise ParseError("the response count is missing, repeated or inconsistent with the replies")
     return tuple(dict.fromkeys(replies)), counts[0]
 
 
 def get_attested_address(statement: Attestation, cluster: Cluster) -> IPv4Address:
-    """The one address that was stated as the gateway's in the Ceph network, or `InconclusiveError`."""
-    network, stated = require_ceph_network(cluster), set()
+    """Return the gateway's address in the Ceph network from the text of an attestation.
+
+    Raises:
+        InconclusiveError: the text does not name exactly one usable address.
+    """
+    network, addresses = require_ceph_network(cluster), set()
     for text in _IPV4_ADDRESS.findall(statement.text):
         with suppress(ValueError):
-            stated.add(IPv4Address(text))
-    taken = {network.network_address, *(cluster.ceph.monitors if cluster.ceph else ())}
-    free = sorted(each for each in stated - taken if each in network)
-    if len(free) != 1 or network.broadcast_address in free:
-        seen = f"{statement.name} states {', '.join(map(str, free)) or 'no address'} in {network}"
-        look = '--attest="F1.a=192.168.… is allocated to the gateway, by …"'
-        raise InconclusiveError(
-            Finding(seen, expected="must be one", details=["a monitor's does not count"], hint=look)
+            addresses.add(IPv4Address(text))
+    reserved = {network.network_address, *(cluster.ceph.monitors if cluster.ceph else ())}
+    candidates = sorted(address for address in addresses - reserved if address in network)
+    if len(candidates) != 1 or network.broadcast_address in candidates:
+        message = (
+            f"{statement.name} attested {', '.join(map(str, candidates)) or 'no address'} in "
+            f"{network}"
         )
-    return free[0]
+        hint = '--attest="F1.a=192.168.… is allocated to the gateway, by …"'
+        raise InconclusiveError(
+            Finding(
+                message,
+                expected="must be exactly one",
+                details=["monitor addresses do not count"],
+                hint=hint,
+            )
+        )
+    return candidates[0]
 
 
 def check_address_as_attested(address: IPv4Address, routing: RoutingConfig) -> Findings:
-    """What HEAD gives the gateway, once it gives it one, is what was stated."""
+    """Return a finding if HEAD configures a gateway address other than the attested one."""
     if routing.variables.address in (None, address):
         return ()
-    seen = (
-        f"{ADDRESS_VARIABLE} is {routing.variables.address}, but {address} was stated as allocated"
+    message = (
+        f"{ADDRESS_VARIABLE} is {routing.variables.address}, but {address} was attested as "
+        f"allocated"
     )
     return (
-        Finding(seen, details=[str(routing)], hint="see which is allocated, and correct the other"),
+        Finding(
+            message,
+            details=[str(routing)],
+            hint=Fix("find out which is allocated, and correct the other"),
+        ),
     )
 
 
 def require_carrier(interface: Interface) -> None:
-    """Silence says something only where an answer could come in; else `InconclusiveError`."""
+    """Raise `InconclusiveError` if the interface has no carrier to receive ARP replies on."""
     if not interface.carrier:
-        seen = (
-            f"the gateway's {interface.name} is up and has no carrier, so that nobody can "
-            f"answer ARP"
+        message = (
+            f"the gateway's {interface.name} is up but has no carrier, so no ARP reply can arrive"
         )
         raise InconclusiveError(
-            Finding(seen, hint="is its Proxmox bridge up? On the gateway: ip -br link")
+            Finding(message, hint=Diagnose("is its Proxmox bridge up? On the gateway: ip -br link"))
         )
 
 
 def check_no_address_conflict(replies: ArpReplies) -> Findings:
-    """No other machine answers for the address."""
-    seen = f"{', '.join(replies.mac_addresses)} answers ARP for {replies.address}"
-    look = "find that machine, or allocate another address"
-    return (Finding(seen, expected="must be nobody", hint=look),) if replies.mac_addresses else ()
+    """Return a finding if another machine replies to ARP requests for the address."""
+    message = f"{', '.join(replies.mac_addresses)} replies to ARP for {replies.address}"
+    hint = "find that machine, or allocate another address"
+    return (
+        (Finding(message, expected="the address must be unused", hint=Fix(hint)),)
+        if replies.mac_addresses
+        else ()
+    )

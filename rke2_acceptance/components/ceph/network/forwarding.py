@@ -1,6 +1,7 @@
-"""The gateway's nftables accept the packets between the nodes and Ceph, both ways (F1.c).
+"""Check that the gateway's nftables accept traffic between the nodes and Ceph both ways (F1.c).
 
-Finding the two accept rules is not enough: they may stand behind a jump, or another table drops.
+Finding the two accept rules is not enough: they may be behind a jump, or another table may drop the
+packets.
 """
 
 from __future__ import annotations
@@ -45,10 +46,10 @@ if TYPE_CHECKING:
 FORWARD_CHAIN: Final = "inet wetopi_filter forward"
 """The chain that the role nat_gateway renders (runbook, F1 gate c)."""
 
-# What a rule must look at to speak of a way, and not of any packet.
+# A rule must match on one of these fields to apply to a specific path rather than to any packet.
 _PATH_FIELDS: Final = {"saddr", "daddr", "iifname", "iif", "oifname", "oif"}
 _RATE_LIMIT_STATEMENTS: Final = {"ct count", "limit"}
-# Nobody can say whether these conditions hold; a dynamic set may have a rate in it.
+# The result of these statements cannot be predicted. A dynamic set may contain a rate limit.
 _UNPREDICTABLE_STATEMENTS: Final = {"map", "quota", "set", *_RATE_LIMIT_STATEMENTS}
 _NON_TERMINAL_STATEMENTS: Final = frozenset(
     {
@@ -63,7 +64,7 @@ _NON_TERMINAL_STATEMENTS: Final = frozenset(
         *_UNPREDICTABLE_STATEMENTS,
     }
 )
-# Targets of iptables after which the next rule is asked.
+# After these iptables targets, evaluation continues with the next rule.
 _NON_TERMINAL_TARGETS: Final = frozenset(
     {"CLASSIFY", "CONNMARK", "CT", "DSCP", "LOG", "MARK", "NFLOG", "TCPMSS", "TOS", "TRACE", "TTL"}
 )
@@ -75,7 +76,7 @@ class PacketVerdict(Enum):
     ACCEPTED = auto()
     DROPPED = auto()
     RETURNED = auto()
-    """It goes back to the rule that called the chain, or to the chain's policy."""
+    """The packet returns to the rule that called the chain, or to the chain's policy."""
     UNKNOWN = auto()
 
 
@@ -91,86 +92,100 @@ _VERDICTS: Final = {
 def check_ceph_traffic_forwarded(
     ruleset: Ruleset, interfaces: Sequence[Interface], cluster: Cluster
 ) -> Findings:
-    """Rules accept what each node sends into the Ceph network, and what comes back.
+    """Return findings unless rules accept each node's traffic to Ceph, and the replies.
 
-    What follows in the same connection must not be dropped either: a port looks open once its
-    first packet and the answer to that have passed.
+    Later packets of the same connection must not be dropped either, because a port already looks
+    open once the first packet and its reply have passed.
     """
     gateway, ceph = require_gateway(cluster), require_ceph(cluster)
-    there = partial(Finding, where=gateway.name, hint=format_ruleset_hint(gateway.name))
+    make_finding = partial(Finding, where=gateway.name, hint=format_ruleset_hint(gateway.name))
     chains = [(table, chain) for table, chain in ruleset if chain.hook == "forward"]
     if not any(str(chain) == FORWARD_CHAIN for _, chain in chains):
-        return (there(f"{gateway.name} has no forward chain {FORWARD_CHAIN}"),)
-    found: dict[str, list[str]] = defaultdict(list)
+        return (make_finding(f"{gateway.name} has no forward chain {FORWARD_CHAIN}"),)
+    failures: dict[str, list[str]] = defaultdict(list)
     unknown: dict[str, list[str]] = defaultdict(list)
-    for packet, way in _build_test_packets(cluster, ceph, find_lan_interface(interfaces, gateway)):
+    for packet, description in _build_test_packets(
+        cluster, ceph, find_lan_interface(interfaces, gateway)
+    ):
         for table, chain in chains:
-            fate, by_rule = _PacketEvaluator(packet, table).evaluate_chain(chain)
-            if fate is PacketVerdict.UNKNOWN:
-                unknown[f"what {chain} does with Ceph's packets cannot be followed"].append(way)
-            elif fate is PacketVerdict.DROPPED:
-                found[f"{chain} drops Ceph's packets"].append(way)
+            verdict, by_rule = _PacketEvaluator(packet, table).evaluate_chain(chain)
+            if verdict is PacketVerdict.UNKNOWN:
+                unknown[f"cannot determine what {chain} does with Ceph's packets"].append(
+                    description
+                )
+            elif verdict is PacketVerdict.DROPPED:
+                failures[f"{chain} drops Ceph's packets"].append(description)
             elif not by_rule and not packet.is_established and str(chain) == FORWARD_CHAIN:
-                found[f"no rule of {chain} accepts Ceph's packets, only its policy"].append(way)
+                failures[f"no rule of {chain} accepts Ceph's packets, only its policy"].append(
+                    description
+                )
     return combine_findings(
-        (there(seen, details=ways) for seen, ways in found.items()),
-        (there(seen, details=ways) for seen, ways in unknown.items()),
+        (make_finding(message, details=descriptions) for message, descriptions in failures.items()),
+        (make_finding(message, details=descriptions) for message, descriptions in unknown.items()),
     )
 
 
 def _build_test_packets(
     cluster: Cluster, ceph: Ceph, lan_device: str
 ) -> Iterator[tuple[Packet, str]]:
-    network, leg = require_ceph_network(cluster), ceph.gateway_interface
+    """Yield the first, later and reply packets for each node and port, with a description."""
+    network, ceph_device = require_ceph_network(cluster), ceph.gateway_interface
     for port, node in product(ceph.ports, cluster.nodes):
-        mine, way = IPv4Network(node.address), f"from {node.name} to {network}, port {port}"
-        yield Packet(mine, network, lan_device, leg, port), way
-        yield (
-            Packet(mine, network, lan_device, leg, port, is_established=True),
-            f"{way}, once connected",
+        node_network, description = (
+            IPv4Network(node.address),
+            f"from {node.name} to {network}, port {port}",
         )
-        back = f"from {network}, port {port}, back to {node.name}"
-        yield Packet(network, mine, leg, lan_device, port, is_reply=True), back
+        yield Packet(node_network, network, lan_device, ceph_device, port), description
+        yield (
+            Packet(node_network, network, lan_device, ceph_device, port, is_established=True),
+            f"{description}, once connected",
+        )
+        reply_description = f"from {network}, port {port}, back to {node.name}"
+        yield (
+            Packet(network, node_network, ceph_device, lan_device, port, is_reply=True),
+            reply_description,
+        )
 
 
 class _PacketEvaluator(NamedTuple):
-    """A packet on its way through a table, so many jumps deep."""
+    """A simulation of one packet passing through a table. `depth` counts the nested jumps."""
 
     packet: Packet
     table: Table
     depth: int = 0
 
     def evaluate_chain(self, chain: Chain | None) -> tuple[PacketVerdict, bool]:
-        """What becomes of the packet in that chain, and whether a rule decided it."""
+        """Return the chain's verdict on the packet, and whether a rule decided it."""
         if chain is None or self.depth > len(self.table.chains):
             return PacketVerdict.UNKNOWN, True
         possible: set[PacketVerdict] = set()
         for rule in self.table.rules[chain.name]:
-            held = min(
-                (self._match_statement(*each) for each in list_statements(rule)),
+            matched = min(
+                (self._match_statement(*statement) for statement in list_statements(rule)),
                 default=MatchResult.ALL,
             )
-            fate = None if held is MatchResult.NONE else self._evaluate_rule(rule)
-            if fate is None or self._should_skip_rule(rule, fate):
+            verdict = None if matched is MatchResult.NONE else self._evaluate_rule(rule)
+            if verdict is None or self._should_skip_rule(rule, verdict):
                 continue
-            if fate is PacketVerdict.UNKNOWN:
+            if verdict is PacketVerdict.UNKNOWN:
                 possible |= {PacketVerdict.ACCEPTED, PacketVerdict.DROPPED}
-            elif held is MatchResult.UNKNOWN:
-                possible.add(fate)
-            elif held is MatchResult.ALL or fate is PacketVerdict.DROPPED:
-                if fate is PacketVerdict.RETURNED:
+            elif matched is MatchResult.UNKNOWN:
+                possible.add(verdict)
+            elif matched is MatchResult.ALL or verdict is PacketVerdict.DROPPED:
+                if verdict is PacketVerdict.RETURNED:
                     break
-                return (fate if possible <= {fate} else PacketVerdict.UNKNOWN), True
-            # Some are accepted; the others must be accepted further on.
+                return (verdict if possible <= {verdict} else PacketVerdict.UNKNOWN), True
+            # Otherwise only some packets are accepted, and a later rule must accept the rest.
         policy = PacketVerdict.ACCEPTED if chain.policy == "accept" else PacketVerdict.DROPPED
-        last = policy if chain.hook else PacketVerdict.RETURNED
+        default_verdict = policy if chain.hook else PacketVerdict.RETURNED
         return (
             (PacketVerdict.UNKNOWN, True)
-            if possible - {last, PacketVerdict.RETURNED}
-            else (last, False)
+            if possible - {default_verdict, PacketVerdict.RETURNED}
+            else (default_verdict, False)
         )
 
     def _match_statement(self, name: str, value: Any) -> MatchResult:
+        """Return whether one statement of a rule matches the packet."""
         if name == "match":
             return evaluate_match(value, self.packet, self.table)
         unclear = name in _UNPREDICTABLE_STATEMENTS or (
@@ -179,9 +194,10 @@ class _PacketEvaluator(NamedTuple):
         return MatchResult.UNKNOWN if unclear else MatchResult.ALL
 
     def _should_skip_rule(self, rule: Rule, verdict: PacketVerdict) -> bool:
+        """Return whether the rule is a rate-limit drop or a catch-all accept of replies."""
         names = {name for name, _ in list_statements(rule)}
         if verdict is PacketVerdict.DROPPED:
-            # What is beyond a rate: no packet that is asked about.
+            # The packets under test are assumed to stay within any rate limit.
             return bool(names & _RATE_LIMIT_STATEMENTS)
         if (
             not self.packet.is_reply
@@ -189,41 +205,48 @@ class _PacketEvaluator(NamedTuple):
             or names & {"jump", "goto"}
         ):
             return False
-        # A rule for any address, such as `ct state established accept`, decides nothing for an
-        # answer: whether the way back is open is asked of the rules that speak of it.
+        # A rule for any address, such as `ct state established accept`, does not count for a reply.
+        # The return path must be opened by a rule that names an address or an interface.
         conditions = [value for name, value in list_statements(rule) if name in {"match", "vmap"}]
-        lefts = [get_key(each, "left") or get_key(each, "key") for each in conditions]
-        parts = [part for left in lefts for part in split_concatenation(left) or [left]]
+        expressions = [
+            get_key(condition, "left") or get_key(condition, "key") for condition in conditions
+        ]
+        parts = [
+            part
+            for expression in expressions
+            for part in split_concatenation(expression) or [expression]
+        ]
         return _PATH_FIELDS.isdisjoint(map(get_field_name, parts))
 
     def _evaluate_rule(self, rule: Rule) -> PacketVerdict | None:
-        """What the rule does if it fits; None if it decides nothing."""
+        """Return the rule's verdict, assuming that it matches, or None if it has none."""
         for name, value in list_statements(rule):
             if name == "xt":
                 target = str(get_key(value, "name"))
                 if get_key(value, "type") == "target" and target not in _NON_TERMINAL_TARGETS:
                     return PacketVerdict.DROPPED if target == "REJECT" else PacketVerdict.UNKNOWN
             elif name in {"jump", "goto"}:
-                inner = self.table.chains.get(str(get_key(value, "target")))
-                fate, _ = self._replace(depth=self.depth + 1).evaluate_chain(inner)
-                # After a jump it goes on with the next rule, after a goto it does not come back.
-                return None if fate is PacketVerdict.RETURNED and name == "jump" else fate
+                target_chain = self.table.chains.get(str(get_key(value, "target")))
+                verdict, _ = self._replace(depth=self.depth + 1).evaluate_chain(target_chain)
+                # Evaluation continues with the next rule after a jump, but not after a goto.
+                return None if verdict is PacketVerdict.RETURNED and name == "jump" else verdict
             elif name not in _NON_TERMINAL_STATEMENTS:
                 return (
                     self._evaluate_vmap(value)
                     if name == "vmap"
                     else _VERDICTS.get(name, PacketVerdict.UNKNOWN)
                 )
-        # Older nft tell neither name nor kind of what iptables made: it may be a target.
+        # Older nft versions omit the name and type of an iptables statement. It may be a target.
         return PacketVerdict.UNKNOWN if {"xt": None} in rule else None
 
     def _evaluate_vmap(self, vmap: Any) -> PacketVerdict | None:
+        """Return the verdict that a verdict map gives the packet, or None if it gives none."""
         if (pairs := self.table.get_map_entries(get_key(vmap, "data"))) is None:
             return PacketVerdict.UNKNOWN
         for key, verdict in pairs:
-            held = match_field(vmap.get("key"), key, self.packet, self.table)
-            if not isinstance(verdict, dict) or held in {MatchResult.SOME, MatchResult.UNKNOWN}:
+            matched = match_field(vmap.get("key"), key, self.packet, self.table)
+            if not isinstance(verdict, dict) or matched in {MatchResult.SOME, MatchResult.UNKNOWN}:
                 return PacketVerdict.UNKNOWN
-            if held is MatchResult.ALL:
+            if matched is MatchResult.ALL:
                 return self._evaluate_rule((verdict,))
         return None

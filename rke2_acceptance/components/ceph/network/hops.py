@@ -1,4 +1,4 @@
-"""Only the gateway is between each node and each Ceph monitor (F1.trace)."""
+"""Check that the gateway is the only hop between each node and each Ceph monitor (F1.trace)."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from rke2_acceptance.components.ceph.problems import (
     build_inconclusive_error,
     collect_node_monitor_findings,
 )
-from rke2_acceptance.queries.findings import Finding, Findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import CommandResult, HostCommand, Result
 from rke2_acceptance.queries.results import (
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.inventory.cluster import Cluster
 
-# Another traceroute than Linux's, or one that only root may use (busybox).
+# These errors come from an incompatible traceroute, or from one that requires root (BusyBox).
 _UNUSABLE_TRACEROUTE: Final = re.compile(
     r"(?:invalid|unrecognized) option|socket: Operation not permitted"
 )
@@ -50,7 +50,7 @@ _TRACEPATH_HOP: Final = re.compile(
 
 
 class Hop(NamedTuple):
-    """Who answered at one step; a mark such as `!H` says that the packet was not passed on."""
+    """The addresses that replied at one hop. An annotation such as `!H` means not forwarded."""
 
     number: int
     addresses: tuple[str, ...]
@@ -70,35 +70,37 @@ class Trace(NamedTuple):
 
 
 class Traceroutes(Observer):
-    """Who is between the nodes and the monitors."""
+    """Route traces from the nodes to the Ceph monitors."""
 
     @query
     def to_monitors(self) -> Query[tuple[Trace, ...]]:
-        """The hops from each node to each monitor: by traceroute, else by tracepath."""
+        """Return the hops from each node to each monitor."""
         return tuple((yield [self._trace(*pair) for pair in list_node_monitor_pairs(self.cluster)]))
 
     def _trace(self, node: str, monitor: IPv4Address) -> Query[Trace]:
-        limit = self.cluster.limits.ping + self.cluster.limits.command
-        # Two hops are expected; four show what is between. Silence costs 2 s a hop, 3 s by
-        # tracepath. Three probes at a time: Linux answers six and then one a second, so that more
-        # would silence the next trace.
-        answer = yield HostCommand(node, f"traceroute -n -N 3 -w 2 -q 3 -m 4 {monitor}", limit)
-        if not self.or_placeholder(lambda: _is_tool_unusable(answer), placeholder=True):
+        """Trace the route from a node to a monitor with traceroute, or else with tracepath."""
+        timeout = self.cluster.limits.ping + self.cluster.limits.command
+        # Two hops are expected, and a maximum of four shows any extra ones. A silent hop costs 2 s
+        # (3 s with tracepath). Only three probes are sent at a time: Linux replies to a burst of
+        # six and then to one per second, so more probes would leave the next trace without replies.
+        result = yield HostCommand(node, f"traceroute -n -N 3 -w 2 -q 3 -m 4 {monitor}", timeout)
+        if not self.or_placeholder(lambda: _is_tool_unusable(result), placeholder=True):
             return Trace(
                 node,
                 monitor,
-                value_or_unknown(lambda: _parse_trace_result(answer, parse_traceroute)),
+                value_or_unknown(lambda: _parse_trace_result(result, parse_traceroute)),
             )
-        answer = yield HostCommand(node, f"tracepath -n -m 4 {monitor}", limit)
+        result = yield HostCommand(node, f"tracepath -n -m 4 {monitor}", timeout)
         return Trace(
             node,
             monitor,
-            value_or_unknown(lambda: _parse_trace_result(answer, parse_tracepath)),
+            value_or_unknown(lambda: _parse_trace_result(result, parse_tracepath)),
             "tracepath",
         )
 
 
 def _is_tool_unusable(result: Result) -> bool:
+    """Return whether the tracing command is missing, incompatible or restricted to root."""
     return isinstance(result, CommandResult) and (
         result.rc in {126, 127}
         or (result.rc != 0 and bool(_UNUSABLE_TRACEROUTE.search(result.stderr_text)))
@@ -106,59 +108,65 @@ def _is_tool_unusable(result: Result) -> bool:
 
 
 def _parse_trace_result(result: Result, parse: Callable[[str], tuple[Hop, ...]]) -> tuple[Hop, ...]:
+    """Parse the hops from a trace, or raise `InconclusiveError` if the command failed."""
     if isinstance(result, CommandResult) and _is_tool_unusable(result):
         raise build_inconclusive_error(
-            result, "no usable traceroute or tracepath", "sudo apt install traceroute"
+            result, "no usable traceroute or tracepath", Fix("sudo apt install traceroute")
         )
     return parse_stdout(require_success(result), parse)
 
 
 def parse_traceroute(text: str) -> tuple[Hop, ...]:
-    """What `traceroute -n` prints: of Linux, busybox, inetutils."""
-    steps = list(_parse_hop_lines(text, _TRACEROUTE_HOP, re.compile(r"traceroute to .*")))
-    for word in {word for _, words in steps for word in words} - {"*"}:
+    """Parse the hops from `traceroute -n` of Linux, BusyBox or inetutils."""
+    hop_lines = list(_parse_hop_lines(text, _TRACEROUTE_HOP, re.compile(r"traceroute to .*")))
+    for token in {token for _, tokens in hop_lines for token in tokens} - {"*"}:
         if not any(
-            form.fullmatch(word) for form in (_IPV4_ADDRESS, _ICMP_ANNOTATION, _ROUND_TRIP_TIME)
+            pattern.fullmatch(token)
+            for pattern in (_IPV4_ADDRESS, _ICMP_ANNOTATION, _ROUND_TRIP_TIME)
         ):
-            raise ParseError("a hop with a word that is neither address, time nor mark")
-    return _build_hops(steps)
+            raise ParseError("a hop has a field that is not an address, a time or an annotation")
+    return _build_hops(hop_lines)
 
 
 def parse_tracepath(text: str) -> tuple[Hop, ...]:
-    """What `tracepath -n` prints; it asks the first hop twice and gives each answer a line.
+    """Parse the hops from `tracepath -n`.
 
-    Its `reached` is no proof: a router that refuses as the target would is called so, too.
+    It probes the first hop twice and prints a line for each reply. Its `reached` is ignored,
+    because it also appears for a router that rejects the packet as the target would.
     """
-    steps: dict[int, list[str]] = {}
-    for number, words in _parse_hop_lines(text, _TRACEPATH_HOP, _TRACEPATH_IGNORED_LINE):
-        steps.setdefault(number, []).extend(words)
-    return _build_hops(list(steps.items()))
+    hop_lines: dict[int, list[str]] = {}
+    for number, tokens in _parse_hop_lines(text, _TRACEPATH_HOP, _TRACEPATH_IGNORED_LINE):
+        hop_lines.setdefault(number, []).extend(tokens)
+    return _build_hops(list(hop_lines.items()))
 
 
 def _parse_hop_lines(
     text: str, hop_pattern: Pattern[str], ignored_pattern: Pattern[str]
 ) -> Iterator[tuple[int, list[str]]]:
+    """Yield the number and the tokens of each hop line, and reject unrecognized lines."""
     for line in map(str.rstrip, text.splitlines()):
         if match := hop_pattern.fullmatch(line):
             yield int(match["number"]), match["answers"].split()
         elif line and not ignored_pattern.fullmatch(line):
-            raise ParseError("a line that is no hop")
+            raise ParseError("a line is not a hop")
 
 
 def _build_hops(hop_lines: list[tuple[int, list[str]]]) -> tuple[Hop, ...]:
+    """Convert tokenized lines into hops, which must be numbered consecutively from 1."""
     if not hop_lines or [number for number, _ in hop_lines] != list(range(1, len(hop_lines) + 1)):
-        raise ParseError("no hops that are numbered from 1 on")
+        raise ParseError("the hops are missing or not numbered consecutively from 1")
     return tuple(
         Hop(
-            n,
-            _find_unique_matches(_IPV4_ADDRESS, words),
-            _find_unique_matches(_ICMP_ANNOTATION, words),
+            number,
+            _find_unique_matches(_IPV4_ADDRESS, tokens),
+            _find_unique_matches(_ICMP_ANNOTATION, tokens),
         )
-        for n, words in hop_lines
+        for number, tokens in hop_lines
     )
 
 
 def _find_unique_matches(pattern: Pattern[str], tokens: list[str]) -> tuple[str, ...]:
+    """Return the tokens that match the pattern, in order and without duplicates."""
     return tuple(dict.fromkeys(filter(pattern.fullmatch, tokens)))
 
 
@@ -168,46 +176,65 @@ def check_traces_use_gateway(
     interfaces: Sequence[Interface],
     cluster: Cluster,
 ) -> Findings:
-    """Hop 1 is what the node's own route names and the gateway owns; hop 2 is the monitor."""
-    owned = {address for each in interfaces for address in each.addresses}
-    paths = {each.host: each for each in node_routes}
-    judged = [
-        (each.node, each.monitor, _check_trace(each, paths[each.node], owned)) for each in traces
+    """Return a finding for each trace that does not go through the gateway to the monitor.
+
+    Hop 1 must be the next hop of the node's route and an address of the gateway. Hop 2 must be the
+    monitor.
+    """
+    gateway_addresses = {address for interface in interfaces for address in interface.addresses}
+    routes_by_host = {routes.host: routes for routes in node_routes}
+    problems = [
+        (
+            trace.node,
+            trace.monitor,
+            _check_trace(trace, routes_by_host[trace.node], gateway_addresses),
+        )
+        for trace in traces
     ]
-    return collect_node_monitor_findings(judged, cluster)
+    return collect_node_monitor_findings(problems, cluster)
 
 
 def _check_trace(
     trace: Trace, host_routes: HostRoutes, gateway_addresses: set[IPv4Address]
 ) -> Problems:
-    monitor, way = trace.monitor, host_routes.lookups.get(trace.monitor)
-    if isinstance(way, NoRoute):
-        yield f"no route to {monitor}: {way.reason}"
+    """Yield a problem unless one trace and the node's route both go through the gateway."""
+    monitor, route = trace.monitor, host_routes.lookups.get(trace.monitor)
+    if isinstance(route, NoRoute):
+        yield f"no route to {monitor}: {route.reason}"
     elif isinstance(trace.hops, Unknown):
         yield trace.hops
     elif not any(hop.addresses for hop in trace.hops):
-        yield f"no hop answers on the way to {monitor}"
-    elif isinstance(way, Unknown):
-        yield way
-    elif way is None or way.gateway is None:
-        yield Finding(f"the route to {monitor} leads through no gateway", details=[str(way)])
+        yield f"no hop replies on the path to {monitor}"
+    elif isinstance(route, Unknown):
+        yield route
+    elif route is None or route.gateway is None:
+        yield Finding(f"the route to {monitor} does not use a gateway", details=[str(route)])
     else:
-        if way.gateway not in gateway_addresses:
-            yield f"the route to {monitor} leads through {way.gateway}, not through the gateway"
-        yield from _check_gateway_then_monitor(trace.hops, str(way.gateway), str(monitor))
+        if route.gateway not in gateway_addresses:
+            yield f"the route to {monitor} goes through {route.gateway}, not through the gateway"
+        yield from _check_gateway_then_monitor(trace.hops, str(route.gateway), str(monitor))
 
 
 def _check_gateway_then_monitor(hops: tuple[Hop, ...], gateway: str, monitor: str) -> Problems:
-    look = f"on that node: traceroute -n {monitor}"
-    traced = partial(Finding, details=[excerpt("; ".join(map(str, hops)))], hint=look)
-    answered = [hop.addresses for hop in hops] + [()]
-    first, second, *further = answered
+    """Yield a problem unless hop 1 is the gateway and hop 2 is the monitor."""
+    hint = f"on that node: traceroute -n {monitor}"
+    make_finding = partial(
+        Finding, details=[excerpt("; ".join(map(str, hops)))], hint=Diagnose(hint)
+    )
+    replies = [hop.addresses for hop in hops] + [()]
+    first, second, *later = replies
     if not first:
-        yield Unknown(traced(f"hop 1 to {monitor} does not answer", expected=f"must be {gateway}"))
+        yield Unknown(
+            make_finding(f"hop 1 to {monitor} does not reply", expected=f"must be {gateway}")
+        )
     elif first != (gateway,):
-        yield traced(f"hop 1 to {monitor} is {' '.join(first)}", expected=f"must be {gateway}")
-    if not second and (monitor,) in further:
-        look = "wait a while: a monitor may answer only so many probes a second"
-        yield Unknown(traced(f"hop 2 does not answer, {monitor} does further on", hint=look))
+        yield make_finding(
+            f"hop 1 to {monitor} is {' '.join(first)}", expected=f"must be {gateway}"
+        )
+    if not second and (monitor,) in later:
+        hint = "wait and retry: the monitor may be rate-limiting its replies"
+        yield Unknown(
+            make_finding(f"hop 2 does not reply, but {monitor} replies at a later hop", hint=hint)
+        )
     elif second != (monitor,):
-        yield traced(f"hop 2 is not the monitor {monitor}")
+        yield make_finding(f"hop 2 is not the monitor {monitor}")

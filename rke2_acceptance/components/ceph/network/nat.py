@@ -1,6 +1,7 @@
-"""Whose addresses the gateway's nftables change: only of what leaves by the WAN (gate F1.nat).
+"""Check that the gateway's nftables apply NAT only to WAN traffic (gate F1.nat).
 
-A rule alone does not tell: what binds it to the WAN may be the jump or the map that leads to it.
+A rule cannot be checked in isolation, because the jump or map that leads to it may be what limits
+it to the WAN.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from rke2_acceptance.components.ceph.network.nftables import (
 )
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Findings, combine_findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, combine_findings
 from rke2_acceptance.queries.results import excerpt, require_known
 
 if TYPE_CHECKING:
@@ -32,9 +33,9 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.ceph.network.routes import HostRoutes
     from rke2_acceptance.inventory.cluster import Cluster
 
-_UNKNOWN_IPTABLES_TARGET: Final = "a target of iptables"
+_UNKNOWN_IPTABLES_TARGET: Final = "an iptables target"
 _OUTPUT_INTERFACE_FIELDS, _INPUT_INTERFACE_FIELDS = {"oifname", "oif"}, {"iifname", "iif"}
-# What changes addresses, and the fields that can bind it to the WAN.
+# Each kind of NAT statement, with the fields that can limit it to the WAN.
 _NAT_INTERFACE_FIELDS: Final = {
     "masquerade": _OUTPUT_INTERFACE_FIELDS,
     "snat": _OUTPUT_INTERFACE_FIELDS,
@@ -45,7 +46,7 @@ _NAT_INTERFACE_FIELDS: Final = {
 
 
 class _WanOnly(IntEnum):
-    """In this order `max` says "any of them", and `min` "all of them"."""
+    """Whether a rule is limited to the WAN, ordered so that `max` is "any" and `min` "all"."""
 
     NO = auto()
     UNCLEAR = auto()
@@ -55,9 +56,14 @@ class _WanOnly(IntEnum):
 def check_nat_limited_to_wan(
     ruleset: Ruleset, host_routes: HostRoutes, cluster: Cluster
 ) -> Findings:
-    """Every rule that changes addresses is bound to the interface of the default route."""
+    """Return a finding for each NAT rule that is not limited to the WAN interface.
+
+    The WAN interface is the one with the default route. Having no NAT rule at all is a finding too.
+    """
     wan = _find_wan_interface(host_routes, cluster)
-    there = partial(Finding, where=host_routes.host, hint=format_ruleset_hint(host_routes.host))
+    make_finding = partial(
+        Finding, where=host_routes.host, hint=format_ruleset_hint(host_routes.host)
+    )
     rules = [
         (
             f"rule {number} of {chain} ({kind})",
@@ -71,40 +77,47 @@ def check_nat_limited_to_wan(
         in _NAT_INTERFACE_FIELDS
     ]
     if not rules:
-        return (there("no rule changes any address, so that nothing reaches the WAN"),)
-    found, unknown = [], []
-    for place, kind, bound in rules:
-        if bound is _WanOnly.NO and kind != _UNKNOWN_IPTABLES_TARGET:
-            condition = f"{'oifname' if _NAT_INTERFACE_FIELDS[kind] is _OUTPUT_INTERFACE_FIELDS else 'iifname'} {excerpt(wan)}"
-            row = f"without {condition} it would hide the nodes from {cluster.network.ceph}"
-            found.append(there(f"{place} is not bound to the WAN", details=[row]))
-        elif bound is not _WanOnly.YES:
-            unknown.append(there(f"{place} cannot be followed"))
-    return combine_findings(found, unknown)
+        return (make_finding("there is no NAT rule, so the nodes cannot reach the WAN"),)
+    findings, unknown = [], []
+    for location, kind, wan_only in rules:
+        if wan_only is _WanOnly.NO and kind != _UNKNOWN_IPTABLES_TARGET:
+            is_outbound = _NAT_INTERFACE_FIELDS[kind] is _OUTPUT_INTERFACE_FIELDS
+            condition = f"{'oifname' if is_outbound else 'iifname'} {excerpt(wan)}"
+            detail = f"without {condition} it would hide the nodes from {cluster.network.ceph}"
+            findings.append(make_finding(f"{location} is not limited to the WAN", details=[detail]))
+        elif wan_only is not _WanOnly.YES:
+            unknown.append(make_finding(f"{location} cannot be analyzed"))
+    return combine_findings(findings, unknown)
 
 
 def _find_wan_interface(host_routes: HostRoutes, cluster: Cluster) -> str:
+    """Return the interface with the default route, which must not lead to the nodes or Ceph."""
     table, network = require_known(host_routes.table), cluster.network
-    look = f"which interface is the WAN? On {host_routes.host}: ip -4 route"
+    hint = Diagnose(f"which interface is the WAN? On {host_routes.host}: ip -4 route")
     devices = {route.device for route in table if route.is_default and route.device}
     if len(devices) != 1:
-        seen = f"{len(devices)} interfaces have a default route"
+        message = f"{len(devices)} interfaces have a default route"
         raise InconclusiveError(
-            Finding(seen, where=host_routes.host, expected="must be 1", hint=look)
+            Finding(message, where=host_routes.host, expected="must be 1", hint=hint)
         )
     (wan,) = devices
-    led_to: set[object] = {route.network for route in table if route.device == wan}
+    wan_networks: set[object] = {route.network for route in table if route.device == wan}
     if wan == require_ceph(cluster).gateway_interface:
-        led_to.add(network.ceph)
-    if inside := ", ".join(str(n) for n in (network.node_lan, network.ceph) if n in led_to):
-        # Bound to it, a rule would hide the nodes from the very networks it must leave alone.
-        seen = f"the default route leaves by {sanitize(wan, 40)}, which leads to {inside}"
-        raise InconclusiveError(Finding(seen, where=host_routes.host, hint=look))
+        wan_networks.add(network.ceph)
+    if internal := ", ".join(
+        str(subnet) for subnet in (network.node_lan, network.ceph) if subnet in wan_networks
+    ):
+        # NAT on this interface would hide the nodes from networks that must see their addresses.
+        message = f"the default route uses {sanitize(wan, 40)}, which leads to {internal}"
+        raise InconclusiveError(Finding(message, where=host_routes.host, hint=hint))
     return wan
 
 
 def _classify_iptables_statement(value: Any, table: Table, chain: Chain) -> str:
-    """What a statement that iptables made does; older nft do not tell even its name."""
+    """Return the kind of NAT that an iptables statement performs, or "" for none.
+
+    Older nft versions do not even report the name of the statement.
+    """
     name = str(get_key(value, "name"))
     if get_key(value, "type") == "match" or name in {"LOG", "MARK", "NFLOG", "TRACE"}:
         return ""
@@ -114,13 +127,13 @@ def _classify_iptables_statement(value: Any, table: Table, chain: Chain) -> str:
         return name.lower()
     return (
         _UNKNOWN_IPTABLES_TARGET
-        if any(each.type == "nat" for each in table.chains.values())
+        if any(other_chain.type == "nat" for other_chain in table.chains.values())
         else ""
     )
 
 
 class _WanRuleAnalyzer(NamedTuple):
-    """Whether rules of a table hold only where one of these fields names the WAN."""
+    """An analysis of whether a table's rules match only if one of `fields` names the WAN."""
 
     fields: set[str]
     wan: str
@@ -129,51 +142,63 @@ class _WanRuleAnalyzer(NamedTuple):
     def classify_rule(
         self, rule: Rule, chain: Chain, visited: frozenset[Chain] = frozenset()
     ) -> _WanOnly:
-        """The rule is bound itself, or every rule that leads to it is."""
-        own = max((self._classify_match(each.get("match")) for each in rule), default=_WanOnly.NO)
-        if own is _WanOnly.YES or chain.hook or chain in visited:
-            return own
+        """Return whether the rule, or every rule that leads to it, is limited to the WAN."""
+        direct = max(
+            (self._classify_match(statement.get("match")) for statement in rule),
+            default=_WanOnly.NO,
+        )
+        if direct is _WanOnly.YES or chain.hook or chain in visited:
+            return direct
         callers = [
-            max(by_key, self.classify_rule(calling, caller, visited | {chain}))
+            max(by_key, self.classify_rule(calling_rule, caller, visited | {chain}))
             for caller in self.table.chains.values()
-            for calling in self.table.rules[caller.name]
-            for by_key in self._classify_jumps(calling, chain)
+            for calling_rule in self.table.rules[caller.name]
+            for by_key in self._classify_jumps(calling_rule, chain)
         ]
-        if callers and own is _WanOnly.UNCLEAR:
-            callers.append(own)
-        # What nothing leads to changes nothing.
+        if callers and direct is _WanOnly.UNCLEAR:
+            callers.append(direct)
+        # A chain that no rule jumps to cannot translate any address.
         return min(callers, default=_WanOnly.YES)
 
     def _classify_jumps(self, rule: Rule, chain: Chain) -> Iterator[_WanOnly]:
-        """For each way in which the rule leads to the chain: whether a map's key binds it."""
+        """Yield, for each jump from the rule to the chain, whether it is limited to the WAN."""
         for statement in rule:
             if _jumps_to(statement, chain):
                 yield _WanOnly.NO
             if isinstance(vmap := statement.get("vmap"), dict):
                 pairs = self.table.get_map_entries(vmap.get("data"))
-                # A map of which nothing is known may lead there.
-                keys = None if pairs is None else [k for k, to in pairs if _jumps_to(to, chain)]
+                # A map with unknown entries may jump to the chain.
+                keys = (
+                    None
+                    if pairs is None
+                    else [key for key, verdict in pairs if _jumps_to(verdict, chain)]
+                )
                 if values := list(self.table.expand_values(keys)):
                     yield self._classify_comparison(vmap.get("key"), values)
 
     def _classify_match(self, match: Any) -> _WanOnly:
+        """Return whether a `match` statement limits its rule to the WAN."""
         if str(get_key(match, "op")) not in {"==", "in"}:
             return _WanOnly.NO
-        left, right = match.get("left"), match.get("right")
-        if (parts := split_concatenation(left)) is None:
-            return self._classify_comparison(left, list(self.table.expand_values(right)))
-        elements = self.table.expand_tuples(right, len(parts)) or [[None] * len(parts)]
+        expression, operand = match.get("left"), match.get("right")
+        if (parts := split_concatenation(expression)) is None:
+            return self._classify_comparison(expression, list(self.table.expand_values(operand)))
+        elements = self.table.expand_tuples(operand, len(parts)) or [[None] * len(parts)]
         return max(
             map(self._classify_comparison, parts, zip(*elements, strict=True)), default=_WanOnly.NO
         )
 
     def _classify_comparison(self, expression: Any, values: Sequence[Any]) -> _WanOnly:
+        """Return whether the expression is an interface field compared only with the WAN."""
         if get_field_name(expression) not in self.fields:
             return _WanOnly.NO
-        if not all(isinstance(each, str) for each in values):
+        if not all(isinstance(value, str) for value in values):
             return _WanOnly.UNCLEAR
         return _WanOnly.YES if set(values) == {self.wan} else _WanOnly.NO
 
 
 def _jumps_to(verdict: Any, chain: Chain) -> bool:
-    return any(get_key(get_key(verdict, how), "target") == chain.name for how in ("jump", "goto"))
+    """Return whether the verdict is a `jump` or `goto` to the chain."""
+    return any(
+        get_key(get_key(verdict, keyword), "target") == chain.name for keyword in ("jump", "goto")
+    )

@@ -1,4 +1,4 @@
-"""The gateway's nftables, as `nft -j list ruleset` tells them: chains, rules, contents of sets."""
+"""The gateway's nftables chains, rules and sets, parsed from `nft -j list ruleset`."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 from rke2_acceptance.components.ceph.inventory_keys import require_gateway
 from rke2_acceptance.inventory.text import sanitize
+from rke2_acceptance.queries.findings import Diagnose
 from rke2_acceptance.queries.json_models import JsonModel, as_json, convert_json
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.results import ParseError, parse_stdout, require_success
@@ -16,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 Rule: TypeAlias = tuple[dict[str, Any], ...]
-"""Statements as nft writes them (`match`, `accept`, `jump`, …)."""
+"""The statements of a rule in nft's JSON format (`match`, `accept`, `jump`, …)."""
 
 
 class _InTable(JsonModel, frozen=True):
@@ -25,7 +26,7 @@ class _InTable(JsonModel, frozen=True):
 
 
 class Chain(_InTable, frozen=True):
-    """A chain; one that only rules call has neither type (`filter`, `nat`, `route`) nor hook."""
+    """An nftables chain. Only a base chain has a type (`filter`, `nat`, `route`) and a hook."""
 
     name: str
     type: str = ""
@@ -52,7 +53,7 @@ class _Document(JsonModel, frozen=True):
 
 
 class Table:
-    """Chains and their rules by the chain's name, sets and maps by `@name`."""
+    """An nftables table: chains and rules by chain name, and sets and maps by `@name`."""
 
     def __init__(self) -> None:
         self.chains: dict[str, Chain] = {}
@@ -61,15 +62,15 @@ class Table:
         self.maps: dict[str, list[tuple[Any, Any]]] = {}
 
     def expand_values(self, operand: Any) -> Iterator[Any]:
-        """The single values of a match's right side: texts, ranges as pairs; None if unclear."""
+        """Yield each value of a match's right side: a string, a range pair, or None if unknown."""
         match operand:
             case str() if operand.startswith("@"):
-                # A set has no sets in it.
+                # Sets cannot be nested, so the elements are expanded in an empty table.
                 yield from Table().expand_values(self.sets.get(operand))
             case str() | int() if not isinstance(operand, bool):
                 yield str(operand)
             case [*elements]:
-                yield from (value for each in elements for value in self.expand_values(each))
+                yield from (value for element in elements for value in self.expand_values(element))
             case dict() if len(operand) != 1:
                 yield None
             case {"set": inner} | {"elem": {"val": inner}}:
@@ -82,18 +83,18 @@ class Table:
                 yield None
 
     def expand_tuples(self, operand: Any, width: int) -> list[list[Any]] | None:
-        """The elements that so many fields together are compared with; None if that is unclear."""
+        """Return the tuples that a concatenation of `width` fields is compared with, or None."""
         elements = self.sets.get(operand) if isinstance(operand, str) else get_key(operand, "set")
-        found = []
-        for each in elements if isinstance(elements, list | tuple) else [operand]:
-            parts = split_concatenation(get_key(get_key(each, "elem"), "val") or each)
+        tuples = []
+        for element in elements if isinstance(elements, list | tuple) else [operand]:
+            parts = split_concatenation(get_key(get_key(element, "elem"), "val") or element)
             if parts is None or len(parts) != width:
                 return None
-            found.append(parts)
-        return found
+            tuples.append(parts)
+        return tuples
 
     def get_map_entries(self, data: Any) -> list[tuple[Any, Any]] | None:
-        """What a map gives for what, also one that stands in the rule itself; None if unclear."""
+        """Return the key-value pairs of a named or inline map, or None if they are unknown."""
         if isinstance(data, str):
             return self.maps.get(data)
         with suppress(ParseError):
@@ -102,25 +103,25 @@ class Table:
 
 
 class Ruleset(tuple[tuple[Table, Chain], ...]):  # noqa: SLOT001
-    """Every chain that packets of IPv4 may meet, with its table."""
+    """Every chain that can process IPv4 packets, each paired with its table."""
 
     tables: dict[tuple[str, str], Table]  # of all families, by family and name
 
 
 class Rulesets(Observer):
-    """The gateway's nftables."""
+    """Queries about the gateway's nftables rules."""
 
     @query
     def on_gateway(self) -> Query[Ruleset]:
-        """All tables at one moment."""
-        answer = yield self.command_on(
+        """Return the gateway's complete nftables ruleset, read in a single command."""
+        result = yield self.command_on(
             require_gateway(self.cluster).name, "sudo -n nft -j list ruleset"
         )
-        return parse_stdout(require_success(answer), parse_ruleset)
+        return parse_stdout(require_success(result), parse_ruleset)
 
 
 def parse_ruleset(text: str) -> Ruleset:
-    """`nft -j list ruleset`."""
+    """Parse the output of `nft -j list ruleset`."""
     entries = as_json(_Document)(text).nftables
     if not any("metainfo" in entry for entry in entries):
         raise ParseError("no metainfo")
@@ -133,15 +134,15 @@ def parse_ruleset(text: str) -> Ruleset:
         elif "rule" in entry:
             rule = convert_json(entry["rule"], _Rule)
             if (rules := tables[rule.family, rule.table].rules.get(rule.chain)) is None:
-                raise ParseError("a rule of a chain that is not listed")
+                raise ParseError("a rule belongs to a chain that is not listed")
             rules.append(rule.expr)
         elif "set" in entry:
-            held = convert_json(entry["set"], _Set)
-            tables[held.family, held.table].sets[f"@{held.name}"] = held.elem
+            nft_set = convert_json(entry["set"], _Set)
+            tables[nft_set.family, nft_set.table].sets[f"@{nft_set.name}"] = nft_set.elem
         elif "map" in entry:
-            held = convert_json(entry["map"], _Set)
-            pairs = convert_json(held.elem, list[tuple[Any, Any]])
-            tables[held.family, held.table].maps[f"@{held.name}"] = pairs
+            nft_set = convert_json(entry["map"], _Set)
+            pairs = convert_json(nft_set.elem, list[tuple[Any, Any]])
+            tables[nft_set.family, nft_set.table].maps[f"@{nft_set.name}"] = pairs
     ipv4 = [table for (family, _), table in tables.items() if family in {"inet", "ip"}]
     ruleset = Ruleset((table, chain) for table in ipv4 for chain in table.chains.values())
     ruleset.tables = dict(tables)
@@ -149,17 +150,17 @@ def parse_ruleset(text: str) -> Ruleset:
 
 
 def list_statements(rule: Rule) -> list[tuple[str, Any]]:
-    """Name and value of each, in their order."""
+    """Return the name and value of each statement in the rule, in order."""
     return [pair for statement in rule for pair in statement.items()]
 
 
 def get_key(expression: Any, key: str) -> Any:
-    """That part of an expression; None if it has none."""
+    """Return `expression[key]`, or None if it is not a dictionary or lacks the key."""
     return expression.get(key) if isinstance(expression, dict) else None
 
 
 def get_field_name(expression: Any) -> str:
-    """The field that an expression looks at; empty for what is more complicated."""
+    """Return the packet field that an expression reads, or "" for a complex expression."""
     match expression:
         case {"payload": dict(payload)} if len(expression) == 1:
             protocol, name = str(payload.get("protocol")), str(payload.get("field"))
@@ -172,7 +173,7 @@ def get_field_name(expression: Any) -> str:
 
 
 def split_concatenation(expression: Any) -> list[Any] | None:
-    """The fields that are looked at together; None if it is one."""
+    """Return the parts of a concatenation, or None if the expression is not one."""
     parts = (
         expression.get("concat") if isinstance(expression, dict) and len(expression) == 1 else None
     )
@@ -180,5 +181,5 @@ def split_concatenation(expression: Any) -> list[Any] | None:
 
 
 def format_ruleset_hint(host: str) -> str:
-    """Where an operator reads them."""
-    return f"the role nat_gateway renders the rules; on {host}: sudo nft list ruleset"
+    """Return a hint that says where the rules come from and how to list them on the host."""
+    return Diagnose(f"the role nat_gateway renders the rules; on {host}: sudo nft list ruleset")

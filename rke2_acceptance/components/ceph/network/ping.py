@@ -1,4 +1,4 @@
-"""Every node gets the Ceph monitors' echoes (F1.ping), also of the largest packets (F1.e)."""
+"""Checks that every node can ping the Ceph monitors (F1.ping), also at the full MTU (F1.e)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from rke2_acceptance.components.ceph.inventory_keys import list_node_monitor_pairs
 from rke2_acceptance.components.ceph.problems import Problems, collect_node_monitor_findings
 from rke2_acceptance.components.nodes.network import PingResult, read_ping_result
-from rke2_acceptance.queries.findings import Finding, Findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import Unknown, excerpt, value_or_unknown
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster
 
 MAX_PAYLOAD_BYTES: Final = 1472
-"""Bytes of an echo whose packet is exactly 1500 long: 20 of IPv4 and 8 of ICMP go with it."""
+"""The ping payload that makes a 1500-byte packet, with 20 bytes of IPv4 and 8 of ICMP header."""
 
 _PING_COUNT: Final = 3
 _FRAGMENTATION_NEEDED: Final = re.compile(
@@ -31,7 +31,7 @@ _MTU: Final = re.compile(r"mtu ?= ?(?P<bytes>\d{1,6})")
 
 
 class MonitorPing(NamedTuple):
-    """One node and one monitor."""
+    """The result of pinging one monitor from one node."""
 
     node: str
     monitor: str
@@ -39,7 +39,7 @@ class MonitorPing(NamedTuple):
 
 
 class MtuProbe(NamedTuple):
-    """The same with packets that must not be cut in pieces: one that fits, one that does not."""
+    """The results of pinging a monitor without fragmentation, at the MTU and one byte above."""
 
     node: str
     monitor: str
@@ -48,94 +48,107 @@ class MtuProbe(NamedTuple):
 
 
 class Pings(Observer):
-    """What comes back from the monitors."""
+    """Pings from the nodes to the Ceph monitors."""
 
     @query
     def to_monitors(self) -> Query[tuple[MonitorPing, ...]]:
-        """Three echo requests from each node to each monitor."""
+        """Send three pings from each node to each monitor, and return the results."""
         return tuple((yield [self._ping(*pair) for pair in list_node_monitor_pairs(self.cluster)]))
 
     @query
     def mtu_probes(self) -> Query[tuple[MtuProbe, ...]]:
-        """Three of 1500 and of 1501 bytes, which no router may cut in pieces."""
-        echoes = yield [
+        """Ping each monitor from each node with unfragmentable 1500- and 1501-byte packets."""
+        pings = yield [
             [
                 self._ping(*pair, f"-M do -s {size} ")
                 for size in (MAX_PAYLOAD_BYTES, MAX_PAYLOAD_BYTES + 1)
             ]
             for pair in list_node_monitor_pairs(self.cluster)
         ]
-        return tuple(MtuProbe(fit.node, fit.monitor, fit.ping, long.ping) for fit, long in echoes)
+        return tuple(
+            MtuProbe(at_mtu.node, at_mtu.monitor, at_mtu.ping, above_mtu.ping)
+            for at_mtu, above_mtu in pings
+        )
 
     def _ping(self, node: str, monitor: IPv4Address, options: str = "") -> Query[MonitorPing]:
         command = f"ping -n -c {_PING_COUNT} -W 2 {options}{monitor}"
         request = HostCommand(node, command, self.cluster.limits.ping)
-        answers = yield {request: request}
+        results = yield {request: request}
         return MonitorPing(
             node,
             str(monitor),
-            value_or_unknown(lambda: read_ping_result(answers, request, str(monitor))),
+            value_or_unknown(lambda: read_ping_result(results, request, str(monitor))),
         )
 
 
 def check_monitors_reply_to_ping(pings: Sequence[MonitorPing], cluster: Cluster) -> Findings:
-    """Each node gets every echo of each monitor."""
+    """Return a finding for each node that loses a ping to a monitor."""
     return collect_node_monitor_findings(
-        [(each.node, each.monitor, _check_no_packet_loss(*each)) for each in pings], cluster
+        [(ping.node, ping.monitor, _check_no_packet_loss(*ping)) for ping in pings], cluster
     )
 
 
 def check_path_mtu(probes: Sequence[MtuProbe], cluster: Cluster) -> Findings:
-    """Packets of 1500 bytes pass uncut, longer ones are refused because they are too long."""
-    look = "F1.ping; if short ones pass, the MTU of VLAN 2 and of the gateway's leg"
+    """Return a finding for each path to a monitor whose MTU is not exactly 1500.
+
+    Packets of 1500 bytes must pass unfragmented, and longer ones must be rejected as too long.
+    """
+    hint = Diagnose("if F1.ping passes, check the MTU of VLAN 2 and the gateway's Ceph interface")
     return collect_node_monitor_findings(
-        [(e.node, e.monitor, _check_mtu_probe(*e)) for e in probes], cluster, look
+        [(probe.node, probe.monitor, _check_mtu_probe(*probe)) for probe in probes], cluster, hint
     )
 
 
 def _check_no_packet_loss(
     node: str, monitor: str, ping: PingResult | Unknown, *, large: bool = False
 ) -> Problems:
+    """Yield a problem unless every ping got a reply. `large` means 1500-byte packets."""
     if isinstance(ping, Unknown):
         yield ping
         return
-    what, options = (
+    description, options = (
         ("pings of 1500 bytes", f"-M do -s {MAX_PAYLOAD_BYTES} ") if large else ("pings", "")
     )
-    look = f"on {node}: ping -c {_PING_COUNT} {options}{monitor}"
-    rows = [f"{ping.sent} sent, {ping.received} received, {ping.loss}% loss, rc {ping.rc}"]
+    hint = Diagnose(f"on {node}: ping -c {_PING_COUNT} {options}{monitor}")
+    details = [f"{ping.sent} sent, {ping.received} received, {ping.loss}% loss, rc {ping.rc}"]
     lost = ping.received < ping.sent or ping.sent != _PING_COUNT
     if ping.no_route:
         yield f"no route to {monitor}: {ping.no_route}"
     elif lost and large and _LOCAL_SEND_ERROR.search(ping.output):
-        yield Unknown(Finding(f"cannot send {what}", details=[excerpt(ping.output)], hint=look))
+        yield Unknown(
+            Finding(f"cannot send {description}", details=[excerpt(ping.output)], hint=hint)
+        )
     elif lost:
         if large and _FRAGMENTATION_NEEDED.search(ping.output):
             mtu = _MTU.search(ping.output)
-            takes = f", which takes {mtu['bytes']} bytes at most" if mtu else ""
-            rows.append(f"too long for the way{takes}")
-            rows.append(
-                "a node remembers that for 10 minutes, or until `sudo ip route flush cache`"
+            mtu_text = f", whose MTU is {mtu['bytes']} bytes" if mtu else ""
+            details.append(f"too long for the path{mtu_text}")
+            details.append(
+                "a node caches the path MTU for 10 minutes, or until `sudo ip route flush cache`"
             )
-        seen = f"{monitor} answers {ping.received} of {ping.sent} {what}"
-        yield Finding(seen, expected=f"must be {_PING_COUNT} of {_PING_COUNT}", details=rows)
+        message = f"{monitor} replied to {ping.received} of {ping.sent} {description}"
+        yield Finding(message, expected=f"must be {_PING_COUNT} of {_PING_COUNT}", details=details)
     elif ping.rc != 0 or float(ping.loss) != 0 or ping.received > ping.sent:
-        yield Unknown(Finding("ping contradicts itself", details=rows, hint=look))
+        yield Unknown(Finding("ping's output is inconsistent", details=details, hint=hint))
 
 
 def _check_mtu_probe(
     node: str, monitor: str, at_mtu: PingResult | Unknown, above_mtu: PingResult | Unknown
 ) -> Problems:
+    """Yield a problem unless 1500-byte pings pass and 1501-byte pings are rejected."""
     yield from _check_no_packet_loss(node, monitor, at_mtu, large=True)
-    fits = not isinstance(at_mtu, Unknown) and at_mtu.received == _PING_COUNT
+    mtu_passes = not isinstance(at_mtu, Unknown) and at_mtu.received == _PING_COUNT
     if isinstance(above_mtu, Unknown):
         yield above_mtu
     elif above_mtu.received:
         yield Finding(
-            f"packets of 1501 bytes reach {monitor} uncut", expected="the MTU must be 1500"
+            f"packets of 1501 bytes reach {monitor} unfragmented", expected="the MTU must be 1500"
         )
-    elif fits and not _FRAGMENTATION_NEEDED.search(above_mtu.output):
-        seen = f"packets of 1501 bytes to {monitor} vanish unrefused: that proves no MTU"
+    elif mtu_passes and not _FRAGMENTATION_NEEDED.search(above_mtu.output):
+        message = f"packets of 1501 bytes to {monitor} are dropped silently, so the MTU is unknown"
         yield Unknown(
-            Finding(seen, hint=f"on {node}: ping -c 3 -M do -s {MAX_PAYLOAD_BYTES + 1} {monitor}")
+            Finding(
+                message,
+                hint=Diagnose(f"on {node}: ping -c 3 -M do -s {MAX_PAYLOAD_BYTES + 1} {monitor}"),
+            )
         )

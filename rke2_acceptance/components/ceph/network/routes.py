@@ -1,4 +1,4 @@
-"""Routes and addresses as `ip -j` tells them, of the nodes and of the gateway (runbook, F1)."""
+"""Routes and addresses of the nodes and the gateway, as `ip -j` reports them (runbook, F1)."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from rke2_acceptance.components.ceph.inventory_keys import require_ceph, require
 from rke2_acceptance.components.ceph.problems import build_inconclusive_error
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.findings import Diagnose, Finding
 from rke2_acceptance.queries.host.partial_results import parse_or_unknown
 from rke2_acceptance.queries.json_models import JsonModel, as_json, convert_json
 from rke2_acceptance.queries.query import Observer, Query, query
@@ -39,7 +39,7 @@ _NO_ROUTE_ERRORS: Final = ("Network is unreachable", "No route to host", "Invali
 
 
 class Route(NamedTuple):
-    """One route, or the one that the kernel takes to an address."""
+    """A routing table entry, or the route that the kernel selects for an address."""
 
     network: IPv4Network
     kind: str  # `unicast`, or `unreachable`, `blackhole` and the like
@@ -51,19 +51,21 @@ class Route(NamedTuple):
 
     @property
     def is_default(self) -> bool:
-        """Whether it is a default route."""
+        """Return whether this is a default route."""
         return self.network == _DEFAULT_NETWORK
 
     @property
     def is_connected(self) -> bool:
-        """Whether it leads straight onto a link."""
+        """Return whether this is a directly connected route, without a gateway."""
         return self.kind == "unicast" and self.gateway is None
 
     def __str__(self) -> str:
         kind = "" if self.kind == "unicast" else f"{self.kind} "
         parts = {"via": self.gateway, "dev": self.device, "src": self.source}
-        words = [f"{word} {value}" for word, value in parts.items() if value]
-        return sanitize(" ".join([f"{kind}{self.network}", *words, *self.flags]), _MAX_ROUTE_LENGTH)
+        fields = [f"{keyword} {value}" for keyword, value in parts.items() if value]
+        return sanitize(
+            " ".join([f"{kind}{self.network}", *fields, *self.flags]), _MAX_ROUTE_LENGTH
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,13 +80,13 @@ class Interface:
 
 @dataclass(frozen=True, slots=True)
 class NoRoute:
-    """The kernel answered that it does not send anything to an address."""
+    """The kernel's reply that it has no route to an address."""
 
     reason: str
 
 
 class HostRoutes(NamedTuple):
-    """A host's main routing table, and its ways to the addresses that were asked for."""
+    """A host's main routing table, and the route that it selects for each queried address."""
 
     host: str
     table: tuple[Route, ...] | Unknown
@@ -92,11 +94,11 @@ class HostRoutes(NamedTuple):
 
 
 class Routes(Observer):
-    """Ways between the nodes, the gateway and the monitors."""
+    """Queries about the routes between the nodes, the gateway and the monitors."""
 
     @query
     def on_nodes(self) -> Query[tuple[HostRoutes, ...]]:
-        """Each node's table, and its way to each monitor."""
+        """Return each node's routing table and its route to each monitor."""
         monitors = require_ceph(self.cluster).monitors
         return tuple(
             (yield [self._query_host_routes(node.name, monitors) for node in self.cluster.nodes])
@@ -104,7 +106,7 @@ class Routes(Observer):
 
     @query
     def on_gateway(self) -> Query[HostRoutes]:
-        """The gateway's table, and its ways to the monitors and the nodes."""
+        """Return the gateway's routing table and its routes to the monitors and the nodes."""
         targets = [
             *require_ceph(self.cluster).monitors,
             *(node.address for node in self.cluster.nodes),
@@ -113,18 +115,20 @@ class Routes(Observer):
 
     @query
     def interfaces(self) -> Query[tuple[Interface, ...]]:
-        """The gateway's interfaces and their addresses."""
-        answer = yield self.command_on(require_gateway(self.cluster).name, "ip -j -4 addr")
-        return parse_stdout(require_success(answer), parse_interfaces)
+        """Return the gateway's network interfaces and their addresses."""
+        result = yield self.command_on(require_gateway(self.cluster).name, "ip -j -4 addr")
+        return parse_stdout(require_success(result), parse_interfaces)
 
     def _query_host_routes(self, host: str, targets: Iterable[IPv4Address]) -> Query[HostRoutes]:
-        asks = {each: self.command_on(host, f"ip -j route get {each}") for each in targets}
-        table, answers = yield self.command_on(host, "ip -j -4 route"), asks
-        ways = {
-            target: value_or_unknown(partial(parse_route_lookup, answer))
-            for target, answer in answers.items()
+        requests = {
+            target: self.command_on(host, f"ip -j route get {target}") for target in targets
         }
-        return HostRoutes(host, parse_or_unknown(table, parse_routes), ways)
+        table, results = yield self.command_on(host, "ip -j -4 route"), requests
+        lookups = {
+            target: value_or_unknown(partial(parse_route_lookup, result))
+            for target, result in results.items()
+        }
+        return HostRoutes(host, parse_or_unknown(table, parse_routes), lookups)
 
 
 class _NextHop(JsonModel, frozen=True):
@@ -153,58 +157,68 @@ class _Link(JsonModel, frozen=True, rename=None):
 
 
 def parse_routes(text: str) -> tuple[Route, ...]:
-    """`ip -j -4 route`: a route for each way that packets are spread over; no text, no route."""
+    """Parse `ip -j -4 route` into one route per next hop. Empty output means no routes."""
     return tuple(
         Route(
-            _DEFAULT_NETWORK if each.dst == "default" else convert_json(each.dst, IPv4Network),
-            each.type,
+            _DEFAULT_NETWORK if route.dst == "default" else convert_json(route.dst, IPv4Network),
+            route.type,
             hop.dev,
             None if hop.gateway is UNSET else hop.gateway,
-            None if each.prefsrc is UNSET else each.prefsrc,
-            each.flags,
-            each.scope,
+            None if route.prefsrc is UNSET else route.prefsrc,
+            route.flags,
+            route.scope,
         )
-        for each in (as_json(list[_Route])(text) if text.strip() else ())
-        for hop in each.nexthops or (each,)
+        for route in (as_json(list[_Route])(text) if text.strip() else ())
+        for hop in route.nexthops or (route,)
     )
 
 
 def parse_single_route(text: str) -> Route:
-    """`ip -j route get ADDRESS`."""
-    found = parse_routes(text)
-    if len(found) != 1:
-        raise ParseError(f"{len(found)} routes")
-    return found[0]
+    """Parse the output of `ip -j route get ADDRESS`, which must contain exactly one route."""
+    routes = parse_routes(text)
+    if len(routes) != 1:
+        raise ParseError(f"expected 1 route, got {len(routes)}")
+    return routes[0]
 
 
 def parse_route_lookup(result: Result) -> Route | NoRoute:
-    """The route that the kernel takes, or its refusal; anything else is `InconclusiveError`."""
+    """Return the route from `ip route get`, or `NoRoute` if the kernel has none.
+
+    Raises:
+        InconclusiveError: the command failed for any other reason.
+    """
     output = require_executed(result)
     if output.rc == 0:
         return parse_stdout(output, parse_single_route)
     if any(text in output.stderr_text for text in _NO_ROUTE_ERRORS) and not output.stdout.strip():
         return NoRoute(stderr_reason(output))
-    raise build_inconclusive_error(output, "ip tells no route")
+    raise build_inconclusive_error(output, "the route lookup failed")
 
 
 def parse_interfaces(text: str) -> tuple[Interface, ...]:
-    """`ip -j -4 addr`; older versions print `{}` for an interface without such an address."""
-    links = [convert_json(each, _Link) for each in as_json(list[Any])(text) if each != {}]
+    """Parse `ip -j -4 addr`. Older versions print `{}` for an interface without IPv4."""
+    links = [convert_json(entry, _Link) for entry in as_json(list[Any])(text) if entry != {}]
     if not links:
-        raise ParseError("no interface at all")
+        raise ParseError("no interfaces are listed")
     return tuple(map(_to_interface, links))
 
 
 def _to_interface(link: _Link) -> Interface:
-    addresses = tuple(each.local for each in link.addr_info)
+    addresses = tuple(address.local for address in link.addr_info)
     return Interface(link.ifname, "UP" in link.flags, addresses, "NO-CARRIER" not in link.flags)
 
 
 def find_lan_interface(interfaces: Sequence[Interface], gateway: Gateway) -> str:
-    """The gateway's interface in the node LAN: the only one with its address, or `InconclusiveError`."""
-    names = [each.name for each in interfaces if gateway.address in each.addresses]
+    """Return the name of the gateway's interface in the node LAN.
+
+    Raises:
+        InconclusiveError: not exactly one interface has the gateway's address.
+    """
+    names = [interface.name for interface in interfaces if gateway.address in interface.addresses]
     if len(names) != 1:
-        seen = f"{len(names)} interfaces have the address {gateway.address}"
-        look = f"on {gateway.name}: hostname; ip -br addr"
-        raise InconclusiveError(Finding(seen, where=gateway.name, expected="must be 1", hint=look))
+        message = f"{len(names)} interfaces have the address {gateway.address}"
+        hint = f"on {gateway.name}: hostname; ip -br addr"
+        raise InconclusiveError(
+            Finding(message, where=gateway.name, expected="must be 1", hint=Diagnose(hint))
+        )
     return names[0]

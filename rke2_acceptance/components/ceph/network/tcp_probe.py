@@ -1,4 +1,4 @@
-"""The Ceph monitors' ports are open to every node (F1.3300, F1.6789): by nc, else by bash."""
+"""Check with nc, or else bash, that every node can reach the monitors' ports (F1.3300, F1.6789)."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.inventory.cluster import Cluster
 
-# Each variant of nc says it differently, on stderr; busybox's cannot at all.
+# Each variant of nc reports success differently on stderr. BusyBox's does not report it.
 _NC_SUCCESS_PATTERNS: Final = (
     re.compile(r"Connection to \S+(?: \(\S+\))? \d+ port \[tcp/[^\]]*\] succeeded!"),
     re.compile(r"Ncat: Connected to \S+\."),
@@ -34,7 +34,7 @@ _TIMEOUT_STATUS: Final = 124
 
 
 class PortProbe(NamedTuple):
-    """What one node met at one port of one monitor, and by which tool."""
+    """The result of connecting from one node to one monitor port, and the tool that was used."""
 
     node: str
     monitor: str
@@ -44,11 +44,11 @@ class PortProbe(NamedTuple):
 
 
 class TcpProbes(Observer):
-    """Whether the monitors' ports are open to the nodes."""
+    """TCP connection tests from the nodes to the Ceph monitors."""
 
     @query
     def msgr2(self) -> Query[tuple[PortProbe, ...]]:
-        """From each node to each monitor's port 3300."""
+        """Connect from each node to port 3300 of each monitor, and return the results."""
         return tuple(
             (
                 yield [
@@ -59,7 +59,7 @@ class TcpProbes(Observer):
 
     @query
     def msgr1(self) -> Query[tuple[PortProbe, ...]]:
-        """From each node to each monitor's port 6789."""
+        """Connect from each node to port 6789 of each monitor, and return the results."""
         return tuple(
             (
                 yield [
@@ -69,17 +69,18 @@ class TcpProbes(Observer):
         )
 
     def _probe_port(self, node: str, monitor: IPv4Address, port: int) -> Query[PortProbe]:
-        wait = self.cluster.limits.ceph_port
-        limit = wait + self.cluster.limits.command
-        nc = yield HostCommand(node, f"nc -vz -w {wait:g} {monitor} {port}", limit)
+        """Connect to a monitor's port with nc, and fall back to bash's `/dev/tcp`."""
+        connect_timeout = self.cluster.limits.ceph_port
+        timeout = connect_timeout + self.cluster.limits.command
+        nc = yield HostCommand(node, f"nc -vz -w {connect_timeout:g} {monitor} {port}", timeout)
         if (
-            met := self.or_placeholder(
+            tcp_result := self.or_placeholder(
                 lambda: value_or_unknown(lambda: _read_nc_result(nc)), placeholder=None
             )
         ) is not None:
-            return PortProbe(node, str(monitor), port, "nc", met)
+            return PortProbe(node, str(monitor), port, "nc", tcp_result)
         attempt = f"bash -c 'echo > /dev/tcp/{monitor}/{port}'"
-        bash = yield HostCommand(node, f"timeout {wait:g} {attempt} && echo OK", limit)
+        bash = yield HostCommand(node, f"timeout {connect_timeout:g} {attempt} && echo OK", timeout)
         return PortProbe(
             node,
             str(monitor),
@@ -90,40 +91,44 @@ class TcpProbes(Observer):
 
 
 def _read_nc_result(result: Result) -> TcpResult | None:
-    # That nc is missing leaves nothing undecided: bash is tried next.
+    """Return the connection result from nc, or None if bash must be tried instead."""
+    # A missing nc is not inconclusive, because bash is tried next.
     output = result if isinstance(result, CommandResult) else require_executed(result)
     return parse_nc_probe(output.rc, output.stderr_text)
 
 
 def _read_bash_result(output: CommandResult) -> TcpResult:
-    if (met := parse_bash_probe(output.rc, output.text, output.stderr_text)) is None:
-        raise build_inconclusive_error(output, "neither nc nor bash tells whether the port is open")
-    return met
+    """Return the connection result from bash, or raise `InconclusiveError`."""
+    if (tcp_result := parse_bash_probe(output.rc, output.text, output.stderr_text)) is None:
+        raise build_inconclusive_error(
+            output, "neither nc nor bash could determine whether the port is open"
+        )
+    return tcp_result
 
 
 def parse_nc_probe(rc: int, stderr: str) -> TcpResult | None:
-    """What nc says it met; None if this one cannot tell: busybox's, or none at all."""
+    """Parse nc's connection result. Return None if nc is missing or, like BusyBox's, silent."""
     if rc == 0:
         lines = [line.strip() for line in stderr.splitlines()]
         return (
             TcpResult.OPEN
-            if any(form.fullmatch(each) for form in _NC_SUCCESS_PATTERNS for each in lines)
+            if any(pattern.fullmatch(line) for pattern in _NC_SUCCESS_PATTERNS for line in lines)
             else None
         )
     return None if rc in _TOOL_MISSING_STATUSES else classify_connect_error(stderr)
 
 
 def parse_bash_probe(rc: int, stdout: str, stderr: str) -> TcpResult | None:
-    """What bash met at `/dev/tcp`; None if it does not say."""
+    """Parse the result of opening `/dev/tcp` in bash. Return None if it is unclear."""
     if rc == 0:
         return TcpResult.OPEN if stdout.strip() == "OK" else None
     return TcpResult.TIMED_OUT if rc == _TIMEOUT_STATUS else classify_connect_error(stderr)
 
 
 def check_monitor_ports_open(probes: Sequence[PortProbe], cluster: Cluster) -> Findings:
-    """Each monitor's port accepts connections from each node."""
+    """Return a finding for each monitor port that a node cannot connect to."""
     return collect_node_monitor_findings(
-        [(each.node, each.monitor, _check_port_open(each)) for each in probes], cluster
+        [(probe.node, probe.monitor, _check_port_open(probe)) for probe in probes], cluster
     )
 
 
@@ -131,7 +136,8 @@ def _check_port_open(probe: PortProbe) -> Problems:
     if isinstance(probe.result, Unknown):
         yield probe.result
     elif probe.result is not TcpResult.OPEN:
-        seen = (
-            f"{probe.node} to {probe.monitor} port {probe.port}: {probe.result} (by {probe.tool})"
+        message = (
+            f"{probe.node} to {probe.monitor} port {probe.port}: {probe.result} (using "
+            f"{probe.tool})"
         )
-        yield Finding(seen, expected="must be open")
+        yield Finding(message, expected="must be open")

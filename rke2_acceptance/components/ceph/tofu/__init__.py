@@ -1,1 +1,1 @@
-"""The saved plan that gives the gateway its leg into the Ceph network (F0)."""
+"""Checks of the saved OpenTofu plan that adds the gateway's NIC in the Ceph network (F0)."""

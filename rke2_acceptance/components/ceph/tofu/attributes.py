@@ -1,4 +1,4 @@
-"""Attributes of resources in a plan: reaching into them, and comparing what is known of them."""
+"""Helpers that read and compare the attributes of resources in an OpenTofu plan."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ if TYPE_CHECKING:
 
 
 def get_attribute(value: Any, path: Sequence[str]) -> Any:
-    """What stands at the path; None if nothing does.
+    """Return the nested value at the path, or None if there is none.
 
-    A list of one entry is passed through: that is how a block of which there can be one looks.
-    True, which stands for everything below it, stays True.
+    A list with one entry is traversed implicitly, because that is how a plan shows a single block.
+    True is returned as it is, because in `after_unknown` it applies to everything below it.
     """
     for step in path:
         if value is True:
@@ -32,66 +32,69 @@ def get_attribute(value: Any, path: Sequence[str]) -> Any:
 
 
 def remove_attribute(value: Any, path: Sequence[str]) -> Any:
-    """A copy that lacks the attribute at the path."""
+    """Return a copy of the value without the nested attribute at the path."""
     if not path:
         return value
     step, rest = path[0], path[1:]
     if isinstance(value, list):
         index, inner = (int(step), rest) if step.isdigit() else (0, path)
         return [
-            remove_attribute(each, inner) if n == index else each for n, each in enumerate(value)
+            remove_attribute(item, inner) if position == index else item
+            for position, item in enumerate(value)
         ]
     if not isinstance(value, dict) or step not in value:
         return value
-    others = {key: each for key, each in value.items() if key != step}
+    others = {key: item for key, item in value.items() if key != step}
     return others | {step: remove_attribute(value[step], rest)} if rest else others
 
 
 def strip_unknown_values(value: Any, after_unknown: Any) -> Any:
-    """The value without nulls, and without what its part of `after_unknown` marks."""
+    """Return the value without nulls and without the parts that `after_unknown` marks."""
     if isinstance(value, dict):
         marks = after_unknown if isinstance(after_unknown, dict) else {}
         return {
-            key: strip_unknown_values(each, marks.get(key))
-            for key, each in value.items()
-            if marks.get(key) is not True and each is not None
+            key: strip_unknown_values(item, marks.get(key))
+            for key, item in value.items()
+            if marks.get(key) is not True and item is not None
         }
     if isinstance(value, list):
         return [
-            None if m is True else strip_unknown_values(each, m)
-            for each, m in pair_with_unknown(value, after_unknown)
+            None if mark is True else strip_unknown_values(item, mark)
+            for item, mark in pair_with_unknown(value, after_unknown)
         ]
     return value
 
 
 def pair_with_unknown(values: list[Any], after_unknown: Any) -> list[tuple[Any, Any]]:
-    """Each entry of a list with its part of `after_unknown`."""
+    """Pair each list entry with the corresponding entry of `after_unknown`."""
     return list(
         zip_longest(values, after_unknown[: len(values)] if isinstance(after_unknown, list) else ())
     )
 
 
 def walk_values(value: Any) -> Iterator[Any]:
-    """The value, and everything below it."""
+    """Yield the value and, recursively, every value nested in it."""
     yield value
     if isinstance(value, dict | list):
-        for each in value.values() if isinstance(value, dict) else value:
-            yield from walk_values(each)
+        for item in value.values() if isinstance(value, dict) else value:
+            yield from walk_values(item)
 
 
 def find_gateway_addresses(variables: Any, gateway: str, bridge: str) -> tuple[IPv4Interface, ...]:
-    """The addresses that the variables give the gateway on that bridge, each once.
+    """Return the distinct addresses that the plan's variables give the gateway on the bridge.
 
-    Only what stands below the gateway's name counts, if that is there.
+    If the variables have an entry for the gateway's name, only that entry is searched.
     """
-    blocks = [each for each in walk_values(variables) if isinstance(each, dict)]
-    own = [each for each in blocks if each.get("name") == gateway]
-    own += [each[gateway] for each in blocks if gateway in each]
+    blocks = [value for value in walk_values(variables) if isinstance(value, dict)]
+    gateway_blocks = [value for value in blocks if value.get("name") == gateway]
+    gateway_blocks += [value[gateway] for value in blocks if gateway in value]
     nics = [
-        n for n in walk_values(own or variables) if isinstance(n, dict) and bridge in n.values()
+        nic
+        for nic in walk_values(gateway_blocks or variables)
+        if isinstance(nic, dict) and bridge in nic.values()
     ]
-    found = []
-    for text in (each for nic in nics for each in nic.values() if isinstance(each, str)):
+    addresses = []
+    for text in (value for nic in nics for value in nic.values() if isinstance(value, str)):
         with suppress(ValueError):
-            found += [IPv4Interface(text)] if "/" in text else []
-    return tuple(dict.fromkeys(found))
+            addresses += [IPv4Interface(text)] if "/" in text else []
+    return tuple(dict.fromkeys(addresses))

@@ -1,4 +1,4 @@
-"""What a planned change does to a resource, and what is recorded of a plan (runbook, F0)."""
+"""Helpers that describe the changes in an OpenTofu plan for checks and the log (runbook, F0)."""
 
 from __future__ import annotations
 
@@ -25,50 +25,63 @@ if TYPE_CHECKING:
 
 
 def summarize_tofu_plan(plan: TofuPlan, cluster: Cluster) -> dict[str, Any]:
-    """What is recorded of a plan: names and addresses, no other value."""
+    """Return the plan's facts for the apply log: names and addresses, but no other values."""
     tofu, gateway = cluster.tofu, cluster.gateway
     addresses = (
         find_gateway_addresses(plan.variables, gateway.name, tofu.bridge)
         if tofu and gateway
         else ()
     )
-    changed = [r for r in plan.changes if not r.change.is_noop or r.change.importing is not None]
+    changed = [
+        resource
+        for resource in plan.changes
+        if not resource.change.is_noop or resource.change.importing is not None
+    ]
     facts: dict[str, Any] = {
         "plan": plan.location,
         "sha256": plan.sha256,
-        "changes": [f"{excerpt(r.address)}: {', '.join(r.change.actions)}" for r in changed],
+        "changes": [
+            f"{excerpt(resource.address)}: {', '.join(resource.change.actions)}"
+            for resource in changed
+        ],
         "address": ", ".join(map(str, addresses)),
         "drift": [
             (
-                f"{excerpt(r.address)}: "
-                f"{', '.join(list_changed_attributes(r.change)) or 'nothing that is shown'}"
+                f"{excerpt(resource.address)}: "
+                f"{', '.join(list_changed_attributes(resource.change)) or 'nothing that is shown'}"
             )
-            for r in plan.drift
+            for resource in plan.drift
         ],
     }
-    if moved := [r for r in plan.changes if r.previous_address]:
-        facts["moved"] = [f"{excerpt(r.previous_address)} → {excerpt(r.address)}" for r in moved]
-    if tofu and len(mine := plan.get_changes(tofu.resource)) == 1:
-        facts["cloud-init"] = find_added_address(mine[0], tofu) or "unchanged"
+    if moved := [resource for resource in plan.changes if resource.previous_address]:
+        facts["moved"] = [
+            f"{excerpt(resource.previous_address)} → {excerpt(resource.address)}"
+            for resource in moved
+        ]
+    if tofu and len(gateway_changes := plan.get_changes(tofu.resource)) == 1:
+        facts["cloud-init"] = find_added_address(gateway_changes[0], tofu) or "unchanged"
     return facts
 
 
 def require_attested_plan_digest(statement: Attestation, checked_plan: object) -> None:
-    """Whoever states that the plan was applied names the judged one's SHA-256; else `InconclusiveError`."""
+    """Raise `InconclusiveError` unless the attestation names the checked plan's SHA-256."""
     sha256 = checked_plan.get("sha256") if isinstance(checked_plan, dict) else None
     if not isinstance(sha256, str):
-        look = f"{COMMAND.gates} --gate=F0.plan"
-        raise InconclusiveError(Finding("no plan was judged on this cluster yet", hint=look))
-    stated = set(re.findall(r"(?<![0-9a-f])[0-9a-f]{64}(?![0-9a-f])", statement.text.lower()))
-    if sha256 not in stated:
-        seen = f"the statement of {statement.name} does not name the plan that F0.plan judged"
-        rows = [f"judged {sha256}", f"stated {', '.join(sorted(stated)) or 'no SHA-256'}"]
-        look = "compare the apply's own record, then state it with that SHA-256"
-        raise InconclusiveError(Finding(seen, details=rows, hint=look))
+        hint = f"{COMMAND.gates} --gate=F0.plan"
+        raise InconclusiveError(Finding("no plan has been checked for this cluster yet", hint=hint))
+    attested = set(re.findall(r"(?<![0-9a-f])[0-9a-f]{64}(?![0-9a-f])", statement.text.lower()))
+    if sha256 not in attested:
+        message = f"the attestation by {statement.name} does not name the plan that F0.plan checked"
+        details = [f"checked {sha256}", f"attested {', '.join(sorted(attested)) or 'no SHA-256'}"]
+        hint = "check which plan was applied, then attest again with its SHA-256"
+        raise InconclusiveError(Finding(message, details=details, hint=hint))
 
 
 def find_added_address(change: Change, tofu: Tofu) -> str | None:
-    """The one address that cloud-init's grow by; None if they stay, empty for any other change."""
+    """Return the single address that the change adds to the cloud-init configuration.
+
+    Return None if the addresses do not change, and an empty string for any other change.
+    """
     if not tofu.ip_config:
         return None
     mark = get_attribute(change.after_unknown, tofu.ip_config)
@@ -78,13 +91,13 @@ def find_added_address(change: Change, tofu: Tofu) -> str | None:
         return None
     if not isinstance(after, list) or after[:-1] != before:
         return ""
-    leaves = [each for each in walk_values(after[-1]) if not isinstance(each, dict | list)]
-    texts = [str(each) for each in leaves if each not in {None, ""}]
+    leaves = [value for value in walk_values(after[-1]) if not isinstance(value, dict | list)]
+    texts = [str(value) for value in leaves if value not in {None, ""}]
     return texts[0] if len(texts) == 1 else ""
 
 
 def list_changed_attributes(change: Change, *ignored_paths: tuple[str, ...]) -> list[str]:
-    """Attributes that are known to become something else, but for these."""
+    """Return the names of the attributes that are known to change, except for ignored paths."""
     before = strip_unknown_values(
         reduce(remove_attribute, ignored_paths, change.before or {}), change.after_unknown
     )

@@ -1,6 +1,6 @@
-"""The saved plan that gives the gateway its leg into the Ceph network (runbook, F0).
+"""Reading of the saved OpenTofu plan that adds the gateway's Ceph NIC (runbook, F0).
 
-Plans hold the variables, passwords among them: what is read here is never evidence.
+A plan contains the variables, including passwords, so its content is never saved as evidence.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from msgspec import UNSET, Meta, field
 
 from rke2_acceptance.components.ceph.inventory_keys import require_inventory_key
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.findings import Finding, Fix
 from rke2_acceptance.queries.host import files
 from rke2_acceptance.queries.json_models import JsonModel, as_json, convert_json
 from rke2_acceptance.queries.query import Observer, Query, Uncached, query
@@ -28,29 +28,32 @@ from rke2_acceptance.queries.results import (
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-# An error is a paragraph of wrapped lines; of two that a file is no plan, the second says why.
+# An error is a paragraph of wrapped lines. An unreadable plan gives two, and the second says why.
 _TOFU_ERROR: Final = re.compile(
     r"^Error: (?:.*^Plan read error: )?(?P<why>.+)", re.MULTILINE | re.DOTALL
 )
 
 
 class Change(JsonModel, frozen=True, rename=None):
-    """What is done to a resource, and its attributes; None where the resource is not."""
+    """The actions on a resource, and its attributes before and after (None if it is absent)."""
 
     actions: Annotated[tuple[str, ...], Meta(min_length=1)]
     before: dict[str, Any] | None = None
     after: dict[str, Any] | None = None
-    after_unknown: Any = None  # true in the place of each attribute known after the apply only
+    after_unknown: Any = None  # True for each attribute that is only known after the apply
     importing: Any = None
 
     @property
     def is_noop(self) -> bool:
-        """It changes nothing: a data source is read, an ephemeral resource opened."""
+        """Return whether the action changes nothing, such as reading a data source.
+
+        Opening an ephemeral resource changes nothing either.
+        """
         return self.actions in {("no-op",), ("read",), ("open",)}
 
 
 class Resource(JsonModel, frozen=True, rename=None):
-    """What is planned for one resource, or what was found to have drifted."""
+    """The planned change to one resource, or its detected drift."""
 
     address: str
     mode: str
@@ -81,65 +84,66 @@ class _Document(JsonModel, frozen=True, rename=None):
 
 
 class TofuPlan(NamedTuple):
-    """A saved plan, with host and name of its file."""
+    """A parsed plan. `location` is the host and path of its file."""
 
     location: str
     sha256: str
-    errored: bool  # or changes were left for later: more may be missing
+    errored: bool  # also true if changes were deferred, so the plan may be incomplete
     changes: tuple[Resource, ...]
     drift: tuple[Resource, ...]
     variables: dict[str, Any]
-    configured_attributes: Mapping[
-        str, frozenset[str]
-    ]  # the attributes that are set, by address without keys
+    # The attributes that the configuration sets, by resource address without instance keys.
+    configured_attributes: Mapping[str, frozenset[str]]
 
     def get_changes(self, address: str) -> tuple[Change, ...]:
-        """What is planned for the resource of that address."""
-        return tuple(each.change for each in self.changes if each.address == address)
+        """Return the planned changes to the resource with the given address."""
+        return tuple(resource.change for resource in self.changes if resource.address == address)
 
 
 class TofuPlans(Observer):
-    """The saved plan."""
+    """Queries about the saved OpenTofu plan."""
 
     @query
     def saved_plan(self) -> Query[TofuPlan]:
-        """The plan that the inventory names, if its file stays the same while it is read."""
+        """Return the plan that the inventory names, provided that it is not replaced meanwhile."""
         tofu = require_inventory_key(self.cluster.tofu, "tofu:", self.cluster)
         host = WORKSTATION if tofu.on_workstation else self.cluster.bastion.name
-        # The shell does not expand `~` behind an `=`.
+        # The shell does not expand `~` after an `=`.
         chdir = re.sub(r"^~/", '"$HOME"/', files.quote_path(tofu.chdir))
         command = (
             f"{files.quote_path(tofu.program)} -chdir={chdir} show -no-color -json {tofu.plan}"
         )
         path = f"{tofu.chdir}/{tofu.plan}"
         digest = self.command_on(host, f"sha256sum {files.quote_path(path)}")
-        first, show = yield (
+        digest_result, show = yield (
             digest,
             HostCommand(host, command, self.cluster.limits.kubectl, secret=True),
         )
-        sha256 = parse_stdout(require_success(first), files.parse_sha256sum)
+        sha256 = parse_stdout(require_success(digest_result), files.parse_sha256sum)
         if require_executed(show).rc != 0:
             match = _TOFU_ERROR.search(show.stderr_text)
-            why = excerpt(" ".join((match["why"] if match else show.stderr_text).split()))
-            seen = f"OpenTofu cannot show {tofu.plan} (rc {show.rc})"
-            look = f"plan again in {tofu.chdir} with {tofu.program}"
-            raise InconclusiveError(Finding(seen, where=host, details=[why], hint=look))
-        # A plan holds passwords, so that no piece of it is quoted.
+            reason = excerpt(" ".join((match["why"] if match else show.stderr_text).split()))
+            message = f"OpenTofu cannot show {tofu.plan} (rc {show.rc})"
+            hint = f"plan again in {tofu.chdir} with {tofu.program}"
+            raise InconclusiveError(Finding(message, where=host, details=[reason], hint=Fix(hint)))
+        # A plan contains passwords, so errors must not quote any of it.
         plan = parse_stdout(
-            show, lambda t: parse_tofu_plan(t, f"{host}:{path}", sha256), quote=False
+            show, lambda text: parse_tofu_plan(text, f"{host}:{path}", sha256), quote=False
         )
         if parse_stdout(require_success((yield Uncached(digest))), files.parse_sha256sum) != sha256:
-            seen = f"{tofu.plan} was replaced while it was read"
-            raise InconclusiveError(Finding(seen, where=host, hint="wait until nobody plans"))
+            message = f"{tofu.plan} was replaced while it was being read"
+            raise InconclusiveError(
+                Finding(message, where=host, hint="wait until no one is running tofu plan")
+            )
         return plan
 
 
 def parse_tofu_plan(text: str, location: str = "", sha256: str = "") -> TofuPlan:
-    """`tofu show -json PLAN`, in format 1.x."""
+    """Parse the output of `tofu show -json PLAN` in format version 1.x."""
     root = as_json(_Document)(text)
     if root.planned_values is UNSET:
-        raise ParseError("no planned_values: it describes no plan")
-    # A list that is there is believed, whatever is said of the whole.
+        raise ParseError("no planned_values: this is not a plan")
+    # Deferred changes count even if the plan claims to be complete.
     deferred = convert_json(root.deferred_changes or [], list[Any])
     return TofuPlan(
         location,
@@ -147,14 +151,15 @@ def parse_tofu_plan(text: str, location: str = "", sha256: str = "") -> TofuPlan
         root.errored or not root.complete or bool(deferred),
         root.resource_changes or (),
         root.resource_drift or (),
-        {name: each.get("value") for name, each in root.variables.items()},
+        {name: variable.get("value") for name, variable in root.variables.items()},
         dict(_iter_configured_attributes(root.configuration.get("root_module"), "")),
     )
 
 
 def _iter_configured_attributes(value: object, prefix: str) -> Iterator[tuple[str, frozenset[str]]]:
+    """Yield the address and configured attributes of each resource in a module, recursively."""
     module = _Module() if value is None else convert_json(value, _Module)
-    for each in module.resources:
-        yield prefix + each.address, frozenset(each.expressions)
+    for resource in module.resources:
+        yield prefix + resource.address, frozenset(resource.expressions)
     for name, call in module.module_calls.items():
         yield from _iter_configured_attributes(call.get("module"), f"{prefix}module.{name}.")

@@ -1,1 +1,1 @@
-"""What is provisioned on the bastion before phase E."""
+"""Checks of what must be provisioned on the bastion before phase E."""

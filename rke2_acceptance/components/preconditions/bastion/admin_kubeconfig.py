@@ -1,6 +1,7 @@
-"""The administrator's kubeconfig on the bastion, held against the one that RKE2 wrote.
+"""Compare the administrator's kubeconfig on the bastion with the one that RKE2 wrote.
 
-Only public parts are kept: a URL, digests of certificates. The content is never evidence.
+Only public parts are kept: the URL and the certificate digests. The content is never saved as
+evidence.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.components.preconditions.finding_helpers import build_missing_setting_finding
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Findings, combine_findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, combine_findings
 from rke2_acceptance.queries.host.partial_results import list_unknown_reasons
 from rke2_acceptance.queries.host.units import format_unit_hint
 from rke2_acceptance.queries.requests import HostCommand
@@ -33,12 +34,12 @@ if TYPE_CHECKING:
 
 _FILE_NOT_FOUND_LINE = re.compile(r"stat: cannot .*: No such file or directory")
 _STAT_HEADER_LINE = re.compile(rb"[0-7]{1,4} \S+ [a-z ]+\n")
-_COPY_AGAIN_HINT = "bring it over from cp01 again (runbook 0 item 9)"
+_COPY_AGAIN_HINT = Fix("copy it from cp01 again (runbook 0 item 9)")
 
 
 @dataclass(frozen=True, slots=True)
 class KubeconfigSummary:
-    """The public parts of a kubeconfig: the API's URL, each certificate's SHA-256, its mode."""
+    """The public parts of a kubeconfig: the API URL, each certificate's SHA-256 and its mode."""
 
     server: str
     digests: dict[str, str]
@@ -48,7 +49,7 @@ class KubeconfigSummary:
 
 
 def query_bastion_kubeconfig(cluster: Cluster) -> Query[KubeconfigSummary | Finding]:
-    """The one on the bastion, or why what lies there is none."""
+    """Return a summary of the bastion's kubeconfig, or a finding if it is missing or invalid."""
     host, path = (
         cluster.bastion.name,
         cluster.operations.get(bastion_kubeconfig.KUBECONFIG_INVENTORY_KEY),
@@ -56,39 +57,41 @@ def query_bastion_kubeconfig(cluster: Cluster) -> Query[KubeconfigSummary | Find
     if (request := bastion_kubeconfig.build_kubeconfig_request(cluster)) is None:
         keys = f"`operations: {{{bastion_kubeconfig.KUBECONFIG_INVENTORY_KEY}: PATH}}`"
         raise InconclusiveError(
-            build_missing_setting_finding(cluster, f"where the kubeconfig lies on {host}", keys)
+            build_missing_setting_finding(cluster, f"where the kubeconfig is on {host}", keys)
         )
     output = require_executed((yield request))
     if output.rc == 1 and any(map(_FILE_NOT_FOUND_LINE.fullmatch, output.stderr_text.splitlines())):
-        return Finding(f"{path} is not there", where=host, hint=_COPY_AGAIN_HINT)
+        return Finding(f"{path} does not exist", where=host, hint=_COPY_AGAIN_HINT)
     if output.rc or output.cut or not _STAT_HEADER_LINE.match(output.stdout):
-        seen, why = f"{path} gave no mode and content", format_exit_status(output)
+        message, reason = f"cannot read the mode and content of {path}", format_exit_status(output)
         raise InconclusiveError(
-            Finding(seen, where=host, hint=f"on {host}: ls -l {path}", details=[why])
+            Finding(
+                message, where=host, hint=Diagnose(f"on {host}: ls -l {path}"), details=[reason]
+            )
         )
     try:
-        there = bastion_kubeconfig.Kubeconfig.from_result(output)
+        parsed = bastion_kubeconfig.Kubeconfig.from_result(output)
     except TransportError as error:
         return Finding(
             "the kubeconfig is unusable", where=host, details=[str(error)], hint=_COPY_AGAIN_HINT
         )
-    return _summarize_kubeconfig(there.admin, there.mode, there.owner)
+    return _summarize_kubeconfig(parsed.admin, parsed.mode, parsed.owner)
 
 
 def query_server_kubeconfig(cluster: Cluster) -> Query[KubeconfigSummary]:
-    """The first control plane's own, as it is now."""
+    """Return a summary of the current kubeconfig on the first control-plane node."""
     host = cluster.first_control_plane.name
-    answer = yield HostCommand(
+    result = yield HostCommand(
         host, kubeconfig.READ_RKE2_YAML_COMMAND, cluster.limits.command, secret=True
     )
     try:
         return _summarize_kubeconfig(
-            kubeconfig.AdminCertificate.from_rke2_yaml(require_success(answer).stdout, host)
+            kubeconfig.AdminCertificate.from_rke2_yaml(require_success(result).stdout, host)
         )
     except TransportError as error:
-        seen, look = "RKE2's own kubeconfig is unusable", format_unit_hint(host, "rke2-server")
+        message, hint = "RKE2's own kubeconfig is unusable", format_unit_hint(host, "rke2-server")
         raise InconclusiveError(
-            Finding(seen, where=host, details=[str(error)], hint=look)
+            Finding(message, where=host, details=[str(error)], hint=hint)
         ) from None
 
 
@@ -104,16 +107,19 @@ def check_bastion_kubeconfig(
     server_copy: KubeconfigSummary | Unknown,
     cluster: Cluster,
 ) -> Findings:
-    """The copy is its owner's alone, leads to the VIP, and is what cp01 has as its own now."""
+    """Return findings unless the bastion's kubeconfig is private, current and uses the VIP.
+
+    It is current if its certificates match those on the first control-plane node.
+    """
     if isinstance(bastion_copy, Finding):
         return (bastion_copy,)
-    found = (
+    problems = (
         ()
         if isinstance(bastion_copy, Unknown)
         else _check_kubeconfig_copy(bastion_copy, server_copy, cluster)
     )
     return combine_findings(
-        (Finding(each, where=cluster.bastion.name) for each in found),
+        (Finding(problem, where=cluster.bastion.name) for problem in problems),
         list_unknown_reasons(bastion_copy, server_copy),
     )
 
@@ -121,21 +127,27 @@ def check_bastion_kubeconfig(
 def _check_kubeconfig_copy(
     bastion_copy: KubeconfigSummary, server_copy: KubeconfigSummary | Unknown, cluster: Cluster
 ) -> Iterator[str]:
+    """Yield a finding for a wrong mode, a wrong server URL and each outdated certificate."""
     path, vip = (
         cluster.operations.get(bastion_kubeconfig.KUBECONFIG_INVENTORY_KEY),
         bastion_kubeconfig.get_api_server_url(cluster),
     )
     if bastion_copy.mode != "600":
-        look = f"renew it if others had it; on {cluster.bastion.name}: chmod 600 {path}"
+        hint = Fix(f"renew it if others could read it; on {cluster.bastion.name}: chmod 600 {path}")
         yield Finding(
-            f"{path} has mode {excerpt(bastion_copy.mode)}", expected="must be 600", hint=look
+            f"{path} has mode {excerpt(bastion_copy.mode)}", expected="must be 600", hint=hint
         )
     if bastion_copy.server != vip:
-        said = f"the kubeconfig leads to {excerpt(bastion_copy.server)}"
-        yield Finding(said, expected="must be the VIP", hint=f"write `server: {vip}` in {path}")
-    for what, digest in bastion_copy.digests.items():
-        if not isinstance(server_copy, Unknown) and digest != server_copy.digests[what]:
-            said = f"the kubeconfig has another {what} than {cluster.first_control_plane.name}"
-            digests = f"SHA-256 {digest[:12]}…, now {server_copy.digests[what][:12]}…"
-            why = f"{path} was taken before the restore or a renewal"
-            yield Finding(said, hint=_COPY_AGAIN_HINT, details=[digests, why])
+        message = f"the kubeconfig points to {excerpt(bastion_copy.server)}"
+        yield Finding(
+            message, expected="must be the VIP", hint=Fix(f"set `server: {vip}` in {path}")
+        )
+    for certificate, digest in bastion_copy.digests.items():
+        if not isinstance(server_copy, Unknown) and digest != server_copy.digests[certificate]:
+            message = (
+                f"the kubeconfig has a different {certificate} than "
+                f"{cluster.first_control_plane.name}"
+            )
+            digests = f"SHA-256 {digest[:12]}…, now {server_copy.digests[certificate][:12]}…"
+            reason = f"{path} was copied before the restore or a renewal"
+            yield Finding(message, hint=_COPY_AGAIN_HINT, details=[digests, reason])

@@ -1,4 +1,4 @@
-"""Files that provisioning leaves: the rendered inventory, and copies of secrets in /tmp."""
+"""Checks of the files that provisioning copies: the rendered inventory and secrets in /tmp."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.queries.findings import Finding, Findings, combine_findings
+from rke2_acceptance.queries.findings import Finding, Findings, Fix, combine_findings
 from rke2_acceptance.queries.host import files
 from rke2_acceptance.queries.host.files import parse_sha256sum, quote_path
 from rke2_acceptance.queries.host.partial_results import list_unknown_reasons
@@ -38,7 +38,7 @@ _STAT_LINE = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class HostsJsonCopy:
-    """The rendered Ansible inventory on the bastion: `stat`'s word for it, and its record."""
+    """The bastion's rendered Ansible inventory: its file type, origin and digests."""
 
     kind: str
     provenance: dict[str, str]
@@ -47,109 +47,124 @@ class HostsJsonCopy:
 
 
 def get_bastion_hosts_json_path(cluster: Cluster) -> str:
-    """Where the rendered inventory lies on the bastion, `~` not yet resolved."""
+    """Return the path of the rendered inventory on the bastion, without expanding `~`."""
     return cluster.operations.get(
         "hosts_json", "~/wetopi-infrastructure/ansible/inventories/prod/hosts.json"
     )
 
 
 def query_bastion_hosts_json(observer: Observer) -> Query[HostsJsonCopy | None]:
-    """The rendered inventory on the bastion; None if there is none."""
+    """Return details of the bastion's rendered inventory, or None if it does not exist."""
     cluster = observer.cluster
-    path, own = (
+    path, workstation_path = (
         quote_path(get_bastion_hosts_json_path(cluster)),
         cluster.controller.get("hosts_json"),
     )
-    stat, there, here = yield (
+    stat, bastion_result, workstation_result = yield (
         observer.command_on(cluster.bastion.name, f"stat -L -c '%a %U %Y %F' {path}"),
         observer.command_on(cluster.bastion.name, f"sha256sum {path}"),
-        observer.command_on(WORKSTATION, f"sha256sum {shlex.quote(str(own))}") if own else None,
+        observer.command_on(WORKSTATION, f"sha256sum {shlex.quote(str(workstation_path))}")
+        if workstation_path
+        else None,
     )
     if files.is_file_missing(require_executed(stat)):
         return None
     mode, owner, changed, kind = parse_stdout(require_success(stat), parse_hosts_json_stat)
     facts = {"mode": mode, "owner": owner, "changed": f"{changed:%Y-%m-%dT%H:%M:%SZ}"}
-    digest = value_or_unknown(lambda: parse_stdout(require_success(there), parse_sha256sum))
-    workstation_digest = value_or_unknown(lambda: _read_digest(here))
+    digest = value_or_unknown(
+        lambda: parse_stdout(require_success(bastion_result), parse_sha256sum)
+    )
+    workstation_digest = value_or_unknown(lambda: _read_digest(workstation_result))
     facts["how it got there"] = _describe_origin(digest, workstation_digest)
     return HostsJsonCopy(kind, facts, digest, workstation_digest)
 
 
 def parse_hosts_json_stat(text: str) -> tuple[str, str, datetime, str]:
-    """Mode, owner, time of change and kind by `stat -L -c '%a %U %Y %F'`."""
+    """Parse the mode, owner, modification time and type from `stat -L -c '%a %U %Y %F'`."""
     if (match := _STAT_LINE.fullmatch(text)) is None:
-        raise ParseError("not mode, owner, time and kind")
+        raise ParseError("expected a mode, owner, time and file type")
     try:
         changed = datetime.fromtimestamp(int(match["changed"]), UTC)
     except (ValueError, OverflowError, OSError):
-        raise ParseError("the time is none") from None
+        raise ParseError("the time is invalid") from None
     return match["mode"], match["owner"], changed, match["kind"]
 
 
 def _read_digest(result: Result | None) -> str | None:
+    """Return the digest from a `sha256sum` result, or None if there is no such file."""
     if result is None or files.is_file_missing(require_executed(result)):
         return None
     return parse_stdout(require_success(result), parse_sha256sum)
 
 
 def _describe_origin(digest: str | Unknown, workstation_digest: str | Unknown | None) -> str:
+    """Describe whether the bastion's inventory is a copy of the workstation's."""
     if isinstance(digest, Unknown) or isinstance(workstation_digest, Unknown):
-        return "not compared with the controller's"
+        return "not compared with the workstation's"
     if workstation_digest is None:
-        return "the controller has none to compare it with"
+        return "the workstation has none to compare it with"
     if workstation_digest == digest:
-        return "the same as the controller's: a copy"
-    return "not the same as the controller's: rendered there, or changed since"
+        return "the same as the workstation's: a copy"
+    return "not the same as the workstation's: rendered there, or changed since"
 
 
 def check_hosts_json_exists(hosts_copy: HostsJsonCopy | None, cluster: Cluster) -> Findings:
-    """It is a file with content; what it says is judged where it is rendered."""
+    """Return a finding unless hosts.json on the bastion is a non-empty regular file.
+
+    Its content is checked where it is rendered.
+    """
     if hosts_copy and hosts_copy.kind == "regular file":
         return ()
-    said = (
-        f"hosts.json is a {excerpt(hosts_copy.kind)}" if hosts_copy else "hosts.json is not there"
+    message = (
+        f"hosts.json is a {excerpt(hosts_copy.kind)}" if hosts_copy else "hosts.json does not exist"
     )
-    look = "render it there or copy the controller's over, and record which"
+    hint = "render it there or copy the workstation's over, and record which"
     return (
         Finding(
-            said,
+            message,
             where=cluster.bastion.name,
             details=[get_bastion_hosts_json_path(cluster)],
-            hint=look,
+            hint=Fix(hint),
         ),
     )
 
 
 def query_leftover_secret_files(observer: Observer) -> Query[dict[str, tuple[str, ...] | Unknown]]:
-    """Kubeconfigs and snapshots in the temporary folders of cp01 and of the controller."""
+    """Return the kubeconfigs and snapshots in the temporary directories, by host.
+
+    The hosts are the first control-plane node and the workstation.
+    """
     cluster = observer.cluster
     snapshot = cluster.names.get("etcd_snapshot", "pre-addons-fase6")
     patterns = ("*kubeconfig*", "rke2.yaml*", f"{snapshot}*")
-    names = " -o ".join(f"-name {shlex.quote(each)}" for each in patterns)
-    tests, own = (
+    names = " -o ".join(f"-name {shlex.quote(pattern)}" for pattern in patterns)
+    predicates, workstation_directory = (
         rf"-maxdepth 1 -type f \( {names} \)",
         cluster.controller.get("tmp", _TMP_DIRECTORY),
     )
-    answers = yield {
-        # The slash at the end: a folder that is a link is looked into.
-        host: observer.command_on(host, f"find {shlex.quote(f'{folder}/')} {tests}")
-        for host, folder in ((cluster.first_control_plane.name, _TMP_DIRECTORY), (WORKSTATION, own))
+    results = yield {
+        # The trailing slash makes find follow a directory that is a symbolic link.
+        host: observer.command_on(host, f"find {shlex.quote(f'{directory}/')} {predicates}")
+        for host, directory in (
+            (cluster.first_control_plane.name, _TMP_DIRECTORY),
+            (WORKSTATION, workstation_directory),
+        )
     }
     return {
-        host: value_or_unknown(partial(files.read_found_paths, answer))
-        for host, answer in answers.items()
+        host: value_or_unknown(partial(files.read_found_paths, result))
+        for host, result in results.items()
     }
 
 
 def check_no_leftover_secret_files(
     paths_by_host: Mapping[str, tuple[str, ...] | Unknown],
 ) -> Findings:
-    """No kubeconfig or snapshot lies in a temporary folder."""
-    look = "see that it arrived where it belongs, then remove it: whoever reads it has the cluster"
-    found = (
-        Finding(f"{excerpt(path)} was left behind", where=host, hint=look)
+    """Return a finding for each kubeconfig or snapshot that remains in a temporary directory."""
+    hint = "check that it was copied, then remove it: it gives full access to the cluster"
+    findings = (
+        Finding(f"{excerpt(path)} was left behind", where=host, hint=Fix(hint))
         for host, paths in paths_by_host.items()
         if not isinstance(paths, Unknown)
         for path in paths
     )
-    return combine_findings(found, list_unknown_reasons(*paths_by_host.values()))
+    return combine_findings(findings, list_unknown_reasons(*paths_by_host.values()))

@@ -1,4 +1,4 @@
-"""Whether the bastion is provisioned as the runbook wants it before phase E (gate E.0)."""
+"""Check that the bastion is provisioned as the runbook requires before phase E (gate E.0)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.components.preconditions import checkout
 from rke2_acceptance.components.preconditions.bastion import admin_kubeconfig, copied_files, tools
-from rke2_acceptance.queries.findings import Finding, Findings, check_all
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, check_all
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.kube.nodes import NodeList, build_node_list_request, parse_nodes
 from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
@@ -25,7 +25,10 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class BastionState:
-    """What is there, each part known or not by itself; `registered` by that kubeconfig."""
+    """The state of the bastion. Each part can be `Unknown` independently of the others.
+
+    `registered` has the nodes that the bastion's kubeconfig can list.
+    """
 
     checkout: Checkout | NoCheckout | Unknown
     tools: tuple[ToolVersion, ...]
@@ -39,11 +42,11 @@ class BastionState:
 
 
 class Provisioning(Observer):
-    """What is provisioned on the bastion."""
+    """Queries about what is provisioned on the bastion."""
 
     @query
     def bastion_state(self) -> Query[BastionState]:
-        """Checkout, programs, rendered inventory, kubeconfig, and what must not be left."""
+        """Return the bastion's checkout, tools, inventory, kubeconfig and leftover secrets."""
         parts = yield (
             or_unknown(
                 checkout.query_checkout(self, checkout.get_bastion_checkout_location(self.cluster))
@@ -55,7 +58,8 @@ class Provisioning(Observer):
             or_unknown(self._query_registered_nodes()),
             copied_files.query_leftover_secret_files(self),
         )
-        location = f"{self.cluster.bastion.name}:{self.cluster.operations.get(bastion_kubeconfig.KUBECONFIG_INVENTORY_KEY, '')}"
+        path = self.cluster.operations.get(bastion_kubeconfig.KUBECONFIG_INVENTORY_KEY, "")
+        location = f"{self.cluster.bastion.name}:{path}"
         return replace(
             BastionState(*parts),
             kubeconfig_location=location,
@@ -67,10 +71,10 @@ class Provisioning(Observer):
 
 
 def check_bastion_provisioned(state: BastionState, cluster: Cluster) -> Findings:
-    """All of it is there as the runbook wants it, and nothing lies where it must not."""
+    """Return a finding for each missing or wrong item on the bastion, and each leftover."""
     return check_all(
         lambda: checkout.check_checkout_clean_and_reviewed(state.checkout),
-        *(partial(tools.check_tool_version, each, cluster) for each in state.tools),
+        *(partial(tools.check_tool_version, tool, cluster) for tool in state.tools),
         lambda: copied_files.check_hosts_json_exists(require_known(state.hosts_json), cluster),
         lambda: admin_kubeconfig.check_bastion_kubeconfig(
             state.kubeconfig, state.server_kubeconfig, cluster
@@ -81,22 +85,32 @@ def check_bastion_provisioned(state: BastionState, cluster: Cluster) -> Findings
 
 
 def _check_servers_listed(registered_nodes: NodeList, cluster: Cluster) -> Findings:
-    host, look = cluster.bastion.name, "see that it is this cluster's (C.4)"
-    rows = [f"the API has {excerpt(', '.join(sorted(registered_nodes.names)))}"]
+    """Return a finding for each control-plane node that the API does not list."""
+    host, hint = cluster.bastion.name, Diagnose("check that it belongs to this cluster (C.4)")
+    details = [f"the API has {excerpt(', '.join(sorted(registered_nodes.names)))}"]
     return tuple(
-        Finding(f"the kubeconfig lists no node {node.name}", where=host, hint=look, details=rows)
+        Finding(
+            f"the kubeconfig's cluster has no node {node.name}",
+            where=host,
+            hint=hint,
+            details=details,
+        )
         for node in cluster.control_planes
         if node.name not in registered_nodes.names
     )
 
 
 def summarize_bastion_state(state: BastionState) -> dict[str, Any]:
-    """What the runbook says to record: the head, the versions, how the inventory got there."""
-    at, hosts = state.checkout, state.hosts_json
-    how = {} if isinstance(hosts, Unknown) else hosts.provenance if hosts else {"there": False}
+    """Return the facts to record: the checkout's HEAD, tool versions and hosts.json's origin."""
+    checkout_state, hosts = state.checkout, state.hosts_json
+    provenance = (
+        {} if isinstance(hosts, Unknown) else hosts.provenance if hosts else {"there": False}
+    )
     versions = {
-        each.name: "not known" if isinstance(each.version, Unknown) else each.version or "absent"
-        for each in state.tools
+        tool.name: "not known" if isinstance(tool.version, Unknown) else tool.version or "absent"
+        for tool in state.tools
     }
-    head = {} if isinstance(at, Unknown) else checkout.summarize_checkout(at)
-    return {"checkout": head, "versions": versions, "hosts.json": how}
+    head = (
+        {} if isinstance(checkout_state, Unknown) else checkout.summarize_checkout(checkout_state)
+    )
+    return {"checkout": head, "versions": versions, "hosts.json": provenance}

@@ -1,4 +1,4 @@
-"""An asker whose hosts answer with captures, by how the command begins."""
+"""A fake client that replies with captured output, chosen by the command's prefix."""
 
 from datetime import UTC, datetime
 
@@ -8,13 +8,13 @@ AT = datetime(2026, 12, 1, 4, 0, tzinfo=UTC)
 
 
 def output(request, capture):
-    """The capture as the answer to a request."""
+    """Return the capture as the result of the request."""
     stdout, stderr = capture.stdout.encode(), capture.stderr.encode()
     return CommandResult(request, capture.rc, stdout, stderr, AT, 0.1)
 
 
 class Answering:
-    """Answers a command with the capture of the longest text that it begins with."""
+    """A client that replies to a command with the capture of its longest matching prefix."""
 
     def __init__(self, captures):
         self.asked = []
@@ -22,12 +22,12 @@ class Answering:
 
     def send(self, requests):
         self.asked += requests
-        return {each: self._answer(each) for each in requests}
+        return {request: self._answer(request) for request in requests}
 
     def refresh(self, requests):
         return self.send(requests)
 
     def _answer(self, request):
         assert isinstance(request, HostCommand)
-        fitting = [start for start in self._captures if request.command.startswith(start)]
-        return output(request, self._captures[max(fitting, key=len)])
+        prefixes = [prefix for prefix in self._captures if request.command.startswith(prefix)]
+        return output(request, self._captures[max(prefixes, key=len)])

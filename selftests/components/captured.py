@@ -1,4 +1,4 @@
-"""Real outputs, captured once, as (command, stdout, stderr, rc)."""
+"""Loads output that was captured from real tools, as (command, stdout, stderr, rc)."""
 
 import re
 from collections.abc import Callable
@@ -17,18 +17,24 @@ class Captured:
 
 
 def captured(file):
-    """Every command of a file, in either of the two forms the captures are written in."""
+    """Return every captured command in the file, which may use either capture format."""
     text = (CAPTURES / file).read_text()
-    return tuple(_prefixed(text) if re.search(r"^rc=\d+$", text, re.MULTILINE) else _headed(text))
+    return tuple(
+        _parse_prefixed_format(text)
+        if re.search(r"^rc=\d+$", text, re.MULTILINE)
+        else _parse_heading_format(text)
+    )
 
 
 def like(file, command):
-    found = [each for each in captured(file) if re.search(command, each.command)]
-    assert found, f"{file} has no `{command}`"
-    return found
+    """Return the captures whose command matches the regular expression; require at least one."""
+    matches = [capture for capture in captured(file) if re.search(command, capture.command)]
+    assert matches, f"{file} has no `{command}`"
+    return matches
 
 
-def _prefixed(text):
+def _parse_prefixed_format(text):
+    """Yield the captures of the format whose lines start with `O|`, `E|` and `rc=`."""
     for block in re.split(r"^\$ ", text, flags=re.MULTILINE)[1:]:
         command, *lines = block.split("\n")
         rc = next((int(line[3:]) for line in lines if line.startswith("rc=")), None)
@@ -40,7 +46,8 @@ def _prefixed(text):
             yield Captured(command, streams[0], streams[1], rc)
 
 
-def _headed(text):
+def _parse_heading_format(text):
+    """Yield the captures of the format with `--stdout`, `--stderr` and `--rc` headings."""
     pattern = re.compile(
         r"^\$ (.*)\n--stdout\n((?:.*\n)*?)--stderr\n((?:.*\n)*?)--rc (\d+)$", re.MULTILINE
     )
@@ -56,7 +63,7 @@ def titled(file, title, command=""):
 
 @dataclass
 class Replaying:
-    """Answers every request with what `answer` returns for it, and counts the calls."""
+    """A client that replies to each request with `answer(request)` and counts the requests."""
 
     answer: Callable
     calls: int = 0

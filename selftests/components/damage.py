@@ -1,4 +1,4 @@
-"""Answers as no tool gives them: any text, real ones with something else in them."""
+"""Fuzzing helpers that produce arbitrary text and corrupted copies of real output."""
 
 from __future__ import annotations
 
@@ -34,28 +34,28 @@ quick = settings(max_examples=60, deadline=None, suppress_health_check=list(Heal
 
 
 def damaged(data, text):
-    """A real answer with a piece cut out and something else put there."""
+    """Return the text with a random piece replaced by other characters."""
     start = data.draw(st.integers(0, len(text)))
     end = data.draw(st.integers(start, min(len(text), start + 20)))
     return text[:start] + data.draw(PIECES | st.text(max_size=4)) + text[end:]
 
 
 def retyped(data, text):
-    """Real JSON with one value replaced by any other."""
+    """Return the JSON text with one random value replaced by an arbitrary value."""
     document = json.loads(text)
     path = data.draw(st.sampled_from(places(document)))
     return json.dumps(replaced(document, path, data.draw(VALUES)))
 
 
 def places(value, path=()):
-    """The ways to each value of a document."""
+    """Return the path to every value in a JSON document."""
     listed = enumerate(value) if isinstance(value, list) else ()
     inner = value.items() if isinstance(value, dict) else listed
-    return [path, *(deeper for key, each in inner for deeper in places(each, (*path, key)))]
+    return [path, *(deeper for key, child in inner for deeper in places(child, (*path, key)))]
 
 
 def replaced(value, path, new):
-    """The document with another value at that place."""
+    """Return a copy of the document with the value at the path replaced."""
     if not path:
         return new
     copy = value.copy()
@@ -64,24 +64,24 @@ def replaced(value, path, new):
 
 
 class AnyAnswer:
-    """Whatever it is given, a reader reads it, or says that it cannot.
+    """Tests that a parser either returns a value or raises `ParseError`, whatever its input.
 
-    A module takes these tests over in a class of its own.
+    A test module subclasses this and sets `samples`.
 
     Attributes:
-        samples: name → the reader, and a real answer.
+        samples: For each sample name, the parser and a real output that it accepts.
     """
 
     samples: ClassVar[Mapping[str, tuple[Callable[[str], object], str]]]
 
     def pytest_generate_tests(self, metafunc):
-        """Each test of each sample, and what damages JSON of those that are JSON."""
-        of_json = metafunc.function is type(self).test_json_with_one_value_of_another_type
-        begins = ("{", "[") if of_json else ""
-        names = [n for n, (_, text) in self.samples.items() if text.lstrip().startswith(begins)]
+        """Parametrize each test with the samples, using only JSON samples for the JSON test."""
+        json_only = metafunc.function is type(self).test_json_with_one_value_of_another_type
+        prefixes = ("{", "[") if json_only else ""
+        names = [n for n, (_, text) in self.samples.items() if text.lstrip().startswith(prefixes)]
         metafunc.parametrize("name", names)
 
-    def _survives(self, name, text):
+    def _parse_or_reject(self, name, text):
         with suppress(ParseError):
             self.samples[name][0](text)
 
@@ -89,14 +89,14 @@ class AnyAnswer:
     @given(text=st.text(max_size=200) | st.lists(PIECES, max_size=40).map("".join))
     @example(text="600 x 99999999999999999999 regular file\n")
     def test_any_text(self, name, text):
-        self._survives(name, text)
+        self._parse_or_reject(name, text)
 
     @quick
     @given(data=st.data())
     def test_a_damaged_answer(self, name, data):
-        self._survives(name, damaged(data, self.samples[name][1]))
+        self._parse_or_reject(name, damaged(data, self.samples[name][1]))
 
     @quick
     @given(data=st.data())
     def test_json_with_one_value_of_another_type(self, name, data):
-        self._survives(name, retyped(data, self.samples[name][1]))
+        self._parse_or_reject(name, retyped(data, self.samples[name][1]))

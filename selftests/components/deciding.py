@@ -1,4 +1,4 @@
-"""Runs a gate's own body against a world and says what came of it."""
+"""Runs a gate's test function against a fake cluster and returns the outcome."""
 
 import inspect
 import runpy
@@ -31,29 +31,29 @@ class Decided:
     facts: dict[str, Any] = field(default_factory=dict)
     waited: float = 0.0
 
-    def expect(self, verdict, *said, waited=None):
-        """It is that verdict, with all of these words, after so many seconds."""
+    def expect(self, verdict, *fragments, waited=None):
+        """Assert the verdict, that the text contains all fragments, and the time spent waiting."""
         assert self.verdict == verdict, f"{self.verdict}: {self.text}"
-        assert all(each in self.text for each in said), f"{said}: {self.text}"
+        assert all(fragment in self.text for fragment in fragments), f"{fragments}: {self.text}"
         assert waited in {None, self.waited}, self.waited
         return self
 
 
 @cache
 def bodies():
-    """Each gate's test function, by gate id."""
-    found = {}
+    """Return each gate's test function, by gate ID."""
+    functions = {}
     for file in FILES:
         for name, function in runpy.run_path(str(ROOT / "tests" / file)).items():
             if name.startswith("test_"):
-                (marker,) = [each for each in function.pytestmark if each.name == "gate"]
-                assert marker.args[0] not in found
-                found[marker.args[0]] = function
-    return found
+                (marker,) = [mark for mark in function.pytestmark if mark.name == "gate"]
+                assert marker.args[0] not in functions
+                functions[marker.args[0]] = function
+    return functions
 
 
 class Time:
-    """A clock that only pauses move."""
+    """A fake clock that advances only when `sleep` is called."""
 
     now = 0.0
 
@@ -62,7 +62,10 @@ class Time:
 
 
 def decide(world, gate, node="", before=frozenset(), standing=None):
-    """PASS, FAIL or UNKNOWN, as the session decides it; any other error is raised."""
+    """Run the gate and return its outcome: PASS, FAIL or UNKNOWN, as the session would.
+
+    Any other exception propagates.
+    """
     world.forget()
     time, facts = Time(), dict[str, Any]()
     world.clock = lambda: time.now
@@ -71,20 +74,23 @@ def decide(world, gate, node="", before=frozenset(), standing=None):
         del shared
         return poll_until(*args, clock=world.clock, sleep=time.sleep, **limits)
 
-    given = {
+    fixtures = {
         "cluster": world.cluster,
         "wait": wait,
         "record": facts.__setitem__,
         "applied_before": before,
         "standing": standing or {},
         "statement": nobody_states_it,
-        **{noun: get_observer_class(noun)(world.cluster, world) for noun in OBSERVERS},
+        **{
+            fixture_name: get_observer_class(fixture_name)(world.cluster, world)
+            for fixture_name in OBSERVERS
+        },
     }
     if node:
-        given["node"] = world.cluster.node(node)
+        fixtures["node"] = world.cluster.node(node)
     body = bodies()[gate]
     try:
-        body(**{name: given[name] for name in inspect.signature(body).parameters})
+        body(**{name: fixtures[name] for name in inspect.signature(body).parameters})
     except AssertionError as error:
         return Decided("FAIL", str(error), facts, time.now)
     except InconclusiveError as error:
@@ -93,44 +99,45 @@ def decide(world, gate, node="", before=frozenset(), standing=None):
 
 
 def nobody_states_it():
-    raise InconclusiveError("nobody has stated it")
+    """Stand in for the `statement` fixture when no attestation was given."""
+    raise InconclusiveError("the gate was not attested")
 
 
 def observations_used(world, gate, node, monkeypatch):
-    """The `noun.observation` names a gate's body really asks."""
-    nouns = {get_observer_class(noun): noun for noun in OBSERVERS}
+    """Run the gate and return the queries that it calls directly, as `fixture.query`."""
+    fixture_names = {get_observer_class(name): name for name in OBSERVERS}
     used = set()
-    inner = []
+    call_stack = []
     call = BoundQueryMethod.__call__
 
-    def noting(self, *args, **kwargs):
-        if not inner:
-            used.add(f"{nouns[type(self.observer)]}.{self.definition.name}")
-        inner.append(self)
+    def record_call(self, *args, **kwargs):
+        if not call_stack:
+            used.add(f"{fixture_names[type(self.observer)]}.{self.definition.name}")
+        call_stack.append(self)
         try:
             return call(self, *args, **kwargs)
         finally:
-            inner.pop()
+            call_stack.pop()
 
-    monkeypatch.setattr(BoundQueryMethod, "__call__", noting)
+    monkeypatch.setattr(BoundQueryMethod, "__call__", record_call)
     decide(world, gate, node)
     return used
 
 
 def named_by(gate):
-    """Those that its phase's batch asks for it."""
-    nouns = {get_observer_class(noun): noun for noun in OBSERVERS}
+    """Return the queries that the phase's batch prefetches for the gate, as `fixture.query`."""
+    fixture_names = {get_observer_class(name): name for name in OBSERVERS}
     return {
-        f"{nouns[e.owner]}.{e.name}"
-        for e, _ in list_gate_queries(get_gate(gate), None, healthy().cluster)
+        f"{fixture_names[query.owner]}.{query.name}"
+        for query, _ in list_gate_queries(get_gate(gate), None, healthy().cluster)
     }
 
 
 def verdict_of(judge):
-    """PASS, FAIL or UNKNOWN: what a judgement alone comes to."""
+    """Run a single check and return its verdict: PASS, FAIL or UNKNOWN."""
     try:
-        found = judge()
+        findings = judge()
     except InconclusiveError:
         return "UNKNOWN"
-    assert all(text.isprintable() for text in found)
-    return "FAIL" if found else "PASS"
+    assert all(text.isprintable() for text in findings)
+    return "FAIL" if findings else "PASS"

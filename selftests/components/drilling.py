@@ -1,4 +1,4 @@
-"""A world that also answers connection attempts and remembers nothing healthy: for drills."""
+"""A fake cluster for drills, which starts with no replies and also answers TCP probes."""
 
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -14,7 +14,11 @@ SILENT = "silent"
 
 @dataclass
 class Drilled(World):
-    """`doors`: (address, port) to `open`, `silent`, or the bastion's reason for the refusal."""
+    """A fake cluster that answers TCP probes.
+
+    Attributes:
+        doors: For each (address, port), `open`, `silent`, or the reason for the rejection.
+    """
 
     doors: dict[tuple[str, int], str] = field(default_factory=dict)
 
@@ -22,12 +26,12 @@ class Drilled(World):
         if not isinstance(request, TcpProbe):
             return super()._answer(request)
         self.sent.append(request)
-        door = self.doors[request.address, request.port]
-        if door == "open":
+        port_state = self.doors[request.address, request.port]
+        if port_state == "open":
             return TcpConnected(request, AT, 0.01)
-        if door == SILENT:
+        if port_state == SILENT:
             return NoResponse(request, f"no answer from {request.address}:{request.port}", AT, 1.0)
-        return ConnectionRejected(request, door, AT, 0.01)
+        return ConnectionRejected(request, port_state, AT, 0.01)
 
 
 def drilled():
@@ -39,8 +43,10 @@ def node(name="rke-cp02"):
 
 
 def context_in(world, gate, log):
-    """A drill's context that asks this world, with an authorization and nobody listening."""
-    given = Authorization("Ana", frozenset({gate}), datetime.now(UTC), 60.0, "id", "op")
-    unheard = dict.fromkeys(("pending", "say", "deviate", "note"), lambda *_: None)
-    flags, forget = DrillLocks(wetopi(), world, {}), getattr(world, "forget", lambda: None)
-    return DrillContext(wetopi(), "me", gate, world, forget, flags, given, log, **unheard)
+    """Return an authorized drill context that queries this fake cluster and discards messages."""
+    authorization = Authorization("Ana", frozenset({gate}), datetime.now(UTC), 60.0, "id", "op")
+    callbacks = dict.fromkeys(("pending", "say", "deviate", "note"), lambda *_: None)
+    locks, clear_cache = DrillLocks(wetopi(), world, {}), getattr(world, "forget", lambda: None)
+    return DrillContext(
+        wetopi(), "me", gate, world, clear_cache, locks, authorization, log, **callbacks
+    )

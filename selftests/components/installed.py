@@ -21,7 +21,7 @@ OPS = "wetopi-ops01"
 FIRST = "rke-cp01"
 KUBECONFIG = "~/secrets/rke2-admin-kubeconfig"
 GIT = "GIT_GRAFT_FILE=/dev/null git --no-replace-objects -C ~/wetopi-infrastructure "
-_LOOK = GIT.replace(
+_GIT_READ_ONLY = GIT.replace(
     "-C",
     "--no-optional-locks -c core.fsmonitor=false -c core.trustctime=true -c core.checkStat=default "
     "-c core.quotePath=true -C",
@@ -33,8 +33,8 @@ INSIDE = GIT + "rev-parse --is-inside-work-tree --show-prefix"
 NAMED = GIT + "rev-parse --verify d553643^{commit}"
 CONTAINS = GIT + "merge-base --is-ancestor d553643 HEAD"
 REVIEWED = GIT + "merge-base --is-ancestor HEAD refs/remotes/origin/main"
-CHANGES = _LOOK + "status --porcelain --untracked-files=normal --ignore-submodules=none"
-HIDDEN = _LOOK + "ls-files -v | grep -v '^H '"
+CHANGES = _GIT_READ_ONLY + "status --porcelain --untracked-files=normal --ignore-submodules=none"
+HIDDEN = _GIT_READ_ONLY + "ls-files -v | grep -v '^H '"
 ANSIBLE = "~/wetopi-infrastructure/.venv/bin/ansible-playbook --version"
 HELM = "~/bin/helm version --short"
 KUBECTL = "~/bin/kubectl version --client"
@@ -61,7 +61,7 @@ DIGEST = "ab" * 32
 
 @dataclass
 class Installed(Joined):
-    """The same with what phase E asks: DaemonSets, endpoints, configuration, agents' views."""
+    """A joined cluster that also serves phase E's DaemonSets, endpoints and Cilium state."""
 
     daemonsets: list[Any] = field(default_factory=list)
     endpoints: list[Any] = field(default_factory=list)
@@ -99,22 +99,22 @@ class Installed(Joined):
         return super().document(path, now)
 
     def status(self, **changes):
-        """What `cilium status` answers, with other parts."""
+        """Set the output of `cilium status`, overriding the given top-level fields."""
         self.say(OPS, STATUS, Reply(json.dumps(status(**changes), indent=1)))
 
     def releases(self, *releases):
-        self.say(OPS, LIST, Reply(json.dumps([release(**each) for each in releases])))
+        self.say(OPS, LIST, Reply(json.dumps([release(**changes) for changes in releases])))
 
     def knocks(self, source, **answers):
-        """What a node prints of others, by name (`rke_cp02="1 Connection refused"`)."""
-        given = {name.replace("_", "-"): text for name, text in answers.items()}
+        """Set a node's port probe results by target: `rke_cp02="1 Connection refused"`."""
+        results = {name.replace("_", "-"): text for name, text in answers.items()}
         others = [name for name in NODES if name != source]
-        lines = [f"{address(name)} {given.get(name, '0')}" for name in others]
+        lines = [f"{address(name)} {results.get(name, '0')}" for name in others]
         self.say(source, knocking(source), Reply("\n".join([*lines, ""])))
 
     def probe(self, source, target, **ways):
-        """What an agent's last probes of a node's endpoint came to."""
-        row = next(each for each in self.views[agent(source)]["nodes"] if each["name"] == target)
+        """Set the results of one agent's latest health probes of another node's endpoint."""
+        row = next(node for node in self.views[agent(source)]["nodes"] if node["name"] == target)
         row["health-endpoint"]["primary-address"] |= ways
 
     def daemonset(self, name, *images, namespace="kube-system"):
@@ -130,6 +130,7 @@ def agent(node):
 
 
 def knocking(source, among=NODES):
+    """Return the command with which a node probes TCP port 4244 on the other nodes."""
     addresses = " ".join(address(name) for name in among if name != source)
     return (
         f"for a in {addresses}; do "
@@ -159,7 +160,7 @@ def endpoint(pod):
 
 
 def view(node):
-    """What an agent tells when all is well."""
+    """Return the `cilium-health status` of an agent in a healthy cluster."""
     good = {"lastProbed": "2026-11-30T11:58:23Z", "latency": 511428}
 
     def path(ip):
@@ -215,13 +216,13 @@ def own_digest():
 
 @cache
 def kubeconfigs():
-    """RKE2's own one, and what was brought over to the bastion."""
+    """Return RKE2's original kubeconfig and the copy on the bastion."""
     lab = world_at("e")
     return (ask(lab, FIRST, READ_ORIGINAL).out, ask(lab, OPS, f"cat {KUBECONFIG}").out)
 
 
 def installed():
-    """Everything as the runbook wants it after phase D."""
+    """Return a fake cluster with Cilium, in the state that the runbook expects after phase D."""
     base = joined()
     world = Installed(**{name: getattr(base, name) for name in vars(base) if name[0] != "_"})
     _provision(world)
@@ -252,7 +253,7 @@ def installed():
 
 
 def _provision(world):
-    original, there = kubeconfigs()
+    original, bastion_copy = kubeconfigs()
     for command, text in {
         HEAD: f"{COMMIT}\n",
         SHALLOW: "false\n",
@@ -268,7 +269,7 @@ def _provision(world):
         HUBBLE: "hubble v0.13.6@HEAD-3e5d4a1 compiled with go1.22.5 on linux/amd64\n",
         STAT_HOSTS: "600 ubuntu 1788059400 regular file\n",
         SUM_HOSTS: f"{DIGEST}  hosts.json\n",
-        READ_KUBECONFIG: f"600 ubuntu regular file\n{there}",
+        READ_KUBECONFIG: f"600 ubuntu regular file\n{bastion_copy}",
     }.items():
         world.say(OPS, command, Reply(text))
     world.say(OPS, HIDDEN, Reply(rc=1))

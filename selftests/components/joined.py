@@ -1,4 +1,4 @@
-"""A healthy cluster of six nodes that answers through the VIP, to be broken object by object."""
+"""A fake, healthy six-node cluster whose API objects a test can break one at a time."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ LONG_AGO = "2026-11-30T11:00:00Z"
 
 
 def select(selector):
-    """The path that lists the pods of kube-system with that label."""
+    """Return the API path that lists the kube-system pods with the label."""
     return SELECT_PODS + quote(selector, safe="")
 
 
@@ -58,19 +58,19 @@ def stamp(moment):
 
 
 def at(seconds):
-    """A moment as conditions have it, in seconds from the beginning of the gate."""
+    """Return the condition timestamp for that many seconds after the start of the gate."""
     return stamp(AT + timedelta(seconds=seconds))
 
 
 @dataclass
 class Joined(World):
-    """Answers from objects; what is in `bodies` is answered instead, by path.
+    """A fake cluster that serves API responses from its objects, unless `bodies` has the path.
 
     Attributes:
-        renewed_ago: seconds since each node's Lease was renewed; None: there is no Lease.
-        ahead: how far each node's clock is ahead.
-        happens: changes the objects before each answer; it is told the time.
-        slow: seconds that each answer takes.
+        renewed_ago: Seconds since each node's Lease was renewed, or None if it has no Lease.
+        ahead: Seconds by which each node's clock is ahead.
+        happens: A callback that receives the time and may change the objects before each response.
+        slow: Seconds that each response takes.
     """
 
     nodes: dict[str, Any] = field(default_factory=dict)
@@ -111,13 +111,13 @@ class Joined(World):
             return 200, {"kind": "PodList", "items": self.pods}
         if path.startswith(SELECT_PODS):
             key, value = unquote(path.removeprefix(SELECT_PODS)).split("=")
-            found = [
+            selected = [
                 pod
                 for pod in self.pods
                 if pod["metadata"]["namespace"] == "kube-system"
                 and pod["metadata"]["labels"].get(key) == value
             ]
-            return 200, {"kind": "PodList", "items": found}
+            return 200, {"kind": "PodList", "items": selected}
         for listing, kind, items in (
             (LIST_NODES, "Node", self.nodes),
             (LIST_LEASES, "Lease", self.leases(now)),
@@ -146,7 +146,7 @@ class Joined(World):
         }
 
     def later(self, seconds, change):
-        """Make that change once, when so long has been waited."""
+        """Apply the change once, after the gate has waited that many seconds."""
         due = [change]
         self.happens = lambda _, now: now >= seconds and due and due.pop()()
 
@@ -163,15 +163,15 @@ class Joined(World):
         self.say(name, show(name), Reply(unit(service(name), **state)))
 
     def pod(self, name):
-        """The first pod whose name begins so."""
-        return next(each for each in self.pods if each["metadata"]["name"].startswith(name))
+        """Return the first pod whose name starts with the prefix."""
+        return next(pod for pod in self.pods if pod["metadata"]["name"].startswith(name))
 
     def remove(self, name):
-        """Every pod whose name begins so."""
-        self.pods = [each for each in self.pods if not each["metadata"]["name"].startswith(name)]
+        """Remove every pod whose name starts with the prefix."""
+        self.pods = [pod for pod in self.pods if not pod["metadata"]["name"].startswith(name)]
 
     def copy(self, name, new, **metadata):
-        """Another pod like the first one of that name."""
+        """Add and return a copy of the first pod whose name starts with the prefix."""
         pod = deepcopy(self.pod(name))
         pod["metadata"] |= {"name": new, "uid": f"uid-{new}", **metadata}
         self.pods.append(pod)
@@ -222,7 +222,7 @@ def pod_object(name, node, labels, kind="ReplicaSet"):
 
 
 def joined():
-    """Everything as the runbook wants it after phase D."""
+    """Return a fake cluster in the state that the runbook expects after phase D."""
     world = Joined(wetopi())
     for number, name in enumerate(NODES):
         world.nodes[name] = node_object(name)

@@ -1,4 +1,4 @@
-"""What k3s v1.36.3 with etcd 3.6.14 really printed, as RKE2 would have said it."""
+"""Output captured from k3s v1.36.3 with etcd 3.6.14, adapted to RKE2's paths and names."""
 
 import re
 from functools import cache
@@ -14,17 +14,17 @@ _BLOCK = re.compile(
 
 @cache
 def text(name):
-    """A capture with RKE2's data folder and program name."""
+    """Return a capture with RKE2's data directory and program name substituted."""
     captured = (CAPTURES / f"k3s-{name}.out").read_text()
     return captured.replace("<data-dir>", "/var/lib/rancher/rke2").replace("k3s.io/", "rke2.io/")
 
 
 def runs(name, command):
-    """Host and answer of every run of `k3s <command>` (a regular expression)."""
-    found = [
+    """Return the host and capture of every `k3s` command that matches the regular expression."""
+    matches = [
         (run["host"], Captured(run["command"], run["stdout"], run["stderr"], int(run["rc"])))
         for run in _BLOCK.finditer(text(name))
         if re.search(command, run["command"])
     ]
-    assert found, f"k3s-{name}.out has no `{command}`"
-    return found
+    assert matches, f"k3s-{name}.out has no `{command}`"
+    return matches

@@ -1,4 +1,4 @@
-"""Whatever a host answers, a parser gives a value or `ParseError`, and a gate gives a verdict."""
+"""Fuzz tests: a parser returns a value or raises `ParseError`, and a gate gives a verdict."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def conf_parser(text):
 
 
 def objects(kind, path):
-    """What the API of a healthy cluster answers."""
+    """Return the JSON that the API of a healthy cluster serves at the path."""
     _, document = joined().document(path, AT)
     assert document["kind"] == kind
     return json.dumps(document)
@@ -133,7 +133,7 @@ SAMPLES |= {
 }
 
 
-def test_every_sample_is_understood():
+def test_every_sample_is_parsed():
     for parse, text in SAMPLES.values():
         parse(text)
 
@@ -159,14 +159,14 @@ REPLIES = st.builds(
 @pytest.mark.parametrize("gate", GATE_IDS, ids=lambda gate: gate.id)
 @settings(max_examples=40, deadline=None, suppress_health_check=list(HealthCheck))
 @given(data=st.data())
-def test_a_gate_says_something_of_any_answer(gate, data):
-    """One answer of a healthy cluster is replaced by anything: never an error, no raw control."""
+def test_a_gate_gives_a_verdict_for_any_reply(gate, data):
+    """An arbitrary reply never causes an exception or control characters in the message."""
     node = "rke-cp02" if gate.scope is GateScope.CONTROL_PLANE else ""
     world = healthy()
     decide(world, gate.id, node)
     sent = sorted(key for key in world.replies if key[1] in world.commands(key[0]))
     if sent:
         world.say(*data.draw(st.sampled_from(sent)), data.draw(REPLIES))
-    decided = decide(world, gate.id, node)
-    assert decided.verdict in {"PASS", "FAIL", "UNKNOWN"}
-    assert all(char.isprintable() for char in decided.text)
+    outcome = decide(world, gate.id, node)
+    assert outcome.verdict in {"PASS", "FAIL", "UNKNOWN"}
+    assert all(char.isprintable() for char in outcome.text)

@@ -1,4 +1,4 @@
-"""Whatever the API answers of nodes, pods, Leases or CiliumNodes, a gate gives a verdict."""
+"""Fuzz tests: a gate gives a verdict for any Node, Pod, Lease or CiliumNode from the API."""
 
 import json
 
@@ -17,28 +17,28 @@ GATES = [*phase_d.GATES, *phase_d2.GATES]
 each_gate = pytest.mark.parametrize("gate", GATES, ids=lambda gate: gate.id)
 
 
-def worker_of(gate):
+def get_worker_for(gate):
     return WORKERS[0] if gate.scope is GateScope.WORKER else ""
 
 
 @each_gate
 @settings(max_examples=25, deadline=None, suppress_health_check=list(HealthCheck))
 @given(data=st.data())
-def test_a_gate_says_something_of_any_object(gate, data):
+def test_a_gate_gives_a_verdict_for_any_object(gate, data):
     world = joined()
-    assert decide(world, gate.id, worker_of(gate)).verdict == "PASS"
-    paths = sorted({each.path for each in world.sent if isinstance(each, KubeGet)})
+    assert decide(world, gate.id, get_worker_for(gate)).verdict == "PASS"
+    paths = sorted({request.path for request in world.sent if isinstance(request, KubeGet)})
     if not paths:
         return
     path = data.draw(st.sampled_from(paths))
     _, document = world.document(path, AT)
     world.bodies = {path: Reply(retyped(data, json.dumps(document)))}
-    decided = decide(world, gate.id, worker_of(gate))
-    assert decided.verdict in {"PASS", "FAIL", "UNKNOWN"}
-    assert decided.text.isprintable()
+    outcome = decide(world, gate.id, get_worker_for(gate))
+    assert outcome.verdict in {"PASS", "FAIL", "UNKNOWN"}
+    assert outcome.text.isprintable()
 
 
 @each_gate
-def test_a_gate_asks_what_its_row_says(gate, monkeypatch):
-    used = observations_used(joined(), gate.id, worker_of(gate), monkeypatch)
+def test_a_gate_uses_exactly_its_declared_queries(gate, monkeypatch):
+    used = observations_used(joined(), gate.id, get_worker_for(gate), monkeypatch)
     assert used == named_by(gate.id)

@@ -1,4 +1,4 @@
-"""Whatever a host answers in a drill, a parser gives a value or `ParseError`."""
+"""Fuzz tests: every parser that drills use returns a value or raises `ParseError`."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ SAMPLES: dict[str, tuple[Callable[[str], object], str]] = {
 
 
 @pytest.mark.parametrize("name", SAMPLES)
-def test_every_sample_is_understood(name):
+def test_every_sample_is_parsed(name):
     parse, text = SAMPLES[name]
     parse(text)
 

@@ -1,4 +1,4 @@
-"""What real tools printed is read as it was meant."""
+"""Tests that output captured from real tools is parsed correctly."""
 
 from ipaddress import IPv4Address
 
@@ -19,7 +19,7 @@ ETCD = ("etcd.out", "etcd-3.6.14.out", "kube-1.36.3.out")
 
 
 @pytest.mark.parametrize("file", [*ETCD, "net.out"])
-def test_the_captures_are_read_whole(file):
+def test_the_capture_files_are_read_completely(file):
     assert len(captured(file)) >= 15
 
 
@@ -44,7 +44,7 @@ def test_three_members_of_3_6():
 
 def test_hexadecimal_ids_are_refused_because_they_come_without_learners():
     (capture,) = like("kube-1.36.3.out", r"--hex -w json member list$")
-    with pytest.raises(ParseError, match="not an int"):
+    with pytest.raises(ParseError, match="not a 64-bit integer"):
         parse_member_list(capture.stdout)
 
 
@@ -68,8 +68,10 @@ def test_text_forms_are_refused(file):
 )
 def test_health(file, number, dead):
     health = parse_endpoint_health(like(file, r"endpoint health.* -w json$")[number].stdout)
-    assert [each.endpoint for each in health if not each.healthy] == dead
-    assert all(each.error == "context deadline exceeded" for each in health if not each.healthy)
+    assert [endpoint.endpoint for endpoint in health if not endpoint.healthy] == dead
+    assert all(
+        endpoint.error == "context deadline exceeded" for endpoint in health if not endpoint.healthy
+    )
 
 
 def replayed(capture):
@@ -92,11 +94,11 @@ def test_readyz_answers_as_a_real_api_gives_them():
 
 def test_addresses():
     answers = [
-        parse_interface_addresses(each.stdout)
-        for each in like("net.out", r"ip -j -4 addr show eth0")
+        parse_interface_addresses(item.stdout)
+        for item in like("net.out", r"ip -j -4 addr show eth0")
     ]
     vip = IPv4Address("10.72.0.20")
-    assert [[(a.interface, a.prefix) for a in each if a.address == vip] for each in answers] == [
+    assert [[(a.interface, a.prefix) for a in item if a.address == vip] for item in answers] == [
         [("eth0", 23)],
         [("eth0", 32)],
     ]
@@ -109,13 +111,13 @@ def test_pings():
     healthy_ping, *lost = like("net.out", r"^ping -c 3 -i 0\.2(?: -W 1)? [\d.]+$")
     match = parse_ping_statistics(healthy_ping.stdout)
     assert (match["sent"], match["received"], match["loss"]) == ("3", "3", "0")
-    assert [parse_ping_statistics(each.stdout)["loss"] for each in lost] == ["100"]
+    assert [parse_ping_statistics(capture.stdout)["loss"] for capture in lost] == ["100"]
     (too_long,) = like("net.out", r"-s 1473")
     assert parse_ping_statistics(too_long.stdout)["errors"] == "3"
 
 
-@pytest.mark.parametrize("capture", like("net.out", r"^ping"), ids=lambda each: each.command)
-def test_pings_are_judged(capture):
+@pytest.mark.parametrize("capture", like("net.out", r"^ping"), ids=lambda capture: capture.command)
+def test_captured_pings_get_the_expected_verdict(capture):
     world = healthy()
     world.say(BASTION, PING, replayed(capture))
     good = capture.rc == 0 and "3 packets transmitted, 3 received" in capture.stdout
@@ -125,19 +127,19 @@ def test_pings_are_judged(capture):
 @pytest.mark.parametrize(
     "capture",
     [
-        each
-        for each in like("kube-1.36.3.out", r"kubectl")
-        if each.rc or "get nodes" in each.command
+        capture
+        for capture in like("kube-1.36.3.out", r"kubectl")
+        if capture.rc or "get nodes" in capture.command
     ],
-    ids=lambda each: each.command,
+    ids=lambda capture: capture.command,
 )
-def test_no_other_answer_of_kubectl_passes_for_nodes(capture):
+def test_other_kubectl_output_is_not_taken_for_a_node_list(capture):
     world = healthy()
     world.say("rke-cp01", GET_NODES, replayed(capture))
     assert decide(world, "C.4").verdict == "UNKNOWN"
 
 
-def test_an_empty_list_of_pods_is_not_understood():
+def test_an_empty_pod_list_is_rejected():
     (capture,) = like("kube-1.36.3.out", r"k8s-app=cilium -o json$")
     with pytest.raises(ParseError, match="not one pod"):
         parse_pods(capture.stdout)

@@ -1,4 +1,4 @@
-"""A healthy cluster passes every read-only gate, and each gate asks exactly what it declares."""
+"""Tests that a healthy cluster passes every read-only gate, using only declared queries."""
 
 import pytest
 
@@ -23,11 +23,11 @@ def test_every_gate_of_b_and_c_has_one_body():
 
 @pytest.mark.parametrize("gate", READ_ONLY)
 def test_a_healthy_cluster_passes(gate):
-    decided = decide(healthy(), gate, node_for(gate))
-    assert (decided.verdict, decided.waited) == (
+    outcome = decide(healthy(), gate, node_for(gate))
+    assert (outcome.verdict, outcome.waited) == (
         "PASS",
-        10.0 * ("vip.holding" in named_by(gate)),
-    ), decided.text
+        10.0 * ("vip.status" in named_by(gate)),
+    ), outcome.text
 
 
 @pytest.mark.parametrize("gate", [gate for gate in READ_ONLY if gate.startswith("B.")])
@@ -37,33 +37,33 @@ def test_phase_b_passes_with_fewer_control_planes_applied(gate, count):
 
 
 @pytest.mark.parametrize("gate", READ_ONLY)
-def test_the_body_asks_exactly_what_the_table_declares(gate, monkeypatch):
+def test_a_gate_uses_exactly_its_declared_queries(gate, monkeypatch):
     used = observations_used(healthy(), gate, node_for(gate), monkeypatch)
     assert used == named_by(gate)
 
 
 @pytest.mark.parametrize("gate", READ_ONLY)
-def test_what_is_declared_is_sent_and_what_follows_is_in_the_plan(gate):
+def test_every_request_is_declared_or_shown_in_the_plan(gate):
     world = healthy()
     entry, node = get_gate(gate), node_for(gate)
     declared = set(
         list_gate_requests(entry, world.cluster.node(node) if node else None, world.cluster)
     )
     decide(world, gate, node)
-    assert len(world.sent) == len(set(world.sent)) or "vip.holding" in named_by(gate), (
-        "it is watched"
+    assert len(world.sent) == len(set(world.sent)) or "vip.status" in named_by(gate), (
+        "only the VIP's status may be polled repeatedly"
     )
-    paper = PlanningClient(world.cluster)
-    for each, args in list_gate_queries(
+    planner = PlanningClient(world.cluster)
+    for query, args in list_gate_queries(
         entry, world.cluster.node(node) if node else None, world.cluster
     ):
-        getattr(each.owner(world.cluster, paper), each.name)(*args)
-    later = {request for each in paper.entries if each.only_if for request in each.requests}
+        getattr(query.owner(world.cluster, planner), query.name)(*args)
+    later = {request for step in planner.entries if step.only_if for request in step.requests}
     assert set(world.sent) == declared | later
 
 
 @pytest.mark.parametrize("gate", READ_ONLY)
-def test_a_body_is_a_sentence_with_its_stop(gate):
+def test_a_gate_docstring_cites_the_runbook_and_its_stop(gate):
     body = bodies()[gate]
     assert body.__doc__ is not None
     assert body.__doc__.startswith("Runbook ")
@@ -71,7 +71,7 @@ def test_a_body_is_a_sentence_with_its_stop(gate):
 
 
 @pytest.mark.parametrize("gate", READ_ONLY)
-def test_a_bastion_that_does_not_answer_is_unknown(gate):
+def test_an_unreachable_bastion_is_unknown(gate):
     world = healthy()
     for host in {host for host, _ in world.replies}:
         world.silence(host, reason="wetopi-ops01: no answer within 10 s; check your network")

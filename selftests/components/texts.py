@@ -1,6 +1,7 @@
-"""Literal commands and answers of a healthy cluster.
+"""The literal commands and outputs of a healthy cluster.
 
-The commands are written out here, not taken from the observers: they are what the labs answer.
+The commands are written out rather than imported from the observers, because the labs must
+recognize exactly these strings.
 """
 
 import json
@@ -135,16 +136,16 @@ NO_UNIT = {
 }
 
 
-def addresses(*held, interface="eth0"):
+def addresses(*cidrs, interface="eth0"):
     rows = [
         {
             "family": "inet",
-            "local": each.split("/")[0],
-            "prefixlen": int(each.split("/")[1]),
+            "local": address.split("/")[0],
+            "prefixlen": int(address.split("/")[1]),
             "scope": "global",
             "label": interface,
         }
-        for each in held
+        for address in cidrs
     ]
     lo = {"family": "inet", "local": "127.0.0.1", "prefixlen": 8, "scope": "host", "label": "lo"}
     return json.dumps(
@@ -213,7 +214,7 @@ def mirrors(nodes):
 
 
 def conf(node):
-    peers = "\n".join(f"        {ADDRESSES[each]}" for each in CPS if each != node)
+    peers = "\n".join(f"        {ADDRESSES[peer]}" for peer in CPS if peer != node)
     return f"""# managed by Ansible
 global_defs {{
     router_id {node}

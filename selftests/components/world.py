@@ -1,4 +1,4 @@
-"""A healthy cluster, to be broken one answer at a time."""
+"""A fake, healthy cluster whose replies a test can break one at a time."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ class Reply:
 
 @dataclass
 class World:
-    """Answers by host and command; several answers are given one after the other."""
+    """A fake client with replies by host and command; several replies are returned in turn."""
 
     cluster: Cluster
     replies: dict[tuple[str, str], list[Reply]] = field(default_factory=dict)
@@ -100,14 +100,15 @@ class World:
     _batch: dict[Request, Result] = field(default_factory=dict)
 
     def say(self, host, command, *replies):
+        """Set the replies to a command on a host; the last one repeats."""
         self.replies[host, command] = list(replies)
 
     def silence(self, host, *commands, reason=""):
-        """No answer to these commands, or to any."""
-        why = reason or f"{host}: no answer within 15 s"
+        """Make these commands time out on the host, or all its commands if none are given."""
+        message = reason or f"{host}: no answer within 15 s"
         for key in [key for key in self.replies if key[0] == host]:
             if not commands or key[1] in commands:
-                self.replies[key] = [Reply(silent=why)]
+                self.replies[key] = [Reply(silent=message)]
 
     def readyz(self, status, body):
         self.api = HttpResponse(self._api_request(), status, body, AT, 0.01)
@@ -122,7 +123,7 @@ class World:
         return ApiGet("10.72.0.20", "/readyz", self.cluster.limits.api_request)
 
     def commands(self, host):
-        """What was sent to one host, in order."""
+        """Return the commands that were sent to the host, in order."""
         return [
             request.command
             for request in self.sent
@@ -156,18 +157,18 @@ class World:
 
 
 def held(node, *also, interface="eth0"):
-    """A control plane's own address, and others."""
+    """Return an `ip addr` reply with the node's address and any additional ones."""
     return Reply(addresses(f"{ADDRESSES[node]}/23", *also, interface=interface))
 
 
 def holder(world, *names):
-    """Exactly these control planes have the VIP."""
+    """Assign the VIP to exactly these control-plane nodes."""
     for node in CPS:
         world.say(node, ADDRS, held(node, *([VIP] if node in names else [])))
 
 
 def configured(node, old, new):
-    """A healthy cluster whose keepalived.conf on that node has one piece replaced."""
+    """Return a healthy cluster with one substitution in that node's keepalived.conf."""
     world = healthy()
     assert old in conf(node)
     world.say(node, CAT_CONF, Reply(conf(node).replace(old, new, 1)))
@@ -187,7 +188,7 @@ def wetopi():
 
 
 def healthy(applied=CPS):
-    """Everything as the runbook wants it, with RKE2 applied to these control planes."""
+    """Return a healthy fake cluster with RKE2 applied to these control-plane nodes."""
     world = World(wetopi())
     world.readyz(200, b"ok")
     world.say(BASTION, PING, Reply(PING_OK))
@@ -196,30 +197,31 @@ def healthy(applied=CPS):
     for worker in world.cluster.workers:
         world.say(worker.name, ADDRS, Reply(addresses(f"{worker.address}/23")))
     first = "rke-cp01"
-    world.say(first, GET_NODES, Reply(items(node_object(each) for each in applied)))
+    world.say(first, GET_NODES, Reply(items(node_object(name) for name in applied)))
     pending = pod_object("coredns-abc", phase="Pending", owners=("ReplicaSet",))
     installer = pod_object("helm-install-x", first, phase="Succeeded", owners=("Job",))
     world.say(first, GET_PODS, Reply(items([*mirrors(applied), pending, installer])))
     for node in applied:
-        _control_plane(world, node, applied)
+        _set_server_replies(world, node, applied)
     return world
 
 
 def _host(world, node, applied):
-    """What any control plane answers, also one that RKE2 is not applied to yet."""
-    held = [f"{ADDRESSES[node]}/23"] + (["10.72.0.20/23"] if node == applied[0] else [])
-    world.say(node, ADDRS, Reply(addresses(*held)))
+    """Set the replies that a control-plane node gives even before RKE2 is applied."""
+    node_addresses = [f"{ADDRESSES[node]}/23"] + (["10.72.0.20/23"] if node == applied[0] else [])
+    world.say(node, ADDRS, Reply(addresses(*node_addresses)))
     world.say(node, CURL, Reply("\n000", rc=77))
     world.say(node, SHOW_SERVER, Reply(unit("rke2-server.service", **NO_UNIT)))
     world.say(node, SHOW_KEEPALIVED, Reply(unit("keepalived.service", **NO_UNIT)))
     absent = "find: '/etc/rancher/rke2': No such file or directory\n"
     world.say(node, FIND_CONFIG, Reply(stderr=absent, rc=1))
-    for asked in (question(node), member_list(node), endpoint_health(node), GET_NAMESPACE):
-        world.say(node, asked, Reply(stderr=NO_KUBECTL, rc=1))
+    for command in (question(node), member_list(node), endpoint_health(node), GET_NAMESPACE):
+        world.say(node, command, Reply(stderr=NO_KUBECTL, rc=1))
     world.say(node, CAT_CA, Reply(stderr=f"cat: {TLS}/server-ca.crt: {ABSENT}", rc=1))
 
 
-def _control_plane(world, node, applied):
+def _set_server_replies(world, node, applied):
+    """Set the replies of a control-plane node where RKE2 is applied."""
     for command, text in {
         CURL: "ok\n200",
         SHOW_SERVER: unit("rke2-server.service"),
@@ -230,7 +232,7 @@ def _control_plane(world, node, applied):
             ExecMainStartTimestamp="Mon 2026-11-30 12:24:11 UTC",
         ),
         FIND_CONFIG: f"{CONFIG}\n",
-        member_list(node): listing(member(each) for each in applied),
+        member_list(node): listing(member(name) for name in applied),
         endpoint_health(node): health(applied),
         GET_NAMESPACE: json.dumps(
             {"kind": "Namespace", "metadata": {"name": "kube-system", "uid": UID}}
@@ -241,7 +243,7 @@ def _control_plane(world, node, applied):
         CAT_CHECK: SCRIPT,
         RUN_CHECK: "",
         "sudo -n keepalived -t -f /etc/keepalived/keepalived.conf": "",
-        question(node): json.dumps([endpoint(each) for each in applied]),
+        question(node): json.dumps([endpoint(name) for name in applied]),
         STAT_RKE2: "750 root root directory\n",
         FIND_RKE2: f"/etc/rancher/rke2/rke2.yaml\n{CONFIG}\n",
         SED + CONFIG: rke2_config(node),

@@ -1,4 +1,4 @@
-"""B.5 and C.1: one cluster of living voters, asked of every control plane's own member."""
+"""Tests that B.5 and C.1 require one cluster of healthy voters, as seen from every server."""
 
 import pytest
 
@@ -29,7 +29,8 @@ NOT_EXECUTED = [
 ]
 
 
-def everywhere(world, text, health_text=""):
+def reply_on_all_servers(world, text, health_text=""):
+    """Make every server reply with this member list and, if given, this health report."""
     for node in CPS:
         world.say(node, member_list(node), Reply(text))
         if health_text:
@@ -48,7 +49,7 @@ def test_noise_on_stderr_changes_nothing():
 
 
 @pytest.mark.parametrize(
-    ("members", "says"),
+    ("members", "expected_text"),
     [
         ([member("rke-cp01"), member("rke-cp02")], "none of them on rke-cp03"),
         ([member("rke-cp01")], "1 started voter, none of them on rke-cp02, rke-cp03"),
@@ -87,25 +88,26 @@ def test_noise_on_stderr_changes_nothing():
         ),
     ],
 )
-def test_a_wrong_list_fails(members, says):
-    decided = decide(everywhere(healthy(), listing(members)), "C.1")
-    assert decided.verdict == "FAIL"
-    assert says in decided.text
-    assert decide(everywhere(healthy(), listing(members)), "B.5").verdict == "FAIL"
+def test_a_wrong_list_fails(members, expected_text):
+    outcome = decide(reply_on_all_servers(healthy(), listing(members)), "C.1")
+    assert outcome.verdict == "FAIL"
+    assert expected_text in outcome.text
+    assert decide(reply_on_all_servers(healthy(), listing(members)), "B.5").verdict == "FAIL"
 
 
-def test_a_member_is_found_by_its_address_when_its_name_says_nothing():
+def test_a_member_with_a_generic_name_is_matched_by_address():
     members = [member("rke-cp01", name="default"), member("rke-cp02"), member("rke-cp03")]
-    assert decide(everywhere(healthy(), listing(members)), "C.1").verdict == "PASS"
+    assert decide(reply_on_all_servers(healthy(), listing(members)), "C.1").verdict == "PASS"
 
 
-def test_a_name_that_only_begins_like_a_node_is_not_that_node():
+def test_a_shared_name_prefix_does_not_match_a_node():
     """`rke-cp01` must not own `rke-cp01-old-1a2b3c4d`."""
     odd = member("rke-cp01", name="rke-cp01-old-1a2b3c4d", peerURLs=["https://10.72.0.9:2380"])
-    decided = decide(
-        everywhere(healthy(), listing([odd, member("rke-cp02"), member("rke-cp03")])), "C.1"
+    outcome = decide(
+        reply_on_all_servers(healthy(), listing([odd, member("rke-cp02"), member("rke-cp03")])),
+        "C.1",
     )
-    assert decided.verdict == "FAIL"
+    assert outcome.verdict == "FAIL"
 
 
 @pytest.mark.parametrize("gate", ["B.5", "C.1"])
@@ -117,9 +119,9 @@ def test_a_dead_member_still_prints_started(gate):
         world.say(node, endpoint_health(node), Reply(dead, stderr, rc=1))
     for command in (member_list("rke-cp03"), endpoint_health("rke-cp03")):
         world.say("rke-cp03", command, Reply(stderr=NOT_EXECUTED[1], rc=1))
-    decided = decide(world, gate)
-    assert decided.verdict == "FAIL"
-    assert "rke-cp01 says that etcd on rke-cp03 is unhealthy" in decided.text
+    outcome = decide(world, gate)
+    assert outcome.verdict == "FAIL"
+    assert "rke-cp01 reports that etcd on rke-cp03 is unhealthy" in outcome.text
 
 
 @pytest.mark.parametrize("gate", ["B.5", "C.1"])
@@ -130,13 +132,13 @@ def test_two_clusters_fail(gate):
         member_list("rke-cp03"),
         Reply(listing((member(node) for node in CPS), cluster_id=222)),
     )
-    decided = decide(world, gate)
-    assert decided.verdict == "FAIL"
-    assert "there are 2 etcd clusters" in decided.text
+    outcome = decide(world, gate)
+    assert outcome.verdict == "FAIL"
+    assert "there are 2 etcd clusters" in outcome.text
 
 
 @pytest.mark.parametrize("gate", ["B.5", "C.1"])
-def test_two_clusters_fail_though_the_third_is_silent(gate):
+def test_two_clusters_fail_even_if_the_third_server_is_unreachable(gate):
     world = healthy()
     world.say(
         "rke-cp02",
@@ -151,37 +153,37 @@ def test_lists_that_differ_fail():
     world = healthy()
     lagging = listing([member("rke-cp01"), member("rke-cp02"), member("rke-cp03", ID=5)])
     world.say("rke-cp02", member_list("rke-cp02"), Reply(lagging))
-    decided = decide(world, "C.1")
-    assert decided.verdict == "FAIL"
-    assert "the member lists differ" in decided.text
+    outcome = decide(world, "C.1")
+    assert outcome.verdict == "FAIL"
+    assert "the etcd member lists differ" in outcome.text
 
 
-def test_the_order_of_members_says_nothing():
+def test_member_order_is_ignored():
     world = healthy()
     world.say("rke-cp02", member_list("rke-cp02"), Reply(listing(member(n) for n in CPS[::-1])))
     assert decide(world, "C.1").verdict == "PASS"
 
 
 @pytest.mark.parametrize("stderr", NOT_EXECUTED)
-@pytest.mark.parametrize("question", [member_list, endpoint_health])
+@pytest.mark.parametrize("build_command", [member_list, endpoint_health])
 @pytest.mark.parametrize("gate", ["B.5", "C.1"])
-def test_what_was_not_executed_is_unknown_not_absent(gate, question, stderr):
-    assert callable(question)
+def test_a_failed_exec_is_unknown(gate, build_command, stderr):
+    assert callable(build_command)
     world = healthy()
-    world.say("rke-cp02", question("rke-cp02"), Reply(stderr=stderr, rc=1))
-    decided = decide(world, gate)
-    assert decided.verdict == "UNKNOWN"
-    assert "rke-cp02" in decided.text
-    assert '"level"' not in decided.text
+    world.say("rke-cp02", build_command("rke-cp02"), Reply(stderr=stderr, rc=1))
+    outcome = decide(world, gate)
+    assert outcome.verdict == "UNKNOWN"
+    assert "rke-cp02" in outcome.text
+    assert '"level"' not in outcome.text
 
 
 @pytest.mark.parametrize("gate", ["B.5", "C.1"])
-def test_one_silent_control_plane_is_unknown(gate):
+def test_one_unreachable_server_is_unknown(gate):
     world = healthy()
     world.silence("rke-cp02", reason="rke-cp02: no answer within 10 s")
-    decided = decide(world, gate)
-    assert decided.verdict == "UNKNOWN"
-    assert decided.text == "rke-cp02: no answer within 10 s"
+    outcome = decide(world, gate)
+    assert outcome.verdict == "UNKNOWN"
+    assert outcome.text == "rke-cp02: no answer within 10 s"
 
 
 @pytest.mark.parametrize(
@@ -212,14 +214,14 @@ def test_a_list_that_cannot_be_read_is_unknown(text):
 def test_health_that_leaves_a_member_out_is_unknown():
     world = healthy()
     world.say("rke-cp01", endpoint_health("rke-cp01"), Reply(health(CPS[:2])))
-    decided = decide(world, "C.1")
-    assert decided.verdict == "UNKNOWN"
-    assert "says nothing of member" in decided.text
-    assert f"{IDS['rke-cp03']:x}" in decided.text
+    outcome = decide(world, "C.1")
+    assert outcome.verdict == "UNKNOWN"
+    assert "does not include member" in outcome.text
+    assert f"{IDS['rke-cp03']:x}" in outcome.text
 
 
 @pytest.mark.parametrize("rc", [0, 1])
-def test_health_that_contradicts_its_rc(rc):
+def test_health_that_contradicts_the_exit_status_is_unknown(rc):
     world = healthy()
     text = health(CPS) if rc else health(CPS, dead=["rke-cp02"])
     world.say("rke-cp01", endpoint_health("rke-cp01"), Reply(text, rc=rc))
@@ -233,6 +235,6 @@ def test_an_alarm_is_unhealthy():
     )
     world = healthy()
     world.say("rke-cp01", endpoint_health("rke-cp01"), Reply(text, "Error: unhealthy cluster", 1))
-    decided = decide(world, "C.1")
-    assert decided.verdict == "FAIL"
-    assert "NOSPACE" in decided.text
+    outcome = decide(world, "C.1")
+    assert outcome.verdict == "FAIL"
+    assert "NOSPACE" in outcome.text

@@ -1,4 +1,4 @@
-"""One leader, and every member caught up with it."""
+"""Tests of the checks that etcd has one leader and that every member has caught up."""
 
 import json
 from dataclasses import replace
@@ -34,7 +34,8 @@ def failure(node):
     )
 
 
-def standing(**changed):
+def build_status_world(**changed):
+    """Return a healthy fake cluster, with the status reply of the named nodes overridden."""
     world = drilled()
     for node in CPS:
         world.say(node, question(node), Reply(statuses(map(endpoint, CPS))))
@@ -44,22 +45,22 @@ def standing(**changed):
     return world
 
 
-def judged(world, *names):
+def check_caught_up(world, *names):
     cluster = wetopi()
-    seen = EtcdStatus(cluster, world).via_all_servers()
+    parsed = EtcdStatus(cluster, world).via_all_servers()
     return check_etcd_members_caught_up(
-        seen, cluster, [cluster.node(name) for name in names or CPS]
+        parsed, cluster, [cluster.node(name) for name in names or CPS]
     )
 
 
 def test_a_healthy_cluster_has_caught_up():
-    assert judged(standing()) == ()
+    assert check_caught_up(build_status_world()) == ()
 
 
 @pytest.mark.parametrize(
-    ("rows", "says"),
+    ("rows", "expected_text"),
     [
-        ([endpoint(node, leader=0) for node in CPS], "no etcd member that answers is the leader"),
+        ([endpoint(node, leader=0) for node in CPS], "no reachable etcd member is the leader"),
         (
             [
                 endpoint("rke-cp01"),
@@ -83,43 +84,48 @@ def test_a_healthy_cluster_has_caught_up():
         ),
         (
             [endpoint("rke-cp01"), endpoint("rke-cp02", errors=["NOSPACE"]), endpoint("rke-cp03")],
-            "rke-cp02 complains of `NOSPACE`",
+            "rke-cp02 reports the error `NOSPACE`",
         ),
         (
             [endpoint("rke-cp01"), endpoint("rke-cp02", cluster_id=7), endpoint("rke-cp03")],
-            "2 etcd clusters answer",
+            "2 separate etcd clusters respond",
         ),
         ([endpoint("rke-cp01"), endpoint("rke-cp03")], "rke-cp02 has no started member"),
     ],
 )
-def test_what_speaks_against_it(rows, says):
-    found = judged(standing(rke_cp01=Reply(statuses(rows))))
-    assert any(says in finding and "seen from rke-cp01" in finding for finding in found), found
+def test_each_status_problem_is_reported(rows, expected_text):
+    findings = check_caught_up(build_status_world(rke_cp01=Reply(statuses(rows))))
+    assert any(
+        expected_text in finding and "seen from rke-cp01" in finding for finding in findings
+    ), findings
 
 
 @pytest.mark.parametrize("behind", [0, MAX_RAFT_LAG_ENTRIES, -50])
-def test_members_are_asked_one_after_another_so_a_few_entries_are_no_lag(behind):
+def test_a_small_lag_is_tolerated(behind):
     rows = [endpoint("rke-cp01"), endpoint("rke-cp02", raftAppliedIndex=1000 - behind)]
-    assert judged(standing(rke_cp01=Reply(statuses([*rows, endpoint("rke-cp03")])))) == ()
+    assert (
+        check_caught_up(build_status_world(rke_cp01=Reply(statuses([*rows, endpoint("rke-cp03")]))))
+        == ()
+    )
 
 
-def test_a_member_that_does_not_answer_is_named():
+def test_an_unreachable_member_is_named():
     rows = statuses([endpoint("rke-cp01"), endpoint("rke-cp03")])
-    found = judged(standing(rke_cp01=Reply(rows, failure("rke-cp02"), 1)))
-    assert [finding.observed for finding in found] == [
-        "rke-cp01 says that etcd on rke-cp02 gives no status"
+    findings = check_caught_up(build_status_world(rke_cp01=Reply(rows, failure("rke-cp02"), 1)))
+    assert [finding.observed for finding in findings] == [
+        "rke-cp01 cannot get the status of etcd on rke-cp02"
     ]
 
 
-def test_a_stopped_member_is_expected_when_only_the_others_are_asked_for():
+def test_a_stopped_member_is_ignored_if_only_the_others_are_checked():
     rows = statuses([endpoint("rke-cp01"), endpoint("rke-cp03")])
-    world = standing(
+    world = build_status_world(
         rke_cp01=Reply(rows, failure("rke-cp02"), 1),
         rke_cp02=Reply(stderr="Error from server (NotFound): pods not found\n", rc=1),
         rke_cp03=Reply(rows, failure("rke-cp02"), 1),
     )
-    assert judged(world, "rke-cp01", "rke-cp03") == ()
-    assert judged(world)
+    assert check_caught_up(world, "rke-cp01", "rke-cp03") == ()
+    assert check_caught_up(world)
 
 
 @pytest.mark.parametrize(
@@ -134,34 +140,34 @@ def test_a_stopped_member_is_expected_when_only_the_others_are_asked_for():
         Reply("no JSON"),
     ],
 )
-def test_what_cannot_be_read_is_undecided(reply):
+def test_unreadable_status_is_inconclusive(reply):
     with pytest.raises(InconclusiveError, match="rke-cp01"):
-        judged(standing(rke_cp01=reply))
+        check_caught_up(build_status_world(rke_cp01=reply))
 
 
-def test_nobody_answers():
+def test_all_unreachable_members_are_reported():
     stderr = "".join(failure(node) for node in CPS)
-    found = judged(standing(rke_cp01=Reply("null\n", stderr, 1)))
-    assert len(found) == 3
+    findings = check_caught_up(build_status_world(rke_cp01=Reply("null\n", stderr, 1)))
+    assert len(findings) == 3
 
 
-def test_a_node_that_was_not_asked_is_undecided():
-    with pytest.raises(InconclusiveError, match="rke-cp02: etcd was not asked"):
+def test_a_node_that_was_not_queried_is_inconclusive():
+    with pytest.raises(InconclusiveError, match="rke-cp02: etcd was not queried"):
         check_etcd_members_caught_up((), wetopi(), [wetopi().node("rke-cp02")])
 
 
 @pytest.mark.parametrize("file", ["etcd.out", "etcd-3.6.14.out"])
-def test_the_captures_are_understood(file):
+def test_captured_statuses_are_parsed(file):
     captures = like(file, r"endpoint status --cluster -w json$")
-    whole = [capture for capture in captures if capture.stdout.endswith("]\n")]
-    assert whole
-    for capture in whole:
-        seen = parse_member_statuses(capture.stdout)
-        assert sum(each.is_leader for each in seen) == 1
-        assert all(each.db_size > 0 and not each.errors for each in seen)
+    complete = [capture for capture in captures if capture.stdout.endswith("]\n")]
+    assert complete
+    for capture in complete:
+        parsed = parse_member_statuses(capture.stdout)
+        assert sum(status.is_leader for status in parsed) == 1
+        assert all(status.db_size > 0 and not status.errors for status in parsed)
 
 
-def test_a_member_without_a_leader_says_so():
+def test_a_member_without_a_leader_is_parsed():
     (capture,) = like("etcd-3.6.14.out", r"endpoint status -w json$")[:1]
     (status,) = parse_member_statuses(capture.stdout)
     assert (status.leader, status.is_leader, status.errors) == (
@@ -191,16 +197,16 @@ def test_one_member_twice_is_refused():
 
 
 @pytest.mark.parametrize(
-    ("condition", "says"),
+    ("condition", "expected_text"),
     [
         (("True", "MemberNotLearner"), ""),
         (("False", "MemberIsLearner"), "EtcdIsVoter is False (`MemberIsLearner`)"),
         (("False", "NotAMember"), "`NotAMember`"),
         (("Unknown", "x"), "EtcdIsVoter is Unknown"),
-        (None, "no condition EtcdIsVoter"),
+        (None, "no EtcdIsVoter condition"),
     ],
 )
-def test_the_condition_of_a_voter(condition, says):
+def test_the_voter_condition_must_be_true(condition, expected_text):
     item = node_object("rke-cp02")
     if condition:
         status, reason = condition
@@ -211,39 +217,41 @@ def test_the_condition_of_a_voter(condition, says):
     world.say("rke-cp01", GET_NODES, Reply(items([item])))
     cluster = wetopi()
     registered = Nodes(cluster, world).via_kubectl()
-    found = check_etcd_voter_condition(registered, [cluster.node("rke-cp02")])
-    assert bool(found) is bool(says)
-    assert says in "".join(found)
+    findings = check_etcd_voter_condition(registered, [cluster.node("rke-cp02")])
+    assert bool(findings) is bool(expected_text)
+    assert expected_text in "".join(findings)
 
 
 def test_a_node_that_is_not_registered_does_not_vote():
     world = drilled()
     world.say("rke-cp01", GET_NODES, Reply(items([])))
-    found = check_etcd_voter_condition(
+    findings = check_etcd_voter_condition(
         Nodes(wetopi(), world).via_kubectl(), wetopi().control_planes
     )
-    assert [finding.seen for finding in found] == [f"{name} is not registered" for name in CPS]
+    assert [finding.observed for finding in findings] == [
+        f"{name} is not registered" for name in CPS
+    ]
 
 
-def test_an_unknown_view_stands_beside_what_was_found():
-    world = standing(
+def test_an_unknown_view_does_not_hide_findings():
+    world = build_status_world(
         rke_cp01=Reply(silent="gone"), rke_cp02=Reply(statuses([endpoint("rke-cp01")]))
     )
     assert isinstance(EtcdStatus(wetopi(), world).via_all_servers()[0].cluster_status, Unknown)
-    assert judged(world)
+    assert check_caught_up(world)
 
 
-def test_the_pinned_version():
-    def found(world, **versions):
-        seen = EtcdStatus(wetopi(), world).via_all_servers()
-        return check_etcd_version_matches(seen, replace(wetopi(), versions=versions))
+def test_the_etcd_version_must_match_the_pin():
+    def check_version(world, **versions):
+        parsed = EtcdStatus(wetopi(), world).via_all_servers()
+        return check_etcd_version_matches(parsed, replace(wetopi(), versions=versions))
 
     gone = Reply(silent="gone")
-    assert found(standing(rke_cp01=gone), etcd="v3.6.14") == ()
+    assert check_version(build_status_world(rke_cp01=gone), etcd="v3.6.14") == ()
     older = Reply(statuses([endpoint("rke-cp02", version="3.5.9")]))
-    (finding,) = found(standing(rke_cp01=older), etcd="3.6.14")
+    (finding,) = check_version(build_status_world(rke_cp01=older), etcd="3.6.14")
     assert "runs etcd `3.5.9`, the inventory pins 3.6.14" in finding
-    silent = standing(**dict.fromkeys(CPS, gone))
-    assert found(silent) == ()
+    silent = build_status_world(**dict.fromkeys(CPS, gone))
+    assert check_version(silent) == ()
     with pytest.raises(InconclusiveError, match="gone"):
-        found(silent, etcd="3.6.14")
+        check_version(silent, etcd="3.6.14")

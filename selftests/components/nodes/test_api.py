@@ -1,4 +1,4 @@
-"""B.1 and C.2: only 200 and exactly `ok` is ready; only the API's own no is a no."""
+"""Tests that B.1 and C.2 pass only on status 200 with `ok`, and fail only on a clear result."""
 
 import pytest
 
@@ -18,10 +18,10 @@ UNAUTHORIZED = (
 
 @pytest.mark.parametrize("gate", GATES)
 @pytest.mark.parametrize(
-    ("status", "body", "verdict", "says"),
+    ("status", "body", "verdict", "expected_text"),
     [
         (200, b"ok", "PASS", ""),
-        (200, b"ok\n", "FAIL", "must be 200 and `ok`"),
+        (200, b"ok\n", "FAIL", "expected 200 and `ok`"),
         (200, b"", "FAIL", "HTTP 200"),
         (200, b"<html>ok</html>", "FAIL", "HTTP 200"),
         (200, b"\xff\xfeok", "FAIL", "HTTP 200"),
@@ -29,14 +29,14 @@ UNAUTHORIZED = (
         (500, b"ok", "FAIL", "HTTP 500"),
         (503, b"apiserver not ready", "FAIL", "apiserver not ready"),
         (302, b"ok", "FAIL", "HTTP 302"),
-        (401, UNAUTHORIZED, "UNKNOWN", "something answers TLS"),
+        (401, UNAUTHORIZED, "UNKNOWN", "a TLS server responds"),
         (403, b"ok", "UNKNOWN", "403"),
     ],
 )
-def test_answers(gate, status, body, verdict, says):
+def test_readyz_responses(gate, status, body, verdict, expected_text):
     world = healthy()
     world.readyz(status, body)
-    decide(world, gate).expect(verdict, says)
+    decide(world, gate).expect(verdict, expected_text)
 
 
 @pytest.mark.parametrize("gate", GATES)
@@ -44,7 +44,7 @@ def test_answers(gate, status, body, verdict, says):
     "reason",
     ["connection refused", "no route to host", "the certificate is not valid for 10.72.0.20"],
 )
-def test_a_refusal_is_an_answer(gate, reason):
+def test_a_rejected_connection_fails(gate, reason):
     world = healthy()
     world.refuse(reason)
     decide(world, gate).expect("FAIL", reason)

@@ -1,4 +1,4 @@
-"""B.7 and B.8 judge wherever RKE2 is applied, and nothing else."""
+"""Tests that B.7 and B.8 check only the servers where RKE2 is applied."""
 
 import pytest
 
@@ -10,7 +10,7 @@ from selftests.components.world import Reply, healthy
 
 
 @pytest.mark.parametrize("gate", ["B.7", "B.8"])
-def test_only_applied_control_planes_are_judged(gate):
+def test_only_applied_servers_are_checked(gate):
     world = healthy(CPS[:1])
     assert decide(world, gate).verdict == "PASS"
     for node in CPS[1:]:
@@ -18,8 +18,8 @@ def test_only_applied_control_planes_are_judged(gate):
 
 
 @pytest.mark.parametrize("gate", ["B.7", "B.8"])
-def test_where_nothing_is_applied_nothing_passes(gate):
-    decide(healthy_but_empty(), gate).expect("FAIL", "RKE2 is applied nowhere")
+def test_the_gate_fails_if_rke2_is_not_applied_anywhere(gate):
+    decide(healthy_but_empty(), gate).expect("FAIL", "RKE2 is not applied on any server")
 
 
 def healthy_but_empty():
@@ -31,7 +31,7 @@ def healthy_but_empty():
 
 
 @pytest.mark.parametrize("gate", ["B.7", "B.8"])
-def test_a_control_plane_of_which_it_is_not_known_is_unknown(gate):
+def test_an_unreachable_server_is_unknown(gate):
     world = healthy(CPS[:1])
     world.silence("rke-cp03", reason="rke-cp03: no answer within 10 s")
     decide(world, gate).expect("UNKNOWN", "rke-cp03: no answer within 10 s")
@@ -42,7 +42,7 @@ def test_a_control_plane_of_which_it_is_not_known_is_unknown(gate):
     [("inactive", True), ("failed", True), ("active", False), ("activating", False)],
 )
 def test_a_server_that_was_started_by_hand_has_secrets(active, deferred):
-    """0.8 is deferred where nothing is applied, and not where a server runs all the same."""
+    """0.8 is deferred if RKE2 is not applied anywhere, unless a server is running anyway."""
     world = healthy_but_empty()
     state = unit("rke2-server.service", ActiveState=active, UnitFileState="disabled")
     world.say("rke-cp02", SHOW_SERVER, Reply(state))

@@ -1,4 +1,4 @@
-"""Which cluster this is: one string, nothing before phase B, or undecided."""
+"""Tests of the cluster ID, which is one string, None before phase B, or inconclusive."""
 
 import hashlib
 
@@ -17,13 +17,13 @@ def identity(world, node=FIRST):
     return Identity(world.cluster, world).cluster_id(world.cluster.node(node))
 
 
-def test_it_is_the_same_on_every_control_plane():
+def test_the_id_is_the_same_on_every_server():
     world = healthy()
     expected = f"{hashlib.sha256(CA.encode()).hexdigest()}:{UID}"
     assert {identity(world, node.name) for node in world.cluster.control_planes} == {expected}
 
 
-def test_there_is_none_before_phase_b():
+def test_the_id_is_none_before_phase_b():
     assert identity(healthy(["rke-cp02"])) is None
 
 
@@ -46,7 +46,7 @@ def test_there_is_none_before_phase_b():
         (GET_NAMESPACE, Reply('{"kind":"Namespace","metadata":{"name":"kube-system","uid":"x"}}')),
     ],
 )
-def test_what_cannot_be_read_is_undecided_never_another_cluster(command, reply):
+def test_an_unreadable_id_is_inconclusive(command, reply):
     world = healthy()
     world.say(FIRST, command, reply)
     with pytest.raises(InconclusiveError):

@@ -1,4 +1,4 @@
-"""Journals and container logs, as they come."""
+"""Tests of parsing journals and container logs."""
 
 import gzip
 import subprocess
@@ -41,17 +41,22 @@ from selftests.components.world import Reply
         Reply(STARTED, cut=7),
     ],
 )
-def test_a_journal_that_cannot_be_read_is_undecided(journal):
+def test_an_unreadable_journal_is_inconclusive(journal):
     with pytest.raises(InconclusiveError, match="rke-cp02"):
         read(journal=journal)
 
 
-def test_forms_of_a_message():
+def test_every_message_encoding_is_decoded():
     lines = [entry("a"), entry(list(b"b\xff")), entry(["c", "d"]), entry([[101], None])]
-    assert [each.text for each in parse_journal("\n".join(lines))] == ["a", "b\ufffd", "c\nd", None]
+    assert [log_entry.text for log_entry in parse_journal("\n".join(lines))] == [
+        "a",
+        "b\ufffd",
+        "c\nd",
+        None,
+    ]
 
 
-def test_a_container_s_log_in_pieces():
+def test_partial_container_log_lines_are_joined():
     text = (
         "cut off at the beginning\n"
         "2026-11-30T13:24:00.1Z stderr P one \n"
@@ -60,13 +65,19 @@ def test_a_container_s_log_in_pieces():
         "neither time nor stream\n"
     )
     entries = parse_pod_log(text)
-    assert [each.text for each in entries] == ["one two", "three", "neither time nor stream"]
-    assert [each.timestamp - START - 240 for each in entries] == pytest.approx([0.2, 1, 1])
+    assert [log_entry.text for log_entry in entries] == [
+        "one two",
+        "three",
+        "neither time nor stream",
+    ]
+    assert [log_entry.timestamp - START - 240 for log_entry in entries] == pytest.approx(
+        [0.2, 1, 1]
+    )
     with pytest.raises(ParseError):
         parse_pod_log("nothing\n")
 
 
-def test_the_clock():
+def test_epoch_timestamps_are_parsed():
     assert parse_epoch_timestamp("1796044509.123456789\n") == pytest.approx(1796044509.123456789)
     with pytest.raises(ParseError):
         parse_epoch_timestamp("today\n")
@@ -80,13 +91,13 @@ def test_any_text_is_read_or_refused(text):
 
 
 def test_a_real_shell_finds_damage_in_what_the_kubelet_rotated(tmp_path):
-    folder = tmp_path / "kube-system_etcd-a_1" / "etcd"
-    folder.mkdir(parents=True)
+    directory = tmp_path / "kube-system_etcd-a_1" / "etcd"
+    directory.mkdir(parents=True)
     line = '2026-11-30T13:25:00Z stderr F {"level":"warn","msg":"%s"}\n'
     slow = line % "apply request took too long" * 60_000
     rotated = slow + line % "found different hash values from remote peer" + slow
-    (folder / "0.log.20261130-132600.gz").write_bytes(gzip.compress(rotated.encode()))
-    (folder / "0.log").write_text(slow)
+    (directory / "0.log.20261130-132600.gz").write_bytes(gzip.compress(rotated.encode()))
+    (directory / "0.log").write_text(slow)
     command = POD.removeprefix("sudo -n ").replace("/var/log/pods", str(tmp_path))
     text = subprocess.check_output(command, shell=True, text=True)
     assert len(text) < 1_000
@@ -94,22 +105,22 @@ def test_a_real_shell_finds_damage_in_what_the_kubelet_rotated(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("entries", "says"),
+    ("entries", "expected_text"),
     [
         ([entry("ok", 500)], "begins 500 s after the restore"),
         ([STARTED, entry("Suppressed 812 messages from rke2-server.service")], "dropped lines"),
         ([entry("rke2 is up and running", 0)], "rotated away"),
     ],
 )
-def test_a_window_that_is_not_covered_proves_nothing(entries, says):
-    with pytest.raises(InconclusiveError, match=says):
+def test_a_window_that_is_not_covered_proves_nothing(entries, expected_text):
+    with pytest.raises(InconclusiveError, match=expected_text):
         check_journal_clean(read(*entries), LIMITS, 0)
 
 
-def test_an_ordinary_stop_and_an_entry_without_words_are_no_damage():
+def test_a_normal_stop_and_an_empty_entry_are_not_damage():
     stop = entry('level=fatal msg="Error: context canceled"')
     assert judged(stop, '{"__REALTIME_TIMESTAMP": "1796044820000000"}\n') == ()
 
 
 def test_an_entry_without_a_message_is_empty_and_not_too_long():
-    assert [each.text for each in parse_journal('{"__REALTIME_TIMESTAMP": "1"}')] == [""]
+    assert [log_entry.text for log_entry in parse_journal('{"__REALTIME_TIMESTAMP": "1"}')] == [""]

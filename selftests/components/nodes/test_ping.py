@@ -1,4 +1,4 @@
-"""B.4: three sent, three received, nothing else."""
+"""Tests that B.4 passes only if three packets were sent and three were received."""
 
 import pytest
 
@@ -9,7 +9,7 @@ from selftests.components.world import Reply, healthy
 STATISTICS = "--- 10.72.0.20 ping statistics ---\n{}, time 2005ms\n\n"
 
 
-def lost(text, rc):
+def statistics_reply(text, rc):
     return Reply(STATISTICS.format(text), rc=rc)
 
 
@@ -17,15 +17,21 @@ def lost(text, rc):
     ("reply", "verdict"),
     [
         (Reply(PING_OK), "PASS"),
-        (lost("3 packets transmitted, 3 received, +2 duplicates, 0% packet loss", 0), "PASS"),
-        (lost("3 packets transmitted, 0 received, 100% packet loss", 1), "FAIL"),
-        (lost("3 packets transmitted, 0 received, +3 errors, 100% packet loss", 1), "FAIL"),
-        (lost("3 packets transmitted, 2 received, 33.3333% packet loss", 0), "FAIL"),
-        (lost("10 packets transmitted, 9 received, 10% packet loss", 0), "FAIL"),
-        (lost("2 packets transmitted, 2 received, 0% packet loss", 0), "FAIL"),
-        (lost("3 packets transmitted, 3 received, 0% packet loss", 1), "UNKNOWN"),
-        (lost("3 packets transmitted, 3 received, 10% packet loss", 0), "UNKNOWN"),
-        (lost("3 packets transmitted, 4 received, 0% packet loss", 0), "UNKNOWN"),
+        (
+            statistics_reply("3 packets transmitted, 3 received, +2 duplicates, 0% packet loss", 0),
+            "PASS",
+        ),
+        (statistics_reply("3 packets transmitted, 0 received, 100% packet loss", 1), "FAIL"),
+        (
+            statistics_reply("3 packets transmitted, 0 received, +3 errors, 100% packet loss", 1),
+            "FAIL",
+        ),
+        (statistics_reply("3 packets transmitted, 2 received, 33.3333% packet loss", 0), "FAIL"),
+        (statistics_reply("10 packets transmitted, 9 received, 10% packet loss", 0), "FAIL"),
+        (statistics_reply("2 packets transmitted, 2 received, 0% packet loss", 0), "FAIL"),
+        (statistics_reply("3 packets transmitted, 3 received, 0% packet loss", 1), "UNKNOWN"),
+        (statistics_reply("3 packets transmitted, 3 received, 10% packet loss", 0), "UNKNOWN"),
+        (statistics_reply("3 packets transmitted, 4 received, 0% packet loss", 0), "UNKNOWN"),
         (Reply(PING_OK + PING_OK), "UNKNOWN"),
         (Reply("0% packet loss\n"), "UNKNOWN"),
         (Reply(""), "UNKNOWN"),
@@ -46,6 +52,8 @@ def test_ping(reply, verdict):
 def test_duplicates_are_recorded():
     world = healthy()
     world.say(
-        BASTION, PING, lost("3 packets transmitted, 3 received, +2 duplicates, 0% packet loss", 0)
+        BASTION,
+        PING,
+        statistics_reply("3 packets transmitted, 3 received, +2 duplicates, 0% packet loss", 0),
     )
     assert decide(world, "B.4").facts["ping"]["duplicates"] == 2

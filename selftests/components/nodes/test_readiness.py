@@ -1,4 +1,4 @@
-"""D.5 and D2.nodes: Ready in the full sense, and staying so."""
+"""Tests that D.5 and D2.nodes require a Ready condition, a fresh Lease and no bad taint."""
 
 import pytest
 
@@ -17,24 +17,24 @@ from selftests.components.world import AT, Reply
 
 WORKER = "rke-platform01"
 GATES = [("D.5", WORKER), ("D2.nodes", "")]
-both = pytest.mark.parametrize(("gate", "node"), GATES, ids=["D.5", "D2.nodes"])
+for_both_gates = pytest.mark.parametrize(("gate", "node"), GATES, ids=["D.5", "D2.nodes"])
 world = pytest.fixture(joined, name="world")
 
 
-@both
+@for_both_gates
 def test_a_healthy_cluster_passes_at_once(gate, node):
     decide(joined(), gate, node).expect("PASS", waited=0.0)
 
 
-@both
+@for_both_gates
 @pytest.mark.parametrize(
-    ("break_", "says"),
+    ("break_", "expected_text"),
     [
         (lambda world: world.ready(WORKER, "Unknown"), "systemctl status 'rke2-*'"),
         (lambda world: world.nodes.pop(WORKER), "is not registered"),
         (lambda world: world.nodes[WORKER]["status"].pop("conditions"), "no Ready condition"),
         (lambda world: world.renewed_ago.update({WORKER: 1200.0}), "has not renewed its Lease"),
-        (lambda world: world.renewed_ago.update({WORKER: 61.0}), "by its own clock, at most 60 s"),
+        (lambda world: world.renewed_ago.update({WORKER: 61.0}), "by the node's clock, limit 60 s"),
         (lambda world: world.renewed_ago.update({WORKER: None}), "never renewed a Lease"),
         *(
             (lambda world, key=key: world.taint(WORKER, {"key": key, "effect": "NoExecute"}), key)
@@ -46,14 +46,14 @@ def test_a_healthy_cluster_passes_at_once(gate, node):
         ),
     ],
 )
-def test_ready_is_more_than_the_word(world, gate, node, break_, says):
+def test_every_sign_of_an_unready_node_fails(world, gate, node, break_, expected_text):
     break_(world)
-    decided = decide(world, gate, node).expect("FAIL", WORKER)
-    assert says in decided.text[:400]
-    assert "next: " in decided.text[:400]
+    outcome = decide(world, gate, node).expect("FAIL", WORKER)
+    assert expected_text in outcome.text[:400]
+    assert "next: " in outcome.text[:400]
 
 
-@both
+@for_both_gates
 def test_a_lease_is_compared_with_the_clock_that_wrote_it(world, gate, node):
     world.ahead[WORKER] = -7200.0
     world.ready(WORKER, "True", at(-7200 - 600))
@@ -63,15 +63,15 @@ def test_a_lease_is_compared_with_the_clock_that_wrote_it(world, gate, node):
     assert decide(world, gate, node).verdict == "FAIL"
 
 
-@both
-def test_a_lease_of_the_future_is_unknown(world, gate, node):
+@for_both_gates
+def test_a_lease_renewed_in_the_future_is_unknown(world, gate, node):
     world.renewed_ago[WORKER] = -30.0
     decide(world, gate, node).expect("UNKNOWN", "chrony", waited=0.0)
     world.renewed_ago[WORKER] = -1.5
     assert decide(world, gate, node).verdict == "PASS"
 
 
-@both
+@for_both_gates
 @pytest.mark.parametrize(
     "reply",
     [
@@ -87,14 +87,14 @@ def test_without_the_nodes_clock_it_is_unknown(world, gate, node, reply):
     decide(world, gate, node).expect("UNKNOWN", WORKER, waited=0.0)
 
 
-@both
-def test_what_cannot_be_asked_hides_no_failure(world, gate, node):
+@for_both_gates
+def test_an_unreachable_clock_does_not_hide_a_failure(world, gate, node):
     world.say(WORKER, CLOCK, Reply(silent=f"{WORKER}: no answer within 15 s"))
     world.ready(WORKER, "False")
     assert decide(world, gate, node).verdict == "FAIL"
 
 
-@both
+@for_both_gates
 @pytest.mark.parametrize(
     "body",
     [
@@ -108,12 +108,12 @@ def test_what_cannot_be_asked_hides_no_failure(world, gate, node):
     ],
 )
 @pytest.mark.parametrize("listing", [LIST_NODES, LIST_LEASES])
-def test_an_api_that_does_not_answer_is_unknown(world, gate, node, body, listing):
+def test_an_unavailable_api_is_unknown(world, gate, node, body, listing):
     world.bodies = {listing: body, f"{listing}/{WORKER}": body}
     decide(world, gate, node).expect("UNKNOWN", waited=0.0)
 
 
-def test_a_worker_is_judged_alone(world):
+def test_d5_checks_only_the_given_worker(world):
     world.ready("rke-platform02", "False")
     world.say("rke-platform02", CLOCK, Reply(silent="rke-platform02: no answer within 15 s"))
     assert decide(world, "D.5", WORKER).verdict == "PASS"
@@ -123,26 +123,26 @@ def test_a_worker_is_judged_alone(world):
 def test_a_foreign_node_fails_at_once(world):
     world.nodes["ubuntu"] = node_object(NODES[0])
     world.nodes["ubuntu"]["metadata"]["name"] = "ubuntu"
-    decided = decide(world, "D2.nodes")
-    assert (decided.verdict, decided.waited) == ("FAIL", 0.0)
-    assert "node `ubuntu` is registered and not in the inventory" in decided.text
+    outcome = decide(world, "D2.nodes")
+    assert (outcome.verdict, outcome.waited) == ("FAIL", 0.0)
+    assert "node `ubuntu` is registered but not in the inventory" in outcome.text
 
 
-def test_no_node_at_all_is_no_pass(world):
+def test_an_empty_node_list_fails(world):
     world.nodes.clear()
-    decided = decide(world, "D2.nodes").expect("FAIL")
-    assert all(f"{name} is not registered" in decided.text for name in NODES)
+    outcome = decide(world, "D2.nodes").expect("FAIL")
+    assert all(f"{name} is not registered" in outcome.text for name in NODES)
 
 
 @pytest.mark.parametrize("name", ["rke-cp02", "rke-platform03"])
-def test_the_unit_must_run_beside_the_api(world, name):
+def test_a_failed_unit_fails_even_if_the_node_is_ready(world, name):
     world.unit(name, ActiveState="failed", SubState="failed")
-    decided = decide(world, "D2.nodes").expect("FAIL")
+    outcome = decide(world, "D2.nodes").expect("FAIL")
     unit = "rke2-server" if name == "rke-cp02" else "rke2-agent"
-    assert f"{name}: {unit}.service is loaded, failed" in decided.text
+    assert f"{name}: {unit}.service is loaded, failed" in outcome.text
 
 
-def test_a_unit_that_cannot_be_asked_is_unknown(world):
+def test_a_unit_on_an_unreachable_node_is_unknown(world):
     world.silence("rke-cp03")
     decide(world, "D2.nodes").expect("UNKNOWN", waited=0.0)
 

@@ -1,4 +1,4 @@
-"""B.8: RKE2's effective configuration matches the cluster facts."""
+"""Tests that B.8 compares RKE2's effective configuration with the inventory."""
 
 import subprocess
 
@@ -19,11 +19,11 @@ def rke2(text, node=CP):
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "verdict", "says"),
+    ("old", "new", "verdict", "expected_text"),
     [
         ("cni: none", "cni: [none]", "PASS", ""),
         ("cni: none", "cni:\n  - none", "PASS", ""),
-        ("cni: none", "cni: canal", "FAIL", "cni is canal, must be none"),
+        ("cni: none", "cni: canal", "FAIL", "cni is canal, expected none"),
         ("cni: none", "cni: [none, cilium]", "FAIL", "cni is none, cilium"),
         ("cni: none\n", "", "FAIL", "cni is not set"),
         ("cni: none", "cni: nonexistent", "FAIL", "cni is nonexistent"),
@@ -47,14 +47,14 @@ def rke2(text, node=CP):
         ("cni: none", "cni: none\nwhen: 2026-99-99", "UNKNOWN", ""),
     ],
 )
-def test_rke2_values(old, new, verdict, says):
+def test_rke2_values(old, new, verdict, expected_text):
     assert old in rke2_config(CP)
-    decide(rke2(rke2_config(CP).replace(old, new, 1)), "B.8").expect(verdict, says)
+    decide(rke2(rke2_config(CP).replace(old, new, 1)), "B.8").expect(verdict, expected_text)
 
 
-def test_the_first_has_no_server():
+def test_the_first_server_must_not_set_server():
     world = rke2("server: https://10.72.0.20:9345\n" + rke2_config("rke-cp01"), "rke-cp01")
-    decide(world, "B.8").expect("FAIL", "must be unset on the first server")
+    decide(world, "B.8").expect("FAIL", "expected no value on the first server")
 
 
 @pytest.mark.parametrize(
@@ -73,18 +73,18 @@ def test_the_first_has_no_server():
 )
 def test_drop_ins_are_merged_in_order(drop_ins, verdict):
     world = healthy()
-    folder = f"{CONFIG}.d"
-    paths = ["/etc/rancher/rke2/rke2.yaml", CONFIG, *(f"{folder}/{name}" for name in drop_ins)]
+    directory = f"{CONFIG}.d"
+    paths = ["/etc/rancher/rke2/rke2.yaml", CONFIG, *(f"{directory}/{name}" for name in drop_ins)]
     world.say(CP, FIND_RKE2, Reply("".join(f"{path}\n" for path in paths)))
     for name, text in drop_ins.items():
-        world.say(CP, f"{SED}{folder}/{name}", Reply(text))
+        world.say(CP, f"{SED}{directory}/{name}", Reply(text))
     assert decide(world, "B.8").verdict == verdict
     assert not any("rke2.yaml" in command for command in world.commands(CP))
 
 
-def test_the_content_of_a_file_that_is_no_yaml_is_not_shown():
-    decided = decide(rke2("secret-thing: 'hunter2"), "B.8").expect("UNKNOWN")
-    assert "hunter2" not in decided.text
+def test_the_content_of_invalid_yaml_is_not_shown():
+    outcome = decide(rke2("secret-thing: 'hunter2"), "B.8").expect("UNKNOWN")
+    assert "hunter2" not in outcome.text
 
 
 @pytest.mark.parametrize(
@@ -99,7 +99,7 @@ def test_the_content_of_a_file_that_is_no_yaml_is_not_shown():
         (Reply("750 root\n"), "UNKNOWN"),
     ],
 )
-def test_the_folder(reply, verdict):
+def test_config_directory_mode_and_owner(reply, verdict):
     world = healthy()
     world.say(CP, STAT_RKE2, reply)
     assert decide(world, "B.8").verdict == verdict
@@ -128,9 +128,9 @@ cni: none
 
 
 def test_sed_takes_the_secrets_out_on_the_host(tmp_path):
-    """The literal command, run by a real shell and a real sed."""
+    """The literal command is run with a real shell and a real sed."""
     file = tmp_path / "config.yaml"
     file.write_text(SECRETS)
     command = f"{SED}{file}".removeprefix("sudo -n ")
-    ended = subprocess.run(["/bin/sh", "-c", command], capture_output=True, text=True, check=True)
-    assert ended.stdout == "tls-san:\n  - 10.72.0.20\ncni: none\n"
+    process = subprocess.run(["/bin/sh", "-c", command], capture_output=True, text=True, check=True)
+    assert process.stdout == "tls-san:\n  - 10.72.0.20\ncni: none\n"

@@ -1,4 +1,4 @@
-"""RKE2's files are merged as RKE2 merges them."""
+"""Tests that configuration files are merged the way RKE2 merges them."""
 
 import pytest
 from hypothesis import given
@@ -10,22 +10,22 @@ from rke2_acceptance.components.nodes.rke2_config import (
     parse_rke2_config,
 )
 
-FOLDER = "/etc/rancher/rke2"
+CONFIG_DIR = "/etc/rancher/rke2"
 
 
-def test_only_what_rke2_reads_in_its_order():
-    found = [
-        f"{FOLDER}/rke2.yaml",
-        f"{FOLDER}/config.yaml.d/b.yml",
-        f"{FOLDER}/config.yaml.d/a.YAML",
-        f"{FOLDER}/config.yaml.d/c.yamlx",
-        f"{FOLDER}/other/config.yaml",
-        f"{FOLDER}/config.yaml",
+def test_config_files_are_listed_in_load_order():
+    paths = [
+        f"{CONFIG_DIR}/rke2.yaml",
+        f"{CONFIG_DIR}/config.yaml.d/b.yml",
+        f"{CONFIG_DIR}/config.yaml.d/a.YAML",
+        f"{CONFIG_DIR}/config.yaml.d/c.yamlx",
+        f"{CONFIG_DIR}/other/config.yaml",
+        f"{CONFIG_DIR}/config.yaml",
     ]
-    assert list_config_files_in_load_order(found) == (
-        f"{FOLDER}/config.yaml",
-        f"{FOLDER}/config.yaml.d/a.YAML",
-        f"{FOLDER}/config.yaml.d/b.yml",
+    assert list_config_files_in_load_order(paths) == (
+        f"{CONFIG_DIR}/config.yaml",
+        f"{CONFIG_DIR}/config.yaml.d/a.YAML",
+        f"{CONFIG_DIR}/config.yaml.d/b.yml",
     )
 
 
@@ -62,5 +62,5 @@ def test_the_last_plain_key_and_everything_appended_after_it_counts(parts):
     values = merge_rke2_configs(parts)
     pairs = [pair for part in parts for pair in part.items() if pair[0].startswith("cni")]
     plain = [number for number, (key, _) in enumerate(pairs) if key == "cni"]
-    counting = pairs[plain[-1] :] if plain else pairs
-    assert values.get("cni", ()) == tuple(each for _, value in counting for each in value)
+    effective = pairs[plain[-1] :] if plain else pairs
+    assert values.get("cni", ()) == tuple(item for _, value in effective for item in value)

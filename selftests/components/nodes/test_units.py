@@ -1,4 +1,4 @@
-"""B.2 and C.3: keepalived runs, in systemd's exact words."""
+"""Tests that B.2 and C.3 require keepalived to be exactly loaded, active and running."""
 
 import pytest
 
@@ -11,7 +11,7 @@ world = pytest.fixture(healthy, name="world")
 
 
 @pytest.mark.parametrize(
-    ("state", "verdict", "says"),
+    ("state", "verdict", "expected_text"),
     [
         ({}, "PASS", ""),
         (KILLED, "FAIL", "failed (failed), result signal"),
@@ -24,10 +24,10 @@ world = pytest.fixture(healthy, name="world")
     ],
 )
 @pytest.mark.parametrize(("gate", "node"), [("B.2", ""), ("C.3", "rke-cp01")])
-def test_keepalived_states(gate, node, state, verdict, says):
+def test_keepalived_states(gate, node, state, verdict, expected_text):
     world = healthy()
     world.say("rke-cp01", SHOW_KEEPALIVED, Reply(unit("keepalived.service", **state)))
-    decide(world, gate, node).expect(verdict, says)
+    decide(world, gate, node).expect(verdict, expected_text)
 
 
 @pytest.mark.parametrize(
@@ -65,7 +65,7 @@ def test_a_killed_keepalived_that_still_holds_the_address_alone_fails(world):
     assert decide(world, "C.3", "rke-cp02").verdict == "PASS"
 
 
-def test_a_stopped_keepalived_fails_though_another_control_plane_is_silent(world):
+def test_a_stopped_keepalived_fails_even_if_another_server_is_unreachable(world):
     world.silence("rke-cp03")
     stopped = unit("keepalived.service", ActiveState="inactive", SubState="dead")
     world.say("rke-cp02", SHOW_KEEPALIVED, Reply(stopped))

@@ -1,4 +1,4 @@
-"""The components of kube-system: D2.coredns to D2.kube-proxy."""
+"""Tests of the gates for kube-system components, D2.coredns to D2.kube-proxy."""
 
 import pytest
 
@@ -7,7 +7,7 @@ from selftests.components.deciding import decide
 from selftests.components.joined import NODES, joined, select
 from selftests.components.world import Reply
 
-# Gate, a pod of it, the selector that the runbook has.
+# For each gate: the name prefix of its pods, and the runbook's selector.
 COMPONENTS = {
     "D2.coredns": ("coredns-", "k8s-app=kube-dns"),
     "D2.autoscaler": ("autoscaler-", "k8s-app=kube-dns-autoscaler"),
@@ -17,10 +17,10 @@ COMPONENTS = {
     "D2.agents": ("cilium-", "k8s-app=cilium"),
     "D2.kube-proxy": ("kube-proxy-", "component=kube-proxy"),
 }
-ON_EACH = ("D2.agents", "D2.kube-proxy")
+PER_NODE_GATES = ("D2.agents", "D2.kube-proxy")
 SINCE = "2026-11-30T11:48:02Z"
 GRACE = 300
-LOOPS = {"restartCount": 12, "state": {"waiting": {"reason": "CrashLoopBackOff"}}}
+CRASH_LOOPING = {"restartCount": 12, "state": {"waiting": {"reason": "CrashLoopBackOff"}}}
 each_gate = pytest.mark.parametrize("gate", COMPONENTS)
 world = pytest.fixture(joined, name="world")
 
@@ -37,13 +37,13 @@ def broken(gate, **status):
 
 @each_gate
 def test_a_healthy_component_passes_at_once(gate):
-    decided = decide(joined(), gate).expect("PASS", waited=0.0)
-    assert decided.facts["pods"]
+    outcome = decide(joined(), gate).expect("PASS", waited=0.0)
+    assert outcome.facts["pods"]
 
 
 @each_gate
 def test_a_selector_that_finds_nothing_fails_and_is_named(gate):
-    """The chart lost its label, or another namespace has such a pod (traps, row 23)."""
+    """The chart lost its label, or another namespace has such a pod."""
     name, selector = COMPONENTS[gate]
     world = joined()
     world.copy(name, f"{name}elsewhere", namespace="default")
@@ -52,16 +52,17 @@ def test_a_selector_that_finds_nothing_fails_and_is_named(gate):
         labels = pod["metadata"]["labels"]
         if labels.get(key) == value and pod["metadata"]["namespace"] == "kube-system":
             labels[key] = f"{value}-2"
-    decided = decide(world, gate).expect("FAIL", waited=GRACE)
-    assert f"no pod in kube-system has the label {selector}; next: " in decided.text[:400]
+    outcome = decide(world, gate).expect("FAIL", waited=GRACE)
+    assert f"no pod in kube-system has the label {selector}; next: " in outcome.text[:400]
 
 
 @each_gate
 @pytest.mark.parametrize(
-    ("status", "says"),
+    ("status", "expected_text"),
     [
         (
-            condition("False") | {"containerStatuses": [{"name": "main", "ready": False, **LOOPS}]},
+            condition("False")
+            | {"containerStatuses": [{"name": "main", "ready": False, **CRASH_LOOPING}]},
             f"Running, not Ready since {SINCE}, container main (CrashLoopBackOff), 12 restarts",
         ),
         (
@@ -78,7 +79,7 @@ def test_a_selector_that_finds_nothing_fails_and_is_named(gate):
             "container b",
         ),
         (
-            # The node is dead: only the node controller's condition tells of it.
+            # The node is dead, which only the node controller's condition shows.
             condition("False"),
             f"Running, not Ready since {SINCE}, all containers ready but condition Ready False",
         ),
@@ -86,18 +87,18 @@ def test_a_selector_that_finds_nothing_fails_and_is_named(gate):
         ({"conditions": []}, "all containers ready but condition Ready absent"),
     ],
 )
-def test_a_pod_that_is_not_healthy_fails(gate, status, says):
+def test_a_pod_that_is_not_healthy_fails(gate, status, expected_text):
     world = broken(gate, **status)
     pod = world.pod(COMPONENTS[gate][0])
-    decided = decide(world, gate).expect("FAIL", waited=GRACE)
-    summary = decided.text[:400]
+    outcome = decide(world, gate).expect("FAIL", waited=GRACE)
+    summary = outcome.text[:400]
     assert f"pod `{pod['metadata']['name']}` on {pod['spec']['nodeName']} is " in summary
-    assert says in summary
+    assert expected_text in summary
     assert "next: kubectl -n kube-system " in summary
 
 
 @each_gate
-def test_a_terminating_pod_is_no_healthy_one(world, gate):
+def test_a_terminating_pod_fails(world, gate):
     world.pod(COMPONENTS[gate][0])["metadata"] |= {
         "deletionTimestamp": "2026-11-30T11:48:32Z",
         "deletionGracePeriodSeconds": 30,
@@ -106,7 +107,7 @@ def test_a_terminating_pod_is_no_healthy_one(world, gate):
 
 
 @each_gate
-def test_what_recovers_within_the_grace_time_passes(gate):
+def test_a_pod_that_recovers_within_the_grace_period_passes(gate):
     world = broken(gate, phase="Pending")
     status = world.pod(COMPONENTS[gate][0])["status"]
 
@@ -127,17 +128,17 @@ def test_what_recovers_within_the_grace_time_passes(gate):
         ("D2.autoscaler", "FAIL"),
     ],
 )
-def test_the_least_number(world, gate, verdict):
+def test_minimum_pod_count(world, gate, verdict):
     name = world.pod(COMPONENTS[gate][0])["metadata"]["name"]
     world.remove(name)
-    decided = expect(world, gate, verdict)
+    outcome = expect(world, gate, verdict)
     if gate == "D2.operator":
-        assert "1 of at least 2 pods with the label io.cilium/app=operator" in decided.text
+        assert "1 of at least 2 pods with the label io.cilium/app=operator" in outcome.text
 
 
-@pytest.mark.parametrize("gate", ON_EACH)
-def test_two_on_one_node_are_not_one_on_each(world, gate):
-    """As many pods as nodes, all of them Running and Ready."""
+@pytest.mark.parametrize("gate", PER_NODE_GATES)
+def test_two_pods_on_one_node_and_none_on_another_fail(world, gate):
+    """There are as many pods as nodes, and all of them are Running and Ready."""
     pods = [pod for pod in world.pods if pod["metadata"]["name"].startswith(COMPONENTS[gate][0])]
     moved = next(pod for pod in pods if pod["spec"]["nodeName"] == "rke-platform03")
     moved["spec"]["nodeName"] = "rke-platform02"
@@ -146,16 +147,16 @@ def test_two_on_one_node_are_not_one_on_each(world, gate):
     )
 
 
-@pytest.mark.parametrize("gate", ON_EACH)
-def test_a_leftover_beside_its_successor_is_named(world, gate):
+@pytest.mark.parametrize("gate", PER_NODE_GATES)
+def test_a_terminating_duplicate_pod_is_named(world, gate):
     world.copy(COMPONENTS[gate][0], "left-over", deletionTimestamp=SINCE)
     expect(world, gate, "FAIL", f"`left-over` (Terminating since {SINCE})")
 
 
-@pytest.mark.parametrize("gate", ON_EACH)
+@pytest.mark.parametrize("gate", PER_NODE_GATES)
 @pytest.mark.parametrize("node", [NODES[0], NODES[-1]])
-def test_a_node_without_one_is_named(world, gate, node):
-    """Also after a restart, when the mirror of kube-proxy's static pod is missing (row 22)."""
+def test_a_node_without_a_pod_is_named(world, gate, node):
+    """This includes a restart after which kube-proxy's mirror pod is missing."""
     name = COMPONENTS[gate][0]
     world.pods = [
         pod
@@ -166,9 +167,9 @@ def test_a_node_without_one_is_named(world, gate, node):
     decide(world, gate).expect("FAIL", f"no pod on {node}", waited=GRACE)
 
 
-@pytest.mark.parametrize("gate", ON_EACH)
+@pytest.mark.parametrize("gate", PER_NODE_GATES)
 @pytest.mark.parametrize("node", ["", "foreign"])
-def test_one_elsewhere_is_named(world, gate, node):
+def test_a_pod_on_an_unknown_node_is_named(world, gate, node):
     world.copy(COMPONENTS[gate][0], "stray")["spec"] = {"nodeName": node} if node else {}
     expect(world, gate, "FAIL", "pod `stray`", "is bound to")
 
@@ -184,7 +185,7 @@ def test_one_elsewhere_is_named(world, gate, node):
         Reply('{"kind":"PodList","items":[{"metadata":{"name":"a"}}]}'),
     ],
 )
-def test_what_is_no_list_of_pods_is_unknown(world, gate, body):
+def test_an_invalid_pod_list_is_unknown(world, gate, body):
     world.bodies = {select(COMPONENTS[gate][1]): body}
     decide(world, gate).expect("UNKNOWN", waited=0.0)
 
@@ -196,5 +197,5 @@ def test_what_is_no_list_of_pods_is_unknown(world, gate, body):
 def test_hostile_text_is_harmless(gate, part, key):
     world = broken(gate, phase="Failed")
     world.pod(COMPONENTS[gate][0])[part][key] = "\x1b[31m\n" * 99
-    decided = expect(world, gate, "FAIL")
-    assert decided.text.isprintable()
+    outcome = expect(world, gate, "FAIL")
+    assert outcome.text.isprintable()

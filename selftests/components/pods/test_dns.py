@@ -1,4 +1,4 @@
-"""What nslookup prints is read so that only answers are answers."""
+"""Tests that only real DNS answers in the output of nslookup are parsed as answers."""
 
 from ipaddress import IPv4Address
 
@@ -11,12 +11,12 @@ from rke2_acceptance.queries.results import ParseError
 from selftests.components.captured import captured
 
 LOOKUPS = [
-    each
+    capture
     for file in ("dns.out", "dns2.out")
-    for each in captured(file)
-    if "nslookup" in each.command
+    for capture in captured(file)
+    if "nslookup" in capture.command
 ]
-# What the captured server has, and what it has not.
+# These are all the records of the DNS server that was captured.
 RECORDS = {
     "kubernetes": {"10.68.0.1"},
     "kubernetes.default": {"10.68.0.1"},
@@ -35,7 +35,7 @@ Address 1: 10.68.0.1 kubernetes.default.svc.cluster.local
 """
 
 
-def name_in(capture):
+def get_queried_name(capture):
     return capture.command.split()[-1].removesuffix(".")
 
 
@@ -44,9 +44,9 @@ def test_real_answers(number):
     capture = LOOKUPS[number]
     text = capture.stdout.replace("^I", "\t")
     answers, errors = parse_nslookup(text, capture.stderr)
-    found = {each.address for each in answers}
-    if found:
-        assert found == RECORDS[name_in(capture)]
+    addresses = {record.address for record in answers}
+    if addresses:
+        assert addresses == RECORDS[get_queried_name(capture)]
     else:
         assert errors, capture
         unknown = ("nope", "timeout")
@@ -59,9 +59,11 @@ def test_the_captures_are_all_read():
     assert len(LOOKUPS) == 28
 
 
-def test_the_form_of_old_busybox():
+def test_old_busybox_output_is_parsed():
     answers, errors = parse_nslookup(OLD_BUSYBOX, "nslookup: can't resolve '(null)': no name\n")
-    assert [(each.name, each.address) for each in answers] == [("kubernetes.default", "10.68.0.1")]
+    assert [(record.name, record.address) for record in answers] == [
+        ("kubernetes.default", "10.68.0.1")
+    ]
     assert len(errors) == 1
 
 
@@ -91,10 +93,10 @@ ADDRESSES = st.integers(0, 2**32 - 1).map(lambda number: str(IPv4Address(number)
     st.lists(ERRORS, max_size=3),
     st.sampled_from(["", "\n", "Non-authoritative answer:\n"]),
 )
-def test_the_server_s_own_address_is_never_an_answer(server, errors, between):
-    answers, said = parse_nslookup(server + between + "".join(errors))
+def test_the_resolver_address_is_never_an_answer(server, errors, between):
+    answers, parsed_errors = parse_nslookup(server + between + "".join(errors))
     assert answers == ()
-    assert len(said) == len(errors)
+    assert len(parsed_errors) == len(errors)
 
 
 @given(SERVERS, st.lists(ADDRESSES, min_size=1, max_size=4), st.booleans(), st.lists(ERRORS))
@@ -104,12 +106,12 @@ def test_every_answer_counts_in_its_order(server, addresses, numbered, errors):
         for number, address in enumerate(addresses, start=1)
     ]
     block = "\n".join(["Name:\tx.", *rows])
-    answers, said = parse_nslookup(f"{server}{block}\n{''.join(errors)}\n{server}")
-    assert [each.address for each in answers] == addresses
-    assert {each.name for each in answers} == {"x"}
-    assert len(said) == len(errors)
+    answers, parsed_errors = parse_nslookup(f"{server}{block}\n{''.join(errors)}\n{server}")
+    assert [record.address for record in answers] == addresses
+    assert {record.name for record in answers} == {"x"}
+    assert len(parsed_errors) == len(errors)
 
 
-def test_an_answer_that_is_no_address_is_refused():
+def test_an_invalid_address_is_rejected():
     with pytest.raises(ParseError):
         parse_nslookup("Name:\tx\nAddress: 10.68.0.1#53\n")

@@ -100,7 +100,7 @@ def decide(world, gate, node="", before=frozenset(), standing=None):
 
 def nobody_states_it():
     """Stand in for the `statement` fixture when no attestation was given."""
-    raise InconclusiveError("the gate was not attested")
+    raise InconclusiveError("nobody has stated it")
 
 
 def observations_used(world, gate, node, monkeypatch):

@@ -32,7 +32,7 @@ def test_a_node_that_never_becomes_ready_fails_at_the_timeout(world, gate, node)
     text = outcome.text[:400]
     assert f"{WORKER} is not Ready since 2026-11-30T11:00:00Z (False, Why: because)" in text
     assert "next: check its Cilium agent: kubectl" in text
-    assert "600 s, 61 looks" in text
+    assert "600 s, 61 attempts" in text
 
 
 @for_both_gates
@@ -78,7 +78,7 @@ def test_a_used_up_timeout_does_not_reuse_a_cached_result(world):
     world.ready(WORKER, "False")
     world.forget()
     findings = check_with_timeout_used_up(world, heartbeats.for_node.polling())
-    assert findings[-1] == "600 s, 2 looks, always the same (limits.nodes_ready)"
+    assert findings[-1] == "600 s, 2 attempts, no change (limits.nodes_ready)"
 
 
 @for_both_gates
@@ -134,7 +134,7 @@ def test_an_api_outage_at_the_end_of_the_wait_is_unknown(world, gate, node):
     world.happens = silence
     outcome = decide(world, gate, node)
     assert outcome.verdict == "UNKNOWN"
-    assert "the VIP does not answer within 20 s; 600 s, 61 looks" in outcome.text
+    assert "the VIP does not answer within 20 s; 600 s, 61 attempts" in outcome.text
 
 
 def becomes_ready(world, when):

@@ -1,1 +1,1 @@
-"""Argo CD: installation, repository, the root Application, and the drift drill."""
+"""Checks of Argo CD's installation, repository and root Application, and the drift drill."""

@@ -1,6 +1,6 @@
-"""Argo CD's Application as the API writes it. What is empty is left out there, never `null`.
+"""JSON models of Argo CD's Application. The API omits empty fields and never writes `null`.
 
-Times are read leniently: one that cannot be read is not told, and the judges say so.
+Timestamps are parsed leniently. An invalid one counts as missing, and the checks report that.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ Name = Annotated[str, Meta(min_length=1)]
 
 
 class Metadata(JsonModel, frozen=True):
-    """Of any object."""
+    """The metadata of any Kubernetes object."""
 
     name: Name
     namespace: str = ""
@@ -28,7 +28,7 @@ class Metadata(JsonModel, frozen=True):
 
 
 class ManagedResource(JsonModel, frozen=True):
-    """One object that the Application manages; the core's `group` is empty."""
+    """An object that the Application manages. `group` is empty for the core API group."""
 
     group: str = ""
     version: str = ""
@@ -85,7 +85,7 @@ class IgnoredDifference(JsonModel, frozen=True):
 
 
 class ApplicationSpec(JsonModel, frozen=True):
-    """What it is to be."""
+    """The desired state of an Application."""
 
     project: str = ""
     source: _Source = _Source()
@@ -128,27 +128,30 @@ class Operation(JsonModel, frozen=True):
 
     @property
     def started(self) -> datetime | None:
-        """None if it does not tell."""
+        """Return when the sync started, or None if that is not reported."""
         return fields.parse_optional_time(self.started_at)
 
     @property
     def finished(self) -> datetime | None:
-        """When it ended. A running sync has this time too, once an attempt has failed."""
+        """Return when the sync ended.
+
+        A running sync has this time too, once an attempt has failed.
+        """
         return fields.parse_optional_time(self.finished_at)
 
     @property
     def running(self) -> bool:
-        """Whether it is in progress, which includes waiting for a retry."""
+        """Return whether the sync is in progress, which includes waiting for a retry."""
         return self.phase in {"Running", "Terminating"}
 
     @property
     def failed(self) -> bool:
-        """Whether it ended unsuccessfully."""
+        """Return whether the sync ended unsuccessfully."""
         return self.phase in {"Failed", "Error"}
 
     @property
     def resources(self) -> tuple[ManagedResource, ...]:
-        """The objects that it applied or would prune."""
+        """Return the objects that the sync applied or would prune."""
         return self.result.resources or self.order.sync.resources
 
 
@@ -173,7 +176,10 @@ class _Condition(JsonModel, frozen=True):
 
 
 class ApplicationStatus(JsonModel, frozen=True):
-    """What its controller last wrote of it; empty before it was first compared."""
+    """The status that the application controller last wrote.
+
+    It is empty before the first comparison.
+    """
 
     sync: _SyncStatus = _SyncStatus()
     health: _HealthStatus = _HealthStatus()
@@ -185,7 +191,7 @@ class ApplicationStatus(JsonModel, frozen=True):
 
 
 class ApplicationObject(JsonModel, frozen=True):
-    """The whole object; it has an `operation` from the request for a sync to its end."""
+    """A whole Application. `operation` is set from when a sync is requested until it ends."""
 
     kind: Literal["Application"]
     metadata: Metadata

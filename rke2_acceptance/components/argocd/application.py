@@ -1,4 +1,4 @@
-"""Whether the root Application is what was reviewed, and in order (gates G.6, G.7)."""
+"""Checks that the root Application is as reviewed, Synced and Healthy (gates G.6 and G.7)."""
 
 from __future__ import annotations
 
@@ -25,8 +25,10 @@ from rke2_acceptance.inventory.text import format_times
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries import fields
 from rke2_acceptance.queries.findings import (
+    Diagnose,
     Finding,
     Findings,
+    Fix,
     PermanentFinding,
     combine_findings,
     format_findings,
@@ -45,12 +47,15 @@ if TYPE_CHECKING:
 _DEFAULT_SOURCE_PATH = "kubernetes/platform"
 _COMMIT_SHA = re.compile(r"[0-9a-f]{7,64}")
 _IN_CLUSTER_DESTINATIONS = frozenset({"https://kubernetes.default.svc", "in-cluster"})
-"""How a destination calls the cluster that Argo CD runs in."""
+"""The URL and the name by which a destination refers to Argo CD's own cluster."""
 
 
 @dataclass(frozen=True, slots=True)
 class Application:
-    """One Application, and when it was `read_interval`; a sync stays `sync_requested` until it has ended."""
+    """An Application, with the interval in which it was read.
+
+    `sync_requested` stays true until the requested sync has ended.
+    """
 
     name: str
     spec: ApplicationSpec
@@ -63,7 +68,7 @@ class Application:
 
     @property
     def operation(self) -> Operation | None:
-        """The last sync; None before the first."""
+        """Return the last sync, or None if there has been none."""
         return None if self.status.operation_state is UNSET else self.status.operation_state
 
     def __str__(self) -> str:
@@ -71,7 +76,7 @@ class Application:
 
 
 def parse_application(text: str, read_interval: ReadInterval | None = None) -> Application:
-    """One Application as JSON."""
+    """Parse the JSON of one Application."""
     return to_application(fields.parse_json(text), read_interval)
 
 
@@ -92,152 +97,190 @@ def to_application(item: object, read_interval: ReadInterval | None = None) -> A
 
 
 def get_target_namespace(cluster: Cluster) -> str:
-    """The namespace that the first sync makes."""
+    """Return the name of the namespace that the first sync creates."""
     return cluster.names.get("argocd_target_namespace", "platform")
 
 
 def require_inventory_names(cluster: Cluster, *keys: str) -> list[str]:
-    """Names of the inventory that have no default."""
+    """Return these entries of the inventory's `names:`, or raise `InconclusiveError`."""
     if missing := " and ".join(f"`{key}`" for key in keys if not cluster.names.get(key)):
         raise InconclusiveError(
-            Finding(f"`names:` needs {missing}", hint=f"add to {cluster.source}")
+            Finding(f"`names:` needs {missing}", hint=Fix(f"add to {cluster.source}"))
         )
     return [cluster.names[key] for key in keys]
 
 
 def sync_wait_policy(limits: Limits) -> WaitPolicy:
-    """A sync ends and is healthy (runbook G, `argocd app wait --timeout 120`)."""
+    """Return how long to wait for a sync (runbook G, `argocd app wait --timeout 120`)."""
     return WaitPolicy("syncing", limits.argocd_sync, limits.trial_poll)
 
 
 def check_root_application(
     application: Application | None, cluster: Cluster, clock: Skew | Unknown
 ) -> Findings:
-    """Synced and Healthy, as reviewed, and compared of late by the `clock` of its controller."""
+    """Return findings unless the Application matches the inventory and is Synced and Healthy.
+
+    Its status must also be recent. `clock` is the clock skew of the application controller's node.
+    """
     if application is None:
         return (_describe_missing_application(cluster),)
-    look = format_argocd_hint(cluster, "app", "get", application.name, "--refresh")
-    found = (
+    hint = format_argocd_hint(cluster, "app", "get", application.name, "--refresh")
+    findings = (
         *_check_spec_matches_inventory(application, cluster),
-        *(Finding(why, hint=look) for why in _check_synced_and_healthy(application)),
+        *(
+            Finding(reason, hint=Diagnose(hint))
+            for reason in _check_synced_and_healthy(application)
+        ),
     )
-    return found or combine_findings((), _check_status_is_recent(application, cluster, clock))
+    return findings or combine_findings((), _check_status_is_recent(application, cluster, clock))
 
 
 def _describe_missing_application(cluster: Cluster) -> str:
     files = "-f kubernetes/gitops/app.project.yaml -f kubernetes/gitops/app.root.yaml"
     name = cluster.names.get("argocd_application", "root")
     return PermanentFinding(
-        f"there is no Application {name}", hint=f"once G.5 is green: kubectl apply {files}"
+        f"there is no Application {name}", hint=Fix(f"once G.5 passes: kubectl apply {files}")
     )
 
 
 def _check_spec_matches_inventory(application: Application, cluster: Cluster) -> Iterator[str]:
     names, spec, automated = cluster.names, application.spec, application.spec.sync_policy.automated
     apply = "kubectl apply -f kubernetes/gitops/app.root.yaml"
-    wrong = partial(PermanentFinding, hint=apply)
+    build_finding = partial(PermanentFinding, hint=Fix(apply))
     (repository,) = require_inventory_names(cluster, "infrastructure_repository")
     if len(spec.sources) > 1:
-        yield wrong(f"{application} has {len(spec.sources)} sources", expected="must have 1")
-    for what, has, expected in (
+        yield build_finding(f"{application} has {len(spec.sources)} sources", expected="expected 1")
+    for field_name, observed, expected in (
         ("project", spec.project, names.get("argocd_project", "platform")),
         ("repoURL", spec.source.repo, repository),
         ("path", spec.source.path, names.get("argocd_path", _DEFAULT_SOURCE_PATH)),
         ("targetRevision", spec.source.target_revision, names.get("argocd_revision", "main")),
         ("destination namespace", spec.destination.namespace, get_target_namespace(cluster)),
     ):
-        if has != expected:
-            yield wrong(f"{application}: {what} is {excerpt(has)}", expected=f"must be {expected}")
+        if observed != expected:
+            yield build_finding(
+                f"{application}: {field_name} is {excerpt(observed)}",
+                expected=f"expected {expected}",
+            )
     if (server := spec.destination.server or spec.destination.name) not in _IN_CLUSTER_DESTINATIONS:
-        yield wrong(
-            f"{application} applies to cluster {excerpt(server)}", expected="must be in-cluster"
+        yield build_finding(
+            f"{application} applies to cluster {excerpt(server)}", expected="expected in-cluster"
         )
-    for what, on in (("prune", automated.prune), ("selfHeal", automated.self_heal)):
-        if not (automated.enabled and on):
-            yield wrong(
-                f"{application} may drift from Git: automated.{what} is off", expected="must be on"
+    for field_name, is_on in (("prune", automated.prune), ("selfHeal", automated.self_heal)):
+        if not (automated.enabled and is_on):
+            yield build_finding(
+                f"{application} may drift from Git: automated.{field_name} is off",
+                expected="expected it to be on",
             )
     if application.deleting:
-        going = f"{application} is being deleted since {application.deleting:%Y-%m-%dT%H:%M:%SZ}"
-        yield PermanentFinding(going, hint=f"look at its finalizers, then: {apply}")
+        message = (
+            f"{application} has been terminating since {application.deleting:%Y-%m-%dT%H:%M:%SZ}"
+        )
+        yield PermanentFinding(message, hint=Fix(f"check its finalizers, then: {apply}"))
 
 
 def _check_synced_and_healthy(application: Application) -> Iterator[str]:
     sync, health = application.status.sync, application.status.health.status
     if sync.status != "Synced":
         state = excerpt(sync.status) if sync.status else "not compared yet"
-        last = application.operation
-        rows = describe_sync(last) if last and (last.running or last.failed) else []
-        yield Finding(f"{application} is {state}", expected="must be Synced", details=rows)
+        last_sync = application.operation
+        details = (
+            describe_sync(last_sync)
+            if last_sync and (last_sync.running or last_sync.failed)
+            else []
+        )
+        yield Finding(f"{application} is {state}", expected="expected Synced", details=details)
     elif (
         sync.compared_to is not UNSET
-        and (was := sync.compared_to.source) != application.spec.source
+        and (compared_source := sync.compared_to.source) != application.spec.source
     ):
-        source = excerpt(f"{was.repo} {was.path} {was.target_revision}")
-        yield Finding(
-            f"{application} is Synced to what is not its source any more", details=[source]
+        source = excerpt(
+            f"{compared_source.repo} {compared_source.path} {compared_source.target_revision}"
         )
+        yield Finding(f"{application} is Synced to an outdated source", details=[source])
     if health != "Healthy":
-        yield Finding(f"{application}: its health is {excerpt(health)}", expected="must be Healthy")
-    for each in application.status.conditions:
-        if each.type.endswith("Error"):
+        yield Finding(
+            f"{application}: its health is {excerpt(health)}", expected="expected Healthy"
+        )
+    for condition in application.status.conditions:
+        if condition.type.endswith("Error"):
             yield Finding(
-                f"{application} has a {excerpt(each.type)}", details=[quote_error(each.message)]
+                f"{application} has a {excerpt(condition.type)}",
+                details=[quote_error(condition.message)],
             )
 
 
 def _check_status_is_recent(
     application: Application, cluster: Cluster, clock: Skew | Unknown
 ) -> Iterator[str]:
-    """A controller that lives compares every 180 s."""
-    look, limits = controller_logs_command(cluster), cluster.limits
+    """Yield each reason why the Application's status may be stale.
+
+    A running controller reconciles every 180 s.
+    """
+    hint, limits = controller_logs_command(cluster), cluster.limits
     if not _COMMIT_SHA.fullmatch(revision := application.status.sync.revision):
         refresh = format_argocd_hint(cluster, "app", "get", application.name, "--refresh")
         yield Finding(
-            f"{application} is Synced to {excerpt(revision)}, which is no commit", hint=refresh
+            f"{application} is Synced to {excerpt(revision)}, which is not a commit",
+            hint=Diagnose(refresh),
         )
     if application.read_interval is None or isinstance(clock, Unknown):
-        why = clock.reason if isinstance(clock, Unknown) else "nobody knows when it was read"
-        yield format_findings([why], f"the status of {application} may be old")
-    elif (compared := fields.parse_optional_time(application.status.reconciled_at)) is None:
+        reason = (
+            clock.reason
+            if isinstance(clock, Unknown)
+            else "the time at which it was read is unknown"
+        )
+        yield format_findings([reason], f"the status of {application} may be stale")
+    elif (reconciled_at := fields.parse_optional_time(application.status.reconciled_at)) is None:
         yield Finding(
-            f"{application} does not tell when it was last compared (reconciledAt)", hint=look
+            f"{application} does not report when it was last compared (reconciledAt)", hint=hint
         )
     else:
-        youngest, oldest = compute_elapsed_bounds(compared, application.read_interval, clock)
-        rows = [f"last compared at {compared:%Y-%m-%dT%H:%M:%SZ} by its controller's clock"]
-        if youngest > limits.argocd_self_heal:
-            old = f"the status of {application} is {youngest:.0f} s old"
+        min_age, max_age = compute_elapsed_bounds(reconciled_at, application.read_interval, clock)
+        details = [f"last compared at {reconciled_at:%Y-%m-%dT%H:%M:%SZ} by its controller's clock"]
+        if min_age > limits.argocd_self_heal:
+            message = f"the status of {application} is {min_age:.0f} s old"
             yield Finding(
-                old, expected=f"allowed {limits.argocd_self_heal:g} s", details=rows, hint=look
+                message,
+                expected=f"expected at most {limits.argocd_self_heal:g} s",
+                details=details,
+                hint=hint,
             )
-        elif oldest < -limits.clock_skew:
+        elif max_age < -limits.clock_skew:
             yield Finding(
-                f"{application} was compared in the future", details=rows, hint="repair time sync"
+                f"{application} has a reconciledAt in the future",
+                details=details,
+                hint=Fix("fix time synchronization"),
             )
 
 
 def controller_logs_command(cluster: Cluster) -> str:
-    """The command that shows what the application controller does."""
-    return (
+    """Return the command that shows the log of the application controller."""
+    return Diagnose(
         f"kubectl -n {get_argocd_namespace(cluster)} logs argocd-application-controller-0 --tail=50"
     )
 
 
 def summarize_application(application: Application) -> dict[str, Any]:
-    """What the runbook says to record; an Application of nothing is in order trivially."""
+    """Return the status values that the runbook asks to record.
+
+    The summary points out if there are no resources, because Synced and Healthy are then trivial.
+    """
     status, branch = application.status, application.spec.source.target_revision
     return {
         "sync": f"{status.sync.status} to {branch} ({status.sync.revision[:7]})",
         "health": status.health.status,
         "resources": len(status.resources) or "0: Synced and Healthy are trivial",
-        "conditions": [each.type for each in status.conditions],
+        "conditions": [condition.type for condition in status.conditions],
         "history": len(status.history),
     }
 
 
 def check_last_sync_succeeded(application: Application | None, cluster: Cluster) -> Findings:
-    """Its last sync ended Succeeded, of the reviewed source, and says when and which commit."""
+    """Return findings unless the last sync succeeded and used the reviewed source.
+
+    The sync must also report when it finished and which commit it applied.
+    """
     return (
         (_describe_missing_application(cluster),)
         if application is None
@@ -246,69 +289,90 @@ def check_last_sync_succeeded(application: Application | None, cluster: Cluster)
 
 
 def _check_last_sync(application: Application, cluster: Cluster) -> Iterator[str]:
-    last, sync = application.operation, f"{application}: its last sync"
-    look = format_argocd_hint(cluster, "app", "sync", application.name)
-    if last and last.running:
+    """Yield findings unless the last sync succeeded and used the reviewed source."""
+    last_sync, subject = application.operation, f"{application}: its last sync"
+    hint = Fix(format_argocd_hint(cluster, "app", "sync", application.name))
+    if last_sync and last_sync.running:
         # Argo CD refuses a second sync while one is in progress.
-        look = format_argocd_hint(cluster, "app", "get", application.name, "--show-operation")
-        state = f"{sync} is {excerpt(last.phase)}"
-        if last.retry_count:
-            state += f" and has been retried {format_times(last.retry_count)}"
-        yield Finding(state, expected="must be Succeeded", details=describe_sync(last), hint=look)
+        show = Diagnose(
+            format_argocd_hint(cluster, "app", "get", application.name, "--show-operation")
+        )
+        state = f"{subject} is {excerpt(last_sync.phase)}"
+        if last_sync.retry_count:
+            state += f" and has been retried {format_times(last_sync.retry_count)}"
+        yield Finding(
+            state, expected="expected Succeeded", details=describe_sync(last_sync), hint=show
+        )
     elif application.sync_requested:
         yield Finding(
-            f"{application}: the sync asked for has not begun",
+            f"{application}: the requested sync has not started",
             hint=controller_logs_command(cluster),
         )
-    elif last is None:
-        yield Finding(f"{application} was never synced", hint=look)
-    elif last.failed:
-        yield PermanentFinding(f"{sync} is {last.phase}", details=describe_sync(last), hint=look)
-    elif last.phase != "Succeeded":
-        yield Finding(f"{sync} is {excerpt(last.phase)}", expected="must be Succeeded")
-    elif last.order.sync.dry_run:
-        yield PermanentFinding(f"{sync} was a dry run, which applies nothing", hint=look)
-    elif not (last.finished and last.result.revision):
-        tells = {"when it ended (finishedAt)": last.finished, "its revision": last.result.revision}
-        missing = " and ".join(what for what, value in tells.items() if not value)
-        yield Finding(f"{sync} does not tell {missing}", hint=look)
+    elif last_sync is None:
+        yield Finding(f"{application} was never synced", hint=hint)
+    elif last_sync.failed:
+        yield PermanentFinding(
+            f"{subject} is {last_sync.phase}", details=describe_sync(last_sync), hint=hint
+        )
+    elif last_sync.phase != "Succeeded":
+        yield Finding(f"{subject} is {excerpt(last_sync.phase)}", expected="expected Succeeded")
+    elif last_sync.order.sync.dry_run:
+        yield PermanentFinding(f"{subject} was a dry run, which applies nothing", hint=hint)
+    elif not (last_sync.finished and last_sync.result.revision):
+        required = {
+            "when it ended (finishedAt)": last_sync.finished,
+            "its revision": last_sync.result.revision,
+        }
+        missing = " and ".join(field_name for field_name, value in required.items() if not value)
+        yield Finding(f"{subject} does not report {missing}", hint=hint)
     else:
-        if last.started and last.finished < last.started:
-            yield Finding(f"{sync} ended before it began ({last.started:%H:%M:%S}Z)", hint=look)
+        if last_sync.started and last_sync.finished < last_sync.started:
+            yield Finding(
+                f"{subject} finished before it started ({last_sync.started:%H:%M:%S}Z)", hint=hint
+            )
         (repository,) = require_inventory_names(cluster, "infrastructure_repository")
-        source, path = last.result.source, cluster.names.get("argocd_path", _DEFAULT_SOURCE_PATH)
+        source, path = (
+            last_sync.result.source,
+            cluster.names.get("argocd_path", _DEFAULT_SOURCE_PATH),
+        )
         yield from (
             PermanentFinding(
-                f"{sync} was of {excerpt(was)}", expected=f"must be of {expected}", hint=look
+                f"{subject} used {excerpt(observed)}", expected=f"expected {expected}", hint=hint
             )
-            for was, expected in ((source.repo, repository), (source.path, path))
-            if was and was != expected
+            for observed, expected in ((source.repo, repository), (source.path, path))
+            if observed and observed != expected
         )
 
 
 def describe_sync(sync: Operation) -> list[str]:
     """Return the sync's message, and the first failed object that the message does not explain."""
-    rows = [quote_error(sync.message)] if sync.message else []
+    details = [quote_error(sync.message)] if sync.message else []
     for result in sync.result.resources:
         if result.hook_phase in {"Failed", "Error"} and result.message not in sync.message:
-            return [*rows, f"{excerpt(str(result))} failed: {quote_error(result.message)}"]
-    return rows
+            return [*details, f"{excerpt(str(result))} failed: {quote_error(result.message)}"]
+    return details
 
 
 def summarize_last_sync(application: Application) -> dict[str, Any]:
-    """The last sync, for the record."""
-    if (last := application.operation) is None:
+    """Return the phase, revision and other results of the last sync, for the apply log."""
+    if (last_sync := application.operation) is None:
         raise InconclusiveError(Finding(f"{application} has no sync to record"))
     # CreateNamespace=true adds the destination namespace to the result, although Git has none.
     applied = [
-        row for row in last.resources if (row.kind, row.sync_phase) != ("Namespace", "PreSync")
+        resource
+        for resource in last_sync.resources
+        if (resource.kind, resource.sync_phase) != ("Namespace", "PreSync")
     ]
-    nothing = "0: only the namespace was created" if last.resources else "0: a sync of nothing"
+    empty_note = (
+        "0: only the namespace was created"
+        if last_sync.resources
+        else "0: there was nothing to sync"
+    )
     return {
-        "phase": last.phase,
-        "revision": last.result.revision,
-        "finished": f"{last.finished:%Y-%m-%dT%H:%M:%SZ}" if last.finished else None,
-        "applied": len(applied) or nothing,
-        "message": last.message,
-        "automated": last.order.initiated_by.automated,
+        "phase": last_sync.phase,
+        "revision": last_sync.result.revision,
+        "finished": f"{last_sync.finished:%Y-%m-%dT%H:%M:%SZ}" if last_sync.finished else None,
+        "applied": len(applied) or empty_note,
+        "message": last_sync.message,
+        "automated": last_sync.order.initiated_by.automated,
     }

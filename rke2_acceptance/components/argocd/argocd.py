@@ -1,4 +1,4 @@
-"""Argo CD in the API: its pods (G.1), their clocks, the Application, and its namespace (G.8)."""
+"""Queries and checks of Argo CD's pods (G.1), root Application and target namespace (G.8)."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from rke2_acceptance.components.argocd.application import (
 from rke2_acceptance.components.argocd.messages import get_argocd_namespace
 from rke2_acceptance.components.pods.health import format_pod_state
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.queries.host import clocks
 from rke2_acceptance.queries.json_models import JsonModel, as_json
 from rke2_acceptance.queries.kube import objects
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 ARGOCD_SERVER: Final = "argocd-server"
 APPLICATION_CONTROLLER: Final = "argocd-application-controller"
-"""Programs of Argo CD that write times, by their label."""
+"""The name label of the application controller. It and the server write timestamps."""
 DEPLOYMENTS: Final = (
     "argocd-applicationset-controller",
     "argocd-dex-server",
@@ -55,50 +55,53 @@ class TargetNamespace(JsonModel, frozen=True):
 
 
 class ArgoCd(Observer):
-    """Argo CD as the API has it."""
+    """Queries for Argo CD's objects in the Kubernetes API."""
 
     @query
     def pods(self) -> Query[PodList]:
-        """Every pod of its namespace."""
+        """Return all pods in Argo CD's namespace."""
         path = f"/api/v1/namespaces/{get_argocd_namespace(self.cluster)}/pods"
-        answer = yield objects.build_list_request(self.cluster, path)
-        return objects.parse_response(answer, parse_selected_pods)
+        result = yield objects.build_list_request(self.cluster, path)
+        return objects.parse_response(result, parse_selected_pods)
 
     @query
     def clock(self, component: str) -> Query[Skew]:
-        """The clock of the node on which that program runs: what it writes has that time."""
+        """Return the clock skew of the node on which the component writes its timestamps."""
         cluster = self.cluster
-        seen = yield or_unknown(self.pods.subquery())
+        pod_list = yield or_unknown(self.pods.subquery())
         workers = [node.name for node in cluster.workers]
         names = self.or_placeholder(
-            lambda: [_find_component_node(component, require_known(seen), cluster)], workers
+            lambda: [_find_component_node(component, require_known(pod_list), cluster)], workers
         )
-        (answer,) = yield Uncached([clocks.build_clock_request(cluster, name) for name in names])
-        return clocks.read_clock_skew(answer)
+        (result,) = yield Uncached([clocks.build_clock_request(cluster, name) for name in names])
+        return clocks.read_clock_skew(result)
 
     @query
     def application(self) -> Query[Application | None]:
-        """The root Application; None if the API knows the type, and says that it is not there."""
-        space = f"/apis/argoproj.io/v1alpha1/namespaces/{get_argocd_namespace(self.cluster)}"
+        """Return the root Application, or None if its CRD exists but the Application does not."""
+        namespace_path = (
+            f"/apis/argoproj.io/v1alpha1/namespaces/{get_argocd_namespace(self.cluster)}"
+        )
         name = self.cluster.names.get("argocd_application", "root")
-        answer = yield KubeGet(f"{space}/applications/{name}", self.cluster.limits.kubectl)
+        result = yield KubeGet(f"{namespace_path}/applications/{name}", self.cluster.limits.kubectl)
         return objects.parse_response_or_none(
-            answer, lambda text: parse_application(text, get_read_interval(answer))
+            result, lambda text: parse_application(text, get_read_interval(result))
         )
 
     @query
     def namespace(self) -> Query[TargetNamespace | None]:
-        """The namespace that the sync makes; None if the API says that it is not there."""
+        """Return the namespace that the sync creates, or None if it does not exist."""
         path = f"/api/v1/namespaces/{get_target_namespace(self.cluster)}"
-        answer = yield KubeGet(path, self.cluster.limits.kubectl)
-        return objects.parse_response_or_none(answer, as_json(TargetNamespace))
+        result = yield KubeGet(path, self.cluster.limits.kubectl)
+        return objects.parse_response_or_none(result, as_json(TargetNamespace))
 
 
 def _get_component_label(pod: Pod) -> str:
-    return next((each.value for each in pod.labels if each.key == "app.kubernetes.io/name"), "")
+    return next((label.value for label in pod.labels if label.key == "app.kubernetes.io/name"), "")
 
 
 def _find_component_node(component: str, pod_list: PodList, cluster: Cluster) -> str:
+    """Return the one inventory node that runs the component, or raise `InconclusiveError`."""
     names = {
         pod.node
         for pod in pod_list.pods
@@ -108,55 +111,71 @@ def _find_component_node(component: str, pod_list: PodList, cluster: Cluster) ->
         if names == {node.name}:
             return node.name
     nodes = excerpt(", ".join(sorted(map(str, names))) or "no node")
-    look = f"kubectl -n {get_argocd_namespace(cluster)} get pods -o wide"
+    hint = f"kubectl -n {get_argocd_namespace(cluster)} get pods -o wide"
     raise InconclusiveError(
-        Finding(f"{component} runs on {nodes}: its clock is not known", hint=look)
+        Finding(f"{component} runs on {nodes}: its clock is not known", hint=Diagnose(hint))
     )
 
 
 def check_argocd_pods_ready(pod_list: PodList, cluster: Cluster) -> Findings:
-    """Each of the six Deployments and the StatefulSet has one pod, Running and Ready."""
+    """Return findings unless the six Deployments and the StatefulSet each have one Ready pod."""
     return tuple(
         _check_one_pod_per_component(pod_list, f"kubectl -n {get_argocd_namespace(cluster)}")
     )
 
 
 def _check_one_pod_per_component(pod_list: PodList, kubectl: str) -> Iterator[str]:
-    pods, look = [pod for pod in pod_list.pods if not pod.finished], f"{kubectl} get pods -o wide"
+    """Yield a finding for each component without exactly one Ready pod, and each foreign pod."""
+    pods, hint = [pod for pod in pod_list.pods if not pod.finished], f"{kubectl} get pods -o wide"
     for name in (APPLICATION_CONTROLLER, *DEPLOYMENTS):
-        ours = [pod for pod in pods if _get_component_label(pod) == name]
-        rows = [f"{excerpt(pod.name)} is {format_pod_state(pod)}" for pod in ours]
-        if len(ours) != 1:
-            owner = (
+        component_pods = [pod for pod in pods if _get_component_label(pod) == name]
+        details = [f"{excerpt(pod.name)} is {format_pod_state(pod)}" for pod in component_pods]
+        if len(component_pods) != 1:
+            describe_owner = (
                 f"{kubectl} describe "
                 f"{'statefulset' if name == APPLICATION_CONTROLLER else 'deployment'}"
             )
-            count = f"{name} has {len(ours)} pods"
-            yield Finding(count, expected="must have 1", details=rows, hint=f"{owner} {name}")
-        elif not ours[0].healthy:
+            message = f"{name} has {len(component_pods)} pods"
+            yield Finding(
+                message,
+                expected="expected 1",
+                details=details,
+                hint=Diagnose(f"{describe_owner} {name}"),
+            )
+        elif not component_pods[0].healthy:
             describe = f"{kubectl} describe pod -l app.kubernetes.io/name={name}"
-            yield Finding(f"{name} is not Running and Ready", details=rows, hint=describe)
+            yield Finding(
+                f"{name} is not Running and Ready", details=details, hint=Diagnose(describe)
+            )
     for pod in pods:
         kind = (
             "StatefulSet" if _get_component_label(pod) == APPLICATION_CONTROLLER else "ReplicaSet"
         )
         if _get_component_label(pod) not in {APPLICATION_CONTROLLER, *DEPLOYMENTS}:
-            yield Finding(f"{excerpt(pod.name)} is none of Argo CD's seven pods", hint=look)
+            yield Finding(
+                f"{excerpt(pod.name)} is not one of Argo CD's seven pods", hint=Diagnose(hint)
+            )
         elif kind not in pod.owners:
-            yield Finding(f"no {kind} owns {excerpt(pod.name)}: it is not Argo CD's", hint=look)
+            yield Finding(
+                f"no {kind} owns {excerpt(pod.name)}: it is not Argo CD's", hint=Diagnose(hint)
+            )
 
 
 def summarize_argocd_pods(pod_list: PodList) -> dict[str, Any]:
-    """Pods and their nodes, for the record."""
+    """Return the node and state of each pod, for the apply log."""
     return {pod.name: f"{pod.node or 'no node'}, {format_pod_state(pod)}" for pod in pod_list.pods}
 
 
 def check_target_namespace_active(namespace: TargetNamespace | None, cluster: Cluster) -> Findings:
-    """The namespace that the sync makes is there and Active."""
-    space = f"namespace {get_target_namespace(cluster)}"
+    """Return a finding unless the namespace that the sync creates exists and is Active."""
+    description = f"namespace {get_target_namespace(cluster)}"
     if namespace is None:
-        return (Finding(f"there is no {space}", hint="sync with CreateNamespace=true"),)
+        return (Finding(f"there is no {description}", hint=Fix("sync with CreateNamespace=true")),)
     if namespace.status.phase == "Active":
         return ()
-    state = f"{space} is {excerpt(namespace.status.phase)}"
-    return (Finding(state, expected="must be Active", hint=f"kubectl describe {space}"),)
+    message = f"{description} is {excerpt(namespace.status.phase)}"
+    return (
+        Finding(
+            message, expected="expected Active", hint=Diagnose(f"kubectl describe {description}")
+        ),
+    )

@@ -1,8 +1,8 @@
-"""What argocd, the command line on the bastion, tells: versions and repository connections.
+"""Query Argo CD's versions and repository connections with `argocd` on the bastion.
 
-It reaches the server through a port-forward of its own, with the administrator's kubeconfig. The
-version is told to anybody; for the repositories the operator has logged in before. In `--core`
-mode no login is needed, but then the answers are the command line's own, not the server's.
+The CLI reaches the server through its own port-forward, with the administrator's kubeconfig. The
+version needs no login, but listing repositories does. `--core` mode needs no login either, but its
+results come from the CLI itself and not from the server.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from rke2_acceptance.components.argocd.messages import (
 )
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries import fields
-from rke2_acceptance.queries.findings import Finding, Findings, combine_findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, combine_findings
 from rke2_acceptance.queries.json_models import JsonModel, convert_json
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import HostCommand
@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.requests import CommandResult
 
 _VERSION_LINE: Final = re.compile(r"(?P<who>argocd|argocd-server): (?P<version>v?[0-9][\w.+-]*)")
-# The last one follows `argocd login --core`, which is no session with the server.
+# The last one follows `argocd login --core`, which creates no session with the server.
 _LOGGED_OUT: Final = re.compile(
     r'Unauthenticated|server address unspecified|invalid session|configmap "argocd-cm" not found'
 )
@@ -56,13 +56,13 @@ _CREDENTIAL_FREE_URL: Final = re.compile(
     r"|[\w.-]+@[\w.-]+:[\w.~%/-]+",
     re.ASCII,
 )
-"""URLs in which there is no place for a credential."""
+"""URLs whose form cannot contain a credential."""
 CREDENTIAL_PLACEHOLDER: Final = "(credential)@"
-"""Stands in a URL for what may have been one."""
+"""The text that replaces a possible credential in a URL."""
 
 
 class ArgoCdVersions(NamedTuple):
-    """Versions as they are printed, with their build."""
+    """The client and server versions as printed, including the build suffix."""
 
     client: str
     server: str | Unknown
@@ -75,7 +75,7 @@ class _ConnectionState(JsonModel, frozen=True):
 
 
 class RepositoryConnection(JsonModel, frozen=True):
-    """One repository as the server knows it: `Successful`, `Failed` or `Unknown`."""
+    """A repository and its connection state: `Successful`, `Failed` or `Unknown`."""
 
     repo: str
     type: str = ""
@@ -84,29 +84,31 @@ class RepositoryConnection(JsonModel, frozen=True):
 
 
 class RepositoryList(NamedTuple):
-    """Every repository, and when they were asked for."""
+    """All repositories, with the interval in which they were read."""
 
     connections: tuple[RepositoryConnection, ...]
     read_interval: ReadInterval
 
 
 class ArgoCdCli(Observer):
-    """Argo CD as its command line tells of it."""
+    """Queries that run the `argocd` CLI on the bastion."""
 
     @query
     def version(self) -> Query[ArgoCdVersions]:
-        """Its own version, and the server's."""
+        """Return the versions of the client and the server."""
         output = yield from self._run("version --short")
-        found = parse_stdout(output, parse_versions)
-        if "argocd-server" in found and output.rc == 0:
-            return ArgoCdVersions(found["argocd"], found["argocd-server"])
+        versions = parse_stdout(output, parse_versions)
+        if "argocd-server" in versions and output.rc == 0:
+            return ArgoCdVersions(versions["argocd"], versions["argocd-server"])
         if _LOGGED_OUT.search(output.stderr_text):
-            return ArgoCdVersions(found["argocd"], Unknown(self._describe_logged_out(output)))
-        return ArgoCdVersions(found["argocd"], Unknown(self._describe_unreachable_server(output)))
+            return ArgoCdVersions(versions["argocd"], Unknown(self._describe_logged_out(output)))
+        return ArgoCdVersions(
+            versions["argocd"], Unknown(self._describe_unreachable_server(output))
+        )
 
     @query
     def repositories(self) -> Query[RepositoryList]:
-        """Every repository, after the server has tried each anew."""
+        """Return all repositories, after the server has tested each connection again."""
         output = yield from self._run("repo list --refresh hard -o json")
         if output.rc != 0 and _LOGGED_OUT.search(output.stderr_text):
             raise InconclusiveError(self._describe_logged_out(output))
@@ -133,15 +135,15 @@ class ArgoCdCli(Observer):
                 stderr_reason(output),
                 "type the password at the prompt, never into the command",
             ],
-            hint=format_argocd_hint(self.cluster, "login", "--username", "admin"),
+            hint=Fix(format_argocd_hint(self.cluster, "login", "--username", "admin")),
         )
 
     def _describe_unreachable_server(self, output: CommandResult) -> Finding:
         return Finding(
-            "argocd does not reach its server",
+            "argocd cannot reach its server",
             where=self.cluster.bastion.name,
             details=[format_exit_status(output)],
-            hint=(
+            hint=Diagnose(
                 f"kubectl -n {get_argocd_namespace(self.cluster)} logs deploy/argocd-server "
                 f"--tail=50"
             ),
@@ -149,27 +151,30 @@ class ArgoCdCli(Observer):
 
 
 def parse_versions(text: str) -> dict[str, str]:
-    """`argocd version --short`: who (`argocd`, `argocd-server`) to version."""
+    """Parse `argocd version --short` into the versions of `argocd` and `argocd-server`."""
     lines = [
         match for line in text.splitlines() if (match := _VERSION_LINE.fullmatch(line.strip()))
     ]
-    found = {line["who"]: line["version"] for line in lines}
-    if "argocd" not in found or len(found) != len(lines):
-        raise ParseError("no version of the client, or a version twice")
-    return found
+    versions = {line["who"]: line["version"] for line in lines}
+    if "argocd" not in versions or len(versions) != len(lines):
+        raise ParseError("the client version is missing, or a version appears twice")
+    return versions
 
 
 def parse_repositories(text: str) -> tuple[RepositoryConnection, ...]:
-    """`argocd repo list -o json`; without any repository it prints `null` or `[]`."""
+    """Parse `argocd repo list -o json`, which prints `null` or `[]` without repositories."""
     value = fields.parse_json(text)
-    rows = [] if value is None else convert_json(value, list[RepositoryConnection])
-    return tuple(structs.replace(row, repo=redact_url_credential(row.repo)) for row in rows)
+    connections = [] if value is None else convert_json(value, list[RepositoryConnection])
+    return tuple(
+        structs.replace(connection, repo=redact_url_credential(connection.repo))
+        for connection in connections
+    )
 
 
 def redact_url_credential(url: str) -> str:
-    """The URL if no credential can be in it; else as much as certainly is none.
+    """Return the URL unchanged if it cannot contain a credential, or else only its safe parts.
 
-    What is shortened equals no expected URL.
+    A redacted URL never equals an expected URL.
     """
     if _CREDENTIAL_FREE_URL.fullmatch(url):
         return url
@@ -179,34 +184,39 @@ def redact_url_credential(url: str) -> str:
     except ValueError:
         return "(not a URL)"
     if parts.scheme not in {"http", "https", "ssh"} or not re.fullmatch(r"[\w.-]+", host):
-        return "(not shown: no URL that is known to hold no credential)"
+        return "(not shown: the URL may contain a credential)"
     return f"{parts.scheme}://{CREDENTIAL_PLACEHOLDER}{host}/…"
 
 
 def get_pinned_argocd_version(cluster: Cluster) -> str:
-    """The inventory's version of Argo CD."""
-    if not (wanted := cluster.versions.get("argocd")):
+    """Return the Argo CD version that the inventory pins, or raise `InconclusiveError`."""
+    if not (pinned := cluster.versions.get("argocd")):
         raise InconclusiveError(
-            Finding("`versions:` names no `argocd`", hint=f"add to {cluster.source}")
+            Finding("`versions:` has no `argocd`", hint=Fix(f"add to {cluster.source}"))
         )
-    return wanted
+    return pinned
 
 
 def check_argocd_versions(versions: ArgoCdVersions, cluster: Cluster) -> Findings:
-    """Client and server are of the pinned version, whatever their build (G.2)."""
-    wanted = get_pinned_argocd_version(cluster)
-    wrong = partial(Finding, expected=f"must be {wanted}", hint="install the pinned version")
-    found = (
-        wrong(f"Argo CD: the {who} is {excerpt(version)}")
-        for who, version in (("client", versions.client), ("server", versions.server))
-        if not isinstance(version, Unknown) and version.partition("+")[0] != wanted
+    """Return a finding if the client or the server is not at the pinned version (G.2).
+
+    The build suffix is ignored.
+    """
+    pinned = get_pinned_argocd_version(cluster)
+    build_finding = partial(
+        Finding, expected=f"expected {pinned}", hint=Fix("install the pinned version")
+    )
+    findings = (
+        build_finding(f"Argo CD: the {component} is {excerpt(version)}")
+        for component, version in (("client", versions.client), ("server", versions.server))
+        if not isinstance(version, Unknown) and version.partition("+")[0] != pinned
     )
     return combine_findings(
-        found, [versions.server.reason] if isinstance(versions.server, Unknown) else []
+        findings, [versions.server.reason] if isinstance(versions.server, Unknown) else []
     )
 
 
 def summarize_argocd_versions(versions: ArgoCdVersions) -> dict[str, str]:
-    """Both as they are printed, for the record."""
+    """Return the client and server versions as printed, for the apply log."""
     server = "unknown" if isinstance(versions.server, Unknown) else versions.server
     return {"client": versions.client, "server": server}

@@ -1,7 +1,7 @@
-"""The drift drill: a ConfigMap that Git manages is edited by hand, and Argo CD brings it back.
+"""The drift drill: edit a ConfigMap that Git manages, and wait for Argo CD to restore it.
 
-The edit is one newline at the end of a value, which no reader of it minds. Argo CD itself is the
-undo; what it does not bring back, we do, and then the drill has failed.
+The edit appends one newline to a value, which is harmless to its consumers. Argo CD's self-heal is
+the undo. If Argo CD does not restore the value, the drill restores it and fails.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from rke2_acceptance.components.argocd.self_heal import (
 from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.drills.recovery import Recovery
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Findings
+from rke2_acceptance.queries.findings import Finding, Findings, Fix
 from rke2_acceptance.queries.requests import KUBERNETES
 from rke2_acceptance.queries.results import Unknown, excerpt, value_or_unknown
 
@@ -58,99 +58,112 @@ _PLACEHOLDER_APPLICATION = Application(
 
 
 class DriftDrill:
-    """One drift: what is edited, and how it is seen to come back."""
+    """One run of the drift drill."""
 
     def __init__(self, context: DrillContext, record: Callable[[str, object], None]) -> None:
         self._context, self._record = context, record
         self._argocd = ArgoCd(context.cluster, context.client)
 
     def run(self, defer: Callable[[str], NoReturn]) -> None:
-        """From the measured reason to defer it to the verdict."""
-        context, limit = self._context, self._context.cluster.limits.argocd_self_heal
+        """Edit a ConfigMap and wait for Argo CD to restore it, or defer if nothing can drift."""
+        context, timeout = self._context, self._context.cluster.limits.argocd_self_heal
         clock = value_or_unknown(lambda: self._argocd.clock.refresh(APPLICATION_CONTROLLER))
         before = context.or_placeholder(self._fetch_application, _PLACEHOLDER_APPLICATION)
-        if why := context.or_placeholder(
+        if reason := context.or_placeholder(
             lambda: get_deferral_reason(before, context.cluster, clock), ""
         ):
-            defer(why)
+            defer(reason)
         context.lock()
-        target, item = context.or_placeholder(
+        target, config_map = context.or_placeholder(
             lambda: self._choose_config_map(before), (_PLACEHOLDER_TARGET, ConfigMap.placeholder())
         )
-        edit, version = ConfigMapEdit.from_config_map(item), item.metadata.resource_version
-        since = SelfHealTracker(
+        edit, version = (
+            ConfigMapEdit.from_config_map(config_map),
+            config_map.metadata.resource_version,
+        )
+        tracker = SelfHealTracker(
             context.or_placeholder(lambda: self._require_healthy_application(clock), before),
-            item,
+            config_map,
             target,
         )
         self._record("target", f"{edit}, data.{edit.entry}, resourceVersion {version}")
-        with context.undo_on_error(partial(self._undo, edit, item), "it is not healed"):
-            edit.apply(context, item)
-            look = partial(self._check_healed, edit, since)
-            context.wait_until_passes(look, f"Argo CD brings {edit} back", within=limit)
-        healed = "Argo CD brought it back"
-        Recovery(context, log_fields=_LOG_FIELDS).finish(None, healed, seen=healed)
-        context.or_placeholder(since.require_drift_detected, None)
+        with context.undo_on_error(partial(self._undo, edit, config_map), "it is not healed"):
+            edit.apply(context, config_map)
+            check = partial(self._check_healed, edit, tracker)
+            context.wait_until_passes(check, f"Argo CD restores {edit}", within=timeout)
+        healed_message = "Argo CD restored it"
+        Recovery(context, log_fields=_LOG_FIELDS).finish(None, healed_message, seen=healed_message)
+        context.or_placeholder(tracker.require_drift_detected, None)
 
     def _fetch_application(self) -> Application:
-        if (seen := self._argocd.application.refresh()) is None:
+        if (application := self._argocd.application.refresh()) is None:
             raise InconclusiveError(
-                Finding("the root Application is not there (G.6): nothing can drift")
+                Finding("the root Application does not exist (G.6): nothing can drift")
             )
-        return seen
+        return application
 
     def _require_healthy_application(self, clock: Skew | Unknown) -> Application:
-        """As it is now: what is newer was begun because of the edit."""
-        seen = self._fetch_application()
-        self._context.require(lambda: check_root_application(seen, self._context.cluster, clock))
-        return seen
+        """Fetch the root Application, require that it is Synced and Healthy, and return it.
+
+        This is the baseline: any later sync is attributed to the edit.
+        """
+        application = self._fetch_application()
+        self._context.require(
+            lambda: check_root_application(application, self._context.cluster, clock)
+        )
+        return application
 
     def _choose_config_map(self, application: Application) -> tuple[ManagedResource, ConfigMap]:
-        """The first that can be edited."""
-        rows = []
-        for each in list_drift_candidates(application, self._context.cluster):
-            item = self._argocd.observer_for(ManagedObjects).config_map.refresh(
-                each.namespace, each.name
+        """Return the first managed ConfigMap that can be edited, with its resource entry."""
+        details = []
+        for resource in list_drift_candidates(application, self._context.cluster):
+            config_map = self._argocd.observer_for(ManagedObjects).config_map.refresh(
+                resource.namespace, resource.name
             )
-            if item is not None and not get_uneditable_reason(item):
-                return each, item
-            rows.append(f"{excerpt(str(each))} {get_uneditable_reason(item)}")
-        look = "add a ConfigMap with data to Git"
+            if config_map is not None and not get_uneditable_reason(config_map):
+                return resource, config_map
+            details.append(f"{excerpt(str(resource))} {get_uneditable_reason(config_map)}")
+        hint = Fix("add a ConfigMap with data to Git")
         raise InconclusiveError(
-            Finding(f"no ConfigMap of {application} can be edited", details=rows, hint=look)
+            Finding(f"no ConfigMap of {application} can be edited", details=details, hint=hint)
         )
 
     def _check_healed(self, edit: ConfigMapEdit, tracker: SelfHealTracker) -> Findings:
-        now = self._argocd.application.refresh()
-        found = tracker.check_healed(now, edit.fetch_config_map(self._context))
-        if now is not None and not found:
+        """Return findings until Argo CD has reverted the edit, then record that sync."""
+        application = self._argocd.application.refresh()
+        findings = tracker.check_healed(application, edit.fetch_config_map(self._context))
+        if application is not None and not findings:
             history = (
                 f"{len(tracker.original_application.status.history)} before, "
-                f"{len(now.status.history)} after"
+                f"{len(application.status.history)} after"
             )
-            self._record("healed by", summarize_last_sync(now) | {"history": history})
+            self._record("healed by", summarize_last_sync(application) | {"history": history})
         return tuple(
-            Finding(why, hint=controller_logs_command(self._context.cluster)) for why in found
+            Finding(reason, hint=controller_logs_command(self._context.cluster))
+            for reason in findings
         )
 
     def _undo(
         self, edit: ConfigMapEdit, original: ConfigMap, failure: BaseException | None
     ) -> None:
-        """Take the edit back, if nobody has; unless it is seen as it was, drills are locked."""
+        """Revert the edit if it is still there. Drills stay locked unless that is confirmed."""
         context = self._context
-        owed = Finding(f"{edit} is not restored", hint=edit.manual_revert_hint)
-        recovery, back = (
-            Recovery(context, failure_message=owed, log_fields=_LOG_FIELDS),
-            f"{edit} is as it was",
+        failure_message = Finding(f"{edit} is not restored", hint=edit.manual_revert_hint)
+        recovery, restored_message = (
+            Recovery(context, failure_message=failure_message, log_fields=_LOG_FIELDS),
+            f"{edit} is in its original state",
         )
         with context.recovering(context.cluster.limits.argocd_sync):
             recovery.attempt(
                 partial(edit.revert, context),
                 partial(context.require, partial(self._check_restored, edit, original)),
             )
-            recovery.finish(failure, back, seen=back)
+            recovery.finish(failure, restored_message, seen=restored_message)
 
     def _check_restored(self, edit: ConfigMapEdit, original: ConfigMap) -> Findings:
-        seen = edit.fetch_config_map(self._context)
-        same = seen is not None and seen.labels_and_data == original.labels_and_data
-        return () if same else (Finding(f"{edit} still differs from what it was"),)
+        """Return a finding unless the ConfigMap has its original labels and data."""
+        config_map = edit.fetch_config_map(self._context)
+        is_restored = (
+            config_map is not None and config_map.labels_and_data == original.labels_and_data
+        )
+        return () if is_restored else (Finding(f"{edit} still differs from its original state"),)

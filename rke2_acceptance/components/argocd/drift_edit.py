@@ -1,7 +1,8 @@
-"""One newline at the end of one value of a ConfigMap, and how it is taken back.
+"""Append a newline to one value of a ConfigMap, and revert that edit.
 
-Taken back is only that: what anybody else made of the object since stays as it is. The log keeps
-the digests of the value, not the value, so that the next run can take back what a dead one left.
+Only this edit is reverted; later changes by others are kept. The apply log stores digests of the
+value and not the value itself, which lets the next run revert an edit that a killed run left
+behind.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from msgspec import field, structs
 from rke2_acceptance.components.argocd.api_types import Name
 from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, format_findings
+from rke2_acceptance.queries.findings import Finding, Fix, format_findings
 from rke2_acceptance.queries.json_models import JsonModel, as_json, convert_json
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.query import Observer, Query, query
@@ -57,7 +58,7 @@ class _LastApplied(JsonModel, frozen=True):
 
 
 class ConfigMap(JsonModel, frozen=True):
-    """One ConfigMap, as far as Git says what it is; what is binary is left alone."""
+    """The parts of a ConfigMap that Git defines. Binary data is ignored."""
 
     kind: Literal["ConfigMap"]
     metadata: _Metadata
@@ -66,18 +67,18 @@ class ConfigMap(JsonModel, frozen=True):
 
     @classmethod
     def placeholder(cls, value: str = "") -> ConfigMap:
-        """What stands for one in a plan."""
-        about = _Metadata(
+        """Return a placeholder ConfigMap for `--plan`."""
+        metadata = _Metadata(
             make_placeholder("namespace"),
             make_placeholder("configmap"),
             make_placeholder("uid"),
             make_placeholder("version"),
         )
-        return cls("ConfigMap", about, {make_placeholder("key"): value})
+        return cls("ConfigMap", metadata, {make_placeholder("key"): value})
 
     @property
     def data_from_git(self) -> dict[str, str]:
-        """Its data, without the keys that a controller added and that Argo CD does not compare."""
+        """Return the data without the keys that a controller added, which Argo CD ignores."""
         with suppress(KeyError, ParseError):
             applied = (
                 as_json(_LastApplied)(self.metadata.annotations[_LAST_APPLIED_ANNOTATION]).data
@@ -88,20 +89,20 @@ class ConfigMap(JsonModel, frozen=True):
 
     @property
     def labels_and_data(self) -> tuple[dict[str, str], dict[str, str]]:
-        """What must be equal again: labels and data."""
+        """Return the labels and the data, which must be unchanged after the drill."""
         return self.metadata.labels, self.data
 
 
 class ManagedObjects(Observer):
-    """Objects that Git manages."""
+    """Queries for objects that Git manages."""
 
     @query
     def config_map(self, namespace: str, name: str) -> Query[ConfigMap | None]:
-        """One ConfigMap; None if the API says that it is not there."""
-        answer = yield KubeGet(
+        """Return the ConfigMap, or None if it does not exist."""
+        result = yield KubeGet(
             _CONFIG_MAP_PATH.format(namespace, name), self.cluster.limits.kubectl
         )
-        return objects.parse_response_or_none(answer, as_json(ConfigMap))
+        return objects.parse_response_or_none(result, as_json(ConfigMap))
 
 
 def _sha256(value: str) -> str:
@@ -109,7 +110,10 @@ def _sha256(value: str) -> str:
 
 
 class ConfigMapEdit(JsonModel, frozen=True):
-    """Which `entry` of which object; `was` and `made` are the value's SHA-256 before and after."""
+    """An edit of the data key `entry`.
+
+    `was` and `made` are the value's SHA-256 before and after.
+    """
 
     namespace: str
     name: str
@@ -120,58 +124,65 @@ class ConfigMapEdit(JsonModel, frozen=True):
 
     @classmethod
     def from_config_map(cls, config_map: ConfigMap) -> ConfigMapEdit:
-        """The edit of its first value."""
-        about, (entry, value) = config_map.metadata, min(config_map.data_from_git.items())
-        was, made = _sha256(value), _sha256(value + _APPENDED_TEXT)
-        return cls(about.namespace, about.name, about.uid, entry, was, made)
+        """Return the edit of the ConfigMap's alphabetically first key from Git."""
+        metadata, (entry, value) = config_map.metadata, min(config_map.data_from_git.items())
+        digest_before, digest_after = _sha256(value), _sha256(value + _APPENDED_TEXT)
+        return cls(
+            metadata.namespace, metadata.name, metadata.uid, entry, digest_before, digest_after
+        )
 
     @classmethod
     def from_log_fields(cls, fields: Mapping[str, Any]) -> ConfigMapEdit | None:
-        """What a line of the log tells of one; None if it does not."""
+        """Return the edit that a record of the apply log describes, or None if it has none."""
         with suppress(ParseError):
             return convert_json(fields.get("edit"), cls)
         return None
 
     @property
     def manual_revert_hint(self) -> str:
-        """How a human takes it back."""
-        return f"take the newline from the end of data.{self.entry} of {self}, or sync root"
+        """Return instructions for reverting the edit by hand."""
+        return Fix(f"remove the trailing newline from data.{self.entry} of {self}, or sync root")
 
     def __str__(self) -> str:
         return f"ConfigMap {self.namespace}/{self.name}"
 
     def fetch_config_map(self, context: DrillContext) -> ConfigMap | None:
-        """What has the object's name now."""
+        """Fetch the ConfigMap that now has this name, or return None if there is none."""
         return ManagedObjects(context.cluster, context.client).config_map.refresh(
             self.namespace, self.name
         )
 
     def apply(self, context: DrillContext, config_map: ConfigMap) -> None:
-        """Make it, if the object is still as it was seen and nobody has stopped the drill."""
+        """Make the edit, unless the ConfigMap has changed or the drill has been stopped."""
         context.require_change_allowed()
         self._send_patch(
             context, EDIT_STEP, config_map, config_map.data[self.entry] + _APPENDED_TEXT
         )
 
     def revert(self, context: DrillContext) -> str:
-        """Take it back, if it is there; what was found. `InconclusiveError` if it may be there still."""
-        on_paper: ConfigMap | None = ConfigMap.placeholder(_APPENDED_TEXT)
-        seen = context.or_placeholder(
-            lambda: context.retry_once(lambda: self.fetch_config_map(context)), on_paper
+        """Revert the edit if it is still there, and return a message that describes the outcome.
+
+        Raises:
+            InconclusiveError: The edit may still be in place.
+        """
+        placeholder: ConfigMap | None = ConfigMap.placeholder(_APPENDED_TEXT)
+        config_map = context.or_placeholder(
+            lambda: context.retry_once(lambda: self.fetch_config_map(context)), placeholder
         )
-        if seen is None or seen.metadata.uid != self.uid:
-            return f"{self} is {'gone' if seen is None else 'another one now'}"
-        value = seen.data.get(self.entry)
+        if config_map is None or config_map.metadata.uid != self.uid:
+            return f"{self} is {'gone' if config_map is None else 'a different object now'}"
+        value = config_map.data.get(self.entry)
         if value is None or _sha256(value) != self.made:
-            back = value is not None and _sha256(value) == self.was
-            return f"{self} {'is as it was' if back else 'was changed by somebody since'}"
-        self._send_patch(context, REVERT_STEP, seen, value.removesuffix(_APPENDED_TEXT))
-        return f"{self} is as it was again"
+            is_original = value is not None and _sha256(value) == self.was
+            state = "is in its original state" if is_original else "was changed by someone else"
+            return f"{self} {state}"
+        self._send_patch(context, REVERT_STEP, config_map, value.removesuffix(_APPENDED_TEXT))
+        return f"{self} was restored"
 
     def _send_patch(
         self, context: DrillContext, step: str, config_map: ConfigMap, value: str
     ) -> None:
-        """One PATCH of exactly that state, recorded before it is sent."""
+        """Log and then send one PATCH that applies only to this version of the ConfigMap."""
         version, path = (
             config_map.metadata.resource_version,
             _CONFIG_MAP_PATH.format(self.namespace, self.name),
@@ -180,14 +191,16 @@ class ConfigMapEdit(JsonModel, frozen=True):
         request = KubeChange("PATCH", path, context.cluster.limits.kubectl, json.dumps(patch))
         log = partial(context.log, step, host=KUBERNETES, command=format_kube_request(request))
         if not log(state="sending", edit=structs.asdict(self)) and step == EDIT_STEP:
-            raise InconclusiveError(Finding(f"{self} is not edited, the apply log is broken"))
-        answer = context.client.refresh([request])[request]
-        if not isinstance(answer, HttpResponse) or answer.status != 200:
+            raise InconclusiveError(
+                Finding(f"{self} was not edited: the apply log cannot be written")
+            )
+        result = context.client.refresh([request])[request]
+        if not isinstance(result, HttpResponse) or result.status != 200:
             log(
-                state="failed" if isinstance(answer, HttpResponse) else "unknown",
-                why=describe_change_failure(answer),
+                state="failed" if isinstance(result, HttpResponse) else "unknown",
+                why=describe_change_failure(result),
             )
             raise InconclusiveError(
-                format_findings([describe_change_failure(answer)], f"{self}: {step}")
+                format_findings([describe_change_failure(result)], f"{self}: {step}")
             )
         log(state="done", mark="EDIT" if step == EDIT_STEP else "UNDO", said=str(self))

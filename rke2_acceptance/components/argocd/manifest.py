@@ -1,7 +1,7 @@
-"""Argo CD's pinned manifest in the bastion's checkout: its digest, and how it splits.
+"""Checks of the digest and structure of Argo CD's pinned manifest in the bastion's checkout.
 
-The runbook splits it with awk into two files and counts their documents. Only lines that awk looks
-at are asked for; the rule is applied to them here (runbook, phase G, install).
+The runbook splits the manifest into two files with awk and counts their documents (phase G,
+install). This module fetches only the lines that awk matches and applies the same rule to them.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.argocd.cli import get_pinned_argocd_version
-from rke2_acceptance.queries.findings import Finding, Findings, combine_findings
+from rke2_acceptance.queries.findings import Finding, Findings, Fix, combine_findings
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.results import (
     ParseError,
@@ -31,7 +31,7 @@ _LARGE_CRD_NAME_LINE, _API_VERSION_PREFIX = f"  name: {LARGE_CRD_NAME}", "apiVer
 SPLIT_LINES_PATTERN: Final = (
     rf"^---$|^{_CRD_KIND_LINE}$|^  name: applicationsets\.argoproj\.io$|^{_API_VERSION_PREFIX}"
 )
-"""The lines that the runbook's awk and grep look at, for `grep -E`."""
+"""A `grep -E` pattern for the lines that the runbook's awk and grep commands match."""
 _SHA256SUM_OUTPUT = re.compile(r"\\?(?P<digest>[0-9a-f]{64})  \S.*\n?")
 _FILE_NOT_FOUND = re.compile(r"sha256sum: .*: No such file or directory")
 _MIN_DIGEST_LENGTH: Final = 8
@@ -39,19 +39,19 @@ _MIN_DIGEST_LENGTH: Final = 8
 
 @dataclass(frozen=True, slots=True)
 class ManifestSplit:
-    """How many documents the runbook's rule puts where: the large CRD alone, and the rest."""
+    """The document counts of the runbook's two files: the large CRD, and everything else."""
 
     large_crd: int
     rest: int
 
 
 EXPECTED_SPLIT: Final = ManifestSplit(large_crd=1, rest=58)
-"""How the pinned manifest splits (runbook, phase G, install)."""
+"""The document counts of the pinned manifest (runbook, phase G, install)."""
 
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """The pinned manifest; its digest is made by the bastion itself."""
+    """The pinned manifest's digest, as computed on the bastion, and its document counts."""
 
     sha256: str
     split: ManifestSplit
@@ -59,87 +59,101 @@ class Manifest:
 
 
 class ArgoCdManifest(Observer):
-    """Argo CD's pinned manifest."""
+    """Queries for Argo CD's pinned manifest."""
 
     @query
     def pinned(self) -> Query[Manifest | None]:
-        """What lies in the checkout; None if there is no such file."""
-        on, path = (
+        """Return the digest and document counts of the manifest, or None if the file is missing."""
+        on_bastion, path = (
             partial(self.command_on, self.cluster.bastion.name),
             get_manifest_path(self.cluster),
         )
-        digest, marks = yield on(f"sha256sum {path}"), on(f"grep -E '{SPLIT_LINES_PATTERN}' {path}")
+        digest, grep_result = yield (
+            on_bastion(f"sha256sum {path}"),
+            on_bastion(f"grep -E '{SPLIT_LINES_PATTERN}' {path}"),
+        )
         if require_executed(digest).rc == 1 and _FILE_NOT_FOUND.fullmatch(
             "\n".join(digest.stderr_lines)
         ):
             return None
         sha256 = parse_stdout(require_success(digest), parse_digest)
-        # grep ends with 1 where no line matches.
-        lines = marks if require_executed(marks).rc == 1 else require_success(marks)
+        # grep exits 1 if no line matches.
+        lines = (
+            grep_result if require_executed(grep_result).rc == 1 else require_success(grep_result)
+        )
         return Manifest(sha256, parse_stdout(lines, parse_manifest_split), path)
 
 
 def get_manifest_path(cluster: Cluster) -> str:
-    """The manifest in the bastion's checkout, `~` not yet resolved."""
+    """Return the manifest's path in the bastion's checkout, with `~` not expanded."""
     checkout = cluster.operations.get("infrastructure", "~/wetopi-infrastructure")
     version = cluster.versions.get("argocd", "")
     return f"{checkout}/kubernetes/gitops/bootstrap/argocd-install-{version}/install.yaml"
 
 
 def parse_digest(text: str) -> str:
-    """`sha256sum` of one file."""
+    """Parse the output of `sha256sum` for one file and return the digest."""
     if (match := _SHA256SUM_OUTPUT.fullmatch(text)) is None:
-        raise ParseError("no SHA-256 of one file")
+        raise ParseError("expected the SHA-256 of one file")
     return match["digest"]
 
 
 def parse_manifest_split(text: str) -> ManifestSplit:
-    """The marking lines, in order, as the runbook's awk rule sorts them.
+    """Count the documents of each part by applying the runbook's awk rule to the matched lines.
 
-    A document goes apart if it is a CRD whose name, after its kind, is the large one's; documents
-    are counted by their `apiVersion:`, as the runbook's grep does.
+    A document is split off if its `kind` line says CRD and the large CRD's name follows. Documents
+    are counted by their `apiVersion:` lines, as the runbook's grep does.
     """
-    apart = rest = count = 0
-    crd = wanted = False
+    large_crd = rest = count = 0
+    is_crd = is_large_crd = False
     for line in (*text.splitlines(), _SEPARATOR):
         if line == _SEPARATOR:
-            apart, rest = (apart + count, rest) if wanted else (apart, rest + count)
-            count, crd, wanted = 0, False, False
+            large_crd, rest = (
+                (large_crd + count, rest) if is_large_crd else (large_crd, rest + count)
+            )
+            count, is_crd, is_large_crd = 0, False, False
         elif line == _CRD_KIND_LINE:
-            crd = True
+            is_crd = True
         elif line == _LARGE_CRD_NAME_LINE:
-            wanted = wanted or crd
+            is_large_crd = is_large_crd or is_crd
         elif line.startswith(_API_VERSION_PREFIX):
             count += 1
         else:
-            raise ParseError("a line that marks nothing")
-    return ManifestSplit(apart, rest)
+            raise ParseError("a line does not match the split pattern")
+    return ManifestSplit(large_crd, rest)
 
 
 def check_argocd_manifest(pinned: Manifest | None, cluster: Cluster) -> Findings:
-    """The manifest has the recorded SHA-256 and splits as the runbook says (G.10)."""
-    # Without a pinned version nobody knows which manifest is meant.
+    """Return findings unless the manifest has the recorded SHA-256 and document counts (G.10)."""
+    # Without a pinned version the manifest's path is unknown.
     manifest, path = (
         f"the manifest of Argo CD {get_pinned_argocd_version(cluster)}",
         get_manifest_path(cluster),
     )
-    look = "apply nothing from it; is the checkout the reviewed one (E.0)?"
-    wrong = partial(Finding, where=cluster.bastion.name, details=[path], hint=look)
+    hint = "apply nothing from it; is the checkout the reviewed one (E.0)?"
+    build_finding = partial(Finding, where=cluster.bastion.name, details=[path], hint=hint)
     if pinned is None:
-        return (wrong(f"{manifest} is not there"),)
+        return (build_finding(f"{manifest} does not exist"),)
     recorded = cluster.names.get("argocd_manifest_sha256", "").lower()
-    found, unknown = [], []
+    findings, unknown = [], []
     if len(recorded) < _MIN_DIGEST_LENGTH:
-        short = f"`names:` has no `argocd_manifest_sha256` of {_MIN_DIGEST_LENGTH} digits or more"
-        unknown.append(Finding(short, hint=f"add what docs/gitops.md records to {cluster.source}"))
+        message = f"`names:` has no `argocd_manifest_sha256` of {_MIN_DIGEST_LENGTH} digits or more"
+        unknown.append(
+            Finding(message, hint=Fix(f"add the digest from docs/gitops.md to {cluster.source}"))
+        )
     elif not pinned.sha256.startswith(recorded):
-        rows = [path, f"SHA-256 {pinned.sha256}", f"recorded {recorded}"]
-        found.append(wrong(f"{manifest} is not the recorded one", details=rows))
+        details = [path, f"SHA-256 {pinned.sha256}", f"recorded {recorded}"]
+        findings.append(
+            build_finding(f"{manifest} does not have the recorded SHA-256", details=details)
+        )
     if pinned.split != EXPECTED_SPLIT:
-        splits = (
+        split_message = (
             f"{manifest} splits into {pinned.split.large_crd} and {pinned.split.rest} documents"
         )
-        found.append(
-            wrong(splits, expected=f"must be {EXPECTED_SPLIT.large_crd} and {EXPECTED_SPLIT.rest}")
+        findings.append(
+            build_finding(
+                split_message,
+                expected=f"expected {EXPECTED_SPLIT.large_crd} and {EXPECTED_SPLIT.rest}",
+            )
         )
-    return combine_findings(found, unknown)
+    return combine_findings(findings, unknown)

@@ -60,8 +60,8 @@ def find_fatal_message(stderr: str) -> str:
     """
     for line in reversed(stderr.splitlines()):
         with suppress(ValueError, RecursionError):
-            if found := _FATAL_AS_TEXT.search(line):
-                return str(json.loads(found[1]))
+            if text_match := _FATAL_AS_TEXT.search(line):
+                return str(json.loads(text_match[1]))
             match json.loads(line):
                 case {"level": "fatal", "msg": str(message)}:
                     return message

@@ -1,6 +1,7 @@
-"""Whether the labelled Secret alone registers the repository, and Argo CD reaches it (G.5).
+"""Checks that one labelled Secret registers the repository and Argo CD reaches it (G.5).
 
-Of a Secret only the type and the URL, without any credential in it, outlive the reading.
+Of a Secret's values, only the type and the URL, with any credential redacted, are kept after
+parsing.
 """
 
 from __future__ import annotations
@@ -29,7 +30,14 @@ from rke2_acceptance.components.nodes.node_heartbeat import compute_elapsed_boun
 from rke2_acceptance.inventory.text import format_times
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries import fields
-from rke2_acceptance.queries.findings import Finding, Findings, combine_findings, format_findings
+from rke2_acceptance.queries.findings import (
+    Diagnose,
+    Finding,
+    Findings,
+    Fix,
+    combine_findings,
+    format_findings,
+)
 from rke2_acceptance.queries.json_models import JsonModel, convert_json
 from rke2_acceptance.queries.kube import kubectl as kube
 from rke2_acceptance.queries.kube import objects
@@ -44,8 +52,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.clock import Skew
 
 _REPOSITORY_LABEL: Final = "argocd.argoproj.io/secret-type=repository"
-_RECREATE_SECRET_HINT: Final = "make the Secret anew as the runbook says, from stdin"
-# The server writes times in whole seconds, cut off.
+_RECREATE_SECRET_HINT: Final = Fix("recreate the Secret from stdin, as the runbook says")
+# The server writes times in whole seconds, rounded down.
 _TIME_RESOLUTION_SECONDS: Final = 1.0
 _REPO_SERVER_DOWN: Final = re.compile(r"code = (?:Unavailable|DeadlineExceeded)|repo client")
 _GIT_UNREACHABLE: Final = re.compile(
@@ -73,10 +81,10 @@ class _Secret(JsonModel, frozen=True):
         try:
             return b64decode(self.data.get(key, ""), validate=True).decode("utf-8")
         except ValueError:
-            raise ParseError(f"data.{key} is not text in base64") from None
+            raise ParseError(f"data.{key} is not base64-encoded text") from None
 
     def to_repository_secret(self) -> RepositorySecret:
-        """All that may be kept of it."""
+        """Return the parts of the Secret that are safe to keep."""
         return RepositorySecret(
             name=self.metadata.name,
             url=redact_url_credential(self._decode("url")),
@@ -89,7 +97,7 @@ class _Secret(JsonModel, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class RepositorySecret:
-    """One Secret that registers a repository; `created_by_cli` if `argocd repo add` made it."""
+    """A Secret that registers a repository. `created_by_cli` means `argocd repo add` made it."""
 
     name: str
     url: str
@@ -100,25 +108,25 @@ class RepositorySecret:
 
 
 class ArgoCdRepository(Observer):
-    """How repositories are registered."""
+    """Queries for the Secrets that register repositories."""
 
     @query
     def secrets(self) -> Query[tuple[RepositorySecret, ...]]:
-        """Every Secret with the label that registers a repository."""
+        """Return all Secrets that have the repository label."""
         path = f"/api/v1/namespaces/{get_argocd_namespace(self.cluster)}/secrets"
         listing = objects.build_list_request(self.cluster, path, label_selector=_REPOSITORY_LABEL)
-        answer = yield KubeGet(listing.path, listing.limit, secret=True)
+        result = yield KubeGet(listing.path, listing.limit, secret=True)
         try:
-            # Not parsed by `got`, which quotes what is misread.
-            return parse_repository_secrets(objects.parse_response(answer, str))
+            # `parse_response` must not do the parsing, because its errors quote the body.
+            return parse_repository_secrets(objects.parse_response(result, str))
         except ParseError as error:
-            unread = "the Secrets that register repositories cannot be read"
-            look = "look at their keys by hand, without printing a value"
-            raise InconclusiveError(Finding(unread, details=[str(error)], hint=look)) from None
+            message = "the Secrets that register repositories cannot be read"
+            hint = "inspect their keys by hand, without printing a value"
+            raise InconclusiveError(Finding(message, details=[str(error)], hint=hint)) from None
 
 
 def parse_repository_secrets(text: str) -> tuple[RepositorySecret, ...]:
-    """A list of such Secrets; no `ParseError` quotes a value."""
+    """Parse a JSON list of repository Secrets. A `ParseError` never quotes a value."""
     return tuple(
         convert_json(item, _Secret).to_repository_secret() for item in kube.parse_list_items(text)
     )
@@ -130,32 +138,39 @@ def check_repository_connected(
     clock: Skew | Unknown,
     cluster: Cluster,
 ) -> Findings:
-    """The labelled Secret alone registers it, and the server, by its `clock`, just reached it."""
+    """Return findings unless only the expected Secret registers the repository and it connects.
+
+    The server's connection attempt must be recent. `clock` is the clock skew of the server's node.
+    """
     url, name = require_inventory_names(
         cluster, "infrastructure_repository", "argocd_repository_secret"
     )
-    ours = [row for row in repositories.connections if row.repo == url]
-    found = [
-        Finding(why, hint=_RECREATE_SECRET_HINT)
-        for why in _check_repository_secret(secrets, name, url)
+    matching = [connection for connection in repositories.connections if connection.repo == url]
+    findings = [
+        Finding(reason, hint=_RECREATE_SECRET_HINT)
+        for reason in _check_repository_secret(secrets, name, url)
     ]
-    found += _check_other_secrets([each for each in secrets if each.name != name], url)
-    if len(ours) != 1:
-        rows = [
-            f"wanted {url}",
-            *(f"known {excerpt(row.repo)}" for row in repositories.connections),
+    findings += _check_other_secrets([secret for secret in secrets if secret.name != name], url)
+    if len(matching) != 1:
+        details = [
+            f"expected {url}",
+            *(f"registered {excerpt(connection.repo)}" for connection in repositories.connections),
         ]
-        count = f"argocd knows the repository {format_times(len(ours))}"
-        look = format_argocd_hint(cluster, "repo", "list")
-        found.append(Finding(count, expected="must be once", details=rows, hint=look))
-    for row in ours:
-        found += _check_connection(row, cluster)
+        message = f"argocd lists the repository {format_times(len(matching))}"
+        hint = format_argocd_hint(cluster, "repo", "list")
+        findings.append(
+            Finding(message, expected="expected once", details=details, hint=Diagnose(hint))
+        )
+    for connection in matching:
+        findings += _check_connection(connection, cluster)
     return combine_findings(
-        found,
+        findings,
         (
-            why
-            for row in ours
-            for why in _check_connection_is_recent(row, repositories.read_interval, clock, cluster)
+            reason
+            for connection in matching
+            for reason in _check_connection_is_recent(
+                connection, repositories.read_interval, clock, cluster
+            )
         ),
     )
 
@@ -163,38 +178,41 @@ def check_repository_connected(
 def _check_repository_secret(
     secrets: Sequence[RepositorySecret], name: str, url: str
 ) -> Iterator[str]:
-    ours = [each for each in secrets if each.name == name]
-    if not ours:
+    """Yield findings unless the named Secret has the URL, type git, a username and a password."""
+    matching = [secret for secret in secrets if secret.name == name]
+    if not matching:
         yield f"no Secret {name} has the label {_REPOSITORY_LABEL}"
-    for each in ours:
-        if each.url != url:
-            yield Finding(
-                f"Secret {name} is for {excerpt(each.url)}", expected=f"must be for {url}"
-            )
-        if each.type != "git":
-            yield Finding(f"Secret {name} has type {excerpt(each.type)}", expected="must be git")
-        for key, there in (("username", each.has_username), ("password", each.has_password)):
-            if not there:
+    for secret in matching:
+        if secret.url != url:
+            yield Finding(f"Secret {name} is for {excerpt(secret.url)}", expected=f"expected {url}")
+        if secret.type != "git":
+            yield Finding(f"Secret {name} has type {excerpt(secret.type)}", expected="expected git")
+        for key, is_set in (("username", secret.has_username), ("password", secret.has_password)):
+            if not is_set:
                 yield f"Secret {name} has no {key}"
-        if each.created_by_cli:
-            yield f"Secret {name} was made by `argocd repo add`, which puts it into an argv"
+        if secret.created_by_cli:
+            yield (
+                f"Secret {name} was created by `argocd repo add`, which exposes it in the "
+                f"process list"
+            )
 
 
 def _check_other_secrets(others: Iterable[RepositorySecret], url: str) -> Iterator[Finding]:
-    for each in others:
-        registers, rows = f"Secret {excerpt(each.name)} registers", [excerpt(each.url)]
-        if _normalize_url(each.url) == _normalize_url(url):
+    """Yield a finding for each other Secret with the same URL, or a credential in its URL."""
+    for secret in others:
+        prefix, details = f"Secret {excerpt(secret.name)} registers", [excerpt(secret.url)]
+        if _normalize_url(secret.url) == _normalize_url(url):
             yield Finding(
-                f"{registers} the repository too", details=rows, hint="remove that Secret"
+                f"{prefix} the repository too", details=details, hint=Fix("remove that Secret")
             )
-        elif CREDENTIAL_PLACEHOLDER in each.url:
-            # Its path is hidden with the credential: it may be the same repository.
-            look = "remove that Secret, and revoke the credential"
-            yield Finding(f"{registers} a URL with a credential in it", details=rows, hint=look)
+        elif CREDENTIAL_PLACEHOLDER in secret.url:
+            # The path is redacted with the credential, so it may be the same repository.
+            hint = Fix("remove that Secret, and revoke the credential")
+            yield Finding(f"{prefix} a URL with a credential in it", details=details, hint=hint)
 
 
 def _normalize_url(url: str) -> str:
-    """As Argo CD compares URLs: whatever their case, with `.git` behind it or not."""
+    """Normalize a URL as Argo CD does for comparison, ignoring case and a `.git` suffix."""
     return url.strip().casefold().rstrip("/").removesuffix(".git")
 
 
@@ -202,37 +220,41 @@ def _describe_failure(error: str, cluster: Cluster) -> Finding:
     """Return the finding for a failed connection. Only a refused credential needs a new token."""
     kubectl = f"kubectl -n {get_argocd_namespace(cluster)}"
     logs = f"{kubectl} logs deploy/argocd-repo-server --tail=50"
+    hint: str
     if _REPO_SERVER_DOWN.search(error):
         cause = ": argocd-repo-server is unreachable"
-        look = f"{kubectl} get pods -l app.kubernetes.io/name=argocd-repo-server -o wide\n{logs}"
+        hint = Diagnose(
+            f"{kubectl} get pods -l app.kubernetes.io/name=argocd-repo-server -o wide\n{logs}"
+        )
     elif _CREDENTIAL_REFUSED.search(error):
-        cause, look = (
+        cause, hint = (
             ": the Git server refuses the credential",
-            f"{_RECREATE_SECRET_HINT}, with a valid token",
+            Fix(f"{_RECREATE_SECRET_HINT}, with a valid token"),
         )
     elif _TLS_ERROR.search(error):
         cause = ": TLS to the Git server fails"
-        look = f"{kubectl} get configmap argocd-tls-certs-cm -o yaml"
+        hint = Diagnose(f"{kubectl} get configmap argocd-tls-certs-cm -o yaml")
     elif _GIT_UNREACHABLE.search(error):
         cause = ": the Git server is unreachable from argocd-repo-server"
-        look = f"check the Git server, and DNS and egress from the cluster\n{logs}"
+        hint = Diagnose(f"check the Git server, and DNS and egress from the cluster\n{logs}")
     else:
-        cause, look = "", logs
-    failed = f"the repository's connection is Failed{cause}"
-    return Finding(failed, details=[quote_error(error)], hint=look)
+        cause, hint = "", Diagnose(logs)
+    message = f"the repository's connection is Failed{cause}"
+    return Finding(message, details=[quote_error(error)], hint=hint)
 
 
 def _check_connection(connection: RepositoryConnection, cluster: Cluster) -> Iterator[Finding]:
+    """Yield findings if the connection failed or has the wrong type or project."""
     if connection.connection_state.status == "Failed":
         yield _describe_failure(connection.connection_state.message, cluster)
     project = cluster.names.get("argocd_project", "platform")
-    for what, has, expected in (
+    for field_name, observed, expected in (
         ("type", connection.type, "git"),
         ("project", connection.project, project),
     ):
-        if has not in {"", expected}:
-            wrong = f"the repository's {what} is {excerpt(has)}"
-            yield Finding(wrong, expected=f"must be {expected}", hint=_RECREATE_SECRET_HINT)
+        if observed not in {"", expected}:
+            message = f"the repository's {field_name} is {excerpt(observed)}"
+            yield Finding(message, expected=f"expected {expected}", hint=_RECREATE_SECRET_HINT)
 
 
 def _check_connection_is_recent(
@@ -241,28 +263,36 @@ def _check_connection_is_recent(
     clock: Skew | Unknown,
     cluster: Cluster,
 ) -> Iterator[str]:
-    """Why nobody knows whether the server has just reached it."""
+    """Yield a reason if it is not certain that the server has just tested the connection."""
     state, logs = (
         connection.connection_state,
         f"kubectl -n {get_argocd_namespace(cluster)} logs --tail=50 deploy",
     )
-    look = f"{logs}/argocd-server"
+    hint = Diagnose(f"{logs}/argocd-server")
     if state.status not in {"Failed", "Successful"}:
-        neither = f"the repository's connection is {excerpt(state.status)}"
+        message = f"the repository's connection is {excerpt(state.status)}"
         yield Finding(
-            neither, details=[quote_error(state.message)], hint=f"{logs}/argocd-repo-server"
+            message,
+            details=[quote_error(state.message)],
+            hint=Diagnose(f"{logs}/argocd-repo-server"),
         )
-    elif (tried := fields.parse_optional_time(state.attempted_at)) is None:
-        yield Finding("argocd does not tell when it tried the repository (attemptedAt)", hint=look)
+    elif (attempted_at := fields.parse_optional_time(state.attempted_at)) is None:
+        yield Finding(
+            "argocd does not report when it tested the repository (attemptedAt)", hint=hint
+        )
     elif isinstance(clock, Unknown):
-        yield format_findings([clock.reason], "the repository's state may be old")
+        yield format_findings([clock.reason], "the repository's state may be stale")
     elif (
-        before := compute_elapsed_bounds(
-            tried, ReadInterval(read_interval.begin, read_interval.begin), clock
+        age := compute_elapsed_bounds(
+            attempted_at, ReadInterval(read_interval.begin, read_interval.begin), clock
         )[0]
     ) >= _TIME_RESOLUTION_SECONDS:
-        old = f"the repository's state is {before:.0f} s old: the hard refresh did not try it anew"
-        yield Finding(old, hint=look)
-    elif compute_elapsed_bounds(tried, read_interval, clock)[1] < -cluster.limits.clock_skew:
-        ahead = f"argocd tried the repository in the future, at {tried:%Y-%m-%dT%H:%M:%SZ}"
-        yield Finding(ahead, hint="repair time sync")
+        stale_message = (
+            f"the repository's state is {age:.0f} s old: the hard refresh did not test it again"
+        )
+        yield Finding(stale_message, hint=hint)
+    elif compute_elapsed_bounds(attempted_at, read_interval, clock)[1] < -cluster.limits.clock_skew:
+        future_message = (
+            f"the repository's attemptedAt is in the future, at {attempted_at:%Y-%m-%dT%H:%M:%SZ}"
+        )
+        yield Finding(future_message, hint=Fix("fix time synchronization"))

@@ -1,1 +1,1 @@
-"""Cilium: release, agents, endpoints, tunnel."""
+"""Queries and checks of Cilium: its Helm release, agents, endpoints and VXLAN tunnel."""

@@ -1,4 +1,4 @@
-"""What makes the pod network: kube-proxy and no CNI before Cilium, no other CNI ever (gate E.1)."""
+"""Checks that only kube-proxy ran before Cilium, and that there is no other CNI (gate E.1)."""
 
 from __future__ import annotations
 
@@ -23,11 +23,14 @@ if TYPE_CHECKING:
 
 PRE_INSTALL_GATE: Final = "E.1"
 LAST_GATE_BEFORE_CILIUM: Final = "F6-2R"
-"""The last gate before phase E. It does not stop a server unless there is no CNI's DaemonSet and no
-CiliumNode, and it is worth nothing any more once F6-3 has been run again."""
+"""The last gate before phase E.
 
-# Whole words of a name or of an image's path: `rke2-canal`, `calico/node`,
-# `rancher/hardened-flannel`. Weave's other products are no CNI.
+It stops a server only if there is neither a CNI DaemonSet nor a CiliumNode. Running F6-3 again
+invalidates its verdict.
+"""
+
+# This matches whole words of a name or an image path, such as `rke2-canal`, `calico/node` or
+# `rancher/hardened-flannel`. Weave's other products are not CNIs.
 _OTHER_CNI_NAMES = re.compile(
     r"(?:^|[-_./])(?:canal|flannel|calico|weave-?(?:net|kube|npc)|antrea|kube-router|kube-ovn|"
     r"ovn(?:kube)?|multus|kindnet|kindnetd|romana|contiv|aws-node|amazon-k8s-cni|azure-cni)"
@@ -36,20 +39,24 @@ _OTHER_CNI_NAMES = re.compile(
 
 
 def list_cilium_objects(daemonsets: Sequence[DaemonSet], pods: PodList) -> list[str]:
-    """What is there of Cilium's agent, by name."""
-    sets = [f"DaemonSet {each}" for each in daemonsets if each.name == "cilium"]
-    return sets + [f"pod {pod}" for pod in pods.pods if CILIUM_AGENT.label in pod.labels]
+    """Return the names of the Cilium agent's DaemonSet and pods, if they exist."""
+    daemonset_names = [
+        f"DaemonSet {daemonset}" for daemonset in daemonsets if daemonset.name == "cilium"
+    ]
+    return daemonset_names + [f"pod {pod}" for pod in pods.pods if CILIUM_AGENT.label in pod.labels]
 
 
 def check_no_other_cni(daemonsets: Sequence[DaemonSet]) -> Findings:
-    """No DaemonSet is another CNI, by its name or by an image of it."""
-    look = "find out who installed it; RKE2 must have `cni: none` (B.8)"
+    """Return a finding for each DaemonSet whose name or image belongs to another CNI."""
+    hint = "find out who installed it; RKE2 must have `cni: none` (B.8)"
     return tuple(
         PermanentFinding(
-            f"DaemonSet {excerpt(str(each))} is another CNI", details=[excerpt(why)], hint=look
+            f"DaemonSet {excerpt(str(daemonset))} is another CNI",
+            details=[excerpt(reason)],
+            hint=hint,
         )
-        for each in daemonsets
-        if (why := _detect_other_cni(each))
+        for daemonset in daemonsets
+        if (reason := _detect_other_cni(daemonset))
     )
 
 
@@ -60,11 +67,15 @@ def check_network_before_cilium(
     verdicts: Mapping[str, Verdict],
     require_attestation: Callable[[], object],
 ) -> Findings:
-    """Before Cilium came, kube-proxy ran on every control plane and nothing else was the network.
+    """Return findings unless kube-proxy ran on every control-plane node before Cilium.
 
-    Once Cilium is `cilium_objects` that cannot be measured any more: an earlier PASS of this gate counts.
-    The last gate before phase E measured, too, that there was no CNI, and RKE2 still provides
-    kube-proxy. Without either, a named human must have `require_attestation` it, or it is `InconclusiveError`.
+    Once Cilium is installed, that can no longer be measured, so an earlier PASS of this gate
+    counts. A PASS of the last gate before phase E also proves that there was no CNI; kube-proxy,
+    which RKE2 still provides, is then checked now.
+
+    Raises:
+        InconclusiveError: Cilium is installed, neither gate passed before, and nobody has attested
+            this gate.
     """
     if cilium_objects and _has_passed(verdicts, PRE_INSTALL_GATE):
         return ()
@@ -72,38 +83,42 @@ def check_network_before_cilium(
         return check_one_ready_pod_per_node(pods, KUBE_PROXY, cluster.control_planes)
     try:
         require_attestation()
-    except InconclusiveError as undecided:
-        seen = (
+    except InconclusiveError as error:
+        message = (
             f"Cilium is installed already, and neither {PRE_INSTALL_GATE} nor "
             f"{LAST_GATE_BEFORE_CILIUM} passed before"
         )
-        rows, look = [excerpt(", ".join(cilium_objects))], "ask who installed it what ran before"
-        return combine_findings((), [Finding(seen, details=rows, hint=look), str(undecided)])
+        details, hint = (
+            [excerpt(", ".join(cilium_objects))],
+            "ask the person who installed it what ran before",
+        )
+        return combine_findings((), [Finding(message, details=details, hint=hint), str(error)])
     return ()
 
 
 def describe_pre_install_evidence(
     cilium_objects: list[str], verdicts: Mapping[str, Verdict]
 ) -> str:
-    """What `check_network_before_cilium` stands on, for the record."""
+    """Describe the evidence that `check_network_before_cilium` relies on, for the apply log."""
     if not cilium_objects:
         return "measured: Cilium is not installed"
     if _has_passed(verdicts, PRE_INSTALL_GATE):
-        return f"Cilium is installed; {PRE_INSTALL_GATE} held before"
+        return f"Cilium is installed; {PRE_INSTALL_GATE} passed before"
     if _has_passed(verdicts, LAST_GATE_BEFORE_CILIUM):
         return (
             f"Cilium is installed; at {LAST_GATE_BEFORE_CILIUM} there was no CNI, and "
-            f"kube-proxy is there now"
+            f"kube-proxy is running now"
         )
-    return "Cilium is installed; somebody's statement"
+    return "Cilium is installed; an operator attested the earlier state"
 
 
 def _has_passed(verdicts: Mapping[str, Verdict], gate: str) -> bool:
-    """Whether it was measured: what somebody stated stays a statement."""
+    """Return whether the gate's verdict is PASS. An attested gate does not count."""
     return verdicts.get(gate) is Verdict.PASS
 
 
 def _detect_other_cni(daemonset: DaemonSet) -> str:
+    """Return why the DaemonSet looks like another CNI, or "" if it does not."""
     if _OTHER_CNI_NAMES.search(daemonset.name):
         return f"its name is {daemonset.name}"
     for image in daemonset.images:
@@ -113,10 +128,10 @@ def _detect_other_cni(daemonset: DaemonSet) -> str:
 
 
 def _get_image_repository(image: str) -> str:
-    """An image's path without registry, tag and digest."""
+    """Return the image's path without registry, tag and digest."""
     path = image.partition("@")[0]
     registry, slash, rest = path.partition("/")
     if slash and ("." in registry or ":" in registry):
         path = rest
-    folders, slash, name = path.rpartition("/")
-    return folders + slash + name.partition(":")[0]
+    parent, slash, name = path.rpartition("/")
+    return parent + slash + name.partition(":")[0]

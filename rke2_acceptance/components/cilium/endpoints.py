@@ -1,4 +1,4 @@
-"""Whether Cilium has each pod of the pod network under its own address (gate E.6)."""
+"""Checks that each pod on the pod network has a matching CiliumEndpoint (gate E.6)."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries import fields
 from rke2_acceptance.queries.fields import JsonObject
-from rke2_acceptance.queries.findings import Finding, Findings, PermanentFinding
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, PermanentFinding
 from rke2_acceptance.queries.json_models import JsonModel, convert_json
 from rke2_acceptance.queries.kube import kubectl as kube
 from rke2_acceptance.queries.kube import objects
@@ -24,25 +24,25 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster
 
 _MAX_LISTED_PODS: Final = 10
-_RESTART_HINT: Final = "a pod from before Cilium, or one that it lost, must be restarted once"
+_RESTART_HINT: Final = Fix("restart the pod: it predates Cilium, or Cilium lost track of it")
 
 
 class CiliumEndpoints(Observer):
-    """The pod network as Cilium has it."""
+    """Queries for pods and their CiliumEndpoints."""
 
     @query
     def pod_network(self) -> Query[PodNetwork]:
-        """Running pods, their endpoints, and the networks of their nodes."""
+        """Return the running pods, the CiliumEndpoints and the CiliumNodes."""
         paths = "/api/v1/pods", "/apis/cilium.io/v2/ciliumendpoints"
-        lists = [objects.build_list_request(self.cluster, path) for path in paths]
-        (pods, endpoints), nodes = yield lists, self.observer_for(CiliumNodes).by_name.subquery()
+        requests = [objects.build_list_request(self.cluster, path) for path in paths]
+        (pods, endpoints), nodes = yield requests, self.observer_for(CiliumNodes).by_name.subquery()
         running = objects.parse_response(pods, parse_running_pods)
         return PodNetwork(running, objects.parse_response(endpoints, parse_cilium_endpoints), nodes)
 
 
 @dataclass(frozen=True, slots=True)
 class Endpoint:
-    """The addresses of the pod `namespace/name`; its `uid` is empty where that is not told."""
+    """The addresses of the pod `namespace/name`. `uid` is empty if it is not reported."""
 
     name: str
     uid: str
@@ -51,7 +51,7 @@ class Endpoint:
 
 @dataclass(frozen=True, slots=True)
 class RunningPod(Endpoint):
-    """The same by the pod's own account; Cilium has nothing to do with one `host_network`."""
+    """A running pod, with the addresses in its status. Cilium ignores `host_network` pods."""
 
     node: str
     host_network: bool
@@ -60,7 +60,7 @@ class RunningPod(Endpoint):
 
 @dataclass(frozen=True, slots=True)
 class PodNetwork:
-    """Running pods, and CiliumEndpoints and CiliumNodes by name."""
+    """The running pods, and the CiliumEndpoints and CiliumNodes by name."""
 
     pods: list[RunningPod]
     endpoints: dict[str, Endpoint]
@@ -68,7 +68,7 @@ class PodNetwork:
 
     @property
     def pod_cidrs_by_node(self) -> list[tuple[str, tuple[IPv4Network, ...]]]:
-        """Each node, and the networks that Cilium gives its pods."""
+        """Return each node's name with the pod CIDRs that Cilium allocated to it."""
         return [(name, node.pod_cidrs) for name, node in self.nodes.items()]
 
 
@@ -78,19 +78,23 @@ class _Spec(JsonModel, frozen=True):
 
 
 def parse_running_pods(text: str) -> list[RunningPod]:
-    """The running pods of a list of pods."""
+    """Parse a JSON list of pods and return those that are running."""
     return [pod for item in kube.parse_list_items(text) if (pod := _parse_running_pod(item))]
 
 
 def parse_cilium_endpoints(text: str) -> dict[str, Endpoint]:
-    """A list of CiliumEndpoints; none is an answer."""
-    found = [_parse_endpoint(item) for item in kube.parse_list_items(text)]
+    """Parse a JSON list of CiliumEndpoints, which may be empty, into a mapping by name."""
+    endpoints = [_parse_endpoint(item) for item in kube.parse_list_items(text)]
     return {
-        one.name: one for one in require_unique(found, "a CiliumEndpoint", lambda one: one.name)
+        endpoint.name: endpoint
+        for endpoint in require_unique(
+            endpoints, "a CiliumEndpoint", lambda endpoint: endpoint.name
+        )
     }
 
 
 def _parse_running_pod(item: JsonObject) -> RunningPod | None:
+    """Parse a pod, or return None if it is not running."""
     metadata, spec, status = (
         kube.get_object_field(item, key) for key in ("metadata", "spec", "status")
     )
@@ -99,13 +103,13 @@ def _parse_running_pod(item: JsonObject) -> RunningPod | None:
     ips = _parse_addresses(
         [row.get("ip") for row in kube.get_object_list(status, "podIPs")] or [status.get("podIP")]
     )
-    uid, on = convert_json(metadata.get("uid", ""), str), convert_json(spec, _Spec)
+    uid, pod_spec = convert_json(metadata.get("uid", ""), str), convert_json(spec, _Spec)
     return RunningPod(
         _get_namespaced_name(item),
         uid,
         ips,
-        on.node_name,
-        on.host_network,
+        pod_spec.node_name,
+        pod_spec.host_network,
         kube.is_being_deleted(item),
     )
 
@@ -124,33 +128,39 @@ def _parse_endpoint(item: JsonObject) -> Endpoint:
 
 
 def _get_namespaced_name(item: JsonObject) -> str:
-    about = kube.read_field(item, "metadata", kube.NamespacedObjectMeta)
-    return f"{about.namespace}/{about.name}"
+    metadata = kube.read_field(item, "metadata", kube.NamespacedObjectMeta)
+    return f"{metadata.namespace}/{metadata.name}"
 
 
 def _parse_addresses(values: Iterable[object]) -> tuple[str, ...]:
-    return tuple(fields.require_address(each, "a pod's address") for each in values if each)
+    return tuple(
+        fields.require_address(address, "a pod's address") for address in values if address
+    )
 
 
 def check_pods_have_endpoints(network: PodNetwork, cluster: Cluster) -> Findings:
-    """Each pod that stays has its own CiliumEndpoint, with its address, in its node's network."""
+    """Return a finding for each pod on the pod network that has no matching CiliumEndpoint.
+
+    The endpoint must have the pod's address, which must lie in the pod CIDR of its node. Pods that
+    are being deleted are ignored.
+    """
     if not _list_pod_network_pods(network):
-        nobody = "not one pod runs on the pod network, CoreDNS neither"
-        raise InconclusiveError(Finding(nobody, hint="kubectl get pods -A -o wide"))
-    found = [
-        why
+        message = "no pod runs on the pod network, not even CoreDNS"
+        raise InconclusiveError(Finding(message, hint=Diagnose("kubectl get pods -A -o wide")))
+    findings = [
+        finding
         for pod in _list_pod_network_pods(network)
-        if (why := _check_pod_endpoint(pod, network, cluster))
+        if (finding := _check_pod_endpoint(pod, network, cluster))
     ]
-    if rest := found[_MAX_LISTED_PODS:]:
-        found[_MAX_LISTED_PODS:] = [
-            Finding(f"and {len(rest)} more pods", hint="the report names them all")
+    if omitted := findings[_MAX_LISTED_PODS:]:
+        findings[_MAX_LISTED_PODS:] = [
+            Finding(f"and {len(omitted)} more pods", hint="the report names them all")
         ]
-    return tuple(found)
+    return tuple(findings)
 
 
 def summarize_pod_network(network: PodNetwork, cluster: Cluster) -> dict[str, Any]:
-    """How many pods there are, and each exception by name."""
+    """Return pod counts and the names of the pods that fail the check, for the apply log."""
     return {
         "pods on the pod network": len(_list_pod_network_pods(network)),
         "pods on their node's network": sum(pod.host_network for pod in network.pods),
@@ -166,31 +176,41 @@ def summarize_pod_network(network: PodNetwork, cluster: Cluster) -> dict[str, An
 
 
 def _list_pod_network_pods(network: PodNetwork) -> list[RunningPod]:
+    """Return the pods that neither use the host network nor are being deleted."""
     return [pod for pod in network.pods if not pod.host_network and not pod.deleting]
 
 
 def _check_pod_endpoint(pod: RunningPod, network: PodNetwork, cluster: Cluster) -> Finding | None:
-    who, where = f"pod {excerpt(pod.name)} on {excerpt(pod.node)}", sanitize(pod.node, 80)
-    ipv4 = [each for each in map(ip_address, pod.addresses) if each.version == 4]
-    if foreign := [each for each in ipv4 if each not in cluster.network.pods]:
-        rows = [f"that is not in the cluster's pod network {cluster.network.pods}"]
+    """Return a finding if the pod's address or CiliumEndpoint is wrong, or else None."""
+    description, where = f"pod {excerpt(pod.name)} on {excerpt(pod.node)}", sanitize(pod.node, 80)
+    ipv4 = [address for address in map(ip_address, pod.addresses) if address.version == 4]
+    if foreign := [address for address in ipv4 if address not in cluster.network.pods]:
+        details = [f"that is not in the cluster's pod network {cluster.network.pods}"]
         return PermanentFinding(
-            f"{who} has {foreign[0]}", where=where, details=rows, hint=POD_POOL_HINT
+            f"{description} has {foreign[0]}",
+            where=where,
+            details=details,
+            hint=Diagnose(POD_POOL_HINT),
         )
-    rows = [] if ipv4 else ["it has no IPv4 address"]
+    details = [] if ipv4 else ["it has no IPv4 address"]
     if (endpoint := network.endpoints.get(pod.name)) is None:
-        rows.append("it has no CiliumEndpoint")
+        details.append("it has no CiliumEndpoint")
     elif endpoint.uid and pod.uid and endpoint.uid != pod.uid:
-        rows.append("it has no CiliumEndpoint but that of an earlier pod of its name")
+        details.append("its CiliumEndpoint belongs to an earlier pod with the same name")
     elif set(endpoint.addresses) != set(pod.addresses):
-        told = excerpt(", ".join(endpoint.addresses))
-        rows.append(f"it has a CiliumEndpoint with {told}, which is not its address")
-    shares = network.nodes[pod.node].pod_cidrs if pod.node in network.nodes else ()
-    if outside := [each for each in ipv4 if not any(each in share for share in shares)]:
-        told = ", ".join(map(str, shares)) or "no podCIDR"
-        rows.append(f"it has {outside[0]}, and the CiliumNode of its node has {told}")
+        address_list = excerpt(", ".join(endpoint.addresses))
+        details.append(f"it has a CiliumEndpoint with {address_list}, which is not its address")
+    pod_cidrs = network.nodes[pod.node].pod_cidrs if pod.node in network.nodes else ()
+    if outside := [address for address in ipv4 if not any(address in cidr for cidr in pod_cidrs)]:
+        address_list = ", ".join(map(str, pod_cidrs)) or "no podCIDR"
+        details.append(f"it has {outside[0]}, and the CiliumNode of its node has {address_list}")
     return (
-        Finding(f"Cilium lacks {who}", where=where, details=rows, hint=_RESTART_HINT)
-        if rows
+        Finding(
+            f"Cilium does not manage {description}",
+            where=where,
+            details=details,
+            hint=_RESTART_HINT,
+        )
+        if details
         else None
     )

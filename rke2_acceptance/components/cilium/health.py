@@ -1,7 +1,7 @@
-"""`cilium-health status` in an agent: whether it reaches the endpoints of the other nodes.
+"""Run `cilium-health status` in an agent to see which nodes' health endpoints it reaches.
 
-An endpoint lives on its node's pod network, so that its answer came through the VXLAN tunnel. Its
-node's own answer did not.
+A health endpoint is on its node's pod network, so a reply from it has passed through the VXLAN
+tunnel. A reply from the node's own address has not.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG
 from rke2_acceptance.components.pods.system_components import CILIUM_AGENT, SYSTEM_NAMESPACE
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries import fields
-from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.findings import Diagnose, Finding
 from rke2_acceptance.queries.json_models import JsonModel, as_json, convert_json
 from rke2_acceptance.queries.kube import kubectl as kube
 from rke2_acceptance.queries.kube.pod_exec import ExecTarget, read_exec_output
@@ -33,40 +33,48 @@ _ZERO_TIME_PREFIX: Final = "0001-"
 def query_agent_health(
     cluster: Cluster, node: str, agent_pods: Sequence[str]
 ) -> Query[AgentHealth]:
-    """What the one agent of that node tells; `agent_pods` are the pods that run there as such."""
+    """Return the health report of the node's agent.
+
+    `agent_pods` names the agent pods that run on the node. There must be exactly one.
+    """
     if len(agent_pods) != 1:
-        seen = f"{node} has {len(agent_pods)} running agents of Cilium"
+        message = f"{node} has {len(agent_pods)} running Cilium agents"
         raise InconclusiveError(
-            Finding(seen, where=node, expected="must be 1", hint=CILIUM_AGENT.hint)
+            Finding(message, where=node, expected="expected 1", hint=CILIUM_AGENT.hint)
         )
-    agent, limit = (
+    agent, timeout = (
         ExecTarget(SYSTEM_NAMESPACE, agent_pods[0], "cilium-agent"),
         cluster.limits.kubectl,
     )
-    ended = read_exec_output(
-        (yield agent.build_request("cilium-health", "status", "-o", "json", timeout=limit))
+    output = read_exec_output(
+        (yield agent.build_request("cilium-health", "status", "-o", "json", timeout=timeout))
     )
-    how, rows = f"ended with rc {ended.rc}", [excerpt(ended.stderr or ended.stdout)]
-    if ended.rc == 0:
+    problem, details = f"exited with status {output.rc}", [excerpt(output.stderr or output.stdout)]
+    if output.rc == 0:
         try:
-            return parse_agent_health(ended.stdout)
-        except ParseError as misread:
-            how, rows = "cannot be read", [str(misread), f"seen {excerpt(ended.stdout)}"]
-    look = f"{SHOW_CILIUM_CONFIG} | grep enable-health-checking"
+            return parse_agent_health(output.stdout)
+        except ParseError as error:
+            problem, details = (
+                "printed output that cannot be parsed",
+                [str(error), f"output: {excerpt(output.stdout)}"],
+            )
+    hint = f"{SHOW_CILIUM_CONFIG} | grep enable-health-checking"
     raise InconclusiveError(
-        Finding(f"`cilium-health status` {how}", where=node, details=rows, hint=look)
+        Finding(
+            f"`cilium-health status` {problem}", where=node, details=details, hint=Diagnose(hint)
+        )
     )
 
 
 @dataclass(frozen=True, slots=True)
 class EndpointProbe:
-    """What became of an agent's last probes of one node's endpoint.
+    """The results of an agent's latest probes of one node's health endpoint.
 
     Attributes:
-        address: of the endpoint; empty if it has none, as when endpoint health checking is off.
-        failed: by way (`icmp`, `http`), what went wrong with it.
-        pending: the ways that were not tried yet, or are not told.
-        probed_at: when the older of them was tried, on the agent's clock; None if one was not.
+        address: The endpoint's address. It is empty if endpoint health checking is off.
+        failed: Each protocol (`icmp`, `http`) whose probe failed, with the error.
+        pending: The protocols that have not been probed yet or are not reported.
+        probed_at: The time of the older probe by the agent's clock, or None if one has not run.
     """
 
     address: str
@@ -77,7 +85,7 @@ class EndpointProbe:
 
 @dataclass(frozen=True, slots=True)
 class AgentHealth:
-    """On which node an agent thinks it runs, and what it found of each node, its own too."""
+    """The node that an agent reports as its own, and its probes of all nodes including that one."""
 
     local_node: str
     nodes: dict[str, EndpointProbe]
@@ -94,17 +102,17 @@ class _Probe(JsonModel, frozen=True):
 
 
 def parse_agent_health(text: str) -> AgentHealth:
-    """`cilium-health status -o json`."""
-    answer = as_json(_HealthReport)(text)
-    rows = require_unique(answer.nodes or [], "a node", _parse_node_name)
+    """Parse the output of `cilium-health status -o json`."""
+    report = as_json(_HealthReport)(text)
+    nodes = require_unique(report.nodes or [], "a node", _parse_node_name)
     return AgentHealth(
-        _parse_node_name(answer.local),
-        {_parse_node_name(row): _parse_endpoint_probe(row) for row in rows},
+        _parse_node_name(report.local),
+        {_parse_node_name(node): _parse_endpoint_probe(node) for node in nodes},
     )
 
 
 def _parse_node_name(row: fields.JsonObject) -> str:
-    """A node's name; a cluster that has a name of its own stands before it (`wetopi/rke-cp01`)."""
+    """Return the node's name without the cluster prefix, as in `wetopi/rke-cp01`."""
     if name := convert_json(row, kube.ObjectMeta).name.rpartition("/")[2]:
         return name
     raise ParseError("a node has no name")
@@ -112,22 +120,24 @@ def _parse_node_name(row: fields.JsonObject) -> str:
 
 def _parse_endpoint_probe(row: fields.JsonObject) -> EndpointProbe:
     path = _get_object(_get_object(row, "health-endpoint"), "primary-address")
-    failed, untried, times = [], [], []
-    for way in _PROBE_PROTOCOLS:
-        probe = convert_json(_get_object(path, way), _Probe)
-        never = probe.last_probed.startswith(_ZERO_TIME_PREFIX)
+    failed, pending, times = [], [], []
+    for protocol in _PROBE_PROTOCOLS:
+        probe = convert_json(_get_object(path, protocol), _Probe)
+        never_probed = probe.last_probed.startswith(_ZERO_TIME_PREFIX)
         if probe.status:
-            failed.append((way, probe.status))
-        elif never or not path.get(way):
-            untried.append(way)
-        if probe.last_probed and not never:
+            failed.append((protocol, probe.status))
+        elif never_probed or not path.get(protocol):
+            pending.append(protocol)
+        if probe.last_probed and not never_probed:
             times.append(_parse_probe_time(probe.last_probed))
-    at = min(times) if len(times) == len(_PROBE_PROTOCOLS) else None
-    return EndpointProbe(convert_json(path.get("ip", ""), str), tuple(failed), tuple(untried), at)
+    probed_at = min(times) if len(times) == len(_PROBE_PROTOCOLS) else None
+    return EndpointProbe(
+        convert_json(path.get("ip", ""), str), tuple(failed), tuple(pending), probed_at
+    )
 
 
 def _get_object(parent: fields.JsonObject, key: str) -> fields.JsonObject:
-    """A part; Go writes one that is not there as null, or leaves it out."""
+    """Return a nested JSON object, or an empty one if the field is null or missing."""
     value = parent.get(key)
     return {} if value is None else fields.require_object(value, key)
 

@@ -1,4 +1,4 @@
-"""Whether the node LAN lets Cilium through: Hubble's port, and the VXLAN tunnel (gate E.5)."""
+"""Checks that the node LAN carries Hubble traffic and the VXLAN tunnel (gate E.5)."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG, list_jo
 from rke2_acceptance.components.cilium.health import AgentHealth, EndpointProbe, query_agent_health
 from rke2_acceptance.components.pods.placement import check_node_names_registered
 from rke2_acceptance.components.pods.system_components import CILIUM_AGENT, SYSTEM_NAMESPACE
-from rke2_acceptance.queries.findings import Finding, Findings, Wait, combine_findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Wait, combine_findings
 from rke2_acceptance.queries.host.partial_results import parse_or_unknown
 from rke2_acceptance.queries.host.tcp import TcpResult, classify_connect_error
 from rke2_acceptance.queries.kube import objects
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.settling import WaitPolicy
 
 HUBBLE_PORT: Final = 4244
-"""TCP: the relay asks the agents for their flows there."""
+"""The TCP port on which hubble-relay fetches flows from the agents."""
 _PROBE_LINE = re.compile(
     r"(?P<address>[0-9.]{7,15}(?:/\d{1,5})?) (?P<rc>\d{1,3})(?: (?P<text>.*))?"
 )
@@ -40,64 +40,75 @@ _MAX_LISTED_NODES: Final = 6
 _VXLAN_PORT: Final = 8472
 _TCP_FAILURE_HINTS: Final = {
     TcpResult.REFUSED: (
-        "nothing listens there: is that node's agent Ready, is `enable-hubble` true?"
+        "nothing listens on that port: is that node's agent Ready, is `enable-hubble` true?"
     ),
-    TcpResult.TIMED_OUT: "packets are dropped: look at the firewall between the two",
-    TcpResult.NO_ROUTE: "there is no way to that node",
+    TcpResult.TIMED_OUT: "packets are dropped: check the firewall between the nodes",
+    TcpResult.NO_ROUTE: "there is no route to that node",
 }
 
 
 class CiliumLan(Observer):
-    """The node LAN as Cilium needs it."""
+    """Queries for the node-to-node connectivity that Cilium needs."""
 
     @query
     def connectivity(self) -> Query[LanConnectivity]:
-        """What every registered node of the inventory finds of every other one."""
+        """Return the Hubble port and tunnel probe results between all joined nodes."""
         cluster = self.cluster
-        listed, pods = yield (
+        node_list, pods = yield (
             build_node_list_request(cluster),
             objects.build_list_request(cluster, "/api/v1/pods"),
         )
 
-        def running() -> dict[Node, list[str]]:
-            nodes = list_joined_nodes(objects.parse_response(listed, parse_nodes), cluster)
-            found = [
+        def find_agent_pods() -> dict[Node, list[str]]:
+            nodes = list_joined_nodes(objects.parse_response(node_list, parse_nodes), cluster)
+            agent_pods = [
                 pod
                 for pod in objects.parse_response(pods, parse_pods).pods
                 if _is_running_agent(pod)
             ]
-            return {node: [pod.name for pod in found if pod.node == node.name] for node in nodes}
+            return {
+                node: [pod.name for pod in agent_pods if pod.node == node.name] for node in nodes
+            }
 
         agents = self.or_placeholder(
-            running, {node: [f"<agent on {node.name}>"] for node in cluster.nodes}
+            find_agent_pods, {node: [f"<agent on {node.name}>"] for node in cluster.nodes}
         )
-        asks = {
+        subqueries = {
             node.name: (
                 self._probe_hubble_ports(node, agents),
-                or_unknown(query_agent_health(cluster, node.name, here)),
+                or_unknown(query_agent_health(cluster, node.name, pod_names)),
             )
-            for node, here in agents.items()
+            for node, pod_names in agents.items()
         }
-        told = yield Uncached(asks)
-        ports = {pair: way for tried, _ in told.values() for pair, way in tried.items()}
-        return LanConnectivity(ports, {name: health for name, (_, health) in told.items()})
+        results = yield Uncached(subqueries)
+        ports = {
+            pair: tcp_result
+            for port_results, _ in results.values()
+            for pair, tcp_result in port_results.items()
+        }
+        return LanConnectivity(ports, {name: health for name, (_, health) in results.items()})
 
     def _probe_hubble_ports(self, source: Node, nodes: Iterable[Node]) -> Query[HubblePortResults]:
-        """All at once; bash and coreutils are on every node, nc is not."""
+        """Connect from `source` to the Hubble port of all other nodes in parallel.
+
+        The probe uses bash and coreutils, because nc is not installed on every node.
+        """
         if not (targets := {str(node.address): node.name for node in nodes if node is not source}):
             return {}
-        limit = self.cluster.limits.connect
+        timeout = self.cluster.limits.connect
         command = (
             f"for a in {' '.join(targets)}; do "
-            f'(r=$(timeout {limit:g} bash -c "</dev/tcp/$a/{HUBBLE_PORT}" 2>&1); echo "$a" '
+            f'(r=$(timeout {timeout:g} bash -c "</dev/tcp/$a/{HUBBLE_PORT}" 2>&1); echo "$a" '
             f"$? $r) & "
             "done; wait"
         )
-        answer = yield HostCommand(source.name, command, limit + self.cluster.limits.command)
+        result = yield HostCommand(source.name, command, timeout + self.cluster.limits.command)
         parse = partial(parse_port_probes, addresses=list(targets))
-        found = parse_or_unknown(answer, parse)
+        port_results = parse_or_unknown(result, parse)
         return {
-            (source.name, name): found if isinstance(found, Unknown) else found[address]
+            (source.name, name): port_results
+            if isinstance(port_results, Unknown)
+            else port_results[address]
             for address, name in targets.items()
         }
 
@@ -108,30 +119,33 @@ def _is_running_agent(pod: Pod) -> bool:
 
 
 HubblePortResults = dict[tuple[str, str], TcpResult | Unknown]
-"""TCP to Hubble's port, by the node that tried and the one it tried."""
+"""The results of TCP connections to the Hubble port, by source and target node."""
 
 
 @dataclass(frozen=True, slots=True)
 class LanConnectivity:
-    """What the registered nodes of the inventory, and the agent of each, find of each other."""
+    """The Hubble port results between the registered nodes, and each agent's health report."""
 
     ports: HubblePortResults
     agents: dict[str, AgentHealth | Unknown]
 
     def iter_probes(self) -> Iterator[tuple[str, str, EndpointProbe | None]]:
-        """From each agent that tells to each other node; None if it does not know that one."""
+        """Yield (source, target, probe) from each agent that reported to each other node.
+
+        The probe is None if the agent does not know the target.
+        """
         for source, target in self.ports:
             if not isinstance(health := self.agents[source], Unknown):
                 yield source, target, health.nodes.get(target)
 
 
 def parse_port_probes(text: str, addresses: Sequence[str]) -> dict[str, TcpResult]:
-    """What the nodes at these addresses answered, by address."""
+    """Parse the output of the port probe into a TCP result for each address."""
     lines = [_PROBE_LINE.fullmatch(line.rstrip()) for line in text.splitlines() if line.strip()]
-    found = {match["address"]: match for match in lines if match}
-    if not all(lines) or len(found) != len(lines) or found.keys() != set(addresses):
-        raise ParseError("not one line for each address")
-    return {address: _parse_tcp_result(match) for address, match in found.items()}
+    matches = {match["address"]: match for match in lines if match}
+    if not all(lines) or len(matches) != len(lines) or matches.keys() != set(addresses):
+        raise ParseError("expected one line for each address")
+    return {address: _parse_tcp_result(match) for address, match in matches.items()}
 
 
 def _parse_tcp_result(match: re.Match[str]) -> TcpResult:
@@ -139,13 +153,13 @@ def _parse_tcp_result(match: re.Match[str]) -> TcpResult:
         return TcpResult.OPEN
     if match["rc"] == _TIMEOUT_STATUS:
         return TcpResult.TIMED_OUT
-    if (door := classify_connect_error(match["text"] or "")) is None:
-        raise ParseError("a connection failed, and it does not say how")
-    return door
+    if (tcp_result := classify_connect_error(match["text"] or "")) is None:
+        raise ParseError("a connection failed with an unrecognized error")
+    return tcp_result
 
 
 def check_lan_allows_cilium(lan: LanConnectivity, cluster: Cluster) -> Findings:
-    """Each node reaches Hubble's port, and the endpoint, of each other node."""
+    """Return a finding for each node whose Hubble port or health endpoint is unreachable."""
     return combine_findings(
         (*_check_hubble_ports_open(lan), *_check_tunnels(lan)),
         _list_inconclusive_reasons(lan, cluster),
@@ -155,100 +169,125 @@ def check_lan_allows_cilium(lan: LanConnectivity, cluster: Cluster) -> Findings:
 def wait_for_agent_probes(
     sample: Callable[[], LanConnectivity], wait: Wait, policy: WaitPolicy
 ) -> LanConnectivity:
-    """What the nodes find of each other, once the agents have tried what they did not reach yet.
+    """Poll until all probes succeed or the wait times out, and return the last sample.
 
-    An agent tries every minute or two, and tells of its last try until then; one that has just
-    started has tried nothing.
+    An agent probes every minute or two and reports its previous result until then. An agent that
+    has just started has no results yet.
     """
-    last, what = sample(), "each agent reaches the endpoint of each other node"
+    last, description = sample(), "each agent reaches the endpoint of each other node"
 
-    def again() -> bool:
+    def resample() -> bool:
         nonlocal last
         return _is_settled(last := sample())
 
     if not _is_settled(last):
-        # What it has come to at the end is judged, whatever it is.
+        # The caller checks the last sample, even if the wait timed out.
         with suppress(AssertionError):
             wait(
-                again,
+                resample,
                 bool,
                 within=policy.within,
                 every=policy.every,
-                description=what,
+                description=description,
                 shared=policy.name,
             )
     return last
 
 
 def _is_settled(lan: LanConnectivity) -> bool:
-    """Whether another look is of no use: all is well, or what is wrong does not heal by itself."""
+    """Return whether every Hubble port is open and no probe is missing, failed or pending.
+
+    Problems that waiting cannot fix, such as disabled health checking, count as settled.
+    """
     return not any(_check_hubble_ports_open(lan)) and not any(
-        probed is None or probed.failed or (probed.address and probed.pending)
-        for _, _, probed in lan.iter_probes()
+        probe is None or probe.failed or (probe.address and probe.pending)
+        for _, _, probe in lan.iter_probes()
     )
 
 
 def summarize_lan_connectivity(lan: LanConnectivity) -> dict[str, Any]:
-    """The nodes, and how many pairs of them came to what, for the record."""
-    words = ("not known" if isinstance(way, Unknown) else way.value for way in lan.ports.values())
-    return {"nodes": list(lan.agents), f"TCP {HUBBLE_PORT}": dict(Counter(words))}
+    """Return the nodes and the number of node pairs with each TCP result, for the apply log."""
+    outcomes = (
+        "not known" if isinstance(tcp_result, Unknown) else tcp_result.value
+        for tcp_result in lan.ports.values()
+    )
+    return {"nodes": list(lan.agents), f"TCP {HUBBLE_PORT}": dict(Counter(outcomes))}
 
 
 def _check_hubble_ports_open(lan: LanConnectivity) -> Iterator[Finding]:
-    """By the node that was tried: what is wrong is mostly there."""
-    met: dict[tuple[str, TcpResult], list[str]] = {}
-    for (source, target), way in lan.ports.items():
-        if not isinstance(way, Unknown) and way is not TcpResult.OPEN:
-            met.setdefault((target, way), []).append(source)
-    for (target, way), sources in met.items():
-        seen = (
-            f"{target}, TCP {HUBBLE_PORT} (Hubble): {way.value} from {_format_node_names(sources)}"
+    """Yield a finding for each node whose Hubble port is not open to other nodes.
+
+    The findings are grouped by target node, because the cause is usually there.
+    """
+    sources_by_failure: dict[tuple[str, TcpResult], list[str]] = {}
+    for (source, target), tcp_result in lan.ports.items():
+        if not isinstance(tcp_result, Unknown) and tcp_result is not TcpResult.OPEN:
+            sources_by_failure.setdefault((target, tcp_result), []).append(source)
+    for (target, tcp_result), sources in sources_by_failure.items():
+        message = (
+            f"{target}, TCP {HUBBLE_PORT} (Hubble): {tcp_result.value} from "
+            f"{_format_node_names(sources)}"
         )
-        yield Finding(seen, where=target, hint=_TCP_FAILURE_HINTS[way])
+        yield Finding(message, where=target, hint=_TCP_FAILURE_HINTS[tcp_result])
 
 
 def _check_tunnels(lan: LanConnectivity) -> Iterator[Finding]:
+    """Yield a finding for each node whose health endpoint fails other agents' probes."""
     failed: dict[str, dict[str, EndpointProbe]] = {}
-    for source, target, probed in lan.iter_probes():
-        if probed and probed.failed:
-            failed.setdefault(target, {})[source] = probed
+    for source, target, probe in lan.iter_probes():
+        if probe and probe.failed:
+            failed.setdefault(target, {})[source] = probe
     for target, sources in failed.items():
         first = next(iter(sources.values()))
-        seen = f"the tunnel does not reach {target}'s endpoint {excerpt(first.address)}"
-        rows = [
+        message = f"the tunnel does not reach {target}'s endpoint {excerpt(first.address)}"
+        details = [
             f"from {_format_node_names(list(sources))}"
             + (f" at {first.probed_at:%H:%M:%S}Z" if first.probed_at else "")
         ]
-        rows += [f"{way}: {excerpt(why)}" for way, why in first.failed]
+        details += [f"{protocol}: {excerpt(error)}" for protocol, error in first.failed]
         yield Finding(
-            seen, where=target, details=rows, hint=f"does UDP {_VXLAN_PORT} pass, both ways?"
+            message,
+            where=target,
+            details=details,
+            hint=f"check that UDP {_VXLAN_PORT} is open in both directions",
         )
 
 
 def _format_node_names(names: list[str]) -> str:
-    rest = len(names) - _MAX_LISTED_NODES
-    return ", ".join(names[:_MAX_LISTED_NODES]) + (f" and {rest} more" if rest > 0 else "")
+    omitted = len(names) - _MAX_LISTED_NODES
+    return ", ".join(names[:_MAX_LISTED_NODES]) + (f" and {omitted} more" if omitted > 0 else "")
 
 
 def _list_inconclusive_reasons(lan: LanConnectivity, cluster: Cluster) -> Iterator[str]:
+    """Yield a message for each node or probe whose result is missing."""
     if len(lan.agents) < 2:
-        seen = "fewer than 2 nodes are registered: there is no way to try"
-        yield Finding(seen, hint="kubectl get nodes")
+        message = "fewer than 2 nodes are registered: no connection can be tested"
+        yield Finding(message, hint=Diagnose("kubectl get nodes"))
     yield from check_node_names_registered(cluster.control_planes, lan.agents)
-    silent = {source: way for (source, _), way in lan.ports.items() if isinstance(way, Unknown)}
-    yield from (Finding(way.reason, where=source) for source, way in silent.items())
+    unknown_results = {
+        source: tcp_result
+        for (source, _), tcp_result in lan.ports.items()
+        if isinstance(tcp_result, Unknown)
+    }
+    yield from (
+        Finding(tcp_result.reason, where=source) for source, tcp_result in unknown_results.items()
+    )
     for source, health in lan.agents.items():
         if isinstance(health, Unknown):
             yield health.reason
         elif health.local_node != source:
-            seen = f"the agent takes itself for {excerpt(health.local_node)}"
-            yield Finding(seen, where=source, hint="kubectl get ciliumnodes")
-    for source, target, probed in lan.iter_probes():
-        finding = partial(Finding, where=source, hint="wait for its next probe")
-        if probed is None:
-            yield finding(f"the agent does not know {target} yet")
-        elif not probed.address:
-            seen = f"the agent knows no endpoint of {target}: endpoint health checking is off"
-            yield finding(seen, hint=f"{SHOW_CILIUM_CONFIG} | grep endpoint-health-checking")
-        elif probed.pending:
-            yield finding(f"the agent has not tried {' and '.join(probed.pending)} to {target} yet")
+            message = f"the agent reports its node as {excerpt(health.local_node)}"
+            yield Finding(message, where=source, hint=Diagnose("kubectl get ciliumnodes"))
+    for source, target, probe in lan.iter_probes():
+        build_finding = partial(Finding, where=source, hint="wait for its next probe")
+        if probe is None:
+            yield build_finding(f"the agent does not know {target} yet")
+        elif not probe.address:
+            message = f"the agent knows no endpoint of {target}: endpoint health checking is off"
+            yield build_finding(
+                message, hint=Diagnose(f"{SHOW_CILIUM_CONFIG} | grep endpoint-health-checking")
+            )
+        elif probe.pending:
+            yield build_finding(
+                f"the agent has not probed {target} with {' and '.join(probe.pending)} yet"
+            )

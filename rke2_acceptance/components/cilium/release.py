@@ -1,4 +1,4 @@
-"""Whether Helm's release and Cilium's configuration are as the design wants them (gate E.7)."""
+"""Checks of Cilium's Helm release and its configuration (gate E.7)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.components.pods.system_components import SYSTEM_NAMESPACE
-from rke2_acceptance.queries.findings import Finding, Findings, combine_findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, combine_findings
 from rke2_acceptance.queries.host import bastion_tools
 from rke2_acceptance.queries.host.partial_results import list_unknown_reasons, parse_or_unknown
 from rke2_acceptance.queries.json_models import JsonModel, as_json
@@ -44,21 +44,21 @@ _COMPARE_VALUES_HINT: Final = "compare kubernetes/cilium/values.yaml with what w
 
 
 class CiliumRelease(Observer):
-    """How Cilium is installed."""
+    """Queries for Cilium's Helm release and ConfigMap."""
 
     @query
     def installation(self) -> Query[CiliumInstallation]:
-        """The releases, and Cilium's configuration, each known or not by itself."""
-        cluster, limit = self.cluster, self.cluster.limits.kubectl
+        """Return all Helm releases and Cilium's configuration. Either may be `Unknown`."""
+        cluster, timeout = self.cluster, self.cluster.limits.kubectl
         helm = (
             f"KUBECONFIG={bastion_tools.get_kubeconfig_path(cluster)} "
             f"{bastion_tools.get_tool_path(cluster, 'helm')} list -A -a"
         )
-        listed, config = yield (
-            HostCommand(cluster.bastion.name, f"{helm} -o json", cluster.limits.command + limit),
-            KubeGet(f"/api/v1/namespaces/{SYSTEM_NAMESPACE}/configmaps/{CONFIG_MAP_NAME}", limit),
+        helm_result, config = yield (
+            HostCommand(cluster.bastion.name, f"{helm} -o json", cluster.limits.command + timeout),
+            KubeGet(f"/api/v1/namespaces/{SYSTEM_NAMESPACE}/configmaps/{CONFIG_MAP_NAME}", timeout),
         )
-        releases = parse_or_unknown(listed, parse_helm_releases)
+        releases = parse_or_unknown(helm_result, parse_helm_releases)
         return CiliumInstallation(
             releases,
             value_or_unknown(lambda: objects.parse_response_or_none(config, parse_cilium_config)),
@@ -66,7 +66,7 @@ class CiliumRelease(Observer):
 
 
 class HelmRelease(JsonModel, frozen=True):
-    """A release of Helm at its last revision; `chart` is name and version, `cilium-1.20.1`."""
+    """A Helm release at its latest revision. `chart` includes the version: `cilium-1.20.1`."""
 
     namespace: str
     name: str
@@ -80,30 +80,34 @@ class HelmRelease(JsonModel, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class CiliumInstallation:
-    """All of Helm's releases, and the keys of cilium-config: None if that is not there."""
+    """All Helm releases, and the data of cilium-config, which is None if it does not exist."""
 
     releases: tuple[HelmRelease, ...] | Unknown
     config: dict[str, str] | Unknown | None
 
 
 def parse_helm_releases(text: str) -> tuple[HelmRelease, ...]:
-    """`helm list -A -a -o json`; none is an answer."""
+    """Parse the output of `helm list -A -a -o json`, which may be an empty list."""
     return require_unique(as_json(list[HelmRelease])(text), "a release", str)
 
 
 def parse_cilium_config(text: str) -> dict[str, str]:
-    """The keys of ConfigMap cilium-config."""
+    """Parse the ConfigMap cilium-config and return its data."""
     if kube.get_object_name(item := kube.parse_object(text, "ConfigMap")) != CONFIG_MAP_NAME:
         raise ParseError(f"it is not ConfigMap {CONFIG_MAP_NAME}")
     return kube.get_string_map(item, "data")
 
 
 def check_cilium_installation(installation: CiliumInstallation, cluster: Cluster) -> Findings:
-    """One release of the pinned chart, deployed; VXLAN, kube-proxy kept, Hubble on, our pool."""
+    """Return a finding for each way in which Cilium's release or configuration is wrong.
+
+    There must be one deployed release of the pinned chart. It must use VXLAN, keep kube-proxy,
+    enable Hubble and use the inventory's pod network.
+    """
     unknown = list_unknown_reasons(installation.releases, installation.config)
     if RELEASE_NAME not in cluster.versions:
-        look = f"add `{RELEASE_NAME}:` under `versions:`"
-        unknown.append(Finding(f"the inventory pins no version of {RELEASE_NAME}", hint=look))
+        hint = f"add `{RELEASE_NAME}:` under `versions:`"
+        unknown.append(Finding(f"the inventory pins no version of {RELEASE_NAME}", hint=Fix(hint)))
     return combine_findings(
         (*_check_helm_release(installation, cluster), *_check_config(installation, cluster)),
         unknown,
@@ -111,7 +115,7 @@ def check_cilium_installation(installation: CiliumInstallation, cluster: Cluster
 
 
 def summarize_cilium_installation(installation: CiliumInstallation) -> dict[str, Any]:
-    """The releases of Cilium, and the keys that are judged."""
+    """Return Cilium's releases and the checked configuration keys, for the apply log."""
     releases = (
         ()
         if isinstance(installation.releases, Unknown)
@@ -120,7 +124,8 @@ def summarize_cilium_installation(installation: CiliumInstallation) -> dict[str,
     config = installation.config if isinstance(installation.config, dict) else {}
     return {
         "releases": {
-            str(each): f"{each.chart}, {each.status}, revision {each.revision}" for each in releases
+            str(release): f"{release.chart}, {release.status}, revision {release.revision}"
+            for release in releases
         },
         CONFIG_MAP_NAME: {
             key: config.get(key, "not set") for key in (*_EXPECTED_CONFIG, _POD_POOL_KEY)
@@ -130,54 +135,63 @@ def summarize_cilium_installation(installation: CiliumInstallation) -> dict[str,
 
 def _filter_cilium_releases(releases: tuple[HelmRelease, ...]) -> tuple[HelmRelease, ...]:
     return tuple(
-        each for each in releases if _CILIUM_CHART.match(each.chart) or each.name == RELEASE_NAME
+        release
+        for release in releases
+        if _CILIUM_CHART.match(release.chart) or release.name == RELEASE_NAME
     )
 
 
 def _check_helm_release(installation: CiliumInstallation, cluster: Cluster) -> Iterator[Finding]:
+    """Yield findings unless kube-system/cilium is the only release, deployed and as pinned."""
     if isinstance(installation.releases, Unknown):
         return
-    found, pinned = (
+    releases, pinned = (
         _filter_cilium_releases(installation.releases),
         cluster.versions.get(RELEASE_NAME),
     )
     helm = f"on {cluster.bastion.name}: helm"
-    finding = partial(Finding, hint=f"{helm} list -A -a")
-    if len(found) != 1:
-        rows = [
-            excerpt(f"{each} ({each.chart})")
-            for each in found or installation.releases[:_MAX_LISTED_RELEASES]
+    build_finding = partial(Finding, hint=Diagnose(f"{helm} list -A -a"))
+    if len(releases) != 1:
+        details = [
+            excerpt(f"{release} ({release.chart})")
+            for release in releases or installation.releases[:_MAX_LISTED_RELEASES]
         ]
-        count = f"{len(found)} releases" if found else "no release"
-        yield finding(f"Helm has {count} of Cilium", expected="must be 1", details=rows)
-    for each in found:
-        it = excerpt(str(each))
-        if (each.namespace, each.name) != (SYSTEM_NAMESPACE, RELEASE_NAME):
-            yield finding(
-                f"Cilium is release {it}", expected=f"must be {SYSTEM_NAMESPACE}/{RELEASE_NAME}"
+        count = f"{len(releases)} releases" if releases else "no release"
+        yield build_finding(f"Helm has {count} of Cilium", expected="expected 1", details=details)
+    for release in releases:
+        name = excerpt(str(release))
+        if (release.namespace, release.name) != (SYSTEM_NAMESPACE, RELEASE_NAME):
+            yield build_finding(
+                f"Cilium is release {name}", expected=f"expected {SYSTEM_NAMESPACE}/{RELEASE_NAME}"
             )
-        if each.status != "deployed":
-            now = f"{it} is {excerpt(each.status)} at revision {excerpt(each.revision)}"
-            look = f"{helm} -n {SYSTEM_NAMESPACE} history {RELEASE_NAME}"
-            yield Finding(now, expected="must be deployed", hint=look)
-        if pinned and each.chart != f"{RELEASE_NAME}-{pinned}":
-            yield finding(
-                f"{it} has chart {excerpt(each.chart)}", expected=f"must be {RELEASE_NAME}-{pinned}"
+        if release.status != "deployed":
+            message = f"{name} is {excerpt(release.status)} at revision {excerpt(release.revision)}"
+            hint = f"{helm} -n {SYSTEM_NAMESPACE} history {RELEASE_NAME}"
+            yield Finding(message, expected="expected deployed", hint=Diagnose(hint))
+        if pinned and release.chart != f"{RELEASE_NAME}-{pinned}":
+            yield build_finding(
+                f"{name} has chart {excerpt(release.chart)}",
+                expected=f"expected {RELEASE_NAME}-{pinned}",
             )
 
 
 def _check_config(installation: CiliumInstallation, cluster: Cluster) -> Iterator[Finding]:
+    """Yield a finding if cilium-config is missing, and for each key with a wrong value."""
     if installation.config is None:
         yield Finding(
-            f"ConfigMap {SYSTEM_NAMESPACE}/{CONFIG_MAP_NAME} is not there",
+            f"ConfigMap {SYSTEM_NAMESPACE}/{CONFIG_MAP_NAME} does not exist",
             hint=_COMPARE_VALUES_HINT,
         )
     elif not isinstance(installation.config, Unknown):
-        for key, wanted in (_EXPECTED_CONFIG | {_POD_POOL_KEY: str(cluster.network.pods)}).items():
+        for key, expected in (
+            _EXPECTED_CONFIG | {_POD_POOL_KEY: str(cluster.network.pods)}
+        ).items():
             value = installation.config.get(key, "")
-            # The pools are a list with blanks between them, which must have just the one.
-            if (value.strip() if key == _POD_POOL_KEY else value) != wanted:
-                told = excerpt(value) if key in installation.config else "not set"
+            # The pool key is a space-separated list, which must have exactly one entry.
+            if (value.strip() if key == _POD_POOL_KEY else value) != expected:
+                observed = excerpt(value) if key in installation.config else "not set"
                 yield Finding(
-                    f"{key} is {told}", expected=f"must be {wanted}", hint=_COMPARE_VALUES_HINT
+                    f"{key} is {observed}",
+                    expected=f"expected {expected}",
+                    hint=_COMPARE_VALUES_HINT,
                 )

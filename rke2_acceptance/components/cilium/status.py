@@ -23,7 +23,13 @@ from rke2_acceptance.components.pods.placement import check_node_names_registere
 from rke2_acceptance.inventory.text import format_count
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries import fields
-from rke2_acceptance.queries.findings import Finding, Findings, PermanentFinding, combine_findings
+from rke2_acceptance.queries.findings import (
+    Diagnose,
+    Finding,
+    Findings,
+    PermanentFinding,
+    combine_findings,
+)
 from rke2_acceptance.queries.host import bastion_tools
 from rke2_acceptance.queries.kube import kubectl as kube
 from rke2_acceptance.queries.query import Observer, Query, Uncached, query
@@ -57,7 +63,7 @@ _TIMEOUT_STATUS: Final = 124  # the exit status of timeout(1)
 
 
 class CiliumStatus(Observer):
-    """The state of Cilium according to its CLI."""
+    """Queries for the state of Cilium according to its CLI."""
 
     @query
     def report(self) -> Query[CiliumStatusReport]:
@@ -72,14 +78,14 @@ class CiliumStatus(Observer):
             f"{limits.cilium_status_call:g} "
             f"{bastion_tools.get_tool_path(cluster, 'cilium')} status -o json --interactive=false"
         )
-        limit = limits.cilium_status_call + limits.connect
-        request = HostCommand(cluster.bastion.name, command, limit)
-        answer = yield request
+        timeout = limits.cilium_status_call + limits.connect
+        request = HostCommand(cluster.bastion.name, command, timeout)
+        result = yield request
         for _ in range(_MAX_ATTEMPTS - 1):
-            if not self.or_placeholder(partial(self._should_retry, answer), False):
+            if not self.or_placeholder(partial(self._should_retry, result), False):
                 break
-            answer = yield Uncached(request)
-        return self._parse_report(answer)
+            result = yield Uncached(request)
+        return self._parse_report(result)
 
     def _has_timed_out(self, result: Result) -> bool:
         if isinstance(result, NoResponse):
@@ -98,87 +104,98 @@ class CiliumStatus(Observer):
         return isinstance(value_or_unknown(partial(self._parse_report, result)), Unknown)
 
     def _parse_report(self, result: Result) -> CiliumStatusReport:
+        """Parse the result, or raise `InconclusiveError` if it contains no usable report."""
         cluster, host = self.cluster, self.cluster.bastion.name
         if self._has_timed_out(result):
-            seen = (
+            message = (
                 f"`cilium status` timed out after "
                 f"{cluster.limits.cilium_status_call:g} s (limits.cilium_status_call)"
             )
-            rows = [
+            details = [
                 f"it was tried {_MAX_ATTEMPTS} times; it can hang while agents are crash-looping"
             ]
-            look = "kubectl -n kube-system get pods -l k8s-app=cilium -o wide"
-            raise InconclusiveError(Finding(seen, where=host, details=rows, hint=look))
+            hint = "kubectl -n kube-system get pods -l k8s-app=cilium -o wide"
+            raise InconclusiveError(
+                Finding(message, where=host, details=details, hint=Diagnose(hint))
+            )
         output = require_executed(result)
-        seen = f"`cilium status` exited {output.rc}"
+        message = f"`cilium status` exited {output.rc}"
         if not output.rc or output.stdout.strip():
             status = separate_collection_errors(
                 parse_stdout(output, parse_cilium_status), failed=bool(output.rc)
             )
-            if status.is_complete or any(trouble.errors for _, _, trouble in status.problems):
+            if status.is_complete or any(problems.errors for _, _, problems in status.problems):
                 return status
-            seen += (
+            message += (
                 f" and could not collect "
                 f"{format_count(len(status.collection_errors or ()), 'part')}"
             )
-        rows = [stderr_reason(output)] if output.stderr_text else []
+        details = [stderr_reason(output)] if output.stderr_text else []
         raise InconclusiveError(
-            Finding(seen, where=host, details=rows, hint=format_cilium_status_hint(cluster))
+            Finding(message, where=host, details=details, hint=format_cilium_status_hint(cluster))
         )
 
 
 def _list_agent_problems(agent_status: object) -> Iterator[str]:
-    """What an agent says is wrong with it. Nothing is decided by it, so nothing is demanded."""
+    """Yield the unhealthy subsystems and failing controllers in an agent's own status.
+
+    They only add detail to a finding, so a status that cannot be parsed is ignored.
+    """
     with suppress(ParseError):
         status = fields.require_object(agent_status, "status")
-        parts = [
+        subsystems = [
             (name, kube.get_object_field(status, name))
             for name in _AGENT_SUBSYSTEMS
             if name in status
         ]
-        parts.append(
+        subsystems.append(
             (
                 "health",
                 kube.get_object_field(kube.get_object_field(status, "cluster"), "ciliumHealth"),
             )
         )
-        for name, part in parts:
-            if part.get("state") in _UNHEALTHY_STATES:
-                yield f"{name}: {part.get('msg', '')}"
-        for row in kube.get_object_list(status, "controllers"):
-            last = kube.get_object_field(row, "status")
-            if last.get("consecutive-failure-count"):
-                yield f"controller {row.get('name', '')}: {last.get('last-failure-msg', '')}"
+        for name, subsystem in subsystems:
+            if subsystem.get("state") in _UNHEALTHY_STATES:
+                yield f"{name}: {subsystem.get('msg', '')}"
+        for controller in kube.get_object_list(status, "controllers"):
+            controller_status = kube.get_object_field(controller, "status")
+            if controller_status.get("consecutive-failure-count"):
+                yield (
+                    f"controller {controller.get('name', '')}: "
+                    f"{controller_status.get('last-failure-msg', '')}"
+                )
 
 
 def check_cilium_status(
     status: CiliumStatusReport, registered: NodeList, cluster: Cluster
 ) -> Findings:
     """Return a finding for each error, warning, missing component and missing agent."""
-    found = (
+    findings = (
         *check_no_reported_problems(status, cluster),
         *(finding for _, finding in check_cilium_deployments(status)),
         *_check_agent_count(status, registered, cluster),
     )
-    told = RELAY_DEPLOYMENT in (status.pod_state or {}) or RELAY_DEPLOYMENT in (status.errors or {})
-    silent = Finding(
-        f"`cilium status` says nothing of {RELAY_DEPLOYMENT}",
+    reports_relay = RELAY_DEPLOYMENT in (status.pod_state or {}) or RELAY_DEPLOYMENT in (
+        status.errors or {}
+    )
+    not_reported = Finding(
+        f"`cilium status` does not mention {RELAY_DEPLOYMENT}",
         hint=format_cilium_status_hint(cluster),
     )
-    return combine_findings(found, [] if told else [silent])
+    return combine_findings(findings, [] if reports_relay else [not_reported])
 
 
 def check_agent_on_every_node(status: CiliumStatusReport, cluster: Cluster) -> Findings:
-    """Every node of the inventory has an agent, once all have joined."""
-    agents, wanted = dict(status.pod_counts).get(AGENT_DAEMONSET), len(cluster.nodes)
-    if agents is None or agents.desired >= wanted:
+    """Return a finding if the DaemonSet wants fewer agents than the inventory has nodes."""
+    agents, node_count = dict(status.pod_counts).get(AGENT_DAEMONSET), len(cluster.nodes)
+    if agents is None or agents.desired >= node_count:
         return ()
-    seen = f"Cilium has agents for {agents.desired} of {wanted} nodes: some have not joined"
-    return (Finding(seen, hint="kubectl get nodes"),)
+    message = f"Cilium has agents for {agents.desired} of {node_count} nodes: some have not joined"
+    return (Finding(message, hint=Diagnose("kubectl get nodes")),)
 
 
 def summarize_cilium_status(status: CiliumStatusReport) -> dict[str, Any]:
-    """Desired, Ready and Available of each component, for the record."""
+    """Return each component's desired, ready and available pod counts, for the apply log."""
     return {
         name: f"{counts.desired} desired, {counts.ready} ready, {counts.available} available"
         for name, counts in status.pod_counts
@@ -186,15 +203,17 @@ def summarize_cilium_status(status: CiliumStatusReport) -> dict[str, Any]:
 
 
 def format_cilium_status_hint(cluster: Cluster) -> str:
-    """How an operator asks the same."""
-    return f"on {cluster.bastion.name}: {bastion_tools.build_cilium_command(cluster)} status"
+    """Return a hint to run `cilium status` on the bastion."""
+    return Diagnose(
+        f"on {cluster.bastion.name}: {bastion_tools.build_cilium_command(cluster)} status"
+    )
 
 
 def check_no_reported_problems(status: CiliumStatusReport, cluster: Cluster) -> Iterator[Finding]:
     """Yield a finding for each pod or component of which the CLI reports errors or warnings."""
-    for component, pod, trouble in status.problems:
-        if trouble.errors or trouble.warnings:
-            yield describe_problems(status, component, pod, trouble, cluster)
+    for component, pod, problems in status.problems:
+        if problems.errors or problems.warnings:
+            yield describe_problems(status, component, pod, problems, cluster)
 
 
 def describe_problems(
@@ -206,15 +225,15 @@ def describe_problems(
 ) -> Finding:
     """Return the finding for one entry of `errors`."""
     errors, warnings = problems.errors or [], problems.warnings or []
-    whose = excerpt(component if pod == component else f"{component} {pod}")
-    says = [*iter_error_messages(errors + warnings)] or [
+    subject = excerpt(component if pod == component else f"{component} {pod}")
+    messages = [*iter_error_messages(errors + warnings)] or [
         *_list_agent_problems((status.cilium_status or {}).get(pod))
     ]
     counts = ((len(errors), "error"), (len(warnings), "warning"))
-    seen = f"{whose} has {' and '.join(format_count(*each) for each in counts if each[0])}"
+    message = f"{subject} has {' and '.join(format_count(*count) for count in counts if count[0])}"
     return Finding(
-        seen,
-        details=map(excerpt, says[:_MAX_DETAIL_LINES]),
+        message,
+        details=map(excerpt, messages[:_MAX_DETAIL_LINES]),
         hint=format_cilium_status_hint(cluster),
     )
 
@@ -224,32 +243,38 @@ def check_cilium_deployments(status: CiliumStatusReport) -> Iterator[tuple[str, 
 
     The CLI reports neither as an error.
     """
-    disabled = {component for component, _, trouble in status.problems if trouble.disabled}
+    disabled = {component for component, _, problems in status.problems if problems.disabled}
     for name in (OPERATOR_DEPLOYMENT, RELAY_DEPLOYMENT):
         counts = (status.pod_state or {}).get(name)
         if name == RELAY_DEPLOYMENT and name in disabled:
-            values = "`hubble:` in kubernetes/cilium/values.yaml"
+            values_hint = "`hubble:` in kubernetes/cilium/values.yaml"
             yield (
                 name,
                 PermanentFinding(
-                    f"{RELAY_DEPLOYMENT} is disabled", expected="must be on", hint=values
+                    f"{RELAY_DEPLOYMENT} is disabled",
+                    expected="expected it to be enabled",
+                    hint=values_hint,
                 ),
             )
         elif name in disabled:
-            look = "kubectl -n kube-system get deployments; then run Cilium's playbook again"
-            yield name, Finding(f"the Deployment {name} does not exist", hint=look)
+            hint = "kubectl -n kube-system get deployments; then run Cilium's playbook again"
+            yield name, Finding(f"the Deployment {name} does not exist", hint=hint)
         elif counts is not None and not counts.desired:
-            look = f"kubectl -n kube-system describe deployment {name}"
+            hint = f"kubectl -n kube-system describe deployment {name}"
             yield (
                 name,
-                Finding(f"{name} is scaled to 0", expected="must have a Ready pod", hint=look),
+                Finding(
+                    f"{name} is scaled to 0", expected="expected a Ready pod", hint=Diagnose(hint)
+                ),
             )
 
 
 def is_uninstalled(status: CiliumStatusReport) -> bool:
     """Return whether the report shows that the agents' DaemonSet does not exist."""
     errors = (
-        text for _, _, each in status.problems for text in iter_error_messages(each.errors or ())
+        text
+        for _, _, problems in status.problems
+        for text in iter_error_messages(problems.errors or ())
     )
     not_found = f'daemonsets.apps "{AGENT_DAEMONSET}" not found' in errors
     return AGENT_DAEMONSET not in (status.pod_state or {}) and (status.is_complete or not_found)
@@ -261,26 +286,33 @@ def describe_uninstalled(cluster: Cluster) -> Finding:
         f"KUBECONFIG={bastion_tools.get_kubeconfig_path(cluster)} "
         f"{bastion_tools.get_tool_path(cluster, 'helm')}"
     )
-    look = f"on {cluster.bastion.name}: {helm} list -A"
-    return Finding(f"`cilium status` knows no DaemonSet {AGENT_DAEMONSET}", hint=look)
+    hint = f"on {cluster.bastion.name}: {helm} list -A"
+    return Finding(f"`cilium status` finds no DaemonSet {AGENT_DAEMONSET}", hint=Diagnose(hint))
 
 
 def _check_agent_count(
     status: CiliumStatusReport, registered: NodeList, cluster: Cluster
 ) -> Iterator[str]:
-    """`Desired` alone follows the DaemonSet, which knows only the nodes that it was shown."""
+    """Yield findings unless there is one ready agent for each registered inventory node.
+
+    The DaemonSet's `Desired` count is not enough, because it covers only the nodes that the
+    DaemonSet can be scheduled on.
+    """
     if (agents := dict(status.pod_counts).get(AGENT_DAEMONSET)) is None:
         if is_uninstalled(status):
             yield describe_uninstalled(cluster)
         return
-    ours = {node.name for node in list_joined_nodes(registered, cluster)}
-    yield from check_node_names_registered(cluster.control_planes, ours)
-    told = {"Desired": agents.desired, "Ready": agents.ready, "Available": agents.available}
-    if wrong := ", ".join(f"{word} {count}" for word, count in told.items() if count != len(ours)):
-        rows = [
-            f"the inventory has not {excerpt(name)}" for name in sorted(registered.names - ours)
+    joined_names = {node.name for node in list_joined_nodes(registered, cluster)}
+    yield from check_node_names_registered(cluster.control_planes, joined_names)
+    counts = {"Desired": agents.desired, "Ready": agents.ready, "Available": agents.available}
+    if mismatches := ", ".join(
+        f"{label} {count}" for label, count in counts.items() if count != len(joined_names)
+    ):
+        details = [
+            f"{excerpt(name)} is not in the inventory"
+            for name in sorted(registered.names - joined_names)
         ]
-        differ = f"Cilium: {wrong} agents, but {len(ours)} nodes are registered"
+        message = f"Cilium: {mismatches} agents, but {len(joined_names)} nodes are registered"
         yield Finding(
-            differ, details=rows[:_MAX_DETAIL_LINES], hint=format_cilium_status_hint(cluster)
+            message, details=details[:_MAX_DETAIL_LINES], hint=format_cilium_status_hint(cluster)
         )

@@ -20,7 +20,7 @@ _REQUEST_FAILED: Final = re.compile(
 
 
 class PodCounts(JsonModel, frozen=True, rename="pascal"):
-    """Pods of a DaemonSet or Deployment, as its controller counts them."""
+    """The pod counts that a DaemonSet or Deployment reports."""
 
     desired: int
     ready: int
@@ -28,7 +28,7 @@ class PodCounts(JsonModel, frozen=True, rename="pascal"):
 
 
 class ReportedProblems(JsonModel, frozen=True, rename="pascal"):
-    """What the CLI found wrong with one pod, or with the whole of a component."""
+    """The errors and warnings that the CLI reports for one pod or for a whole component."""
 
     errors: list[Any] | None = None
     warnings: list[Any] | None = None
@@ -36,7 +36,7 @@ class ReportedProblems(JsonModel, frozen=True, rename="pascal"):
 
 
 class CiliumStatusReport(JsonModel, frozen=True, rename="lower"):
-    """The report, by component; `errors` is then by pod. Empty maps are null or left out."""
+    """The report by component, with `errors` also by pod. Empty maps are null or missing."""
 
     errors: dict[str, dict[str, ReportedProblems] | None] | None
     pod_state: dict[str, PodCounts] | None = None
@@ -46,44 +46,47 @@ class CiliumStatusReport(JsonModel, frozen=True, rename="lower"):
 
     @property
     def is_complete(self) -> bool:
-        """Whether the CLI collected everything that it asked for."""
+        """Return whether the CLI collected everything that it requested."""
         return not self.collection_errors
 
     @property
     def problems(self) -> list[tuple[str, str, ReportedProblems]]:
-        """Each entry of `errors`, with its component and its pod (or the component again)."""
+        """Return each entry of `errors` as (component, pod, problems).
+
+        An entry for a whole component has the component's name in place of the pod's.
+        """
         by_component = (self.errors or {}).items()
         return [(name, *entry) for name, pods in by_component for entry in (pods or {}).items()]
 
     @property
     def pod_counts(self) -> list[tuple[str, PodCounts]]:
-        """Each component, and its pods."""
+        """Return each component's name with its pod counts."""
         return list((self.pod_state or {}).items())
 
 
 parse_cilium_status = as_json(CiliumStatusReport)
-"""`cilium status -o json` (cilium-cli v0.19)."""
+"""Parse the output of `cilium status -o json` (cilium-cli v0.19)."""
 
 
 def separate_collection_errors(status: CiliumStatusReport, *, failed: bool) -> CiliumStatusReport:
     """Move the CLI's own failed requests from `errors` to `collection_errors`."""
     uncollected = list(status.collection_errors or ([{}] if failed else []))
     incomplete, errors = bool(uncollected), dict[str, Any]()
-    for component, pod, trouble in status.problems:
-        kept: list[Any] = []
-        for error in trouble.errors or ():
+    for component, pod, problems in status.problems:
+        cilium_errors: list[Any] = []
+        for error in problems.errors or ():
             # Further lines are the agent's own log.
             text = "".join(iter_error_messages([error])).partition("\n")[0]
             if incomplete and (not text or _REQUEST_FAILED.search(text)):
                 continue
-            (uncollected if "context canceled" in text else kept).append(error)
-        errors.setdefault(component, {})[pod] = structs.replace(trouble, errors=kept)
+            (uncollected if "context canceled" in text else cilium_errors).append(error)
+        errors.setdefault(component, {})[pod] = structs.replace(problems, errors=cilium_errors)
     return structs.replace(status, errors=errors, collection_errors=uncollected)
 
 
 def iter_error_messages(errors: Iterable[Any]) -> Iterator[str]:
     """Yield the text of each error. Older CLIs print most errors as `{}`, without one."""
-    for each in errors:
-        match each:
+    for error in errors:
+        match error:
             case str(text) | {"ErrStatus": {"message": str(text)}}:
                 yield text

@@ -1,1 +1,1 @@
-"""Secrets at rest, and the way out when a credential was exposed."""
+"""Checks of Secret encryption at rest, and the cleanup after a credential was exposed."""

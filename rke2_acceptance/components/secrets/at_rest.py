@@ -1,8 +1,8 @@
-"""How etcd keeps one Secret: the first bytes of the stored value and its length, no more.
+"""Check how etcd stores a Secret, using only the first bytes and the length of its value.
 
-The value is read on a control plane and cut there, so that none of its content leaves that host
-(runbook 0 item 8, check ii; facts 1.4). Of what is not encrypted nothing leaves it but the mark of
-Kubernetes, or one byte; of what another provider has encrypted, `k8s:enc:`.
+The value is read and truncated on a control-plane node, so that none of its content leaves that
+host (runbook 0 item 8, check ii). For an unencrypted value, only Kubernetes' magic prefix or a
+single byte is returned. For an unknown encryption provider, only `k8s:enc:` is returned.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries import fields
 from rke2_acceptance.queries.commands import KUBECTL, TLS
-from rke2_acceptance.queries.findings import Finding, Findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.queries.kube import kubectl as kube
 from rke2_acceptance.queries.query import Observer, Query, Uncached, query
 from rke2_acceptance.queries.requests import HostCommand
@@ -30,17 +30,20 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster
 
 PASSED_AT_KEY: Final = "clock"
-"""The fact of a check (i) that tells when it was over: seconds since 1970."""
+"""The log key for when a passing check (i) finished, in Unix time."""
 FAILED_AT_KEY: Final = "fell"
-"""When a check (i) that failed began, likewise."""
+"""The log key for when a failing check (i) started, in Unix time."""
 VALUE_PREFIX_BYTES: Final = 18
-"""Bytes that are looked at: as long as `k8s:enc:aescbc:v1:`, whose next byte is the key's name."""
+"""The number of bytes to read: the length of `k8s:enc:aescbc:v1:`, before the key's name."""
 _MASKED_BYTE: Final = "--"
 _HEX_DUMP_PATTERN = re.compile(rf"(?P<shown>(?: [0-9a-f]{{2}})*)(?P<hidden>(?: {_MASKED_BYTE})*)")
 
 
 def _build_mask_expression(allowed_prefix: str, visible_bytes: int) -> str:
-    """For sed: hide all bytes behind the first `visible_bytes` ones, unless the value begins so."""
+    """Build a sed command that masks all but the first `visible_bytes` bytes of a hex dump.
+
+    It does not apply to a dump that starts with `allowed_prefix`.
+    """
     return f"/^{allowed_prefix}/!s/ ../ {_MASKED_BYTE}/{visible_bytes + 1}g"
 
 
@@ -55,7 +58,7 @@ _MASK_SED_SCRIPT: Final = "; ".join(
         _build_mask_expression(_KNOWN_PROVIDER_PREFIX_HEX, 8),
     )
 )
-"""What sed makes of the bytes as `od` prints them."""
+"""The sed script that masks possible Secret content in the output of `od`."""
 _METADATA_JSONPATH = "{.metadata.uid} {.metadata.resourceVersion} {.metadata.creationTimestamp}"
 _METADATA_PATTERN = re.compile(
     r"(?P<uid>[0-9a-f-]{8,64}) (?P<version>\d{1,20}) (?P<created>\S{1,40})"
@@ -63,7 +66,7 @@ _METADATA_PATTERN = re.compile(
 
 
 class StorageFormat(StrEnum):
-    """What the first bytes say."""
+    """The format of a value in etcd, according to its first bytes."""
 
     AESCBC = "aescbc"
     SECRETBOX = "secretbox"
@@ -74,7 +77,7 @@ class StorageFormat(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class SecretRef:
-    """A Secret by namespace and name; of its content nothing."""
+    """The namespace and name of a Secret."""
 
     namespace: str
     name: str
@@ -85,7 +88,7 @@ class SecretRef:
 
 @dataclass(frozen=True, slots=True)
 class SecretVersion:
-    """Which Secret it is, and which state; `created` by its API server's clock, to the second."""
+    """A Secret's UID, resourceVersion and creation time (API server's clock, whole seconds)."""
 
     uid: str
     version: str
@@ -94,17 +97,17 @@ class SecretVersion:
 
 @dataclass(frozen=True, slots=True)
 class RawEtcdValue:
-    """The stored value: its first bytes as far as they are no content, and its whole length."""
+    """The unmasked first bytes of a value in etcd, and its total length."""
 
     prefix: bytes
     length: int
 
     @property
     def storage_format(self) -> StorageFormat:
-        """What the first bytes say; a key's name behind them is never looked at."""
-        for form in (StorageFormat.AESCBC, StorageFormat.SECRETBOX):
-            if self.prefix.startswith(f"k8s:enc:{form}:".encode()):
-                return form
+        """Return the format that the first bytes indicate. The key's name is ignored."""
+        for storage_format in (StorageFormat.AESCBC, StorageFormat.SECRETBOX):
+            if self.prefix.startswith(f"k8s:enc:{storage_format}:".encode()):
+                return storage_format
         if not self.prefix:
             return StorageFormat.EMPTY
         return (
@@ -114,7 +117,7 @@ class RawEtcdValue:
 
 @dataclass(frozen=True, slots=True)
 class StoredSecret:
-    """The stored value, and the Secret before and after it was read: None if the API had none."""
+    """A Secret's value in etcd, with its version before and after the read (None if absent)."""
 
     secret: SecretRef
     before: SecretVersion | None
@@ -123,33 +126,35 @@ class StoredSecret:
 
     @property
     def is_plaintext(self) -> bool:
-        """Whether whoever reads etcd can read it, whatever the API says of the Secret."""
+        """Return whether the value in etcd is unencrypted, whatever the API reports."""
         return self.raw.storage_format is StorageFormat.PLAIN
 
     @property
     def uid(self) -> str:
-        """Which Secret's value was read; empty if that is not sure."""
+        """Return the Secret's UID, or "" if it was absent or changed during the read."""
         return self.before.uid if self.before and self.before == self.after else ""
 
 
 def get_ceph_secret_ref(cluster: Cluster) -> SecretRef:
-    """The Secret with the Ceph user's key (runbook F2)."""
+    """Return a reference to the Secret that holds the Ceph user's key (runbook F2)."""
     return SecretRef("kube-system", cluster.names.get("ceph_secret", "csi-rbd-secret"))
 
 
 class SecretsAtRest(Observer):
-    """Secrets as etcd keeps them."""
+    """Queries for how etcd stores Secrets."""
 
     @query
     def version(self, secret: SecretRef) -> Query[SecretVersion | None]:
-        """Which Secret of that name there is; None if the API answers that there is none."""
+        """Return the Secret's identity and version, or None if it does not exist."""
         node = self.cluster.first_control_plane.name
-        get = f"{KUBECTL} -n {secret.namespace} get secret {secret.name}"
-        command = f"{get} --ignore-not-found -o jsonpath='{_METADATA_JSONPATH}'"
+        get_command = f"{KUBECTL} -n {secret.namespace} get secret {secret.name}"
+        command = f"{get_command} --ignore-not-found -o jsonpath='{_METADATA_JSONPATH}'"
         output = require_success((yield HostCommand(node, command, self.cluster.limits.kubectl)))
         if kube.filter_kubectl_stderr(output) and not output.stdout.strip():
-            unsure = f"kubectl only complains, so Secret {secret} may be there"
-            raise InconclusiveError(Finding(unsure, where=node, hint=f"on {node}: {get}"))
+            message = f"kubectl printed only errors, so Secret {secret} may exist"
+            raise InconclusiveError(
+                Finding(message, where=node, hint=Diagnose(f"on {node}: {get_command}"))
+            )
         return parse_stdout(output, parse_secret_version)
 
     @query
@@ -163,15 +168,16 @@ class SecretsAtRest(Observer):
 
     @query
     def stored_secret(self, secret: SecretRef) -> Query[StoredSecret]:
-        """The beginning of its stored value, and what it was before and after that was read."""
+        """Return the stored value's prefix, with the version before and after the read."""
         before = yield self.version.subquery(secret)
-        answer = yield Uncached(_build_raw_value_command(self.cluster, secret))
-        raw = parse_stdout(require_success(answer), parse_raw_etcd_value, quote=False)
+        result = yield Uncached(_build_raw_value_command(self.cluster, secret))
+        raw = parse_stdout(require_success(result), parse_raw_etcd_value, quote=False)
         after = yield Uncached(self.version.subquery(secret))
         return StoredSecret(secret, before, raw, after)
 
 
 def _build_raw_value_command(cluster: Cluster, secret: SecretRef) -> HostCommand:
+    """Build the command that prints the masked first bytes and remaining length of the value."""
     node = cluster.first_control_plane.name
     return HostCommand(
         node,
@@ -179,86 +185,93 @@ def _build_raw_value_command(cluster: Cluster, secret: SecretRef) -> HostCommand
         f" --endpoints=https://127.0.0.1:2379 --cacert={TLS}/etcd/server-ca.crt"
         f" --cert={TLS}/etcd/server-client.crt --key={TLS}/etcd/server-client.key"
         f" get --print-value-only /registry/secrets/{secret}"
-        f" | {{ head -c {VALUE_PREFIX_BYTES} | od -An -v -tx1 -w{VALUE_PREFIX_BYTES} | sed -E '{_MASK_SED_SCRIPT}'; wc -c; }}",
+        f" | {{ head -c {VALUE_PREFIX_BYTES} | od -An -v -tx1 -w{VALUE_PREFIX_BYTES}"
+        f" | sed -E '{_MASK_SED_SCRIPT}'; wc -c; }}",
         cluster.limits.etcd,
     )
 
 
 def parse_secret_version(text: str) -> SecretVersion | None:
-    """What `_METADATA_JSONPATH` prints; nothing is an absent Secret."""
+    """Parse the output of `_METADATA_JSONPATH`. Empty output means that there is no Secret."""
     if not text.strip():
         return None
     if (match := _METADATA_PATTERN.fullmatch(text.strip())) is None:
-        raise ParseError("not a UID, a resourceVersion and a time")
+        raise ParseError("expected a UID, a resourceVersion and a time")
     return SecretVersion(
         match["uid"], match["version"], fields.require_time(match["created"], "created")
     )
 
 
 def parse_raw_etcd_value(text: str) -> RawEtcdValue:
-    """The prefix as `od` prints it, its hidden bytes struck out, then the count of the rest.
+    """Parse the masked hex dump of a value's prefix, followed by the count of remaining bytes.
 
-    `etcdctl` ends what it prints with a newline that is not the value's.
+    `etcdctl` appends a newline that is not part of the value.
     """
-    *rows, count = text.splitlines() or [""]
-    match = _HEX_DUMP_PATTERN.fullmatch("".join(rows))
-    if match is None or len(rows) > 1 or not re.fullmatch(r" *\d{1,12} *", count, re.ASCII):
-        raise ParseError("not bytes and a count")
-    shown, rest = bytes.fromhex(match["shown"]), int(count)
-    looked_at = len(shown) + len(match["hidden"].split())
-    if looked_at > VALUE_PREFIX_BYTES or (rest and looked_at < VALUE_PREFIX_BYTES):
-        raise ParseError("the bytes are not the first ones")
+    *dump_lines, count = text.splitlines() or [""]
+    match = _HEX_DUMP_PATTERN.fullmatch("".join(dump_lines))
+    if match is None or len(dump_lines) > 1 or not re.fullmatch(r" *\d{1,12} *", count, re.ASCII):
+        raise ParseError("expected a hex dump and a byte count")
+    prefix, rest = bytes.fromhex(match["shown"]), int(count)
+    prefix_length = len(prefix) + len(match["hidden"].split())
+    if prefix_length > VALUE_PREFIX_BYTES or (rest and prefix_length < VALUE_PREFIX_BYTES):
+        raise ParseError("the hex dump is not the start of the value")
     if not rest and not match["hidden"]:
-        shown = shown.removesuffix(b"\n")
-    return RawEtcdValue(shown, max(0, looked_at + rest - 1))
+        prefix = prefix.removesuffix(b"\n")
+    return RawEtcdValue(prefix, max(0, prefix_length + rest - 1))
 
 
 def check_secret_encrypted(stored: StoredSecret) -> Findings:
-    """The stored value begins as an encrypted one, and is that of the Secret that is there."""
-    # No colon behind a Secret's name: what follows one would be taken for its value, and hidden.
-    name, rows = f"Secret {stored.secret}", [format_stored_prefix(stored)]
+    """Return a finding if etcd stores the Secret as plaintext.
+
+    Raises:
+        InconclusiveError: The Secret is missing, changed while it was read, or has an unknown
+            format.
+    """
+    # No colon may follow a Secret's name, because redaction would hide the text after it.
+    name, details = f"Secret {stored.secret}", [format_stored_prefix(stored)]
     if stored.is_plaintext:
-        look = "create no further Secret, and find out why encryption does not reach etcd"
-        return (Finding(f"etcd keeps {name} as PLAINTEXT", details=rows, hint=look),)
+        hint = "create no further Secret, and find out why encryption does not reach etcd"
+        return (Finding(f"etcd stores {name} as PLAINTEXT", details=details, hint=hint),)
     if stored.before is None or stored.after is None:
-        look = "make it as the runbook says, and check it at once"
-        raise InconclusiveError(Finding(f"{name} is not there", hint=look))
+        hint = "create it as the runbook says, and check it immediately"
+        raise InconclusiveError(Finding(f"{name} does not exist", hint=Fix(hint)))
     if stored.before != stored.after:
-        rows = [
-            f"UID {at.uid}, resourceVersion {at.version}" for at in (stored.before, stored.after)
+        details = [
+            f"UID {version.uid}, resourceVersion {version.version}"
+            for version in (stored.before, stored.after)
         ]
-        look = "wait until nobody changes it"
+        hint = "wait until it stops changing"
         raise InconclusiveError(
-            Finding(f"{name} was changed while it was read", details=rows, hint=look)
+            Finding(f"{name} was changed while it was read", details=details, hint=hint)
         )
     if stored.raw.storage_format is StorageFormat.EMPTY:
-        look = f"look for /registry/secrets/{stored.secret} with etcdctl"
-        raise InconclusiveError(Finding(f"{name} has no value in etcd", hint=look))
+        hint = f"look for /registry/secrets/{stored.secret} with etcdctl"
+        raise InconclusiveError(Finding(f"{name} has no value in etcd", hint=Diagnose(hint)))
     if stored.raw.storage_format is StorageFormat.OTHER:
-        neither = "etcd keeps the Secret neither as aescbc, secretbox nor plaintext"
+        message = "etcd stores the Secret neither as aescbc, secretbox nor plaintext"
         raise InconclusiveError(
-            Finding(neither, details=[*rows, name], hint="find out who wrote it")
+            Finding(message, details=[*details, name], hint="find out who wrote it")
         )
     return ()
 
 
 def format_stored_prefix(stored: StoredSecret) -> str:
-    """All that may be shown of the value."""
+    """Describe the value's prefix and length, which is all that may be shown of it."""
     return (
         f"it begins with `{summarize_stored_secret(stored)['begins']}`, {stored.raw.length} bytes"
     )
 
 
 def summarize_stored_secret(stored: StoredSecret) -> dict[str, Any]:
-    """For the record: how the value begins, its length, and which Secret it was.
+    """Return the value's prefix and length and the Secret's identity, for the apply log.
 
-    No name of a fact may look like a secret's: what it holds would be hidden.
+    No key may look like the name of a secret, because its value would be redacted.
     """
-    begins = stored.raw.prefix.decode("ascii", errors="backslashreplace")
+    prefix = stored.raw.prefix.decode("ascii", errors="backslashreplace")
     return {
         "of": str(stored.secret),
         "kept as": str(stored.raw.storage_format),
-        "begins": sanitize(begins.replace("\0", "\\0"), VALUE_PREFIX_BYTES),
+        "begins": sanitize(prefix.replace("\0", "\\0"), VALUE_PREFIX_BYTES),
         "bytes": stored.raw.length,
         "uid": stored.before.uid if stored.before else None,
         "resourceVersion": stored.before.version if stored.before else None,
@@ -271,30 +284,41 @@ def require_encryption_checked_first(
     version: SecretVersion | None,
     get_statement: Callable[[], object] | None = None,
 ) -> None:
-    """`InconclusiveError` unless the last check (i) before the Secret held, or it is yet to be made.
+    """Raise `InconclusiveError` unless the last check (i) before the Secret's creation passed.
 
-    `recorded_checks` are their facts, of this run and earlier ones; a `get_statement` stands for a check that
-    is older than this log.
+    A Secret that does not exist yet is accepted. `recorded_checks` are the recorded facts of check
+    (i) from this run and earlier ones. An attestation from `get_statement` replaces a check that is
+    older than this apply log.
     """
     if version is None:
         return
-    made = int(version.created.timestamp())
-    unproved = f"order not proved: Secret {secret} is of {version.created:%Y-%m-%dT%H:%M:%SZ}"
-    # All are whole seconds: in the same one, nobody knows which came first.
-    before = [each for each in _list_timestamps(recorded_checks, PASSED_AT_KEY) if each < made]
-    if not before:
+    created_at = int(version.created.timestamp())
+    message = (
+        f"order not proved: Secret {secret} was created at {version.created:%Y-%m-%dT%H:%M:%SZ}"
+    )
+    # The times are in whole seconds, so the order within one second is unknown.
+    earlier_passes = [
+        timestamp
+        for timestamp in _list_timestamps(recorded_checks, PASSED_AT_KEY)
+        if timestamp < created_at
+    ]
+    if not earlier_passes:
         with suppress(InconclusiveError):
             if get_statement and get_statement():
                 return
-        rows = ["the log has no check (i) that held before", "leave it there, it may be in use"]
-        look = "if check (i) was recorded elsewhere, state where with --attest and --operator"
-        raise InconclusiveError(Finding(unproved, details=rows, hint=look))
+        details = [
+            "the log has no check (i) that passed before",
+            "do not delete it, it may be in use",
+        ]
+        hint = "if check (i) was recorded elsewhere, state where with --attest and --operator"
+        raise InconclusiveError(Finding(message, details=details, hint=hint))
     if any(
-        max(before) <= each <= made for each in _list_timestamps(recorded_checks, FAILED_AT_KEY)
+        max(earlier_passes) <= timestamp <= created_at
+        for timestamp in _list_timestamps(recorded_checks, FAILED_AT_KEY)
     ):
-        rows = ["after a check (i) that failed, and none has held in between"]
+        details = ["after a check (i) that failed, and none passed in between"]
         raise InconclusiveError(
-            Finding(unproved, details=rows, hint="the lead decides how it is replaced")
+            Finding(message, details=details, hint="the lead decides how it is replaced")
         )
 
 

@@ -1,7 +1,8 @@
-"""CLEANUP STOP: a credential that could be read in etcd, and how that ends (F2.enc-ii, G.4).
+"""The CLEANUP STOP that follows when etcd stores a credential as plaintext (F2.enc-ii, G.4).
 
-Once it was seen, the gate stays red, whatever is there later: until the Secret is seen gone, the
-credential's revocation is stated, and encryption is measured again (runbook G, encryption gate).
+Once plaintext has been observed, the gate does not pass, whatever etcd stores later. The stop is
+released when the Secret is confirmed to be gone, the credential's revocation is attested, and
+encryption has been checked again (runbook G, encryption gate).
 """
 
 from __future__ import annotations
@@ -28,7 +29,13 @@ from rke2_acceptance.drills.locks import DrillLocks
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Findings, combine_findings, format_findings
+from rke2_acceptance.queries.findings import (
+    Finding,
+    Findings,
+    Fix,
+    combine_findings,
+    format_findings,
+)
 from rke2_acceptance.queries.json_models import JsonModel, as_json
 from rke2_acceptance.queries.query import DryRunClient
 from rke2_acceptance.queries.requests import Client, HostCommand, Result
@@ -40,24 +47,24 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster
 
 CLEANUP_STOP_STEP: Final = "CLEANUP STOP"
-"""The step of its lines in the log."""
+"""The step name of CLEANUP STOP records in the apply log."""
 STOP_FILE_PREFIX: Final = "cleanup-stop-"
-"""How the names of its files on the bastion begin; the gate's id follows."""
+"""The prefix of the stop files on the bastion. The gate's id follows it."""
 _MAX_STOP_FILE_BYTES: Final = 16_384
 _MAX_FIELD_LENGTH: Final = 300
 
 
 @dataclass(frozen=True, slots=True)
 class Credential:
-    """A credential that is kept as a Secret, and what the runbook orders when it was exposed.
+    """A credential that is stored in a Secret, and the runbook's steps for when it is exposed.
 
     Attributes:
-        gate: id of the gate that looks at it.
-        deletion_impact: what goes with the Secret.
-        local_cleanup: what else on the operator's side still has it.
-        stop_instruction: what must not be done.
-        revoke_instruction: how it is made worthless.
-        example_attestation: what a statement of that says.
+        gate: The id of the gate that checks it.
+        deletion_impact: What stops working when the Secret is deleted.
+        local_cleanup: How the operator removes local copies of the credential.
+        stop_instruction: What the operator must not do.
+        revoke_instruction: How to revoke the credential.
+        example_attestation: An example text for attesting the revocation.
     """
 
     gate: str
@@ -70,42 +77,42 @@ class Credential:
 
     @property
     def delete_command(self) -> str:
-        """The command that deletes the Secret."""
+        """Return the command that deletes the Secret, in backticks."""
         return f"`kubectl -n {self.secret.namespace} delete secret {self.secret.name}`"
 
     def format_not_deleted(self, reason: object) -> str:
-        """What is said where the suite has not deleted it."""
+        """Return a message that says why the Secret was not deleted and how to delete it."""
         return f"it is NOT deleted: {reason}; {self.delete_command}"
 
     @property
     def authorize_command(self) -> str:
-        """How a named human lets the suite delete it."""
+        """Return the command that authorizes the suite to delete the Secret."""
         return f"{COMMAND.gates} --gate={self.gate} --authorize=NAME --scope={self.gate}"
 
     @property
     def attest_command(self) -> str:
-        """How a named human states that it is worthless."""
-        stated = f'--attest="{self.gate}={self.example_attestation}"'
-        return f"{COMMAND.gates} --gate={self.gate} {stated} --operator=NAME"
+        """Return the command that attests the credential's revocation."""
+        attest_option = f'--attest="{self.gate}={self.example_attestation}"'
+        return f"{COMMAND.gates} --gate={self.gate} {attest_option} --operator=NAME"
 
     @property
     def no_undo_warning(self) -> str:
-        """What is said before it is deleted."""
+        """Return the warning that is logged before the Secret is deleted."""
         return (
-            f"a Secret that is deleted does not come back, and {self.deletion_impact}; it "
-            f"is made anew from "
+            f"a deleted Secret cannot be restored, and {self.deletion_impact}; it "
+            f"is recreated from "
             "its source once this gate has released the stop"
         )
 
 
 def get_repository_credential(cluster: Cluster) -> Credential:
-    """The credential with which Argo CD reads the repository."""
+    """Return the credential with which Argo CD reads the repository."""
     name = cluster.names.get("argocd_repository_secret", "repo-infra-https")
     return Credential(
         gate="G.4",
         secret=SecretRef(get_argocd_namespace(cluster), name),
-        deletion_impact="the repository's registration goes with it",
-        local_cleanup="`unset ARGOCD_REPO_TOKEN` in the shell that made it",
+        deletion_impact="the repository's registration is removed with it",
+        local_cleanup="`unset ARGOCD_REPO_TOKEN` in the shell that created it",
         stop_instruction="STOP, no root Application",
         revoke_instruction="revoke or rotate the token on GitHub",
         example_attestation="token revoked on GitHub, by whom and when",
@@ -113,32 +120,32 @@ def get_repository_credential(cluster: Cluster) -> Credential:
 
 
 def get_ceph_credential(cluster: Cluster) -> Credential:
-    """The key with which the CSI driver reaches Ceph."""
+    """Return the credential with which the CSI driver accesses Ceph."""
     return Credential(
         gate="F2.enc-ii",
         secret=get_ceph_secret_ref(cluster),
-        deletion_impact="no volume is made, attached or mounted until it is made anew",
-        local_cleanup="remove the keyring from wherever the Secret was made",
+        deletion_impact="no volume is created, attached or mounted until it is recreated",
+        local_cleanup="remove the keyring from wherever the Secret was created",
         stop_instruction="STOP, do not run the csi playbook",
         revoke_instruction=(
-            "rotate the Ceph user's key (`ceph auth rotate`, or delete and make the user)"
+            "rotate the Ceph user's key (`ceph auth rotate`, or delete and recreate the user)"
         ),
         example_attestation="key rotated, by whom and when",
     )
 
 
 def list_checked_credentials(cluster: Cluster) -> tuple[Credential, ...]:
-    """All that a gate looks at."""
+    """Return all credentials whose encryption a gate checks."""
     return get_ceph_credential(cluster), get_repository_credential(cluster)
 
 
 def get_argocd_admin_secret_ref(cluster: Cluster) -> SecretRef:
-    """The Secret with the first password of Argo CD's administrator; it may be gone."""
+    """Return a reference to the Secret with Argo CD's initial admin password. It may not exist."""
     return SecretRef(get_argocd_namespace(cluster), "argocd-initial-admin-secret")
 
 
 class CleanupStopEvent(StrEnum):
-    """What a line of the log says of a CLEANUP STOP."""
+    """The `state` of a CLEANUP STOP record in the apply log."""
 
     SET = "set"
     REVOKED = "revocation stated"
@@ -147,7 +154,7 @@ class CleanupStopEvent(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class CleanupStop:
-    """One that stands: what was seen when, of which UID if any, and who stated it `revocation`."""
+    """An active stop: its reason, the Secret's UID if known, and any attested revocation."""
 
     reason: str
     uid: str
@@ -155,7 +162,7 @@ class CleanupStop:
 
 
 def find_active_cleanup_stop(events: Iterable[Mapping[str, Any]]) -> CleanupStop | None:
-    """The stop that stands after these events of one gate, oldest first; None if none does."""
+    """Replay one gate's events, oldest first, and return the active stop or None."""
     stop: CleanupStop | None = None
     for event in events:
         match event.get("state"):
@@ -176,7 +183,7 @@ class _StopFileContent(JsonModel, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class SharedStopFile:
-    """A gate's last event in a file on the bastion, for operators with logs of their own."""
+    """A file on the bastion that shares a gate's last stop event with other apply logs."""
 
     cluster: Cluster
     client: Client
@@ -184,20 +191,23 @@ class SharedStopFile:
 
     @property
     def path(self) -> str:
-        """Where it is on the bastion."""
+        """Return the file's path on the bastion."""
         return (
             f"{DrillLocks(self.cluster, self.client, {}).directory}/{STOP_FILE_PREFIX}{self.gate}"
         )
 
     @property
     def write_command(self) -> str:
-        """The command that writes it, whole or not at all."""
-        path, folder = self.path, self.path.rpartition("/")[0]
-        new = f"{path}.new"
-        return f"umask 077; mkdir -p {folder} && cat > {new} && mv -f {new} {path}"
+        """Return the command that writes the file atomically from standard input."""
+        path, directory = self.path, self.path.rpartition("/")[0]
+        temporary_path = f"{path}.new"
+        return (
+            f"umask 077; mkdir -p {directory} && cat > {temporary_path} && mv -f "
+            f"{temporary_path} {path}"
+        )
 
     def read(self) -> Mapping[str, str] | None:
-        """State, UID and reason of the last event; None if there was none."""
+        """Return the state, UID and reason of the last event, or None if there is no file."""
         output = require_executed(
             self._run_on_bastion(f"head -c {_MAX_STOP_FILE_BYTES} {self.path}")
         )
@@ -205,44 +215,47 @@ class SharedStopFile:
         if absent or isinstance(self.client, DryRunClient):
             return None
         try:
-            kept = parse_stdout(require_success(output), as_json(_StopFileContent), quote=False)
-        except InconclusiveError as why:
-            unknown = format_findings([str(why)], "whether a CLEANUP STOP stands is unknown")
-            raise InconclusiveError(unknown) from None
-        # Whoever wrote it, it is one harmless line wherever it is shown.
-        parts = {"state": kept.state, "uid": kept.uid, "why": kept.why}
+            content = parse_stdout(require_success(output), as_json(_StopFileContent), quote=False)
+        except InconclusiveError as error:
+            message = format_findings([str(error)], "whether a CLEANUP STOP is active is unknown")
+            raise InconclusiveError(message) from None
+        # Anybody may have written the file, so each value is reduced to one printable line.
+        parts = {"state": content.state, "uid": content.uid, "why": content.why}
         return {key: sanitize(str(value or ""), _MAX_FIELD_LENGTH) for key, value in parts.items()}
 
     def write(self, event: Mapping[str, Any]) -> None:
-        """Let it hold this event; `InconclusiveError` if it may not."""
+        """Write the event to the file, or raise `InconclusiveError` if that is not confirmed."""
         require_success(
             self._run_on_bastion(self.write_command, json.dumps(event, sort_keys=True).encode())
         )
 
     def _run_on_bastion(self, command: str, stdin: bytes | None = None) -> Result:
-        limit = self.cluster.limits.command
-        request = HostCommand(self.cluster.bastion.name, command, limit, stdin=stdin)
+        timeout = self.cluster.limits.command
+        request = HostCommand(self.cluster.bastion.name, command, timeout, stdin=stdin)
         return self.client.refresh([request])[request]
 
 
 def build_cleanup_stop_finding(
     credential: Credential, stored: StoredSecret, deletion_message: str
 ) -> str:
-    """What was found, and what the runbook orders; `deletion_message` is empty if none was authorized."""
-    first = deletion_message or "\n".join(_format_deletion_instructions(credential))
+    """Build the CLEANUP STOP finding, with the runbook's steps as its hint.
+
+    `deletion_message` is empty if no deletion was authorized.
+    """
+    first_step = deletion_message or "\n".join(_format_deletion_instructions(credential))
     steps = (
-        f"1. {first}",
+        f"1. {first_step}",
         f"2. {credential.local_cleanup}",
         f"3. {credential.stop_instruction}",
         f"4. {credential.revoke_instruction}: it is exposed",
         "5. find out why encryption does not reach etcd",
-        "Make no new Secret before this gate releases the stop. Step 4 is stated by",
+        "Create no new Secret before this gate releases the stop. Attest step 4 with",
         credential.attest_command,
     )
     return Finding(
-        f"CLEANUP STOP: etcd keeps Secret {credential.secret} as PLAINTEXT",
+        f"CLEANUP STOP: etcd stores Secret {credential.secret} as PLAINTEXT",
         details=[f"{format_stored_prefix(stored)}, in every snapshot too"],
-        hint="\n".join(steps),
+        hint=Fix("\n".join(steps)),
     )
 
 
@@ -255,25 +268,25 @@ def _format_deletion_instructions(credential: Credential) -> tuple[str, ...]:
 
 
 def check_admin_password_encrypted(stored: StoredSecret) -> Findings:
-    """Etcd keeps the administrator's first password encrypted, if that Secret is still there."""
+    """Return findings if Argo CD's initial admin password is stored as plaintext."""
     if stored.after is None and not stored.is_plaintext:
         return ()
-    look = (
+    hint = Fix(
         "change the administrator's password (`argocd account update-password`), then\n"
         f"`kubectl -n {stored.secret.namespace} delete secret {stored.secret.name}`"
     )
-    exposed = Finding("Argo CD's first administrator login counts as exposed", hint=look)
-    return (*found, exposed) if (found := check_secret_encrypted(stored)) else ()
+    exposed = Finding("Argo CD's initial administrator login counts as exposed", hint=hint)
+    return (*findings, exposed) if (findings := check_secret_encrypted(stored)) else ()
 
 
 def describe_remaining_secret(
     credential: Credential, version: SecretVersion | None, deletion_message: str
 ) -> str:
-    """Why the exposed Secret, or another one in its place, is not gone; empty if there is none."""
+    """Return a finding if a Secret with the exposed one's name exists, or else ""."""
     if version is None:
         return ""
-    look = deletion_message or "; ".join(_format_deletion_instructions(credential))
-    return Finding(f"Secret {credential.secret} is there (UID {version.uid})", hint=look)
+    hint = deletion_message or "; ".join(_format_deletion_instructions(credential))
+    return Finding(f"Secret {credential.secret} exists (UID {version.uid})", hint=Fix(hint))
 
 
 def check_cleanup_stop_releasable(
@@ -283,20 +296,24 @@ def check_cleanup_stop_releasable(
     status: ClusterEncryption,
     cluster: Cluster,
 ) -> Findings:
-    """All that ends it is so: nothing `remaining_secret`, it is revoked, and check (i) is green just now.
+    """Return a finding unless the Secret is gone, it is revoked, and check (i) passes now.
 
-    Each that is not so is named; a revocation that nobody has stated is not known, not a no.
+    The finding names every unmet condition. If only the attestation of the revocation is missing,
+    the result is inconclusive and not a failure.
     """
-    found = [remaining_secret] if remaining_secret else []
+    findings = [remaining_secret] if remaining_secret else []
     unknown: list[str] = []
     try:
-        found += check_encryption_enabled(status, cluster)
-    except InconclusiveError as undecided:
-        unknown.append(str(undecided))
+        findings += check_encryption_enabled(status, cluster)
+    except InconclusiveError as error:
+        unknown.append(str(error))
     if not stop.revocation:
-        look = f"{credential.revoke_instruction}, then `{credential.attest_command}`"
-        unknown.append(Finding("the stop needs your word: is the credential worthless?", hint=look))
-    why = format_findings(
-        [*found, *unknown], f"CLEANUP STOP stands since {stop.reason}. It is not over"
+        hint = f"{credential.revoke_instruction}, then `{credential.attest_command}`"
+        unknown.append(
+            Finding("manual sign-off required: has the credential been revoked?", hint=Fix(hint))
+        )
+    message = format_findings(
+        [*findings, *unknown],
+        f"CLEANUP STOP is active since {stop.reason}. It cannot be released yet",
     )
-    return combine_findings([why] if found else [], [why] if unknown else [])
+    return combine_findings([message] if findings else [], [message] if unknown else [])

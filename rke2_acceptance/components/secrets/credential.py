@@ -1,4 +1,4 @@
-"""A credential as etcd keeps it, and the way out of a CLEANUP STOP (gates F2.enc-ii, G.4)."""
+"""Check that a credential is encrypted, and set or release its CLEANUP STOP (F2.enc-ii, G.4)."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from rke2_acceptance.components.secrets.encryption import Encryption
 from rke2_acceptance.components.secrets.exposed_secret import delete_exposed_secret
 from rke2_acceptance.drills.notes import format_notes
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -42,16 +42,16 @@ if TYPE_CHECKING:
 
 @dataclass
 class CredentialCleanup:
-    """What a gate does about a credential that is exposed.
+    """The steps that a gate takes when a credential is exposed.
 
     Attributes:
-        get_events: what the log holds of the gate's CLEANUP STOPs, oldest first.
-        log: records one event; False if it cannot be recorded.
-        authorized_context: what a deletion is made with; None if nobody has authorized it.
-        get_statement: what a named human states of the gate in this run.
-        record: puts a fact into the gate's line.
-        block_gate: ends the gate as BLOCKED.
-        notify: tells the operator something at the end of the run.
+        get_events: Returns the gate's CLEANUP STOP records from the apply log, oldest first.
+        log: Records one event, and returns False if that fails.
+        authorized_context: Provides the context for a deletion, or None if none is authorized.
+        get_statement: Returns the attestation of the gate in this run, if any.
+        record: Adds a fact to the gate's record.
+        block_gate: Ends the gate as BLOCKED.
+        notify: Shows the operator a message at the end of the run.
     """
 
     cluster: Cluster
@@ -66,7 +66,10 @@ class CredentialCleanup:
     notify: Callable[[str], object]
 
     def check_credential_protected(self, credential: Credential) -> Findings:
-        """Etcd keeps it encrypted, and no CLEANUP STOP stands; right after a release, undecided."""
+        """Return findings if the credential is stored as plaintext or its CLEANUP STOP is active.
+
+        The run that releases the stop is inconclusive, because the Secret must be recreated first.
+        """
         stop = self._load_active_stop(credential)
         return (
             self._try_release_stop(credential, stop)
@@ -75,125 +78,150 @@ class CredentialCleanup:
         )
 
     def check_password_encrypted(self, secret: SecretRef) -> Findings:
-        """Etcd keeps a first password encrypted, or there is none any more."""
-        seen = self._read_stored_secret(secret)
-        self.record("initial admin", summarize_stored_secret(seen) if seen.before else "gone")
-        return check_admin_password_encrypted(seen)
+        """Return findings if the initial admin password is stored as plaintext."""
+        stored = self._read_stored_secret(secret)
+        self.record("initial admin", summarize_stored_secret(stored) if stored.before else "gone")
+        return check_admin_password_encrypted(stored)
 
     def _read_stored_secret(self, secret: SecretRef) -> StoredSecret:
         return SecretsAtRest(self.cluster, self.client).stored_secret.refresh(secret)
 
     def _check_and_stop_if_exposed(self, credential: Credential) -> Findings:
-        seen = self._read_stored_secret(credential.secret)
-        self.record("stored", summarize_stored_secret(seen))
-        if not seen.is_plaintext:
-            return check_secret_encrypted(seen)
-        self._set_stop(credential, seen)
+        """Check the Secret.
+
+        If it is plaintext, set the stop and delete it if that is authorized.
+        """
+        stored = self._read_stored_secret(credential.secret)
+        self.record("stored", summarize_stored_secret(stored))
+        if not stored.is_plaintext:
+            return check_secret_encrypted(stored)
+        self._set_stop(credential, stored)
         return (
             build_cleanup_stop_finding(
-                credential, seen, self._delete_if_authorized(credential, seen)
+                credential, stored, self._delete_if_authorized(credential, stored)
             ),
         )
 
     def _try_release_stop(self, credential: Credential, stop: CleanupStop) -> Findings:
+        """Return findings if the stop must stay, or release it and raise `InconclusiveError`."""
         self.record("cleanup stop", stop.reason)
-        first = stop
-        there = SecretsAtRest(self.cluster, self.client).version.refresh(credential.secret)
+        original_stop = stop
+        version = SecretsAtRest(self.cluster, self.client).version.refresh(credential.secret)
         deletion = ""
-        if there is not None:
-            seen = self._read_stored_secret(credential.secret)
-            self.record("stored", summarize_stored_secret(seen))
-            if seen.is_plaintext and seen.uid != stop.uid:
-                # Another one, exposed like the first: whatever was revoked was not this.
-                self._set_stop(credential, seen)
+        if version is not None:
+            stored = self._read_stored_secret(credential.secret)
+            self.record("stored", summarize_stored_secret(stored))
+            if stored.is_plaintext and stored.uid != stop.uid:
+                # A new Secret is exposed too, and an earlier revocation does not cover it.
+                self._set_stop(credential, stored)
                 stop = find_active_cleanup_stop(self.get_events()) or stop
-            if seen.is_plaintext or seen.uid == stop.uid:
-                deletion = self._delete_if_authorized(credential, seen)
+            if stored.is_plaintext or stored.uid == stop.uid:
+                deletion = self._delete_if_authorized(credential, stored)
             else:
                 deletion = (
-                    "it is not the exposed one: it was made anew while the stop stands, and the "
+                    "it is not the exposed one: it was recreated while the stop was active, "
+                    "and the "
                     f"suite does not delete it; {credential.delete_command}"
                 )
-            there = SecretsAtRest(self.cluster, self.client).version.refresh(credential.secret)
-        if stop is first:
-            # What is stated in this run was said before another one was seen.
+            version = SecretsAtRest(self.cluster, self.client).version.refresh(credential.secret)
+        if stop is original_stop:
+            # This run's attestation counts only if no new exposure was found after it.
             stop = self._record_revocation(stop)
         status = Encryption(self.cluster, self.client).cluster_status.refresh()
-        if deletion and there is None:
+        if deletion and version is None:
             self.notify(f"{credential.gate}, Secret {credential.secret}, {deletion}")
-        remains = describe_remaining_secret(credential, there, deletion)
+        remaining_secret = describe_remaining_secret(credential, version, deletion)
         if findings := check_cleanup_stop_releasable(
-            credential, stop, remains, status, self.cluster
+            credential, stop, remaining_secret, status, self.cluster
         ):
             return findings
         self._release_stop(credential, stop)
-        look = f"make Secret {credential.secret} anew with another credential, and check it at once"
-        why = Finding("CLEANUP STOP is released", details=[stop.revocation], hint=look)
-        # Also where another finding decides the verdict.
-        for line in format_notes(f"{credential.gate}: {why.observed}", stop.revocation, hint=look):
+        hint = Fix(
+            f"recreate Secret {credential.secret} with a new credential, and check it immediately"
+        )
+        finding = Finding("CLEANUP STOP is released", details=[stop.revocation], hint=hint)
+        # The operator must see this even if another finding decides the verdict.
+        for line in format_notes(
+            f"{credential.gate}: {finding.observed}", stop.revocation, hint=hint
+        ):
             self.notify(line)
-        raise InconclusiveError(why)
+        raise InconclusiveError(finding)
 
     def _load_active_stop(self, credential: Credential) -> CleanupStop | None:
-        """The stop that stands, by the log or by the bastion."""
-        own = find_active_cleanup_stop(self.get_events())
+        """Reconcile the apply log with the bastion's file, and return any active stop."""
+        local_stop = find_active_cleanup_stop(self.get_events())
         try:
-            told = SharedStopFile(self.cluster, self.client, credential.gate).read()
-        except InconclusiveError as undecided:
-            self.block_gate(str(undecided))
+            shared_event = SharedStopFile(self.cluster, self.client, credential.gate).read()
+        except InconclusiveError as error:
+            self.block_gate(str(error))
             raise
-        if told is None:
-            if own:
-                self._write_shared_event(credential, CleanupStopEvent.SET, own.reason, own.uid)
-            return own
-        uid, why = told["uid"], told["why"]
-        if told["state"] == CleanupStopEvent.RELEASED:
-            if own and uid and uid == own.uid:
-                self.log(CleanupStopEvent.RELEASED, why=f"by another log: {why}", uid=uid)
+        if shared_event is None:
+            if local_stop:
+                self._write_shared_event(
+                    credential, CleanupStopEvent.SET, local_stop.reason, local_stop.uid
+                )
+            return local_stop
+        uid, reason = shared_event["uid"], shared_event["why"]
+        if shared_event["state"] == CleanupStopEvent.RELEASED:
+            if local_stop and uid and uid == local_stop.uid:
+                self.log(CleanupStopEvent.RELEASED, why=f"by another log: {reason}", uid=uid)
                 return None
-            return own
-        if own is None or uid != own.uid:
-            self.log(CleanupStopEvent.SET, why=f"{why} (set by another log)", uid=uid)
-            own = find_active_cleanup_stop(self.get_events())
-        return own
+            return local_stop
+        if local_stop is None or uid != local_stop.uid:
+            self.log(CleanupStopEvent.SET, why=f"{reason} (set by another log)", uid=uid)
+            local_stop = find_active_cleanup_stop(self.get_events())
+        return local_stop
 
     def _set_stop(self, credential: Credential, stored: StoredSecret) -> None:
-        """Before anything else is done about it, so that whatever ends this run leaves it set."""
-        at = f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}"
+        """Record a new stop in the apply log and on the bastion.
+
+        This comes before any other step, so that the stop is set even if the run is killed.
+        """
+        timestamp = f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}"
         uid = stored.uid
-        which = f" (UID {uid})" if uid else ""
-        why = f"{at}, when etcd kept Secret {credential.secret} as plaintext{which}"
-        recorded = self.log(CleanupStopEvent.SET, why=why, uid=uid)
-        self._write_shared_event(credential, CleanupStopEvent.SET, why, uid)
+        uid_suffix = f" (UID {uid})" if uid else ""
+        reason = (
+            f"{timestamp}, when etcd stored Secret {credential.secret} as plaintext{uid_suffix}"
+        )
+        recorded = self.log(CleanupStopEvent.SET, why=reason, uid=uid)
+        self._write_shared_event(credential, CleanupStopEvent.SET, reason, uid)
         if not recorded:
             self.notify("the CLEANUP STOP is not in the apply log, which cannot be written")
 
     def _write_shared_event(
         self, credential: Credential, event: CleanupStopEvent, reason: str, uid: str
     ) -> None:
-        """What cannot be kept on the bastion is told: the log has it, others do not know it."""
+        """Write the event to the bastion for other operators, and warn if that fails."""
         shared = SharedStopFile(self.cluster, self.client, credential.gate)
         try:
             shared.write({"state": event, "why": reason, "uid": uid, "run": self.run})
-        except InconclusiveError as undecided:
-            headline = f"{credential.gate}: the CLEANUP STOP is not kept on the bastion"
+        except InconclusiveError as error:
+            headline = f"{credential.gate}: the CLEANUP STOP could not be saved on the bastion"
             for line in format_notes(
-                headline, undecided, hint="tell the other operators of the stop"
+                headline, error, hint="tell the other operators about the stop"
             ):
                 self.notify(line)
 
     def _record_revocation(self, stop: CleanupStop) -> CleanupStop:
-        """The stop with what is stated now; that is kept, whatever else is still missing."""
-        if (said := self.get_statement()) is None:
+        """Log this run's attestation of the revocation, if any, and return the updated stop.
+
+        The attestation is kept even if the stop cannot be released yet.
+        """
+        if (attestation := self.get_statement()) is None:
             return stop
         self.log(
-            CleanupStopEvent.REVOKED, why=f"{said.name} at {said.at}: {said.text}", uid=stop.uid
+            CleanupStopEvent.REVOKED,
+            why=f"{attestation.name} at {attestation.at}: {attestation.text}",
+            uid=stop.uid,
         )
-        self.record("revocation", said.to_log_fields())
+        self.record("revocation", attestation.to_log_fields())
         return find_active_cleanup_stop(self.get_events()) or stop
 
     def _release_stop(self, credential: Credential, stop: CleanupStop) -> None:
-        """End it, first for the others: what is cut in between stands here still."""
+        """Release the stop on the bastion and then in the apply log.
+
+        If the run is interrupted in between, this log still shows the stop as active.
+        """
         event = {
             "state": CleanupStopEvent.RELEASED,
             "why": stop.revocation,
@@ -202,20 +230,21 @@ class CredentialCleanup:
         }
         SharedStopFile(self.cluster, self.client, credential.gate).write(event)
         if not self.log(CleanupStopEvent.RELEASED, why=stop.revocation, uid=stop.uid):
-            seen = "CLEANUP STOP is not released: the apply log is broken"
-            raise InconclusiveError(Finding(seen, hint="is its disk full? df -h"))
+            message = "CLEANUP STOP is not released: the apply log cannot be written"
+            raise InconclusiveError(Finding(message, hint=Diagnose("is its disk full? df -h")))
 
     def _delete_if_authorized(self, credential: Credential, stored: StoredSecret) -> str:
-        """Delete what was looked at, if that is authorized; what became of it."""
+        """Delete the Secret and describe the outcome, or return "" if not authorized."""
         try:
             with self.authorized_context() as context:
                 if context is None:
                     return ""
                 if stored.before is None or not stored.uid:
-                    other = "in another state than the one that was read in etcd, or not at all"
-                    return credential.format_not_deleted(f"the API has it {other}")
-                told = delete_exposed_secret(context, credential, stored.before)
-                self.record("deletion", told)
-                return told
-        except InconclusiveError as reason:
-            return credential.format_not_deleted(reason)
+                    return credential.format_not_deleted(
+                        "in the API it is missing, or differs from the version read in etcd"
+                    )
+                message = delete_exposed_secret(context, credential, stored.before)
+                self.record("deletion", message)
+                return message
+        except InconclusiveError as error:
+            return credential.format_not_deleted(error)

@@ -1,4 +1,4 @@
-"""What is done about an exposed credential, on paper (`--plan`)."""
+"""The dry run (`--plan`) of the cleanup after an exposed credential."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ if TYPE_CHECKING:
 
 
 class DryRunCredentialCleanup(CredentialCleanup):
-    """What a gate does about an exposed credential, on paper: all that it may come to."""
+    """A `CredentialCleanup` that lists every step it might take, without taking any."""
 
     def __init__(self, cluster: Cluster, client: PlanningClient, gate: str) -> None:
         self.dry_run_client, self._context = client, DryRunContext(cluster, client, gate)
-        nobody = NotQueried()
+        not_queried = NotQueried()
         super().__init__(
             cluster,
             client,
@@ -39,34 +39,34 @@ class DryRunCredentialCleanup(CredentialCleanup):
             log=lambda *_, **__: True,
             authorized_context=nullcontext,
             get_statement=lambda: None,
-            record=nobody,
-            block_gate=nobody,
-            notify=nobody,
+            record=not_queried,
+            block_gate=not_queried,
+            notify=not_queried,
         )
 
     def check_credential_protected(self, credential: Credential) -> Findings:
-        """What it always asks, and then what it asks and changes if it finds plaintext."""
-        found = super().check_credential_protected(credential)
-        given = f"--authorize=NAME --scope={credential.gate} is given"
+        """Plan the usual queries, and then the queries and changes that plaintext would cause."""
+        findings = super().check_credential_protected(credential)
+        authorized = f"--authorize=NAME --scope={credential.gate} is given"
         with self.dry_run_client.only_if("its value is plaintext"):
             self._write_shared_event(credential, CleanupStopEvent.SET, "", "")
-        with self.dry_run_client.only_if(f"its value is plaintext, and {given}"):
-            seen = SecretVersion(
+        with self.dry_run_client.only_if(f"its value is plaintext, and {authorized}"):
+            version = SecretVersion(
                 make_placeholder("uid"), make_placeholder("version"), datetime.now(UTC)
             )
-            delete_exposed_secret(self._context, credential, seen)
-        with self.dry_run_client.only_if("a CLEANUP STOP stands"):
+            delete_exposed_secret(self._context, credential, version)
+        with self.dry_run_client.only_if("a CLEANUP STOP is active"):
             self._read_stored_secret(credential.secret)
             Encryption(self.cluster, self.client).cluster_status.refresh()
-        with self.dry_run_client.only_if("a CLEANUP STOP stands, and all that ends it is so"):
+        with self.dry_run_client.only_if("a CLEANUP STOP is active and can be released"):
             self._write_shared_event(credential, CleanupStopEvent.RELEASED, "", "")
-        return found
+        return findings
 
     def _write_shared_event(
         self, credential: Credential, event: CleanupStopEvent, reason: str, uid: str
     ) -> None:
-        path = SharedStopFile(self.cluster, self.client, credential.gate).write_command
+        command = SharedStopFile(self.cluster, self.client, credential.gate).write_command
         self.dry_run_client.announce_change(
-            f"keep on the bastion that CLEANUP STOP is {event}", path
+            f"record on the bastion that CLEANUP STOP is {event}", command
         )
         super()._write_shared_event(credential, event, reason, uid)

@@ -1,7 +1,7 @@
-"""Whether every control plane encrypts Secrets at rest (encryption gate, part i).
+"""Checks that every server encrypts Secrets at rest (encryption gate, part i).
 
-A server looks only at its own files, and the comparison of hashes leaves out servers without the
-annotation: so each is asked, and the annotations are counted.
+A server reads only its own files, and RKE2's hash comparison skips servers without the annotation.
+Each server is therefore queried, and the annotations are checked separately.
 """
 
 from __future__ import annotations
@@ -17,8 +17,10 @@ from msgspec import field
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import RKE2
 from rke2_acceptance.queries.findings import (
+    Diagnose,
     Finding,
     Findings,
+    Fix,
     Wait,
     combine_findings,
     format_findings,
@@ -47,7 +49,7 @@ if TYPE_CHECKING:
 
 CONFIG_HASH_ANNOTATION: Final = "rke2.io/encryption-config-hash"
 STABLE_ROTATION_STAGES: Final = frozenset({"start", "reencrypt_finished"})
-"""The stages that last: before any rotation, and for good after a complete one."""
+"""The stages in which no rotation is in progress: before the first, and after a complete one."""
 _KEY_TYPES: Final = {"aescbc": "AES-CBC", "secretbox": "XSalsa20-POLY1305"}
 _STATUS_TEXT_PATTERN = re.compile(
     r"Encryption Status: (?P<status>Enabled|Disabled)\n"
@@ -60,7 +62,7 @@ _STATUS_TEXT_PATTERN = re.compile(
     re.DOTALL,
 )
 _KEY_LINE = re.compile(r" *(?P<active>\*)? +(?P<type>[^\s*]\S*) +(?P<name>\S+) *")
-# The supervisor's 500, and a port that does not accept yet (facts 2.3; real run, 22).
+# These are the supervisor's HTTP 500 and a port that does not accept connections yet.
 _SERVER_STARTING_PATTERN = re.compile(
     r"see server log for details: (?!not authorized)|failed to get CA certs: .*refused"
     r"|runtime core not ready"
@@ -68,7 +70,10 @@ _SERVER_STARTING_PATTERN = re.compile(
 
 
 class EncryptionStatus(JsonModel, frozen=True):
-    """What one server says; `active` is type and name of the key, in older releases the name."""
+    """One server's status.
+
+    `active` is the key's type and name, or only its name in old releases.
+    """
 
     stage: str
     active: str = field(name="activekey")
@@ -82,63 +87,71 @@ class EncryptionStatus(JsonModel, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class ServerStarting(Unknown):
-    """The server answers, and cannot tell yet: it starts, or its API does not serve."""
+    """A status that is unknown because the server is starting or its API is not serving yet."""
 
 
 @dataclass(frozen=True, slots=True)
 class ClusterEncryption:
-    """Each control plane's own status, and the Node objects."""
+    """The encryption status of each server, and the Node objects."""
 
     statuses: Mapping[str, EncryptionStatus | Unknown]
     registered: NodeList | Unknown
 
     def get_config_hash(self, node: str) -> str | None:
-        """The hash of that node's configuration; None without node, annotation or answer."""
-        found = None if isinstance(self.registered, Unknown) else self.registered.find_node(node)
-        return found.get_annotation(CONFIG_HASH_ANNOTATION) if found else None
+        """Return the node's encryption config hash, or None if it is missing or unknown."""
+        registered_node = (
+            None if isinstance(self.registered, Unknown) else self.registered.find_node(node)
+        )
+        return registered_node.get_annotation(CONFIG_HASH_ANNOTATION) if registered_node else None
 
 
 class Encryption(Observer):
-    """Encryption of Secrets at rest."""
+    """Queries for the encryption of Secrets at rest."""
 
     @query
     def cluster_status(self) -> Query[ClusterEncryption]:
-        """Each control plane's own status, and the annotations of all."""
+        """Return the encryption status of each server, and the Node objects."""
         command = f"sudo -n {RKE2} secrets-encrypt status -o json"
-        answers, nodes = yield (
+        results, nodes = yield (
             self._build_server_commands(command),
             build_kubectl_nodes_requests(self.cluster)[0],
         )
-        statuses = {name: _read_status(answer) for name, answer in answers.items()}
+        statuses = {name: _read_status(result) for name, result in results.items()}
         return ClusterEncryption(
             statuses, value_or_unknown(lambda: kube.parse_kubectl_result(nodes, parse_nodes))
         )
 
     @query
     def latest_server_time(self) -> Query[int]:
-        """The latest of the control planes' clocks: what the API stamps later came after this."""
-        answers = yield self._build_server_commands("date -u +%s")
+        """Return the latest Unix time among the servers' clocks.
+
+        An object with a later timestamp was created after this query.
+        """
+        results = yield self._build_server_commands("date -u +%s")
         return max(
-            parse_stdout(require_success(answer), parse_epoch_seconds)
-            for answer in answers.values()
+            parse_stdout(require_success(result), parse_epoch_seconds)
+            for result in results.values()
         )
 
     def _build_server_commands(self, command: str) -> dict[str, HostCommand]:
-        return {cp.name: self.command_on(cp.name, command) for cp in self.cluster.control_planes}
+        return {
+            node.name: self.command_on(node.name, command) for node in self.cluster.control_planes
+        }
 
 
 def _read_status(result: Result) -> EncryptionStatus | Unknown:
+    """Parse one server's status, or return `ServerStarting` or `Unknown` if that fails."""
     if isinstance(output := value_or_unknown(lambda: require_executed(result)), Unknown):
         return output
     try:
         return parse_stdout(require_success(output), parse_encryption_status)
-    except InconclusiveError as undecided:
-        starts = output.rc != 0 and _SERVER_STARTING_PATTERN.search(output.stderr_text)
-        return ServerStarting(str(undecided)) if starts else Unknown(str(undecided))
+    except InconclusiveError as error:
+        is_starting = output.rc != 0 and _SERVER_STARTING_PATTERN.search(output.stderr_text)
+        return ServerStarting(str(error)) if is_starting else Unknown(str(error))
 
 
 def parse_encryption_status(text: str) -> EncryptionStatus:
-    """`secrets-encrypt status`, as JSON or, from releases without it, as text."""
+    """Parse `secrets-encrypt status`, as JSON or as the text that older releases print."""
     status = (
         as_json(EncryptionStatus)(text)
         if text.lstrip().startswith("{")
@@ -153,49 +166,56 @@ def _parse_text_status(text: str) -> EncryptionStatus:
     if text.strip() == "Encryption Status: Disabled, no configuration file found":
         return EncryptionStatus(stage="", active="")
     if (match := _STATUS_TEXT_PATTERN.fullmatch(text)) is None:
-        raise ParseError("not a status")
+        raise ParseError("not an encryption status")
     rows = [_KEY_LINE.fullmatch(line) for line in match["keys"].splitlines() if line.strip()]
     active = [f"{row['type']} {row['name']}" for row in rows if row and row["active"]]
     if not all(rows) or len(active) > 1:
-        raise ParseError("a row is no key, or several are active")
+        raise ParseError("a row is not a key, or several keys are active")
     enabled, hashes = match["status"] == "Enabled", match["hashes"].strip()
-    same = hashes == "All hashes match"
-    return EncryptionStatus(match["stage"], "".join(active), enabled, same, "" if same else hashes)
+    hashes_match = hashes == "All hashes match"
+    return EncryptionStatus(
+        match["stage"], "".join(active), enabled, hashes_match, "" if hashes_match else hashes
+    )
 
 
 def parse_epoch_seconds(text: str) -> int:
-    """`date -u +%s`: seconds since 1970."""
+    """Parse the Unix time that `date -u +%s` prints."""
     if not re.fullmatch(r"\d{9,11}", text.strip(), re.ASCII):
-        raise ParseError("not seconds since 1970")
+        raise ParseError("not a Unix timestamp")
     return int(text)
 
 
 def wait_for_encryption_status(
     get_status: Callable[[], ClusterEncryption], wait: Wait, limits: Limits
 ) -> ClusterEncryption:
-    """What was seen last: a server that starts, and hashes that lag behind, are asked again.
+    """Poll while a server is starting or the hashes differ, and return the last status.
 
-    Right after a restart a server answers with an error, and right after a rotation the hashes
-    differ until the others were restarted (facts 2.3, 2.4). Nothing else is waited for.
+    A server returns an error right after a restart. After a key rotation, the hashes differ until
+    the other servers have restarted. No other problem is waited for.
     """
-    seen: list[ClusterEncryption] = []
+    latest: list[ClusterEncryption] = []
 
-    def over(now: ClusterEncryption) -> bool:
-        return not any(map(_is_transient, now.statuses.values()))
+    def is_settled(encryption: ClusterEncryption) -> bool:
+        return not any(map(_is_transient, encryption.statuses.values()))
 
-    def look() -> ClusterEncryption:
-        seen[:] = [get_status()]
-        return seen[0]
+    def poll() -> ClusterEncryption:
+        latest[:] = [get_status()]
+        return latest[0]
 
     with suppress(AssertionError):
-        what = "each control plane tells of its encryption"
+        description = "each server reports its encryption status"
         wait(
-            look, over, within=limits.encryption_settles, every=limits.trial_poll, description=what
+            poll,
+            is_settled,
+            within=limits.encryption_settles,
+            every=limits.trial_poll,
+            description=description,
         )
-    return seen[0]
+    return latest[0]
 
 
 def _is_transient(status: EncryptionStatus | Unknown) -> bool:
+    """Return whether waiting may help, because the server is starting or the hashes differ."""
     if isinstance(status, Unknown):
         return isinstance(status, ServerStarting)
     return status.enabled and not status.hashes_match
@@ -208,66 +228,72 @@ def check_encryption_enabled(
 
     `providers` has the `secrets-encryption-provider` of each server. The default is `aescbc`.
     """
-    look = "rotate and restart nothing yet; on each control plane: sudo rke2 secrets-encrypt status"
-    found = [
-        Finding(why, where=node, hint=look)
+    hint = Diagnose(
+        "rotate and restart nothing yet; on each server: sudo rke2 secrets-encrypt status"
+    )
+    findings = [
+        Finding(reason, where=node, hint=hint)
         for node, status in encryption.statuses.items()
         if not isinstance(status, Unknown)
-        for why in _check_server_status(status, (providers or {}).get(node) or "aescbc")
+        for reason in _check_server_status(status, (providers or {}).get(node) or "aescbc")
     ]
-    found += (Finding(why, hint=look) for why in _check_hash_annotations(encryption, cluster))
+    findings += (
+        Finding(reason, hint=hint) for reason in _check_hash_annotations(encryption, cluster)
+    )
     return combine_findings(
-        found, list_unknown_reasons(*encryption.statuses.values(), encryption.registered)
+        findings, list_unknown_reasons(*encryption.statuses.values(), encryption.registered)
     )
 
 
 def _check_server_status(status: EncryptionStatus, provider: str) -> Iterator[str]:
+    """Yield findings unless encryption is enabled and stable, with a key of that provider."""
     if not status.enabled:
         yield "encryption of Secrets is not enabled"
         return
     if not status.hashes_match:
-        rows = [excerpt(status.hash_error)] if status.hash_error else []
-        yield Finding("the servers' encryption hashes do not match", details=rows)
+        details = [excerpt(status.hash_error)] if status.hash_error else []
+        yield Finding("the servers' encryption hashes do not match", details=details)
     if status.stage not in STABLE_ROTATION_STAGES:
-        right = "must be start or reencrypt_finished"
-        yield Finding(f"rotation stage is {excerpt(status.stage)}", expected=right)
-    kind, name = status.active.split(" ", 1) if " " in status.active else ("", status.active)
-    expected = _KEY_TYPES.get(provider, provider)
+        expectation = "expected start or reencrypt_finished"
+        yield Finding(f"rotation stage is {excerpt(status.stage)}", expected=expectation)
+    key_type, name = status.active.split(" ", 1) if " " in status.active else ("", status.active)
+    expected_type = _KEY_TYPES.get(provider, provider)
     if not status.active:
         yield "no key is active"
-    elif kind != expected and (kind or name.split("-")[0] != f"{provider}key"):
-        right = f"must be an {expected} key"
-        yield Finding(f"the active key is {excerpt(status.active)}", expected=right)
+    elif key_type != expected_type and (key_type or name.split("-")[0] != f"{provider}key"):
+        expectation = f"expected an {expected_type} key"
+        yield Finding(f"the active key is {excerpt(status.active)}", expected=expectation)
 
 
 def _check_hash_annotations(encryption: ClusterEncryption, cluster: Cluster) -> Iterator[str]:
+    """Yield findings if a server lacks the config hash annotation, or the hashes differ."""
     if isinstance(encryption.registered, Unknown):
         return
     hashes = {node.name: encryption.get_config_hash(node.name) for node in cluster.control_planes}
     for name, status in encryption.statuses.items():
-        # A server that does not answer and is no node yet may not be applied: that is no finding.
+        # An unreachable, unregistered server may not be installed yet, which is not a failure.
         if not hashes[name] and (
             name in encryption.registered.names or not isinstance(status, Unknown)
         ):
-            rows = ["the others leave it out, and say that all hashes match"]
+            details = ["the other servers skip it and report that all hashes match"]
             yield Finding(
-                f"{name} has no annotation {CONFIG_HASH_ANNOTATION}", where=name, details=rows
+                f"{name} has no annotation {CONFIG_HASH_ANNOTATION}", where=name, details=details
             )
     if len({value for value in hashes.values() if value}) > 1:
-        rows = [f"{name} {excerpt(value or '')}" for name, value in hashes.items()]
-        differ = "the control planes have different encryption configurations"
-        yield Finding(differ, where=", ".join(hashes), details=rows)
+        details = [f"{name} {excerpt(value or '')}" for name, value in hashes.items()]
+        message = "the servers have different encryption configurations"
+        yield Finding(message, where=", ".join(hashes), details=details)
 
 
 def get_encryption_defer_reason(applied: AppliedServers, cluster: Cluster) -> str:
-    """Why there are no Secrets yet: RKE2 was measured to be applied nowhere; empty if it is.
+    """Return a reason to defer the gate if no server has RKE2 yet, or else "".
 
-    A server that was started by hand, neither enabled nor configured by a file, has Secrets too.
+    A server that was started by hand, without being enabled or configured, has Secrets too.
     """
     if not applied.is_empty or applied.running:
         return ""
     names = [node.name for node in cluster.control_planes]
-    if unknown := [why for name in names if (why := applied.get_unknown_reason(name))]:
+    if unknown := [reason for name in names if (reason := applied.get_unknown_reason(name))]:
         raise InconclusiveError(format_findings(unknown))
     return f"RKE2 is applied on none of {', '.join(names)}: there are no Secrets before phase B"
 
@@ -275,23 +301,25 @@ def get_encryption_defer_reason(applied: AppliedServers, cluster: Cluster) -> st
 def check_encryption_unchanged(
     before: ClusterEncryption, current: ClusterEncryption, cluster: Cluster
 ) -> Findings:
-    """Keys, stage and configuration are those from when the snapshot was taken.
+    """Return a finding for each server whose key, stage or config changed since the snapshot.
 
-    A snapshot from before a rotation holds Secrets that the new key does not open, and peers that
-    know the new key do not start on it.
+    The new key cannot decrypt the Secrets in a snapshot from before a rotation, and peers that have
+    the new key do not start from it.
     """
-    found, look = [], "save a new snapshot, restore no older one"
-    changed = partial(Finding, "encryption has changed since the snapshot", hint=look)
+    findings, hint = [], Fix("save a new snapshot, and do not restore an older one")
+    build_finding = partial(Finding, "encryption has changed since the snapshot", hint=hint)
     for name in (node.name for node in cluster.control_planes):
         old, new = before.statuses[name], current.statuses[name]
         if isinstance(old, Unknown) or isinstance(new, Unknown):
             continue
         if (old.stage, old.active) != (new.stage, new.active):
-            found.append(changed(where=name, details=[f"it is {new}", f"it was {old}"]))
+            findings.append(build_finding(where=name, details=[f"it is {new}", f"it was {old}"]))
     for name in current.statuses:
-        then, today = before.get_config_hash(name), current.get_config_hash(name)
-        if then and today and then != today:
-            found.append(changed(where=name, details=[f"{CONFIG_HASH_ANNOTATION} is another one"]))
+        old_hash, new_hash = before.get_config_hash(name), current.get_config_hash(name)
+        if old_hash and new_hash and old_hash != new_hash:
+            findings.append(
+                build_finding(where=name, details=[f"{CONFIG_HASH_ANNOTATION} has changed"])
+            )
     return combine_findings(
-        found, list_unknown_reasons(*before.statuses.values(), *current.statuses.values())
+        findings, list_unknown_reasons(*before.statuses.values(), *current.statuses.values())
     )

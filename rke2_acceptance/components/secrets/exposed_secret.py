@@ -1,7 +1,7 @@
-"""Deleting a Secret whose value was seen in plaintext: once, exactly that one, never again.
+"""Delete a Secret that was stored as plaintext, with an operator's authorization.
 
-A named human has authorized it. Nothing undoes it, so that is said before. What became of it is
-asked of the API, not taken from the answer.
+The request is sent once and applies only to that version of the Secret. It cannot be undone, so a
+warning is logged first. The outcome is confirmed by querying the API, not taken from the response.
 """
 
 from __future__ import annotations
@@ -36,18 +36,18 @@ _ACCEPTED_HTTP_STATUSES = frozenset({200, 202})
 def delete_exposed_secret(
     context: DrillContext, credential: Credential, version: SecretVersion
 ) -> str:
-    """Delete this Secret in this state; what became of that, in words for the person on call.
+    """Delete this version of the Secret and return a message that describes the outcome.
 
-    Whatever stands in its way is told, not raised: that the Secret was exposed is what matters.
+    Errors are returned in the message and not raised, so that they cannot hide the exposure itself.
     """
-    secret, limit = credential.secret, context.cluster.limits.kubectl
+    secret, timeout = credential.secret, context.cluster.limits.kubectl
     path = f"/api/v1/namespaces/{secret.namespace}/secrets/{secret.name}"
     preconditions = {"uid": version.uid, "resourceVersion": version.version}
     options = {"apiVersion": "v1", "kind": "DeleteOptions", "preconditions": preconditions}
-    # An answer may hold the whole Secret, if something keeps it from going.
-    request = KubeChange("DELETE", path, limit, json.dumps(options), secret=True)
+    # The response may contain the whole Secret if a finalizer delays the deletion.
+    request = KubeChange("DELETE", path, timeout, json.dumps(options), secret=True)
     log = partial(context.log, host=KUBERNETES)
-    about = {
+    log_fields = {
         "command": format_kube_request(request),
         "uid": version.uid,
         "version": version.version,
@@ -56,53 +56,55 @@ def delete_exposed_secret(
         context.lock()
         log(NO_UNDO, state="done", why=credential.no_undo_warning)
         context.require_change_allowed()
-    except (DrillRefusedError, InconclusiveError) as reason:
-        return credential.format_not_deleted(reason)
-    if not log(_DELETE_STEP, state="sending", **about):
-        return credential.format_not_deleted("the apply log is broken")
-    state, told = _determine_deletion_outcome(
+    except (DrillRefusedError, InconclusiveError) as error:
+        return credential.format_not_deleted(error)
+    if not log(_DELETE_STEP, state="sending", **log_fields):
+        return credential.format_not_deleted("the apply log cannot be written")
+    state, message = _determine_deletion_outcome(
         context, credential, context.client.refresh([request])[request], version.uid
     )
-    log(_DELETE_STEP, state=state, why=told, **about)
+    log(_DELETE_STEP, state=state, why=message, **log_fields)
     if state != "unknown":
         log(SETTLED, state="done")
-    return told
+    return message
 
 
 def _determine_deletion_outcome(
     context: DrillContext, credential: Credential, result: Result, uid: str
 ) -> tuple[str, str]:
-    """State and words; the Secret is looked at, whatever was answered."""
-    by_hand, version = (
+    """Query the Secret, whatever the response was, and return a log state and a message."""
+    delete_command, version = (
         credential.delete_command,
         SecretsAtRest(context.cluster, context.client).version,
     )
     status = result.status if isinstance(result, HttpResponse) else None
-    said = (
+    response = (
         f"HTTP {status}" if status in _ACCEPTED_HTTP_STATUSES else describe_change_failure(result)
     )
-    there = value_or_unknown(lambda: context.retry_once(lambda: version.refresh(credential.secret)))
-    if isinstance(there, Unknown):
+    current = value_or_unknown(
+        lambda: context.retry_once(lambda: version.refresh(credential.secret))
+    )
+    if isinstance(current, Unknown):
         return "unknown", (
-            f"its deletion was sent once ({said}), and whether it is gone is not known: "
-            f"{there.reason}; look: {by_hand.replace('delete', 'get')}"
+            f"its deletion was sent once ({response}), and whether it is gone is not known: "
+            f"{current.reason}; check with {delete_command.replace('delete', 'get')}"
         )
-    if there is None:
+    if current is None:
         name = context.authorization.name
         return "done", f"it is deleted, as {name} authorized, and gone (UID {uid})"
-    if there.uid != uid:
+    if current.uid != uid:
         return "done", (
-            f"it is deleted, and another one was made under its name since (UID {there.uid}): "
-            f"find out who made it, and delete that too: {by_hand}"
+            f"it is deleted, and a new one with its name was created since (UID {current.uid}): "
+            f"find out who created it, and delete that too: {delete_command}"
         )
     if status is None:
         return "unknown", (
-            f"its deletion was sent once and not answered ({said}), and it is still there; it "
-            f"is not sent again by itself; look in a moment, then {by_hand}"
+            f"its deletion was sent once without a response ({response}), and it still exists; it "
+            f"is not retried automatically; check again shortly, then {delete_command}"
         )
     if status == HTTPStatus.CONFLICT:
-        return "failed", f"it is NOT deleted, somebody changed it in between ({said})"
-    kept = "the API accepted, and still has it; see whether a finalizer keeps it"
+        return "failed", f"it is NOT deleted, it was modified in the meantime ({response})"
+    still_exists = "the API accepted the request, but it still exists; check for a finalizer"
     return "failed", credential.format_not_deleted(
-        kept if status in _ACCEPTED_HTTP_STATUSES else said
+        still_exists if status in _ACCEPTED_HTTP_STATUSES else response
     )

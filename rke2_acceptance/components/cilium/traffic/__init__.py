@@ -1,1 +1,1 @@
-"""Cilium tried with traffic: the connectivity test, policies, Hubble."""
+"""Checks of Cilium with real traffic: the connectivity test, network policies and Hubble."""

@@ -1,4 +1,4 @@
-"""D2.connectivity: `cilium connectivity test`, followed to its end, and what it proves."""
+"""Run `cilium connectivity test` and check its report (gate D2.connectivity)."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from rke2_acceptance.components.cilium.traffic.connectivity_report import (
 )
 from rke2_acceptance.inventory.text import format_first_names
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.queries.host import bastion_tools
 from rke2_acceptance.queries.kube.namespaces import Namespaces
 from rke2_acceptance.queries.requests import HostCommand, NoResponse, StreamCommand
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 TEST_COMMAND: Final = "cilium connectivity test"
 TEST_NAMESPACE_PREFIX: Final = "cilium-test-"
-"""How the names of the namespaces begin that it makes: cilium-test-1, cilium-test-ccnp1, …"""
+"""The prefix of the test's namespaces, such as cilium-test-1 and cilium-test-ccnp1."""
 
 IMAGE_FLAGS: Final = {
     "connectivity_curl": "--curl-image",
@@ -36,109 +36,120 @@ IMAGE_FLAGS: Final = {
     "connectivity_frr": "--frr-image",
     "connectivity_socat": "--socat-image",
 }
-"""Names of the inventory's `images:` that replace the CLI's own ones, for clusters without Internet
-(cilium/cilium, cilium-cli/cli/connectivity.go)."""
+"""The CLI flag for each key of the inventory's `images:` that overrides a test image.
+
+Clusters without Internet access need these. See cilium-cli/cli/connectivity.go in cilium/cilium.
+"""
 
 TIMEOUT_STATUS: Final = 124
-"""What `timeout` ends with when the time was over."""
+"""The exit status of `timeout` when the command timed out."""
 
 KILLED_STATUS: Final = 137
-"""The exit status of what was killed: by `timeout` as well, if it did not end when asked to."""
+"""The exit status after SIGKILL, which `timeout` also sends if SIGTERM is ignored."""
 _NO_POLICIES_TEST: Final = "no-policies"
-"""The test that asks without any policy; in others a connection that fails may be a success."""
+"""The test that runs without network policies. Others may expect a connection to fail."""
 
 _OTHER_NODE_POD: Final = "/echo-other-node-"
-"""How the pod is called that the test keeps from the node of the clients."""
+"""Part of the name of the pod that the test schedules on another node than the clients."""
 
 _HISTORY_DEPENDENT_TESTS: Final = frozenset({"no-unexpected-packet-drops", "check-log-errors"})
-"""Tests that count what was dropped or logged before, too (cilium#36771, #30177, #36992)."""
+"""Tests that also count earlier drops or log lines (cilium#36771, #30177, #36992)."""
 
 _MAX_LISTED_NAMES = 5
 _build_finding = partial(Finding, hint="the whole output is in the evidence")
 
 
 def build_connectivity_command(cluster: Cluster) -> HostCommand:
-    """The test, on the bastion; it stops by itself when its time is over."""
+    """Build the command that runs the connectivity test on the bastion under `timeout`."""
     limits = cluster.limits
     flags = [
         f" {flag} {cluster.images[name]}"
         for name, flag in IMAGE_FLAGS.items()
         if name in cluster.images
     ]
-    line = (
+    command = (
         f"KUBECONFIG={bastion_tools.get_kubeconfig_path(cluster)} timeout -k "
         f"{limits.connectivity_end:g} "
         f"{limits.connectivity_test:g} {bastion_tools.get_tool_path(cluster, 'cilium')} "
         f"connectivity test --verbose" + "".join(flags)
     )
-    longest = limits.connectivity_test + 2 * limits.connectivity_end
-    return HostCommand(cluster.bastion.name, line, longest)
+    timeout = limits.connectivity_test + 2 * limits.connectivity_end
+    return HostCommand(cluster.bastion.name, command, timeout)
 
 
 def run_connectivity_test(sandbox: Sandbox, follow: StreamCommand) -> ConnectivityReport:
-    """Run the test; whatever becomes of it, its namespaces are removed with `sandbox`."""
-    request, reader, step = (
+    """Run the connectivity test and return its report.
+
+    The sandbox removes the test's namespaces, whatever the outcome.
+    """
+    request, parser, step = (
         build_connectivity_command(sandbox.cluster),
         ConnectivityParser(),
         f"run {TEST_COMMAND}",
     )
-    there = Namespaces(sandbox.cluster, sandbox.client).all_namespaces.refresh()
-    if names := [each.name for each in there if each.name.startswith(TEST_NAMESPACE_PREFIX)]:
-        seen = "not begun: another connectivity test runs, or has left its policies behind"
-        rows = [f"{excerpt(name)} is there already" for name in names]
-        look = f"if none runs: kubectl delete namespace {' '.join(names)}"
-        raise InconclusiveError(Finding(seen, details=rows, hint=look))
+    namespaces = Namespaces(sandbox.cluster, sandbox.client).all_namespaces.refresh()
+    if names := [
+        namespace.name
+        for namespace in namespaces
+        if namespace.name.startswith(TEST_NAMESPACE_PREFIX)
+    ]:
+        message = "not started: another connectivity test is running, or left its policies behind"
+        details = [f"{excerpt(name)} already exists" for name in names]
+        hint = Fix(f"if none is running: kubectl delete namespace {' '.join(names)}")
+        raise InconclusiveError(Finding(message, details=details, hint=hint))
     sandbox.adopt_namespaces(TEST_COMMAND, TEST_NAMESPACE_PREFIX, within=request.limit)
     sandbox.log(step, state="sending", host=request.host, command=request.command)
-    answer = follow(
+    result = follow(
         request,
-        reader.feed_line,
+        parser.feed_line,
         description=TEST_COMMAND,
         within=sandbox.cluster.limits.connectivity_test,
     )
-    if isinstance(answer, NoResponse):
-        sandbox.log(step, state="unknown", host=request.host, why=answer.reason)
+    if isinstance(result, NoResponse):
+        sandbox.log(step, state="unknown", host=request.host, why=result.reason)
     else:
-        sandbox.log(step, state="done", host=request.host, rc=getattr(answer, "rc", None))
-    output = require_executed(answer)
+        sandbox.log(step, state="done", host=request.host, rc=getattr(result, "rc", None))
+    output = require_executed(result)
     for line in output.stderr_text.splitlines():
-        reader.feed_line(line)
-    return reader.build_report(output.rc)
+        parser.feed_line(line)
+    return parser.build_report(output.rc)
 
 
 def check_connectivity_passed(report: ConnectivityReport) -> Findings:
-    """Some tests ran, all of them passed, and among them those that the runbook names."""
+    """Return findings unless all tests passed, including the runbook's required scenarios."""
     if not report.totals:
         raise InconclusiveError(_describe_missing_report(report))
     if findings := tuple(_check_test_results(report)):
         return findings
     if report.unparsed_failures:
-        why = "also reports failures that cannot be read"
+        reason = "also reports failures that cannot be parsed"
     elif report.rc != 0:
-        why = f"reports that all tests passed and ended with rc {report.rc}"
+        reason = f"reports that all tests passed but exited with status {report.rc}"
     elif not report.scenarios:
-        why = "passed, but does not show what it tried"
+        reason = "passed, but does not list the scenarios that it ran"
     else:
         return tuple(map(_build_finding, _check_required_scenarios_ran(report)))
     raise InconclusiveError(
-        _build_finding(f"`{TEST_COMMAND}` {why}", details=[_describe_last_line(report)])
+        _build_finding(f"`{TEST_COMMAND}` {reason}", details=[_describe_last_line(report)])
     )
 
 
 def summarize_connectivity_test(report: ConnectivityReport) -> dict[str, Any]:
-    """The report test by test, for the record."""
+    """Return the totals and the result of each test, for the apply log."""
     reasons = report.skipped
     verdicts = {name: "passed" for name in report.tests if name not in reasons}
     if not report.totals:
         verdicts = dict.fromkeys(verdicts, "no report")
     verdicts |= dict.fromkeys(report.failed, "failed")
-    verdicts |= {name: f"skipped ({why.removeprefix('skipped ')})" for name, why in reasons.items()}
+    verdicts |= {
+        name: f"skipped ({reason.removeprefix('skipped ')})" for name, reason in reasons.items()
+    }
     return {
         "rc": report.rc,
-        "tests run": sum(each.tests for each in report.totals),
-        "tests failed": sum(each.failed for each in report.totals),
-        "actions": sum(each.actions for each in report.totals),
-        "scenarios skipped": sum(each.skipped_scenarios for each in report.totals),
+        "tests run": sum(totals.tests for totals in report.totals),
+        "tests failed": sum(totals.failed for totals in report.totals),
+        "actions": sum(totals.actions for totals in report.totals),
+        "scenarios skipped": sum(totals.skipped_scenarios for totals in report.totals),
         "tests": verdicts,
         "failed actions": list(report.failed_actions),
         "warnings": list(report.warnings),
@@ -146,35 +157,41 @@ def summarize_connectivity_test(report: ConnectivityReport) -> dict[str, Any]:
 
 
 def _describe_missing_report(report: ConnectivityReport) -> Finding:
+    """Return the finding for a connectivity test that ended without a report."""
     newest = f", the last one {excerpt(report.tests[-1])}" if report.tests else ""
-    rows = [f"{len(report.tests)} tests had begun{newest}", _describe_last_line(report)]
-    look = "find out what hangs, or raise the limit `connectivity_test`"
+    details = [f"{len(report.tests)} tests had started{newest}", _describe_last_line(report)]
+    hint = "find out what hangs, or raise the limit `connectivity_test`"
     if report.rc == TIMEOUT_STATUS:
-        how = "was stopped when its time was over"
+        problem = "timed out"
     elif report.rc == KILLED_STATUS:
-        how = "was killed, as it did not end or lacked memory"
+        problem = "was killed, after a timeout or for lack of memory"
     else:
-        how, look = f"ended with rc {report.rc}, without a report", "kubectl get pods -A"
-    return Finding(f"`{TEST_COMMAND}` {how}", details=rows, hint=look)
+        problem, hint = (
+            f"exited with status {report.rc} without a report",
+            Diagnose("kubectl get pods -A"),
+        )
+    return Finding(f"`{TEST_COMMAND}` {problem}", details=details, hint=hint)
 
 
 def _check_test_results(report: ConnectivityReport) -> Iterator[Finding]:
-    """What failed, and what makes it less than the whole test on the whole cluster."""
-    tests = sum(each.tests for each in report.totals)
-    if failed := sum(each.failed for each in report.totals):
-        rows = [_format_names(report.failed) or "the report does not name them"]
-        rows += [f"first: {excerpt(each)}" for each in report.failed_actions[:1]]
-        look = "the whole output is in the evidence; on the bastion: cilium sysdump"
+    """Yield findings if tests failed, were filtered out, or ran on a single node only."""
+    tests = sum(totals.tests for totals in report.totals)
+    if failed := sum(totals.failed for totals in report.totals):
+        details = [_format_names(report.failed) or "the report does not name them"]
+        details += [f"first: {excerpt(action)}" for action in report.failed_actions[:1]]
+        hint = "the whole output is in the evidence; on the bastion: cilium sysdump"
         if report.failed and set(report.failed) <= _HISTORY_DEPENDENT_TESTS:
-            rows.append("only that: it counts drops or log lines from before this test, too")
-            look = "read in the evidence when they were; if earlier, it may be run again"
-        yield Finding(f"{failed} of {tests} connectivity tests failed", details=rows, hint=look)
+            details.append(
+                "nothing else failed, and drops or log lines from before this test count too"
+            )
+            hint = "check their times in the evidence; if they predate the test, run it again"
+        yield Finding(f"{failed} of {tests} connectivity tests failed", details=details, hint=hint)
     if not tests:
         yield _build_finding("the connectivity test ran no test at all: something filters them")
     if report.single_node:
-        seen = "the connectivity test sees a single node, and tries nothing between nodes"
-        yield Finding(seen, hint="kubectl get nodes")
-    if filtered := [name for name, why in report.skipped.items() if "by user" in why]:
+        message = "the connectivity test sees a single node, and tests no traffic between nodes"
+        yield Finding(message, hint=Diagnose("kubectl get nodes"))
+    if filtered := [name for name, reason in report.skipped.items() if "by user" in reason]:
         yield Finding(
             f"a filter left out tests: {_format_names(filtered)}", hint="run it without --test"
         )
@@ -186,29 +203,36 @@ def _check_test_results(report: ConnectivityReport) -> Iterator[Finding]:
 
 
 def _check_required_scenarios_ran(report: ConnectivityReport) -> Iterator[str]:
-    """Which of the runbook's ways were not tried."""
-    tried = {scenario for test, scenario in report.scenarios if test.startswith(_NO_POLICIES_TEST)}
-    plain = [each for each in report.actions if each.test.startswith(_NO_POLICIES_TEST)]
-    to = {each.destination for each in plain if each.scenario == "pod-to-pod" and each.destination}
-    if "pod-to-pod" not in tried:
-        yield f"the test {_NO_POLICIES_TEST} does not try pod-to-pod"
-    elif not to:
+    """Yield a finding for each scenario that the runbook requires and that did not run."""
+    scenarios_run = {
+        scenario for test, scenario in report.scenarios if test.startswith(_NO_POLICIES_TEST)
+    }
+    actions = [action for action in report.actions if action.test.startswith(_NO_POLICIES_TEST)]
+    destinations = {
+        action.destination
+        for action in actions
+        if action.scenario == "pod-to-pod" and action.destination
+    }
+    if "pod-to-pod" not in scenarios_run:
+        yield f"the test {_NO_POLICIES_TEST} did not run pod-to-pod"
+    elif not destinations:
         raise InconclusiveError(
-            _build_finding(f"`{TEST_COMMAND}` does not show between which pods it tried")
+            _build_finding(f"`{TEST_COMMAND}` does not show which pods it connected")
         )
-    elif not any(_OTHER_NODE_POD in name for name in to):
+    elif not any(_OTHER_NODE_POD in name for name in destinations):
         yield Finding(
-            "pod-to-pod runs on one node only", details=[f"to {_format_names(sorted(to))}"]
+            "pod-to-pod runs on one node only",
+            details=[f"to {_format_names(sorted(destinations))}"],
         )
-    if "pod-to-service" not in tried:
-        yield f"the test {_NO_POLICIES_TEST} does not try pod-to-service"
-    if not tried & {"pod-to-world", "pod-to-cidr"}:
-        rows = [f"the test {_NO_POLICIES_TEST} tries neither pod-to-world nor pod-to-cidr"]
-        yield Finding("no way out is proved", details=rows)
+    if "pod-to-service" not in scenarios_run:
+        yield f"the test {_NO_POLICIES_TEST} did not run pod-to-service"
+    if not scenarios_run & {"pod-to-world", "pod-to-cidr"}:
+        details = [f"the test {_NO_POLICIES_TEST} ran neither pod-to-world nor pod-to-cidr"]
+        yield Finding("egress from the cluster was not tested", details=details)
 
 
 def _describe_last_line(report: ConnectivityReport) -> str:
-    return f"its last words are {excerpt(report.last_line)}"
+    return f"its last line is {excerpt(report.last_line)}"
 
 
 def _format_names(names: Iterable[str]) -> str:

@@ -1,8 +1,9 @@
-"""`cilium connectivity test` and its report, read line by line as it comes (cilium-cli v0.19).
+"""Parse the output of `cilium connectivity test` line by line (cilium-cli v0.19).
 
-It is asked for its `--verbose` form: that alone names scenarios and actions of tests that passed.
-Its signs `❌` and `🟥` also stand in steps that are tried again, so only the report counts.
-Its JUnit file has no scenarios, nor why a test was skipped: a run on a single node would pass.
+The test runs with `--verbose`, because only that lists the scenarios and actions of tests that
+passed. The symbols `❌` and `🟥` also appear in steps that are retried, so they count only in the
+final report. The JUnit file is not used: it has neither scenarios nor skip reasons, so a run on a
+single node would pass.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ _FAILED = re.compile(
     rf"❌ (?:{_NAMESPACE})?(?P<failed>\d{{1,6}})/(?P<tests>\d{{1,6}}) tests failed "
     rf"\(\d{{1,6}}/(?P<actions>\d{{1,6}}) actions\), {_COUNTS}:?"
 )
-# What a report of failures says, in whatever words another version has for it.
+# This matches a failure summary that another CLI version words differently.
 _UNRECOGNIZED_FAILURE = re.compile(rf"❌ ?(?:{_NAMESPACE})?\d+\S* tests? failed\b.*")
 _REPORT_HEADING = re.compile(r"📋 Test Report(?: \[(?P<space>[^\]]+)\])?")
 _SINGLE_NODE = re.compile(r"\u2139\ufe0f? +Single-node environment detected")
@@ -49,11 +50,11 @@ _FAILED_ACTION = re.compile(r"(?:❌|🟥) (?P<what>\S.*)")
 
 @dataclass(frozen=True, slots=True)
 class Totals:
-    """The last line of a report: of the tests that ran in one namespace.
+    """The counts in the last line of the report for one namespace.
 
     Attributes:
-        tests: that ran; the skipped ones are not among them.
-        skipped_scenarios: scenarios skipped.
+        tests: The number of tests that ran, which excludes the skipped ones.
+        skipped_scenarios: The number of scenarios that were skipped.
     """
 
     tests: int
@@ -65,7 +66,7 @@ class Totals:
 
 @dataclass(frozen=True, slots=True)
 class Action:
-    """One thing that was tried: `pod-to-pod` of test `no-policies`, from a pod to somewhere."""
+    """One connection attempt, such as `pod-to-pod` in the test `no-policies`."""
 
     test: str
     scenario: str
@@ -75,24 +76,24 @@ class Action:
 
 @dataclass(slots=True)
 class ConnectivityReport:
-    """What a connectivity test said."""
+    """The parsed output and the exit status of a connectivity test."""
 
     rc: int
-    totals: tuple[Totals, ...] = ()  # one for each namespace; none if it came to no report
-    tests: tuple[str, ...] = ()  # those that began, in order
-    skipped: dict[str, str] = field(default_factory=dict)  # by test: why
+    totals: tuple[Totals, ...] = ()  # one for each namespace; empty without a report
+    tests: tuple[str, ...] = ()  # the tests that started, in order
+    skipped: dict[str, str] = field(default_factory=dict)  # the skip reason by test
     failed: tuple[str, ...] = ()
     failed_actions: tuple[str, ...] = ()
     scenarios: set[tuple[str, str]] = field(default_factory=set)  # test and scenario
     actions: set[Action] = field(default_factory=set)
-    single_node: bool = False  # it left out what needs two nodes
-    warnings: dict[str, None] = field(default_factory=dict)  # each once, in order
+    single_node: bool = False  # tests that need two nodes were skipped
+    warnings: dict[str, None] = field(default_factory=dict)  # used as an ordered set
     last_line: str = ""
-    unparsed_failures: int = 0  # reports of failures whose numbers could not be read
+    unparsed_failures: int = 0  # failure reports whose counts could not be parsed
 
 
 class ConnectivityParser:
-    """Reads the lines as they come; `progress` says in a few words what is being done."""
+    """An incremental parser of the test's output. `progress` describes the current step."""
 
     def __init__(self) -> None:
         self.progress, self._report, self._in_report = (
@@ -103,8 +104,8 @@ class ConnectivityParser:
         self._heading_count = self._unrecognized_failures = 0
 
     def feed_line(self, line: str) -> str:
-        """Read one line, which is never an error, and say what is being done."""
-        # Signs of progress stand before whatever comes next.
+        """Parse one line and return the current progress text. Unknown lines are ignored."""
+        # Progress dots are printed without a newline, so they precede the next line.
         if text := _ANSI_ESCAPE.sub("", line).lstrip(". \t").rstrip():
             self._report.last_line = text[:_MAX_LINE_LENGTH]
             if self._parse_report_line(text, self._report):
@@ -114,14 +115,15 @@ class ConnectivityParser:
         return self.progress
 
     def build_report(self, rc: int) -> ConnectivityReport:
-        """All that was read, once it has ended."""
-        # Only a report of failures has a heading; its numbers follow.
-        unread = self._heading_count - sum(1 for each in self._report.totals if each.failed)
+        """Return the report of all lines so far, with the exit status `rc`."""
+        # Only a failure report has a heading, and a line of counts must follow it.
+        unparsed = self._heading_count - sum(1 for totals in self._report.totals if totals.failed)
         return replace(
-            self._report, rc=rc, unparsed_failures=max(unread, self._unrecognized_failures)
+            self._report, rc=rc, unparsed_failures=max(unparsed, self._unrecognized_failures)
         )
 
     def _parse_report_line(self, text: str, report: ConnectivityReport) -> bool:
+        """Add a line of the final report to `report`, and return whether it was such a line."""
         if match := _PASSED.fullmatch(text) or _FAILED.fullmatch(text):
             names = "tests", "failed", "actions", "skipped", "less"
             report.totals += (Totals(*(int(match.groupdict().get(name, 0)) for name in names)),)
@@ -139,6 +141,7 @@ class ConnectivityParser:
         return True
 
     def _parse_progress_line(self, text: str, report: ConnectivityReport) -> None:
+        """Update `report` and `progress` from a line that is printed while the tests run."""
         if match := _TEST.fullmatch(text):
             report.tests = tuple(dict.fromkeys([*report.tests, match["name"]]))
             self._in_report = False
@@ -146,9 +149,9 @@ class ConnectivityParser:
                 f"test {match['number'] or '?'} of {match['of'] or '?'}: {match['name']}"
             )
         elif match := _SKIPPED.fullmatch(text):
-            report.skipped[match["name"]] = match["why"] or "it does not say why"
+            report.skipped[match["name"]] = match["why"] or "no reason given"
         elif match := _RUNNING.fullmatch(text):
-            self.progress = f"{match['count']} tests begin"
+            self.progress = f"{match['count']} tests are starting"
         elif match := _SCENARIO.fullmatch(text):
             report.scenarios.add((match["test"], match["scenario"]))
         elif match := _ACTION.fullmatch(text):

@@ -1,4 +1,4 @@
-"""The flows that `hubble observe -o jsonpb` prints: protojson, which leaves zero fields out."""
+"""Parse the output of `hubble observe -o jsonpb`, which is protojson and omits zero values."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from rke2_acceptance.queries.json_models import Count, JsonModel, as_json, conve
 from rke2_acceptance.queries.results import ParseError, excerpt
 
 ProtoCount = Count | Annotated[str, Meta(pattern=r"\A[0-9]{1,20}\Z")]
-"""A count as protojson writes it: those of 64 bits as strings."""
+"""A count in protojson, which writes 64-bit integers as strings."""
 
 
 class FlowEndpoint(JsonModel, frozen=True):
-    """One end of a flow, with Cilium's security identity; what is no pod has only labels."""
+    """One end of a flow, with its security identity. Only pods have a namespace and a name."""
 
     identity: ProtoCount = 0
     namespace: str = ""
@@ -31,7 +31,7 @@ class FlowEndpoint(JsonModel, frozen=True):
 
 
 class Flow(JsonModel, frozen=True, rename="lower"):
-    """One flow; `node` is the agent that saw it, `rke-cp01` or `default/rke-cp01`."""
+    """One flow. `node` is where it was observed, as `rke-cp01` or `default/rke-cp01`."""
 
     verdict: str = ""
     drop_reason: str = ""
@@ -42,22 +42,22 @@ class Flow(JsonModel, frozen=True, rename="lower"):
 
     @property
     def is_dropped(self) -> bool:
-        """Whether the packet was dropped."""
+        """Return whether the packet was dropped."""
         return self.verdict == "DROPPED"
 
     @property
     def has_identities(self) -> bool:
-        """Whether both ends have an identity, and it has a verdict."""
+        """Return whether the flow has a verdict and both of its ends have an identity."""
         return bool(self.verdict and int(self.source.identity) and int(self.destination.identity))
 
 
 @dataclass(frozen=True, slots=True)
 class Flows:
-    """What `hubble observe` printed.
+    """The parsed output of `hubble observe`.
 
     Attributes:
-        lost_events: events that a ring buffer or the kernel dropped before they could be read.
-        missing_nodes: names of nodes whose flows are not among these.
+        lost_events: The number of events that a ring buffer or the kernel dropped unread.
+        missing_nodes: The names of the nodes whose flows are missing.
     """
 
     flows: tuple[Flow, ...] = ()
@@ -66,9 +66,11 @@ class Flows:
 
     @property
     def gaps(self) -> list[str]:
-        """What these flows lack, as rows of a finding."""
+        """Return detail lines for a finding that describe lost events and missing nodes."""
         lost = [f"{self.lost_events:,} events were lost"] if self.lost_events else []
-        return lost + [f"nothing came from {excerpt(name)}" for name in self.missing_nodes]
+        return lost + [
+            f"no flows were received from {excerpt(name)}" for name in self.missing_nodes
+        ]
 
 
 class _LostEvents(JsonModel, frozen=True, rename="lower"):
@@ -76,12 +78,12 @@ class _LostEvents(JsonModel, frozen=True, rename="lower"):
 
 
 def parse_flows(stdout: str, stderr: str = "") -> Flows:
-    """One object a line; nodes that are missing are told on stderr, among other things."""
+    """Parse one JSON event per line of stdout, and the node status events on stderr."""
     events = [as_json(JsonObject)(line) for line in stdout.split("\n") if line.strip()]
     for line in stderr.splitlines():
         with suppress(ParseError):
-            if "node_status" in (remark := as_json(JsonObject)(line)):
-                events.append(remark)
+            if "node_status" in (stderr_event := as_json(JsonObject)(line)):
+                events.append(stderr_event)
     flows, lost, missing = [], 0, []
     for event in events:
         if "flow" in event:
@@ -98,8 +100,12 @@ def parse_flows(stdout: str, stderr: str = "") -> Flows:
 
 
 def _parse_flow(event: JsonObject) -> Flow:
-    """Time and node may stand beside the flow; the reason is a word, or else a number."""
-    beside = {key: event.get(key, "") for key in ("time", "node_name")}
-    flow = beside | convert_json(event["flow"], JsonObject)
+    """Parse a flow event.
+
+    The time and the node may be outside the `flow` object. The drop reason is its name if there is
+    one, or else its number.
+    """
+    outer_fields = {key: event.get(key, "") for key in ("time", "node_name")}
+    flow = outer_fields | convert_json(event["flow"], JsonObject)
     reason = flow.get("drop_reason_desc") or flow.get("drop_reason") or ""
     return convert_json(flow | {"drop_reason": str(reason)}, Flow)

@@ -1,4 +1,4 @@
-"""Whether Hubble sees every node, and real flows (gates D2.hubble and D2.flows)."""
+"""Checks that Hubble reaches every node and observes real flows (D2.hubble and D2.flows)."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from rke2_acceptance.components.cilium.traffic.flows import Flow, Flows, ProtoCo
 from rke2_acceptance.components.cilium.traffic.hubble_relay import run_hubble
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.fields import JsonObject
-from rke2_acceptance.queries.findings import Finding, Findings, Wait
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Wait
 from rke2_acceptance.queries.json_models import JsonModel, as_json, convert_json
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.results import ParseError, excerpt, parse_stdout, require_success
@@ -31,11 +31,11 @@ _MAX_EXAMPLE_FLOWS = 5
 
 
 class Hubble(Observer):
-    """Hubble, asked through hubble-relay."""
+    """Queries that go to Hubble through hubble-relay."""
 
     @query
     def status(self) -> Query[HubbleStatus]:
-        """What the relay says of itself, with rc 0 whether nodes are unavailable or not."""
+        """Return the status of hubble-relay. The command exits 0 even if nodes are unavailable."""
         output = yield run_hubble(self.cluster, "status -o json")
         if output.rc and _UNHEALTHY.fullmatch(output.stderr_text.rpartition("\n")[2]):
             return HubbleStatus(healthy=False)
@@ -43,16 +43,17 @@ class Hubble(Observer):
 
     @query
     def recent_flows(self) -> Query[Flows]:
-        """The newest flows of each node, not older than the runbook's five minutes."""
+        """Return the newest flows of each node, from the last five minutes by default."""
         limits = self.cluster.limits
         return self._observe(limits.hubble_since, f"--last {limits.hubble_last}")
 
     @query
     def namespace_flows(self, namespace: str, seconds: float) -> Query[Flows]:
-        """All flows from or to a namespace in the last so many seconds."""
+        """Return all flows from or to the namespace in the last `seconds` seconds."""
         return self._observe(seconds, f"--namespace {namespace}")
 
     def _observe(self, seconds: float, filters: str) -> Query[Flows]:
+        """Run `hubble observe` with `filters` and return the flows of the last `seconds`."""
         output = yield run_hubble(self.cluster, f"observe --since {seconds:g}s {filters} -o jsonpb")
         return parse_stdout(
             require_success(output), lambda text: parse_flows(text, output.stderr_text)
@@ -61,17 +62,17 @@ class Hubble(Observer):
 
 @dataclass(frozen=True, slots=True)
 class HubbleStatus:
-    """What the relay says of itself.
+    """The status that hubble-relay reports.
 
     Attributes:
-        healthy: False if it answered that it does not serve; then nothing else is known.
-        flows: held in the ring buffers of all connected nodes, of at most `max_flows`.
-        seen_flows: flows seen since the agents started.
-        uptime: seconds since the oldest of them started.
-        connected: number of nodes it is connected to; None if it does not say.
-        unavailable: number of nodes it knows and is not connected to.
-        unavailable_names: of those, as far as it tells them.
-        version: its own.
+        healthy: False if the relay reports that it is not serving. No other field is set then.
+        flows: The number of flows in the ring buffers of all connected nodes, at most `max_flows`.
+        seen_flows: The number of flows observed since the agents started.
+        uptime: The seconds since the oldest agent started.
+        connected: The number of connected nodes, or None if it is not reported.
+        unavailable: The number of nodes that the relay knows but is not connected to.
+        unavailable_names: The names of those nodes, as far as they are reported.
+        version: The relay's version.
     """
 
     healthy: bool
@@ -96,83 +97,115 @@ class _StatusJson(JsonModel, frozen=True, rename="lower"):
 
 
 def parse_hubble_status(text: str) -> HubbleStatus:
-    """`hubble status -o json`."""
-    answer = as_json(JsonObject)(text)
-    if not {"num_flows", "max_flows", "seen_flows", "uptime_ns", "version"} & answer.keys():
-        raise ParseError("there is no field of a server's status in it")
-    row, names = (
-        convert_json(answer, _StatusJson),
-        convert_json(answer.get("unavailable_nodes") or [], list[str]),
+    """Parse the output of `hubble status -o json`."""
+    document = as_json(JsonObject)(text)
+    if not {"num_flows", "max_flows", "seen_flows", "uptime_ns", "version"} & document.keys():
+        raise ParseError("it has none of the fields of a Hubble status")
+    status, names = (
+        convert_json(document, _StatusJson),
+        convert_json(document.get("unavailable_nodes") or [], list[str]),
     )
-    flows = int(row.num_flows), int(row.max_flows), int(row.seen_flows)
-    connected = None if row.num_connected_nodes is None else int(row.num_connected_nodes)
-    nodes = connected, max(int(row.num_unavailable_nodes), len(names)), tuple(names)
+    flows = int(status.num_flows), int(status.max_flows), int(status.seen_flows)
+    connected = None if status.num_connected_nodes is None else int(status.num_connected_nodes)
+    nodes = connected, max(int(status.num_unavailable_nodes), len(names)), tuple(names)
     return HubbleStatus(
-        True, *flows, *nodes, row.version, int(row.uptime_ns) / _NANOSECONDS_PER_SECOND
+        True, *flows, *nodes, status.version, int(status.uptime_ns) / _NANOSECONDS_PER_SECOND
     )
 
 
 def check_relay_reaches_all_nodes(status: HubbleStatus, cluster: Cluster) -> Findings:
-    """The relay serves, and is connected to as many nodes as the inventory has, none missing."""
+    """Return a finding unless the relay is healthy and connected to every inventory node."""
     if not status.healthy:
-        return (Finding("hubble-relay says that it is not healthy", hint=_RELAY_LOGS),)
+        return (Finding("hubble-relay reports that it is not healthy", hint=Diagnose(_RELAY_LOGS)),)
     if status.connected is None:
-        seen = "what answers `hubble status` is no hubble-relay: it counts no nodes"
+        message = "`hubble status` did not reach hubble-relay: the reply has no node count"
         raise InconclusiveError(
-            Finding(seen, details=[f"version {excerpt(status.version)}"], hint=_RELAY_LOGS)
+            Finding(
+                message, details=[f"version {excerpt(status.version)}"], hint=Diagnose(_RELAY_LOGS)
+            )
         )
-    seen, wanted = f"hubble-relay is connected to {status.connected}", len(cluster.nodes)
-    look = "kubectl -n kube-system get pods -l k8s-app=cilium -o wide"
+    message, node_count = f"hubble-relay is connected to {status.connected}", len(cluster.nodes)
+    hint = "kubectl -n kube-system get pods -l k8s-app=cilium -o wide"
     if status.unavailable:
         names = ", ".join(map(excerpt, status.unavailable_names)) or "it does not name them"
-        rows = [f"{status.unavailable} unavailable: {names}", "it needs TCP 4244 to each (E.5)"]
-        away = {name.rpartition("/")[2] for name in status.unavailable_names}
-        where = ", ".join(node.name for node in cluster.nodes if node.name in away)
-        return (Finding(f"{seen} of {wanted} nodes", where=where, details=rows, hint=look),)
-    if status.connected < wanted:
-        return (Finding(f"{seen} of {wanted} nodes and does not know the others", hint=look),)
-    if status.connected > wanted:
-        return (Finding(f"{seen} nodes, the inventory has {wanted}", hint="kubectl get nodes"),)
+        details = [f"{status.unavailable} unavailable: {names}", "it needs TCP 4244 to each (E.5)"]
+        unavailable = {name.rpartition("/")[2] for name in status.unavailable_names}
+        where = ", ".join(node.name for node in cluster.nodes if node.name in unavailable)
+        return (
+            Finding(
+                f"{message} of {node_count} nodes",
+                where=where,
+                details=details,
+                hint=Diagnose(hint),
+            ),
+        )
+    if status.connected < node_count:
+        return (
+            Finding(
+                f"{message} of {node_count} nodes and does not know the others", hint=Diagnose(hint)
+            ),
+        )
+    if status.connected > node_count:
+        return (
+            Finding(
+                f"{message} nodes, the inventory has {node_count}",
+                hint=Diagnose("kubectl get nodes"),
+            ),
+        )
     return ()
 
 
 def check_relay_node_count(
     status: HubbleStatus, registered: NodeList, cluster: Cluster
 ) -> Findings:
-    """The API has as many nodes: the bastion's tools ask wherever their kubeconfig leads."""
+    """Return a finding if the relay's node count matches the inventory but not the API.
+
+    The tools on the bastion query whichever cluster their kubeconfig points to.
+    """
     nodes = len(registered.nodes)
     if status.connected != len(cluster.nodes) or status.connected == nodes:
         return ()
-    seen = f"hubble-relay is connected to {status.connected} nodes, the API has {nodes}"
-    return (Finding(seen, hint="kubectl get nodes"),)
+    message = f"hubble-relay is connected to {status.connected} nodes, the API has {nodes}"
+    return (Finding(message, hint=Diagnose("kubectl get nodes")),)
 
 
 def check_flow_count_grows(
     initial: HubbleStatus, refresh: Callable[[], HubbleStatus], wait: Wait, limits: Limits
 ) -> Findings:
-    """The number of flows seen grows; it may fall first: an agent that restarts begins at 0."""
+    """Return a finding unless the relay's count of seen flows increases within the limit.
+
+    The count may fall first, because an agent that restarts counts from 0 again.
+    """
     lowest, last, within = initial.seen_flows, initial, limits.hubble_growth
 
-    def grew(status: HubbleStatus) -> bool:
+    def has_grown(status: HubbleStatus) -> bool:
         nonlocal lowest, last
         lowest, last = min(lowest, status.seen_flows), status
         return status.seen_flows > lowest
 
     with suppress(AssertionError):
-        what = f"hubble-relay sees more than the {initial.seen_flows:,} flows it had seen"
-        wait(refresh, grew, within=within, every=limits.hubble_growth_poll, description=what)
+        description = f"hubble-relay's flow count rises above {initial.seen_flows:,}"
+        wait(
+            refresh,
+            has_grown,
+            within=within,
+            every=limits.hubble_growth_poll,
+            description=description,
+        )
         return ()
     if last.flows and not last.seen_flows:
-        seen = f"`hubble status` tells of {last.flows:,} flows held and of none seen"
+        message = f"`hubble status` reports {last.flows:,} buffered flows but 0 seen flows"
         raise InconclusiveError(
-            Finding(seen, details=[f"version {excerpt(last.version)}"], hint=_RELAY_LOGS)
+            Finding(
+                message, details=[f"version {excerpt(last.version)}"], hint=Diagnose(_RELAY_LOGS)
+            )
         )
-    seen = f"hubble-relay sees no more than the {lowest:,} flows it had seen, for {within:g} s"
-    return (Finding(seen, hint=f"hubble observe --last 20; {AGENT_LOGS}"),)
+    message = f"hubble-relay's flow count did not rise above {lowest:,} within {within:g} s"
+    return (Finding(message, hint=Diagnose(f"hubble observe --last 20; {AGENT_LOGS}")),)
 
 
 def summarize_hubble_status(status: HubbleStatus) -> dict[str, Any]:
-    """What the runbook says to look at, for the record."""
+    """Return the status values that the runbook asks for, for the apply log."""
     return {
         "connected nodes": status.connected,
         "unavailable nodes": list(status.unavailable_names) or status.unavailable,
@@ -184,29 +217,35 @@ def summarize_hubble_status(status: HubbleStatus) -> dict[str, Any]:
 
 
 def check_flows_observed(flows: Flows, registered: NodeList) -> Findings:
-    """There are flows of this cluster that say who spoke with whom, and what became of it."""
-    real = [flow for flow in flows.flows if flow.has_identities]
-    if any(_is_from_this_cluster(flow, registered) for flow in real):
+    """Return a finding unless a flow from this cluster has a verdict and both identities."""
+    identified = [flow for flow in flows.flows if flow.has_identities]
+    if any(_is_from_this_cluster(flow, registered) for flow in identified):
         return ()
-    if real:
-        foreign = f"the flows are of {excerpt(real[0].node)}, which the API does not have"
+    if identified:
+        message = (
+            f"the flows come from {excerpt(identified[0].node)}, which is not a registered node"
+        )
         raise InconclusiveError(
-            Finding(foreign, hint="where does the bastion's kubeconfig lead (E.0)?")
+            Finding(message, hint="check which cluster the bastion's kubeconfig points to (E.0)")
         )
     if not flows.flows:
-        look = f"{SHOW_CILIUM_CONFIG} | grep enable-hubble"
-        return (Finding("`hubble observe` shows no flow at all", details=flows.gaps, hint=look),)
-    many = f"no flow of {len(flows.flows)} has a verdict and the identity of both ends"
-    return (Finding(many, details=flows.gaps, hint="kubectl get ciliumidentities"),)
+        hint = f"{SHOW_CILIUM_CONFIG} | grep enable-hubble"
+        return (
+            Finding(
+                "`hubble observe` shows no flow at all", details=flows.gaps, hint=Diagnose(hint)
+            ),
+        )
+    message = f"no flow of {len(flows.flows)} has a verdict and the identity of both ends"
+    return (Finding(message, details=flows.gaps, hint=Diagnose("kubectl get ciliumidentities")),)
 
 
 def _is_from_this_cluster(flow: Flow, registered: NodeList) -> bool:
-    """Whether a node of this cluster saw it; one that does not say who saw it counts, too."""
+    """Return whether a registered node observed the flow, or the flow names no node."""
     return not flow.node or flow.node.rpartition("/")[2] in registered.names
 
 
 def summarize_flows(flows: Flows) -> dict[str, Any]:
-    """The flows in numbers, for the record."""
+    """Return flow counts and a few example flows, for the apply log."""
     examples = [flow for flow in flows.flows if flow.has_identities][:_MAX_EXAMPLE_FLOWS]
     return {
         "flows": len(flows.flows),

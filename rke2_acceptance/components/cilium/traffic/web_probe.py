@@ -1,7 +1,7 @@
-"""What busybox's `wget` in a pod makes of a web server: reached, timed out, or something else.
+"""Probe a web server with busybox's `wget` from a pod, and classify the result.
 
-A build without the time-out feature refuses the option or crashes, and a name may not resolve:
-all of them fail, and none of them says that packets were dropped (facts, section NetworkPolicy).
+Only a timeout shows that packets were dropped. `wget` also fails if the name does not resolve, or
+if it was built without timeout support and rejects the option or crashes.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ _HTTP_ERROR = re.compile(r"wget: server returned error: HTTP/1\.[01] \d{3}.*")
 
 
 class WebProbe(Observer):
-    """A web server as a pod reaches it."""
+    """Queries that probe a web server from a pod."""
 
     @query
     def attempt(self, pod: ExecTarget, server: str) -> Query[WgetAttempt]:
-        """One attempt of that pod to fetch `http://SERVER`."""
-        seconds = math.ceil(self.cluster.limits.netpol_probe)  # busybox takes whole ones only
+        """Fetch `http://SERVER` once from the pod and return the outcome."""
+        seconds = math.ceil(self.cluster.limits.netpol_probe)  # busybox needs an integer
         argv = "wget", "-qO-", f"--timeout={seconds}", f"http://{server}"
         return parse_wget_attempt(
             read_exec_output(
@@ -39,7 +39,7 @@ class WebProbe(Observer):
 
 
 class Reachability(StrEnum):
-    """What one attempt shows of the way to the server."""
+    """The outcome of one attempt to reach the server."""
 
     REACHED = "reached"
     TIMED_OUT = "timed out"
@@ -48,7 +48,7 @@ class Reachability(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class WgetAttempt:
-    """One attempt, with what wget `message` and its exit status for a message."""
+    """One run of wget. `message` quotes its exit status and last line, for use in findings."""
 
     reachability: Reachability
     rc: int
@@ -56,16 +56,17 @@ class WgetAttempt:
 
 
 def parse_wget_attempt(output: ExecOutput) -> WgetAttempt:
-    """Read one run of `wget -qO- --timeout=N URL`."""
+    """Parse the result of `wget -qO- --timeout=N URL`."""
     lines = (output.stderr or output.stdout).splitlines()
-    telling = [line for line in lines if line.strip() and not _EXIT_CODE_LINE.fullmatch(line)]
-    last = telling[-1] if telling else ""
+    wget_lines = [line for line in lines if line.strip() and not _EXIT_CODE_LINE.fullmatch(line)]
+    last_line = wget_lines[-1] if wget_lines else ""
     return WgetAttempt(
-        _classify_attempt(output.rc, last), output.rc, f"rc {output.rc}, {excerpt(last)}"
+        _classify_attempt(output.rc, last_line), output.rc, f"rc {output.rc}, {excerpt(last_line)}"
     )
 
 
 def _classify_attempt(rc: int, last_line: str) -> Reachability:
+    """Classify a run of wget. An HTTP error response counts as having reached the server."""
     if rc == 0 or (rc == 1 and _HTTP_ERROR.fullmatch(last_line)):
         return Reachability.REACHED
     if rc == 1 and _TIMED_OUT.fullmatch(last_line):

@@ -17,6 +17,7 @@ from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries import fields
 from rke2_acceptance.queries.commands import KUBECTL, TLS
+from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.queries.kube import kubectl as kube
 from rke2_acceptance.queries.query import Observer, Query, Uncached, query
@@ -311,7 +312,9 @@ def require_encryption_checked_first(
             "do not delete it, it may be in use",
         ]
         hint = "if check (i) was recorded elsewhere, state where with --attest and --operator"
-        raise InconclusiveError(Finding(message, details=details, hint=hint))
+        raise InconclusiveError(
+            Finding(message, details=details, hint=hint, code=FindingCode.ATTESTATION_REJECTED)
+        )
     if any(
         max(earlier_passes) <= timestamp <= created_at
         for timestamp in _list_timestamps(recorded_checks, FAILED_AT_KEY)

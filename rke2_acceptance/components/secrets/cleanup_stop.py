@@ -29,6 +29,7 @@ from rke2_acceptance.drills.locks import DrillLocks
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import (
     Finding,
     Findings,
@@ -256,6 +257,7 @@ def build_cleanup_stop_finding(
         f"CLEANUP STOP: etcd stores Secret {credential.secret} as PLAINTEXT",
         details=[f"{format_stored_prefix(stored)}, in every snapshot too"],
         hint=Fix("\n".join(steps)),
+        code=FindingCode.ATTESTATION_REJECTED,
     )
 
 
@@ -310,7 +312,11 @@ def check_cleanup_stop_releasable(
     if not stop.revocation:
         hint = f"{credential.revoke_instruction}, then `{credential.attest_command}`"
         unknown.append(
-            Finding("manual sign-off required: has the credential been revoked?", hint=Fix(hint))
+            Finding(
+                "manual sign-off required: has the credential been revoked?",
+                hint=Fix(hint),
+                code=FindingCode.ATTESTATION_REJECTED,
+            )
         )
     message = format_findings(
         [*findings, *unknown],

@@ -41,6 +41,7 @@ SECTIONS = {
 _Function = ast.FunctionDef | ast.AsyncFunctionDef
 
 
+@cache
 def render() -> str:
     """Return the whole page."""
     parts = [_PAGE_HEADER]

@@ -44,7 +44,7 @@ def pass_also(reports, *gates):
 
 def write(ledger, gates, nodes=NODES, verdict=Verdict.PASS):
     """Write that verdict on these gates, for the cluster that the log knows, if it knows one."""
-    known = ledger.read().now.identity
+    known = ledger.read().current.identity
     for gate in gates:
         for key in history.list_gate_keys(gate, nodes):
             node = key.partition("[")[2].removesuffix("]") or None

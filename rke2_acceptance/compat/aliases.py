@@ -39,7 +39,7 @@ def add_all(module: ModuleType, renames: Renames) -> None:
         _add_methods(attrgetter(path)(module), methods, renames)
     for path, attributes in _entries(renames.attributes, name):
         for old, new in attributes.items():
-            setattr(attrgetter(path)(module), old, _attribute(new, renames))
+            setattr(attrgetter(path)(module), old, _make_attribute(new, renames))
     for path, values in _entries(renames.values, name):
         cls = attrgetter(path)(module)
         for attribute, adapter in values.items():
@@ -84,7 +84,7 @@ def _accept_keywords(owner: Any, name: str, keywords: Mapping[str, str | None]) 
     if isinstance(member, classmethod | staticmethod):
         setattr(owner, name, type(member)(accept_old_keywords(member.__func__, keywords)))
     elif hasattr(member, "method"):
-        # This is a `@question`. Its signature decides what goes into a batch, so it must stay.
+        # This is a `@query`. Its signature decides what goes into a batch, so it must stay.
         member.method = accept_old_keywords(member.method, keywords, in_signature=False)
     else:
         setattr(owner, name, accept_old_keywords(member, keywords))
@@ -131,7 +131,7 @@ def _add_methods(cls: type, methods: Mapping[str, str], renames: Renames) -> Non
     """Give each method both names, also in every subclass that overrides it under either."""
     renamed = {old: new for old, new in methods.items() if ":" not in new}
     for old in methods.keys() - renamed.keys():
-        setattr(cls, old, _method(methods[old], renames))
+        setattr(cls, old, _make_method(methods[old], renames))
     if not renamed:
         return
 
@@ -156,7 +156,9 @@ def _add_methods(cls: type, methods: Mapping[str, str], renames: Renames) -> Non
     cls.__init_subclass__ = classmethod(init_subclass)  # type: ignore[assignment]
 
 
-def _method(adapter: str, renames: Renames) -> Callable[..., Any]:
+def _make_method(adapter: str, renames: Renames) -> Callable[..., Any]:
+    """Return a method that imports the adapter on first use and calls it."""
+
     def method(*args: Any, **kwargs: Any) -> Any:
         __tracebackhide__ = True
         return renames.resolve(adapter)(*args, **kwargs)
@@ -164,25 +166,28 @@ def _method(adapter: str, renames: Renames) -> Callable[..., Any]:
     return method
 
 
-def _attribute(new: str, renames: Renames) -> property:
-    if ":" in new:
-        return property(_method(new, renames))
-    path, _, name = new.rpartition(".")
+def _make_attribute(new: str, renames: Renames) -> property:
+    """Return the property that serves an old attribute from a dotted path or an adapter."""
+    return property(_make_method(new, renames)) if ":" in new else _RenamedAttribute(new)
 
-    def assign(instance: object, value: object) -> None:
+
+class _RenamedAttribute(property):
+    """An old attribute that reads and writes the one at a dotted path from the instance."""
+
+    def __init__(self, path: str) -> None:
+        super().__init__(attrgetter(path), self._assign)
+        self._parent, _, self._name = path.rpartition(".")
+
+    def __get__(self, instance: Any, owner: type | None = None) -> Any:
         __tracebackhide__ = True
-        setattr(attrgetter(path)(instance) if path else instance, name, value)
+        if instance is None:
+            # Read from the class, a dataclass field gives its default value.
+            return self if self._parent else getattr(owner, self._name, self)
+        return super().__get__(instance, owner)
 
-    class Alias(property):
-        """A property that, read from the class, gives the default value of the new field."""
-
-        def __get__(self, instance: Any, owner: type | None = None) -> Any:
-            __tracebackhide__ = True
-            if instance is None:
-                return self if path else getattr(owner, name, self)
-            return super().__get__(instance, owner)
-
-    return Alias(attrgetter(new), assign)
+    def _assign(self, instance: object, value: object) -> None:
+        __tracebackhide__ = True
+        setattr(attrgetter(self._parent)(instance) if self._parent else instance, self._name, value)
 
 
 class _ChangedValue:

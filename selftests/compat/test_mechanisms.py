@@ -81,7 +81,7 @@ def test_a_method_can_be_overridden_and_called_under_either_name(core):
 def test_renamed_attributes_and_changed_values(core):
     result = core.Result([1, 2])
     assert (result.real, result.sizes) == (2, (1, 2))
-    assert result.mounts == core.read_sizes(result) == [1, 2], "the package gets today's value"
+    assert result.all == core.read_sizes(result) == [1, 2], "the package gets today's value"
 
 
 @pytest.mark.parametrize("table", [RENAMES, RELEASE_0_1])
@@ -91,12 +91,12 @@ def test_every_entry_of_the_tables_resolves(table):
     for module, names in table.names.items():
         for name in names:
             getattr(import_module(f"{table.old_package}.{module}"), name)
-    for entries in (table.methods, table.attributes, table.expand_values):
+    for entries in (table.methods, table.attributes, table.values):
         for owner, names in entries.items():
             cls = table.resolve(owner)
             assert cls.__module__ == f"{table.package}.{owner.partition(':')[0]}"
             assert all(table.resolve(new) for new in names.values() if ":" in new)
-            if entries is not table.expand_values:
+            if entries is not table.values:
                 own_members = re.findall(r"(?m)^    (?:def )?(\w+)[(:]", inspect.getsource(cls))
                 assert not names.keys() & set(own_members), f"an alias hides a member of {owner}"
 

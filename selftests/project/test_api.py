@@ -16,5 +16,7 @@ def test_the_reference_lists_exactly_the_public_names():
 def test_each_name_and_each_public_method_has_a_docstring(name):
     value = getattr(api, name)
     methods = inspect.getmembers(value, inspect.isfunction) if inspect.isclass(value) else []
-    assert inspect.getdoc(value)
-    assert not [key for key, method in methods if key[0] != "_" and not inspect.getdoc(method)]
+    public = [(key, method) for key, method in methods if key == method.__name__ and key[0] != "_"]
+    assert not [key for key, method in public if not inspect.getdoc(method)]
+    section = api_reference.render().partition(f"### `{name}`\n\n")[2].partition("\n##")[0]
+    assert [paragraph for paragraph in section.split("\n\n") if paragraph.strip().endswith(".")]

@@ -1,1 +1,1 @@
-"""Facts and limits of a cluster, and what a verdict is."""
+"""The inventory of a cluster (its facts and limits), and the verdicts of gates."""

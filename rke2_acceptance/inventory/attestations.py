@@ -1,11 +1,11 @@
-"""What a named human states where nothing can be measured."""
+"""Attestations, which are manual sign-offs for conditions that cannot be measured."""
 
 from dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True)
 class Attestation:
-    """A dated statement of a named human; it is the evidence of an attested gate."""
+    """A dated sign-off by a named person. It is the evidence of an attested gate."""
 
     gate: str
     text: str
@@ -13,5 +13,5 @@ class Attestation:
     at: str  # UTC, as in 2026-08-30T03:10:00Z
 
     def to_log_fields(self) -> dict[str, str]:
-        """What the log keeps of it."""
+        """Return the fields that the apply log stores for this attestation."""
         return {"text": self.text, "name": self.name, "at": self.at}

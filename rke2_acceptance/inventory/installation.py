@@ -1,4 +1,4 @@
-"""Where the suite's own files are, and what somebody types to run it."""
+"""The location of the suite's files, and the commands that run it."""
 
 import os
 from contextlib import suppress
@@ -9,19 +9,19 @@ COMMAND_NAME = "rke2-acceptance"
 PACKAGE_DIR = Path(__file__).resolve().parents[1]
 IS_INSTALLED = (PACKAGE_DIR / "suite").is_dir()
 SUITE_DIR = PACKAGE_DIR / "suite" if IS_INSTALLED else PACKAGE_DIR.parent
-"""The folder that holds `tests/`, `fixtures/`, `conftest.py` and `pyproject.toml`."""
+"""The directory that contains `tests/`, `fixtures/`, `conftest.py` and `pyproject.toml`."""
 
 
 @dataclass(slots=True)
 class CommandPrefixes:
-    """How a text that says what to type begins: with the command that was used."""
+    """The command prefixes that hints use, which match how the suite was started."""
 
     gates: str = "pytest"
     log: str = "python -m fixtures.applylog"
     lab: str = "python -m lab"
 
     def use_installed_command(self) -> None:
-        """From now on they name the installed command."""
+        """Switch all prefixes to the installed `rke2-acceptance` command."""
         self.gates, self.log, self.lab = COMMAND_NAME, f"{COMMAND_NAME} log", f"{COMMAND_NAME} lab"
 
 
@@ -31,29 +31,36 @@ if IS_INSTALLED:
 
 
 def find_project_root() -> Path:
-    """The nearest folder, from the current one up, that is the checkout or holds our files."""
-    here = Path.cwd()
-    if here.is_relative_to(SUITE_DIR):
+    """Return the nearest enclosing directory that is the checkout or has the suite's files.
+
+    These files are an apply log or a default inventory. If there are none, the result is the
+    current directory.
+    """
+    current = Path.cwd()
+    if current.is_relative_to(SUITE_DIR):
         return SUITE_DIR
-    for folder in (here, *here.parents):
-        # Somebody else's files, in /tmp say, choose no cluster for us.
+    for directory in (current, *current.parents):
+        # Files of other users, for example in /tmp, must not select the cluster.
         with suppress(OSError):
-            found = [
-                *folder.glob("reports/*/apply-log.jsonl"),
-                *folder.glob("inventories/default.yaml"),
+            markers = [
+                *directory.glob("reports/*/apply-log.jsonl"),
+                *directory.glob("inventories/default.yaml"),
             ]
-            if any(each.stat().st_uid == os.geteuid() for each in found):
-                return folder
-    return here
+            if any(marker.stat().st_uid == os.geteuid() for marker in markers):
+                return directory
+    return current
 
 
 def find_scenario(name: str) -> Path:
-    """Return that file, or the suite's own `lab/scenarios/…` file if there is none here."""
+    """Return the path of a scenario, falling back to the bundled `lab/scenarios/` files."""
     path = Path(name)
-    shipped = path.parts[:2] == ("lab", "scenarios") and (SUITE_DIR / path).is_file()
-    return SUITE_DIR / path if shipped and not path.exists() else path
+    is_bundled = path.parts[:2] == ("lab", "scenarios") and (SUITE_DIR / path).is_file()
+    return SUITE_DIR / path if is_bundled and not path.exists() else path
 
 
 def get_reports_directory() -> str:
-    """Where reports go unless another place is named: a sub-folder begins no second log."""
+    """Return the default reports directory, which is in the project root.
+
+    As a result, running from a subdirectory does not start a second apply log.
+    """
     return os.path.relpath(find_project_root() / "reports")

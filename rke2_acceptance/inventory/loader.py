@@ -1,6 +1,7 @@
-"""Reading an inventory: `load_inventory` gives a checked `Cluster` or an `InventoryError`.
+"""Loading of an inventory file into a validated `Cluster`.
 
-The schema is `docs/inventory.md`; what must hold between values is `validation`.
+`docs/inventory.md` describes the schema. The `validation` module checks that the values are
+consistent with each other.
 """
 
 import hashlib
@@ -39,12 +40,21 @@ _TOFU_KEYS = ("host", "program", "chdir", "plan", "resource", "nics", "bridge", 
 
 
 def load_inventory(path: Path, *, hosts_json: Path | None = None) -> Cluster:
-    """The cluster of an inventory; `hosts_json` gives addresses, and beats the file's own key."""
+    """Read and validate an inventory file.
+
+    Args:
+        path: The inventory file.
+        hosts_json: An Ansible `hosts.json` with the addresses. It overrides the inventory's
+            `hosts_json` key.
+
+    Raises:
+        InventoryError: A file is unreadable or invalid.
+    """
     return _InventoryReader(_expand_home(path), hosts_json).read_cluster()
 
 
 class _InventoryReader:
-    """One pass over one file."""
+    """A reader for one inventory file and its optional `hosts.json`."""
 
     def __init__(self, path: Path, hosts: Path | None) -> None:
         self.path, self.data = path, document.read_document(path)
@@ -61,7 +71,7 @@ class _InventoryReader:
         self.hosts = HostsJson(hosts) if hosts else None
 
     def read_cluster(self) -> Cluster:
-        """The checked cluster."""
+        """Build the `Cluster` from the file and validate it."""
         top = self.root_table
         nodes = tuple(map(self._read_node, top.require("nodes").items()))
         bastion = self._read_bastion(top.require("bastion").as_table(_BASTION_KEYS))
@@ -109,7 +119,7 @@ class _InventoryReader:
             tables.read_vm(table),
         )
         priority = table.read_optional(
-            "vip_priority", lambda given: values.read_integer(given, 1, 254), None
+            "vip_priority", lambda entry: values.read_integer(entry, 1, 254), None
         )
         return Node(name, address, role, vm, priority)
 
@@ -125,6 +135,7 @@ class _InventoryReader:
     def _read_address(
         self, table: YamlTable, read: Callable[[YamlValue], _T], *alternatives: _T
     ) -> _T:
+        """Return a machine's address from its table or from `hosts.json`, which must agree."""
         if self.hosts is None:
             return read(table.require("address"))
         if table.location.key != "bastion":
@@ -140,7 +151,7 @@ class _InventoryReader:
         )
         return Bastion(
             name=name,
-            # Ansible may know it by its LAN address.
+            # Ansible's hosts.json may list the bastion under its LAN address.
             address=self._read_address(table, values.read_host, str(lan)),
             port=table.read_optional("port", values.read_port, 22),
             user=values.read_user_name(table.require("user")),
@@ -152,12 +163,16 @@ class _InventoryReader:
 
     def _read_tofu(self, value: YamlValue) -> Tofu:
         table = value.as_table(_TOFU_KEYS)
-        here = values.read_choice(table.require("host"), ("bastion", "controller")) == "controller"
+        on_workstation = (
+            values.read_choice(table.require("host"), ("bastion", "controller")) == "controller"
+        )
         chdir = table.require("chdir")
         return Tofu(
-            on_workstation=here,
+            on_workstation=on_workstation,
             program=table.read_optional("program", values.read_bastion_path, "tofu"),
-            chdir=str(self._read_path(chdir)) if here else values.read_bastion_path(chdir),
+            chdir=str(self._read_path(chdir))
+            if on_workstation
+            else values.read_bastion_path(chdir),
             plan=values.read_word(table.require("plan")),
             resource=values.read_text(table.require("resource"), "a resource's address"),
             nics=values.read_dotted_path(table.require("nics")),
@@ -166,6 +181,7 @@ class _InventoryReader:
         )
 
     def _read_mapping(self, key: str, read: Callable[[YamlValue], _T]) -> dict[str, _T]:
+        """Read an optional top-level table with free-form keys, parsing each value with `read`."""
         entries = self.root_table.require(key).as_table().entries if key in self.root_table else {}
         for name, entry in entries.items():
             if not _ENTRY_NAME_PATTERN.fullmatch(name):
@@ -174,6 +190,7 @@ class _InventoryReader:
         return {name: read(entry) for name, entry in entries.items()}
 
     def _read_path(self, value: YamlValue) -> Path:
+        """Read a local path, expanding `~` and resolving it against the inventory's directory."""
         try:
             return (
                 self.path.absolute().parent / Path(values.read_text(value, "a path")).expanduser()

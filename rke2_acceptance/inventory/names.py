@@ -1,9 +1,12 @@
-"""The names of hosts as people say them."""
+"""Expansion of abbreviated host names."""
 
 from collections.abc import Collection
 
 
 def expand_host_name(name: str, host_names: Collection[str]) -> str:
-    """`ops01` for `wetopi-ops01`, as the runbook says it, where only one host ends so."""
-    ending = [each for each in host_names if each.endswith(f"-{name}")]
-    return ending[0] if name not in host_names and len(ending) == 1 else name
+    """Expand a short name such as `ops01` to `wetopi-ops01` if exactly one host matches.
+
+    The runbook uses such short names. Any other name is returned unchanged.
+    """
+    matches = [host_name for host_name in host_names if host_name.endswith(f"-{name}")]
+    return matches[0] if name not in host_names and len(matches) == 1 else name

@@ -7,7 +7,7 @@ class FindingCode(StrEnum):
     """What a finding means to the suite. The values are stored in the apply log."""
 
     SKIPPED = "skipped"
-    """The test skipped itself, so it said nothing about the cluster."""
+    """The test skipped itself, so it has no result for the cluster."""
     NO_RESTORE = "no-restore"
     """The gate checks the state after a restore, and the log has no restore."""
     PREREQUISITE = "prerequisite"
@@ -15,7 +15,7 @@ class FindingCode(StrEnum):
     SIGN_OFF_REQUIRED = "sign-off-required"
     """The gate needs an attestation, and none was given."""
     ATTESTATION_REJECTED = "attestation-rejected"
-    """The attestation that was given does not say what the gate needs."""
+    """The attestation that was given does not contain what the gate requires."""
     NOT_AUTHORIZED = "not-authorized"
     """The gate is a drill, and `--authorize` was not given."""
     LOCKED = "locked"

@@ -75,6 +75,8 @@ class Finding(str):  # noqa: SLOT000
         cause: A root cause that may affect several gates. Findings with an equal cause are reported
             once.
         details: Supporting information, one line per item.
+        code: A `FindingCode` if the suite itself reacts to this finding, so that its behaviour
+            does not depend on the wording. It is not part of the message.
     """
 
     observed: str

@@ -1,1 +1,1 @@
-"""Objects that a gate tries the cluster with: labelled, recorded, always removed."""
+"""Temporary Kubernetes objects for gates. They are labelled, logged and always removed."""

@@ -1,4 +1,4 @@
-"""A trial on paper: it makes nothing, and writes down what it would send (`--plan`)."""
+"""The sandbox for `--plan`, which creates nothing and records what it would send."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ T = TypeVar("T")
 
 
 class DryRunSandbox(Sandbox):
-    """One gate's trial, on paper: nothing is seen or waited for, and it goes on."""
+    """A sandbox that records its requests for the plan, never waits and never fails."""
 
     def __init__(self, cluster: Cluster, client: PlanningClient, gate: str) -> None:
         self.planner = client
         self._pending_titles: dict[str, str] = {}
-        never = cast("Wait", NotQueried())
+        unused_wait = cast("Wait", NotQueried())
         super().__init__(
             cluster,
             client,
@@ -40,7 +40,7 @@ class DryRunSandbox(Sandbox):
             gate,
             client.clear_cache,
             self._announce,
-            never,
+            unused_wait,
         )
 
     def poll_last_result(
@@ -51,23 +51,23 @@ class DryRunSandbox(Sandbox):
         within: float,
         description: str,
     ) -> T:
-        """One look, marked as repeated."""
+        """Call `observe` once, and mark its requests as repeated in the plan."""
         del is_done
         every = self.cluster.limits.trial_poll
-        # What is made of blanks means nothing, failures neither.
+        # `observe` works on placeholder results, so its exceptions are meaningless.
         with self.planner.polling(description, within=within, every=every), suppress(Exception):
             return observe()
         return cast("T", NotQueried())
 
     def wait_until_ready(self, *pods: ExecTarget, within: float) -> None:
-        """Also what is asked to explain a pod that is not."""
+        """Plan the wait, and also the queries that would explain why a pod is not Ready."""
         super().wait_until_ready(*pods, within=within)
-        with self.planner.only_if("one is not Ready by then"):
+        with self.planner.only_if("a pod is not Ready by then"):
             for pod in pods:
                 self.get_warning_events(pod.pod)
 
     def create(self, *items: Manifest) -> tuple[str, ...]:
-        """Nothing is made; each has a placeholder for its UID."""
+        """Plan the creation of the objects, and return a placeholder for each UID."""
         uids = super().create(*items)
         self._pending_titles.clear()
         return uids
@@ -76,14 +76,14 @@ class DryRunSandbox(Sandbox):
         return make_placeholder("uid")
 
     def value_or_placeholder(self, value: str, placeholder: str) -> str:
-        """A word that the plan shows as a placeholder."""
+        """Return the named placeholder, which the plan shows instead of the value."""
         del value
         return make_placeholder(placeholder)
 
     def get_log_sources(
         self, pods: Iterable[Pod], earlier_pods: Iterable[Pod]
     ) -> tuple[LogSource, ...]:
-        """One for all of them."""
+        """Return a single placeholder log source that represents all containers."""
         del pods, earlier_pods
         return (
             LogSource(
@@ -95,12 +95,13 @@ class DryRunSandbox(Sandbox):
         )
 
     def create_remover(self) -> NamespaceRemover:
-        """The run's own removal, of namespaces that go when they are told to."""
+        """Return a remover that plans the real requests and assumes that deletions succeed."""
         return _DryRunNamespaceRemover(
             self._namespaces, self.clear_cache, self.planner.log, self._plan_wait_for_deletion
         )
 
     def _plan_wait_for_deletion(self, observe: Callable[[], T], until: object, **wait: Any) -> T:
+        """Plan the deletion request, and then the repeated check that the namespace is gone."""
         del until
         observe()
         with self.planner.polling("it is gone", within=wait["within"], every=wait["every"]):
@@ -115,21 +116,26 @@ class DryRunSandbox(Sandbox):
                 self.remove_placeholder_namespace("namespace")
 
     def remove_placeholder_namespace(self, placeholder: str) -> None:
-        """Remove a namespace whose name only a run knows."""
+        """Plan the removal of a namespace whose name is known only in a real run."""
         self.create_remover().remove(
             [NamespaceToRemove(make_placeholder(placeholder), self.run, make_placeholder("uid"))]
         )
 
     def _announce(self, title: str, /, **fields: Any) -> bool:
-        line = fields.get("command")
-        if fields.get("state") == "sending" and line is not None:
-            told = self._pending_titles.setdefault(line, title)
-            self._pending_titles[line] = title if told == title else f"{told}, {title}"
-            self.planner.announce_change(self._pending_titles[line], line)
+        """Add a step that is about to be sent to the plan, merging the titles of equal requests."""
+        command = fields.get("command")
+        if fields.get("state") == "sending" and command is not None:
+            earlier_title = self._pending_titles.setdefault(command, title)
+            self._pending_titles[command] = (
+                title if earlier_title == title else f"{earlier_title}, {title}"
+            )
+            self.planner.announce_change(self._pending_titles[command], command)
         return True
 
 
 class _DryRunNamespaceRemover(NamespaceRemover):
+    """A remover for which a namespace exists until its deletion is requested."""
+
     def _get_namespace(self, target: NamespaceToRemove) -> Namespace | None:
         super()._get_namespace(target)
         return (

@@ -1,4 +1,4 @@
-"""The objects a trial is made of, as they are sent to the API."""
+"""The manifests of the Kubernetes objects that a sandbox creates."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Ceph, Cluster, Label
 
 CONTAINER_NAME: Final = "trial"
-"""The name of the one container of each pod."""
+"""The name of the only container in each pod."""
 APP_LABEL_KEY: Final = "app"
-"""The key of the label that services and policies select a pod by; its value is the pod's name."""
+"""The key of the label by which services and policies select a pod. Its value is the pod's name."""
 _VOLUME_NAME: Final = "data"
 _CONTAINER_RESOURCES: Final = {
     "requests": {"cpu": "10m", "memory": "16Mi"},
@@ -29,7 +29,7 @@ _CONTAINER_RESOURCES: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """An object to be made: what it is, and the collection it is posted to."""
+    """The JSON manifest of an object, and the API path of the collection to post it to."""
 
     kind: str
     name: str
@@ -37,7 +37,7 @@ class Manifest:
     body: str
 
     def build_create_request(self, timeout: float) -> KubeChange:
-        """The request that makes it."""
+        """Return the POST request that creates the object."""
         return KubeChange("POST", self.path, timeout, self.body)
 
     def __str__(self) -> str:
@@ -46,12 +46,13 @@ class Manifest:
 
 @dataclass(frozen=True, slots=True)
 class PodSpec:
-    """A pod of one container.
+    """The specification of a pod with one container and no tolerations.
 
     Attributes:
-        argv: what it runs instead of the image's own program; empty for that one.
-        node_selector: the node label it asks for; it tolerates no taint.
-        claim, mount: a claim in its namespace, and where its volume is mounted; empty is none.
+        argv: The command to run, or empty to run the image's default command.
+        node_selector: The label that the pod's node must have.
+        claim: The name of a PersistentVolumeClaim in the pod's namespace, or empty for none.
+        mount: The path at which the claim's volume is mounted.
     """
 
     name: str
@@ -63,17 +64,17 @@ class PodSpec:
 
 
 def build_namespace(name: str, run: str) -> Manifest:
-    """A namespace.
+    """Return the manifest of a namespace with the `baseline` Pod Security level.
 
-    It asks for the baseline of Pod Security, where the cluster's own default may be `restricted`:
-    nginx as it is published begins as root.
+    The cluster's default may be `restricted`, which would reject the official nginx image because
+    it starts as root.
     """
-    own = build_ownership_labels(run) | {"pod-security.kubernetes.io/enforce": "baseline"}
-    return _build_manifest("Namespace", "/api/v1/namespaces", name, own, {})
+    labels = build_ownership_labels(run) | {"pod-security.kubernetes.io/enforce": "baseline"}
+    return _build_manifest("Namespace", "/api/v1/namespaces", name, labels, {})
 
 
 def build_pod(namespace: str, pod_spec: PodSpec, run: str, cluster: Cluster) -> Manifest:
-    """A pod that ends by itself should nobody be left to remove it."""
+    """Return the manifest of a pod that terminates by itself if it is never deleted."""
     container: dict[str, Any] = {
         "name": CONTAINER_NAME,
         "image": pod_spec.image,
@@ -99,14 +100,14 @@ def build_pod(namespace: str, pod_spec: PodSpec, run: str, cluster: Cluster) -> 
             {"name": _VOLUME_NAME, "persistentVolumeClaim": {"claimName": pod_spec.claim}}
         ]
         container["volumeMounts"] = [{"name": _VOLUME_NAME, "mountPath": pod_spec.mount}]
-    own = build_ownership_labels(run) | {APP_LABEL_KEY: pod_spec.name}
+    labels = build_ownership_labels(run) | {APP_LABEL_KEY: pod_spec.name}
     return _build_manifest(
-        "Pod", f"/api/v1/namespaces/{namespace}/pods", pod_spec.name, own, {"spec": spec}
+        "Pod", f"/api/v1/namespaces/{namespace}/pods", pod_spec.name, labels, {"spec": spec}
     )
 
 
 def build_volume_claim(namespace: str, name: str, ceph: Ceph, run: str) -> Manifest:
-    """A claim for a volume of the inventory's StorageClass, as large as the runbook's."""
+    """Return the manifest of a 1 GiB claim, as in the runbook, for the Ceph StorageClass."""
     spec = {
         "accessModes": ["ReadWriteOnce"],
         "storageClassName": ceph.storage_class,
@@ -119,7 +120,7 @@ def build_volume_claim(namespace: str, name: str, ceph: Ceph, run: str) -> Manif
 
 
 def build_service(namespace: str, pod_spec: PodSpec, port: int, run: str) -> Manifest:
-    """A service of a pod, under the pod's name."""
+    """Return the manifest of a service that selects the pod and has the same name."""
     spec = {
         "selector": {APP_LABEL_KEY: pod_spec.name},
         "ports": [{"port": port, "protocol": "TCP"}],
@@ -131,22 +132,22 @@ def build_service(namespace: str, pod_spec: PodSpec, port: int, run: str) -> Man
 
 
 def build_default_deny_policy(namespace: str, name: str, run: str) -> Manifest:
-    """A policy that lets nothing into any pod of the namespace."""
+    """Return the manifest of a NetworkPolicy that denies all ingress in the namespace."""
     path = f"/apis/networking.k8s.io/v1/namespaces/{namespace}/networkpolicies"
     spec = {"podSelector": {}, "policyTypes": ["Ingress"]}
-    rest = {"apiVersion": "networking.k8s.io/v1", "spec": spec}
-    return _build_manifest("NetworkPolicy", path, name, build_ownership_labels(run), rest)
+    extra_fields = {"apiVersion": "networking.k8s.io/v1", "spec": spec}
+    return _build_manifest("NetworkPolicy", path, name, build_ownership_labels(run), extra_fields)
 
 
 def _build_manifest(
     kind: str, path: str, name: str, object_labels: dict[str, str], extra_fields: dict[str, Any]
 ) -> Manifest:
-    about = {"apiVersion": "v1", "kind": kind, "metadata": {"name": name, "labels": object_labels}}
-    return Manifest(kind, name, path, json.dumps(about | extra_fields))
+    header = {"apiVersion": "v1", "kind": kind, "metadata": {"name": name, "labels": object_labels}}
+    return Manifest(kind, name, path, json.dumps(header | extra_fields))
 
 
 def build_delete_request(path: str, uid: str, timeout: float) -> KubeChange:
-    """The request that removes exactly that object, and not another one of its name."""
+    """Return a request that deletes the object only if it still has the given UID."""
     options = {"apiVersion": "v1", "kind": "DeleteOptions", "preconditions": {"uid": uid}}
     return KubeChange("DELETE", path, timeout, json.dumps(options))
 
@@ -160,12 +161,12 @@ class _Object(JsonModel, frozen=True):
 
 
 def parse_uid(text: str) -> str:
-    """The UID of any object."""
+    """Return the UID of a Kubernetes object in JSON."""
     return as_json(_Object)(text).metadata.uid
 
 
 def describe_change_failure(result: Result) -> str:
-    """What the API said against a change, or why it said nothing."""
+    """Describe a failed write request by the API's error or the reason for no response."""
     if isinstance(result, HttpResponse):
         return f"HTTP {result.status}: {objects.get_api_error_message(result)}"
-    return str(getattr(result, "reason", "not answered"))
+    return str(getattr(result, "reason", "no response"))

@@ -1,6 +1,6 @@
-"""Removing namespaces that a run made, with all that is in them, until they are seen to be gone.
+"""Deletion of the namespaces that a run created, and confirmation that they are gone.
 
-What is not ours is never removed: a namespace is known by its UID, or by the label of the run.
+A namespace is identified by its UID or by the run's label, so other namespaces are never deleted.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Wait, format_findings
+from rke2_acceptance.queries.findings import Finding, Fix, Wait, format_findings
 from rke2_acceptance.queries.kube.namespaces import Namespace, Namespaces, build_namespace_path
 from rke2_acceptance.queries.requests import KUBERNETES, HttpResponse, format_kube_request
 from rke2_acceptance.queries.results import excerpt
@@ -24,30 +24,33 @@ if TYPE_CHECKING:
     from rke2_acceptance.drills.read_only_context import StepLogger
 
 ADOPT_STEP_TITLE: Final = "adopt a tool's namespaces"
-"""The step from which on a tool makes namespaces; its state `done` says that they are gone."""
+"""The step after which a tool may create namespaces. Its state `done` means that they are gone."""
 
 
 def format_removal_title(name: str) -> str:
-    """The step that removes that namespace; its state `done` says that it is gone."""
+    """Return the title of the log step that removes a namespace. `done` means it is gone."""
     return f"remove Namespace {name}"
 
 
 @dataclass(frozen=True, slots=True)
 class NamespaceToRemove:
-    """A namespace of that run; without a UID its making was not answered, and its label tells."""
+    """A namespace that a run created.
+
+    `uid` is None if the create request got no response. The run's label then identifies it.
+    """
 
     name: str
     run: str
     uid: str | None
 
     def matches(self, namespace: Namespace) -> bool:
-        """Whether what has that name now is the one that is meant."""
+        """Return whether an existing namespace with this name is the one that the run created."""
         return namespace.run_id == self.run if self.uid is None else namespace.uid == self.uid
 
 
 @dataclass(frozen=True, slots=True)
 class NamespaceAdoption:
-    """A tool's own namespaces: those with that prefix, but for the UIDs that were there before."""
+    """The namespaces that a tool creates: those with the prefix that did not exist before."""
 
     prefix: str
     preexisting_uids: frozenset[str]
@@ -55,16 +58,18 @@ class NamespaceAdoption:
     def select_namespaces(
         self, namespaces: Iterable[Namespace], run: str
     ) -> list[NamespaceToRemove]:
-        """Which of these namespaces the tool made, for this run."""
-        new = (each for each in namespaces if each.uid not in self.preexisting_uids)
+        """Return the namespaces that the tool created, attributed to the given run."""
+        new = (namespace for namespace in namespaces if namespace.uid not in self.preexisting_uids)
         return [
-            NamespaceToRemove(it.name, run, it.uid) for it in new if it.name.startswith(self.prefix)
+            NamespaceToRemove(namespace.name, run, namespace.uid)
+            for namespace in new
+            if namespace.name.startswith(self.prefix)
         ]
 
 
 @dataclass
 class NamespaceRemover:
-    """Removes namespaces, several at once; a log that cannot be written never keeps it."""
+    """A remover that deletes namespaces together. It continues even if the log is not writable."""
 
     namespaces: Namespaces
     clear_cache: Callable[[], None]
@@ -75,75 +80,90 @@ class NamespaceRemover:
     _deleted: set[str] = field(default_factory=set)
 
     def remove(self, targets: Sequence[NamespaceToRemove]) -> None:
-        """Remove them, and see them gone; else `InconclusiveError` says which, why, and how by hand."""
-        limits, left = self.namespaces.cluster.limits, dict.fromkeys(targets, "not known")
-        what = (
-            f"{' and '.join(it.name for it in targets)} {'is' if len(targets) == 1 else 'are'} gone"
+        """Delete the namespaces and wait until they are gone.
+
+        Raises:
+            InconclusiveError: A namespace was not confirmed gone in time. The message names it,
+                gives the reason and says how to delete it manually.
+        """
+        limits, remaining = self.namespaces.cluster.limits, dict.fromkeys(targets, "unknown")
+        description = (
+            f"{' and '.join(target.name for target in targets)} "
+            f"{'is' if len(targets) == 1 else 'are'} gone"
         )
 
-        def look() -> bool:
-            nonlocal left
-            left = {each: why for each in left if (why := self._advance_deletion(each))}
-            return not left
+        def advance_all() -> bool:
+            nonlocal remaining
+            remaining = {
+                target: reason for target in remaining if (reason := self._advance_deletion(target))
+            }
+            return not remaining
 
         if targets:
             with suppress(AssertionError):
                 self.wait(
-                    look,
+                    advance_all,
                     bool,
                     within=limits.trial_removal,
                     every=limits.trial_poll,
-                    description=what,
+                    description=description,
                 )
-        if left:
+        if remaining:
             raise InconclusiveError(
-                format_findings(self._record_failure(each, why) for each, why in left.items())
+                format_findings(
+                    self._record_failure(target, reason) for target, reason in remaining.items()
+                )
             )
 
     def _get_namespace(self, target: NamespaceToRemove) -> Namespace | None:
         return self.namespaces.by_name.refresh(target.name)
 
     def _advance_deletion(self, target: NamespaceToRemove) -> str:
-        """Look, and order the deletion of what does not go yet; empty once it is gone."""
+        """Check a namespace, and request its deletion unless it is already terminating.
+
+        Return the reason why it is not gone yet, or an empty string once it is gone.
+        """
         if target.name in self._deleted:
             return ""
         try:
-            seen = self._get_namespace(target)
-        except InconclusiveError as undecided:
+            namespace = self._get_namespace(target)
+        except InconclusiveError as error:
             self.clear_cache()
-            return str(undecided) or "not answered"
-        if seen is not None and target.matches(seen):
+            return str(error) or "no response"
+        if namespace is not None and target.matches(namespace):
             return (
-                _describe_blockers(seen)
-                if seen.terminating
-                else self._request_deletion(target, seen.uid)
+                _describe_blockers(namespace)
+                if namespace.terminating
+                else self._request_deletion(target, namespace.uid)
             )
         if target.uid is None and target.name not in self._missing_once:
             self._missing_once.add(target.name)
-            return "the API did not answer when it was made, so it may still appear"
+            return "its create request got no response, so it may still appear"
         self._deleted.add(target.name)
         self._log_step(target, state="done")
         return ""
 
     def _request_deletion(self, target: NamespaceToRemove, uid: str) -> str:
+        """Send the DELETE request, and return the reason to report if the namespace remains."""
         request = build_delete_request(
             build_namespace_path(target.name), uid, self.namespaces.cluster.limits.kubectl
         )
         if target.name not in self._deletion_requested:
             self._deletion_requested.add(target.name)
             self._log_step(target, state="sending", uid=uid, command=format_kube_request(request))
-        # Whatever is answered: the next look tells what became of it.
-        answer = self.namespaces.client.refresh([request])[request]
-        if isinstance(answer, HttpResponse) and answer.status >= HTTPStatus.BAD_REQUEST:
-            return f"the API refuses with {describe_change_failure(answer)}"
-        return "the API has it, and its deletion has not begun"
+        # Whatever the response is, the next check shows whether the deletion took effect.
+        result = self.namespaces.client.refresh([request])[request]
+        if isinstance(result, HttpResponse) and result.status >= HTTPStatus.BAD_REQUEST:
+            return f"the API refused with {describe_change_failure(result)}"
+        return "it still exists, and its deletion has not started"
 
     def _record_failure(self, target: NamespaceToRemove, reason: str) -> str:
+        """Log that the removal failed, and return the finding for it."""
         self._log_step(target, state="failed", why=reason)
         return Finding(
-            f"namespace {excerpt(target.name)} is not seen to be gone",
+            f"the deletion of namespace {excerpt(target.name)} is not confirmed",
             details=[f"after {self.namespaces.cluster.limits.trial_removal:g} s: {reason}"],
-            hint=f"remove it by hand: kubectl delete namespace {shlex.quote(target.name)}",
+            hint=Fix(f"remove it manually: kubectl delete namespace {shlex.quote(target.name)}"),
         )
 
     def _log_step(self, target: NamespaceToRemove, **fields: str) -> None:
@@ -151,5 +171,6 @@ class NamespaceRemover:
 
 
 def _describe_blockers(namespace: Namespace) -> str:
-    said = "; ".join(excerpt(each) for each in namespace.remaining if each)
-    return said or "it is Terminating, and the API does not say what keeps it"
+    """Describe what blocks the deletion of a terminating namespace."""
+    blockers = "; ".join(excerpt(message) for message in namespace.remaining if message)
+    return blockers or "it is Terminating, and the API does not report what blocks it"

@@ -1,4 +1,4 @@
-"""One gate's short-lived objects: a namespace of its own, what is put there, and its removal."""
+"""The sandbox of a gate: a dedicated namespace, the objects in it, and their removal."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from rke2_acceptance.inventory.ownership import format_run_scoped_name
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Wait, format_findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, Fix, Wait, format_findings
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.kube.events import Events
 from rke2_acceptance.queries.kube.namespaces import Namespaces
@@ -57,11 +57,14 @@ T = TypeVar("T")
 
 @dataclass
 class Sandbox:
-    """The objects of one gate; what cannot be made or asked is `InconclusiveError`.
+    """The temporary Kubernetes objects of one gate.
 
-    Whatever is made is recorded before it is sent, lives in the gate's own namespace, and goes
-    with it; the session calls `clean_up`, whatever becomes of the gate. `clear_cache` lets what failed be
-    tried again, over a new connection.
+    Every object is logged before it is created, lives in the gate's namespace, and is deleted with
+    it. The session calls `clean_up` whatever the gate's outcome. The methods raise
+    `InconclusiveError` if an object cannot be created or queried.
+
+    Attributes:
+        clear_cache: Discards cached failures, so that a retry uses a new connection.
     """
 
     cluster: Cluster
@@ -77,7 +80,7 @@ class Sandbox:
 
     @property
     def namespace(self) -> str:
-        """The gate's own namespace."""
+        """Return the name of the gate's namespace, which is unique to the run."""
         return format_run_scoped_name(f"rke2-acceptance-{self.gate.rpartition('.')[2]}", self.run)
 
     @property
@@ -85,35 +88,42 @@ class Sandbox:
         return Namespaces(self.cluster, self.client)
 
     def build_server_pod_spec(self, name: str, image_key: str) -> PodSpec:
-        """A pod that runs what that image of the inventory is made for; its name gets the run."""
+        """Return the spec of a pod that runs the default command of an inventory image.
+
+        Args:
+            name: The name of the pod. The ID of the run is appended to it.
+            image_key: The key of the image in the inventory's `images` table.
+        """
         if image_key not in self.cluster.images:
-            missing = f"`images:` names no `{image_key}` for the pods of {self.gate}"
-            raise InconclusiveError(Finding(missing, hint=f"add to {self.cluster.source}"))
+            missing = f"`images:` has no key `{image_key}` for the pods of {self.gate}"
+            raise InconclusiveError(Finding(missing, hint=Fix(f"add it to {self.cluster.source}")))
         return PodSpec(format_run_scoped_name(name, self.run), self.cluster.images[image_key])
 
     def build_idle_pod_spec(
         self, name: str, image_key: str, node_selector: Label | None = None
     ) -> PodSpec:
-        """A pod that does nothing for as long as it lives, `node_selector` a node with that label."""
+        """Return the spec of a pod that only sleeps, optionally on a node with a given label."""
         argv = "sleep", str(int(self.cluster.limits.trial_lives))
         return replace(
             self.build_server_pod_spec(name, image_key), argv=argv, node_selector=node_selector
         )
 
     def start(self, *pods: PodSpec) -> tuple[ExecTarget, ...]:
-        """Make the namespace, and these pods in it at once; they are not waited for."""
-        # What cannot be asked is not told to make anything: that would have to be looked for
-        # until the removal's limit is over, gate after gate.
+        """Create the namespace and the given pods in it, without waiting for the pods."""
+        # Check first that the API is reachable. After a create request without a response, every
+        # gate would have to look for its namespace until the removal times out.
         self._namespaces.by_name.refresh(self.namespace)
-        space = manifests.build_namespace(self.namespace, self.run)
-        # Known before it is sent: what is not answered may have been made.
-        self._created_namespace = NamespaceToRemove(space.name, self.run, None)
-        self._created_namespace = NamespaceToRemove(space.name, self.run, self.create(space)[0])
+        manifest = manifests.build_namespace(self.namespace, self.run)
+        # Record the namespace first, because a request without a response may still create it.
+        self._created_namespace = NamespaceToRemove(manifest.name, self.run, None)
+        self._created_namespace = NamespaceToRemove(
+            manifest.name, self.run, self.create(manifest)[0]
+        )
         self._wait_for_service_account()
         return self.create_pods(*pods)
 
     def create_pods(self, *pods: PodSpec) -> tuple[ExecTarget, ...]:
-        """Make these pods in the namespace that `begin` made, at once; they are not waited for."""
+        """Create pods in the namespace that `start` created, without waiting for them."""
         self._images |= {pod.name: pod.image for pod in pods}
         self.create(
             *(manifests.build_pod(self.namespace, pod, self.run, self.cluster) for pod in pods)
@@ -121,13 +131,13 @@ class Sandbox:
         return tuple(ExecTarget(self.namespace, pod.name, CONTAINER_NAME) for pod in pods)
 
     def value_or_placeholder(self, value: str, _placeholder: str) -> str:
-        """A value that an answer gave; on paper, what stands for it."""
+        """Return `value`. The dry-run sandbox returns the named placeholder instead."""
         return value
 
     def get_log_sources(
         self, pods: Iterable[Pod], earlier_pods: Iterable[Pod]
     ) -> tuple[LogSource, ...]:
-        """All containers of these pods; on paper, what stands for them."""
+        """Return a log source for each container of the pods, or a placeholder in a dry run."""
         return list_log_sources(pods, earlier_pods)
 
     def _wait_for_service_account(self) -> None:
@@ -143,49 +153,57 @@ class Sandbox:
             description=f"{self.namespace} has its default service account",
         )
         if account is None:
-            look = "kubectl -n kube-system get pods -l component=kube-controller-manager"
+            hint = Diagnose("kubectl -n kube-system get pods -l component=kube-controller-manager")
             raise InconclusiveError(
-                Finding(f"{self.namespace} got no default service account", hint=look)
+                Finding(f"{self.namespace} has no default service account", hint=hint)
             )
 
     def create(self, *items: Manifest) -> tuple[str, ...]:
-        """Make objects, all at once; their UIDs. If one is not made, the others may have been."""
+        """Create the objects concurrently and return their UIDs.
+
+        Raises:
+            InconclusiveError: An object may not have been created. The others may exist.
+        """
         log = partial(self.log, host=KUBERNETES)
         requests = {item: item.build_create_request(self.cluster.limits.kubectl) for item in items}
         for item, request in requests.items():
             if not log(f"make {item}", state="sending", command=format_kube_request(request)):
-                raise InconclusiveError(Finding(f"{item} is not made, the apply log is broken"))
-        answers, uids, troubles = self.client.refresh(list(requests.values())), [], []
+                raise InconclusiveError(
+                    Finding(f"{item} was not created because the apply log is not writable")
+                )
+        results, uids, errors = self.client.refresh(list(requests.values())), [], []
         for item, request in requests.items():
             try:
-                uids.append(self._read_created_uid(item, answers[request]))
+                uids.append(self._read_created_uid(item, results[request]))
                 log(f"make {item}", state="done", uid=uids[-1])
-            except InconclusiveError as undecided:
-                troubles.append(str(undecided))
-                state = "failed" if isinstance(answers[request], HttpResponse) else "unknown"
-                log(f"make {item}", state=state, why=str(undecided))
-        if troubles:
-            raise InconclusiveError(format_findings(troubles))
+            except InconclusiveError as error:
+                errors.append(str(error))
+                state = "failed" if isinstance(results[request], HttpResponse) else "unknown"
+                log(f"make {item}", state=state, why=str(error))
+        if errors:
+            raise InconclusiveError(format_findings(errors))
         return tuple(uids)
 
     def _read_created_uid(self, item: Manifest, result: Result, /) -> str:
+        """Return the UID from the response to a create request, or raise `InconclusiveError`."""
         if not isinstance(result, HttpResponse):
             raise InconclusiveError(
                 format_findings(
-                    [describe_change_failure(result)], f"{item}: nobody knows whether it was made"
+                    [describe_change_failure(result)],
+                    f"{item}: it is unknown whether it was created",
                 )
             )
         if result.status != HTTPStatus.CREATED:
             raise InconclusiveError(
                 Finding(
-                    f"the API refuses to make {item}", details=[describe_change_failure(result)]
+                    f"the API refused to create {item}", details=[describe_change_failure(result)]
                 )
             )
         try:
             return manifests.parse_uid(result.body.decode("utf-8", errors="replace"))
-        except ParseError as why:
+        except ParseError as error:
             raise InconclusiveError(
-                Finding(f"{item} is made, but has no UID", details=[str(why)])
+                Finding(f"{item} was created but has no UID", details=[str(error)])
             ) from None
 
     def poll_last_result(
@@ -196,37 +214,40 @@ class Sandbox:
         within: float,
         description: str,
     ) -> T:
-        """Look again and again until it is `is_done`, or the limit is; what was seen last."""
-        seen: list[T] = []
+        """Poll `observe` until `is_done` or the timeout, and return the last value either way."""
+        latest: list[T] = []
 
-        def look() -> T:
+        def sample() -> T:
             try:
-                seen[:] = [observe()]
+                latest[:] = [observe()]
             except InconclusiveError:
                 self.clear_cache()
                 raise
-            return seen[0]
+            return latest[0]
 
         with suppress(AssertionError):
             self.wait(
-                look,
+                sample,
                 is_done,
                 within=within,
                 every=self.cluster.limits.trial_poll,
                 description=description,
             )
-        return seen[0]
+        return latest[0]
 
     def wait_until_ready(self, *pods: ExecTarget, within: float) -> None:
-        """Wait until these pods are Ready; of one that is not, nothing can be asked."""
+        """Wait until the pods are Ready, and raise `InconclusiveError` if any of them is not."""
         states = self._poll_pods(pods, is_ready_or_ended, "Ready", within).items()
-        if found := [
+        if findings := [
             self._explain_not_ready(name, pod) for name, pod in states if not (pod and pod.healthy)
         ]:
-            raise InconclusiveError(format_findings(found))
+            raise InconclusiveError(format_findings(findings))
 
     def wait_until_scheduled(self, *pods: ExecTarget, within: float) -> Mapping[str, Pod | None]:
-        """These pods by name once each is on a node, or never will be, or the time is over."""
+        """Wait until each pod is on a node or has ended, and return the pods by name.
+
+        After a timeout, the pods are returned in their last observed state.
+        """
         return self._poll_pods(pods, is_scheduled_or_ended, "on a node", within)
 
     def _poll_pods(
@@ -236,6 +257,7 @@ class Sandbox:
         description: str,
         within: float,
     ) -> Mapping[str, Pod | None]:
+        """Poll the pods until `is_done` is true for all or the timeout, and return them by name."""
         names = [pod.pod for pod in pods]
         observer = Pods(self.cluster, self.client)
         return self.poll_last_result(
@@ -246,54 +268,83 @@ class Sandbox:
         )
 
     def _explain_not_ready(self, name: str, pod: Pod | None) -> str:
-        rows = []
+        """Return the finding for a pod that is not Ready, with its last warning event."""
+        details = []
         with suppress(InconclusiveError):
-            rows = [f"last warning: {excerpt(each)}" for each in self.get_warning_events(name)[-1:]]
-        return build_pod_finding(f"pod {excerpt(name)} is not Ready", pod, self._images[name], rows)
+            details = [
+                f"last warning: {excerpt(event)}" for event in self.get_warning_events(name)[-1:]
+            ]
+        return build_pod_finding(
+            f"pod {excerpt(name)} is not Ready", pod, self._images[name], details
+        )
 
     def get_warning_events(self, pod_name: str) -> tuple[str, ...]:
-        """What components have warned of one of its pods."""
+        """Return the messages of the warning events about a pod in the sandbox."""
         return Events(self.cluster, self.client).warnings.refresh(self.namespace, pod_name)
 
     def adopt_namespaces(self, tool: str, prefix: str, within: float) -> NamespaceAdoption:
-        """Remove, with the rest, the namespaces `prefix*` that a tool makes `within` seconds.
+        """Register the namespaces that a tool is about to create, so that `clean_up` removes them.
 
-        Those that are there already stay. After `InconclusiveError` the tool must not begin.
+        Namespaces that already exist are left alone.
+
+        Args:
+            tool: The name of the tool, for the log.
+            prefix: The prefix of the names of the tool's namespaces.
+            within: For how many seconds the tool may create namespaces.
+
+        Raises:
+            InconclusiveError: The adoption could not be recorded, so the tool must not be started.
         """
-        there = self._namespaces.all_namespaces.refresh()
-        before = frozenset(each.uid for each in there if each.name.startswith(prefix))
-        about = {"tool": tool, "prefix": prefix, "before": sorted(before)}
-        if not self.log(ADOPT_STEP_TITLE, state="sending", host=KUBERNETES, within=within, **about):
-            raise InconclusiveError(Finding(f"{tool}: not begun, the apply log is broken"))
-        self._adoptions.append(NamespaceAdoption(prefix, before))
+        existing = self._namespaces.all_namespaces.refresh()
+        existing_uids = frozenset(
+            namespace.uid for namespace in existing if namespace.name.startswith(prefix)
+        )
+        log_fields = {"tool": tool, "prefix": prefix, "before": sorted(existing_uids)}
+        if not self.log(
+            ADOPT_STEP_TITLE, state="sending", host=KUBERNETES, within=within, **log_fields
+        ):
+            raise InconclusiveError(
+                Finding(f"{tool} was not started because the apply log is not writable")
+            )
+        self._adoptions.append(NamespaceAdoption(prefix, existing_uids))
         return self._adoptions[-1]
 
     def create_remover(self) -> NamespaceRemover:
-        """What removes namespaces, with this trial's log and patience."""
+        """Return a namespace remover that uses this sandbox's client, log and wait function."""
         return NamespaceRemover(self._namespaces, self.clear_cache, self.log, self.wait)
 
     def clean_up(self) -> None:
-        """Remove all of it, and see it gone. To be called with signals held."""
-        removal, troubles = self.create_remover(), []
-        for tool in (None, *self._adoptions):
+        """Delete the sandbox's namespace and the adopted ones, and wait until they are gone.
+
+        The caller must defer signals during this call.
+        """
+        remover, errors = self.create_remover(), []
+        for adoption in (None, *self._adoptions):
             try:
-                self._remove_namespaces(tool, removal)
-            except InconclusiveError as undecided:
-                troubles.append(str(undecided))
-        if troubles:
-            raise InconclusiveError(format_findings(troubles))
-        for each in self._adoptions:
-            self.log(ADOPT_STEP_TITLE, state="done", host=KUBERNETES, prefix=each.prefix)
+                self._remove_namespaces(adoption, remover)
+            except InconclusiveError as error:
+                errors.append(str(error))
+        if errors:
+            raise InconclusiveError(format_findings(errors))
+        for adopted in self._adoptions:
+            self.log(ADOPT_STEP_TITLE, state="done", host=KUBERNETES, prefix=adopted.prefix)
 
     def _remove_namespaces(
         self, adoption: NamespaceAdoption | None, remover: NamespaceRemover
     ) -> None:
-        own = [self._created_namespace] if self._created_namespace else []
-        remover.remove(self._list_adopted_namespaces(adoption) if adoption else own)
+        """Remove the namespaces of an adoption, or the sandbox's namespace if it is None."""
+        created = [self._created_namespace] if self._created_namespace else []
+        remover.remove(self._list_adopted_namespaces(adoption) if adoption else created)
 
     def _list_adopted_namespaces(self, adoption: NamespaceAdoption) -> list[NamespaceToRemove]:
-        what = f"the API tells which namespaces {adoption.prefix}* there are"
-        listed, limit = self._namespaces.all_namespaces.refresh, self.cluster.limits.trial_removal
+        description = f"the API lists the namespaces {adoption.prefix}*"
+        list_namespaces, limit = (
+            self._namespaces.all_namespaces.refresh,
+            self.cluster.limits.trial_removal,
+        )
         return adoption.select_namespaces(
-            self.poll_last_result(listed, lambda _: True, within=limit, description=what), self.run
+            self.poll_last_result(
+                list_namespaces, lambda _: True, within=limit, description=description
+            ),
+            self.run,
         )

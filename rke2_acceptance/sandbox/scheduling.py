@@ -1,4 +1,4 @@
-"""Why a test pod does not run, and where the scheduler put it (gate D2.sched)."""
+"""Checks of where test pods are scheduled (gate D2.sched), and explanations of pod failures."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import shlex
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.inventory.text import sanitize
-from rke2_acceptance.queries.findings import Finding, Findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.queries.results import excerpt
 
 if TYPE_CHECKING:
@@ -29,35 +29,37 @@ _IMAGE_PULL_ERRORS: Final = frozenset(
 
 
 def is_ready_or_ended(pod: Pod | None) -> bool:
-    """Whether waiting for it to become Ready is over: it is, or it never will be."""
+    """Return whether the pod is Ready, or never will be because it has ended or is deleted."""
     return pod is None or pod.healthy or pod.finished or pod.deleting
 
 
 def is_scheduled_or_ended(pod: Pod | None) -> bool:
-    """Whether waiting for it to land is over: a kubelet has taken it, or it never will be."""
+    """Return whether a kubelet has accepted the pod, or the pod has ended or is deleted."""
     return pod is None or pod.accepted_by_kubelet or pod.finished or pod.deleting
 
 
 def check_pods_on_platform_workers(pods: Mapping[str, Pod | None], cluster: Cluster) -> Findings:
-    """Each pod, as the API had it when waiting was over, was taken by a platform worker."""
-    found, workers = [], {node.name for node in cluster.workers}
+    """Return a finding for each pod that a platform worker has not accepted."""
+    findings, workers = [], {node.name for node in cluster.workers}
     label = f"{cluster.worker_label.key}={cluster.worker_label.value}"
     for name, state in pods.items():
         pod = f"pod {excerpt(name)}"
         if state is None or not state.node:
-            found.append(build_pod_finding(f"{pod} landed on no node", state))
+            findings.append(build_pod_finding(f"{pod} was not scheduled", state))
         elif state.node not in workers:
-            astray = f"{pod} landed on {excerpt(state.node)}, which is no platform worker"
-            look = f"compare that node's taints (D.3) and the workers' label {label} (D.2)"
-            found.append(Finding(astray, hint=look))
+            observed = (
+                f"{pod} was scheduled on {excerpt(state.node)}, which is not a platform worker"
+            )
+            hint = Diagnose(f"check that node's taints (D.3) and the workers' label {label} (D.2)")
+            findings.append(Finding(observed, hint=hint))
         elif not state.accepted_by_kubelet or state.status_reason:
-            refused = f"{pod} was not taken by {state.node}, where it is bound"
-            found.append(Finding(build_pod_finding(refused, state), where=state.node))
-    return tuple(found)
+            rejection = f"{pod} is bound to {state.node}, whose kubelet did not accept it"
+            findings.append(Finding(build_pod_finding(rejection, state), where=state.node))
+    return tuple(findings)
 
 
 def describe_pod_placements(pods: Mapping[str, Pod | None]) -> dict[str, Any]:
-    """Where each pod landed and what it does there: recorded."""
+    """Return the node and the phase of each pod, to be recorded as facts."""
     return {
         name: None if state is None else f"{state.node or 'no node'}, {state.phase}"
         for name, state in pods.items()
@@ -67,53 +69,68 @@ def describe_pod_placements(pods: Mapping[str, Pod | None]) -> dict[str, Any]:
 def build_pod_finding(
     observed: str, pod: Pod | None, image: str = "", details: Iterable[str] = ()
 ) -> Finding:
-    """What is seen of a pod made with that image, with what keeps it from running."""
-    why = Finding(_explain_pod_state(pod, image))
-    return Finding(observed, details=[why.observed, *details], hint=why.hint)
+    """Build a finding about a pod, with the reason why it is not running as its first detail.
+
+    Args:
+        observed: The summary of the finding.
+        pod: The pod, or None if it no longer exists.
+        image: The image that the pod was created with, for image pull errors.
+        details: Further lines of detail.
+    """
+    explanation = Finding(_explain_pod_state(pod, image))
+    return Finding(observed, details=[explanation.observed, *details], hint=explanation.hint)
 
 
 def _explain_pod_state(pod: Pod | None, image: str) -> str:
+    """Explain why a pod is not running and Ready."""
     if pod is None or pod.deleting:
-        return "somebody has removed it" if pod is None else "somebody is deleting it"
+        return "it was deleted externally" if pod is None else "it is being deleted externally"
     if pod.finished:
-        return f"it has ended, {_describe_termination(pod)}"
+        return f"it has terminated: {_describe_termination(pod)}"
     if pod.node:
-        why = Finding(_explain_scheduled_pod(pod, image))
-        return Finding(f"on {excerpt(pod.node)}, {why.observed}", hint=why.hint)
-    if (said := pod.get_condition("PodScheduled")) and (said.reason or said.message):
-        return f"{excerpt(said.reason)}: {excerpt(said.message)}"
-    look = "kubectl -n kube-system get pods -l component=kube-scheduler"
-    return Finding("no scheduler has said anything of it", hint=look)
+        explanation = Finding(_explain_scheduled_pod(pod, image))
+        return Finding(f"on {excerpt(pod.node)}, {explanation.observed}", hint=explanation.hint)
+    if (condition := pod.get_condition("PodScheduled")) and (condition.reason or condition.message):
+        return f"{excerpt(condition.reason)}: {excerpt(condition.message)}"
+    hint = Diagnose("kubectl -n kube-system get pods -l component=kube-scheduler")
+    return Finding("no scheduler has reported on it", hint=hint)
 
 
 def _describe_termination(pod: Pod) -> str:
-    said = [excerpt(each) for each in (pod.status_reason, pod.message) if each]
+    reasons = [excerpt(text) for text in (pod.status_reason, pod.message) if text]
     codes = [
-        f"its container with exit status {each.exit_code} ({excerpt(each.reason)})"
-        for each in pod.containers
-        if each.exit_code is not None
+        f"its container exited with status {text.exit_code} ({excerpt(text.reason)})"
+        for text in pod.containers
+        if text.exit_code is not None
     ]
-    return ", ".join([pod.phase, *said, *codes])
+    return ", ".join([pod.phase, *reasons, *codes])
 
 
 def _explain_scheduled_pod(pod: Pod, image: str) -> str:
-    look = f"kubectl describe node {shlex.quote(sanitize(str(pod.node), 253))}"
+    """Explain why a pod that is bound to a node is not Ready."""
+    hint = Diagnose(f"kubectl describe node {shlex.quote(sanitize(str(pod.node), 253))}")
     if not pod.accepted_by_kubelet or not pod.containers:
         return Finding(
-            f"the kubelet says nothing of {'its container' if pod.accepted_by_kubelet else 'it'}",
-            hint=look,
+            f"the kubelet reports no status for "
+            f"{'its container' if pod.accepted_by_kubelet else 'it'}",
+            hint=hint,
         )
     if pod.unready_containers:
         first = pod.unready_containers[0]
-        said = ": ".join(excerpt(each) for each in (first.reason, first.message) if each)
+        state = ": ".join(excerpt(text) for text in (first.reason, first.message) if text)
         if first.reason in _IMAGE_PULL_ERRORS:
-            look = "let the node reach the registry, or name a mirror in the inventory's `images:`"
-            return Finding(
-                f"image {excerpt(image or first.image)} cannot be had, {said}", hint=look
+            hint = Fix(
+                "give the node access to the registry, or set a mirror in the inventory's `images:`"
             )
-        return f"its container {f'waits, {said}' if first.reason else 'runs and is not ready'}"
+            return Finding(
+                f"image {excerpt(image or first.image)} cannot be pulled, {state}", hint=hint
+            )
+        return (
+            f"its container "
+            f"{f'is waiting, {state}' if first.reason else 'is running but not ready'}"
+        )
     if (ready := pod.get_condition("Ready")) is None:
-        return "its container is ready, and nobody says that the pod is"
-    why = f" ({excerpt(ready.reason)})" if ready.reason else ""
-    maybe = "its node has fallen silent, or a readiness gate does not hold"
-    return Finding(f"its Ready condition is {ready.status}{why}: {maybe}", hint=look)
+        return "its container is ready, but the pod has no Ready condition"
+    reason = f" ({excerpt(ready.reason)})" if ready.reason else ""
+    likely_cause = "its node is unreachable, or a readiness gate is not satisfied"
+    return Finding(f"its Ready condition is {ready.status}{reason}: {likely_cause}", hint=hint)

@@ -24,7 +24,7 @@ class Check(NamedTuple):
 
     @property
     def codes(self) -> tuple[str, ...]:
-        """The codes that a waiver can name."""
+        """Return the finding codes that a waiver can name."""
         return tuple(f"{self.id}.{kind}" for kind in self.kinds.split())
 
 

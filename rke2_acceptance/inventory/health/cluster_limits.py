@@ -44,7 +44,7 @@ class ClusterLimits:
     kubelet_slow_percent: float = 1.0
     """Health: the share of a day's listings or pod starts that may be slow (99th percentile)."""
     api_error_percent: float = 1.0
-    """Health: the share of a day's API requests that may end with a 5xx status."""
+    """Health: the share of a day's API requests that may return a 5xx status."""
     api_terminated_percent: float = 20.0
     """Health: the share of a day's requests that an API server may terminate under load."""
     aggregated_api_errors: int = 10

@@ -1,4 +1,4 @@
-"""Reads the inventory's `health` table."""
+"""Readers for the inventory's `health` table."""
 
 from __future__ import annotations
 
@@ -42,11 +42,12 @@ def _read_namespace(value: YamlValue) -> str:
 def _read_waiver(value: YamlValue) -> Waiver:
     row = value.as_table(("check", "object", "who", "until"))
     check = _read_check_or_code(row.require("check"))
-    place, who = (values.read_text(row.require(key)) for key in ("object", "who"))
-    return Waiver(check, place, who, values.read_date(row.require("until")))
+    object_pattern, who = (values.read_text(row.require(key)) for key in ("object", "who"))
+    return Waiver(check, object_pattern, who, values.read_date(row.require("until")))
 
 
 def _read_check_or_code(value: YamlValue) -> str:
+    """Read the ID or name of a health check, or a finding code, and return it in ID form."""
     text = values.read_text(value)
     name, dot, kind = text.partition(".")
     check = find_check(name)

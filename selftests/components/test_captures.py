@@ -141,5 +141,5 @@ def test_other_kubectl_output_is_not_taken_for_a_node_list(capture):
 
 def test_an_empty_pod_list_is_rejected():
     (capture,) = like("kube-1.36.3.out", r"k8s-app=cilium -o json$")
-    with pytest.raises(ParseError, match="not one pod"):
+    with pytest.raises(ParseError, match="no pods are listed"):
         parse_pods(capture.stdout)

@@ -1,4 +1,4 @@
-"""A cluster of SSH servers on loopback: a bastion and two control planes behind it."""
+"""A cluster of SSH servers on loopback: a bastion and two control-plane nodes behind it."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from rke2_acceptance.transport.remote_client import RemoteClient
 from rke2_acceptance.transport.ssh.bastion import BastionTransport
 from rke2_acceptance.transport.text import do_nothing
 from selftests.transport.hosts import USER, Gauge, SshHost
-from selftests.transport.stand import KubeStand
+from selftests.transport.kube_api import KubeSite
 
 if TYPE_CHECKING:
     from selftests.transport.sockets import RawServer, Relay
@@ -31,13 +31,13 @@ def new_key(kind="ssh-ed25519"):
     return asyncssh.generate_private_key(kind)
 
 
-def known_line(name, key):
+def known_hosts_line(name, key):
     return f"{name} {key.export_public_key().decode().strip()}\n"
 
 
 @dataclass
 class Site:
-    """The servers, the files of an operator, and ways to ask."""
+    """The test servers, an operator's SSH files, and factories for clients."""
 
     folder: Path
     user_key: asyncssh.SSHKey
@@ -47,7 +47,7 @@ class Site:
     base: Cluster
     relay: Relay | None = None
     raw: RawServer | None = None
-    said: list[str] = field(default_factory=list)
+    progress_messages: list[str] = field(default_factory=list)
     links: list[BastionTransport] = field(default_factory=list)
 
     @property
@@ -60,20 +60,20 @@ class Site:
 
     @property
     def bastion_name(self):
-        """How known_hosts files call the bastion."""
-        return f"[127.0.0.1]:{self.door}"
+        """Return the bastion's name in known_hosts files."""
+        return f"[127.0.0.1]:{self.bastion_port}"
 
     @property
-    def door(self):
-        """The port that the inventory names for the bastion."""
+    def bastion_port(self):
+        """Return the port that the inventory gives for the bastion."""
         front = self.relay or self.raw or self.bastion
         return front.port
 
     def write_known_hosts(self, *extra):
         lines = [
-            known_line(self.bastion_name, self.bastion.host_keys[0]),
-            known_line("10.72.0.21", self.cp01.host_keys[0]),
-            known_line("10.72.0.22", self.cp02.host_keys[0]),
+            known_hosts_line(self.bastion_name, self.bastion.host_keys[0]),
+            known_hosts_line("10.72.0.21", self.cp01.host_keys[0]),
+            known_hosts_line("10.72.0.22", self.cp02.host_keys[0]),
             *extra,
         ]
         self.known_hosts.write_text("".join(lines))
@@ -83,36 +83,41 @@ class Site:
         self.key_file.chmod(0o600)
 
     def behind_relay(self, relay):
+        """Start the relay and route connections to the bastion through it."""
         self.relay = relay.start()
         self.write_known_hosts()
         return relay
 
     def replaced_by(self, raw):
+        """Start the raw TCP server and use it instead of the bastion."""
         self.raw = raw.start()
         self.write_known_hosts()
         return raw
 
     def cluster(self, *, key="file", **limits):
         key, lan = self.key_file if key == "file" else key, IPv4Address("10.72.0.10")
-        bastion = Bastion(BASTION, "127.0.0.1", self.door, USER, lan, self.known_hosts, key)
+        bastion = Bastion(BASTION, "127.0.0.1", self.bastion_port, USER, lan, self.known_hosts, key)
         return replace(self.base, limits=replace(LIMITS, **limits), bastion=bastion)
 
-    def link(self, passphrase=None, learn=do_nothing, key="file", **limits):
+    def link(self, passphrase=None, register_secret=do_nothing, key="file", **limits):
+        """Return a new `BastionTransport` that is closed when the test ends."""
         link = BastionTransport(
-            self.cluster(key=key, **limits), prompt_passphrase=passphrase, register_secret=learn
+            self.cluster(key=key, **limits),
+            prompt_passphrase=passphrase,
+            register_secret=register_secret,
         )
         self.links.append(link)
         return link
 
     def client(self, key="file", **limits):
         link = self.link(key=key, **limits)
-        return RemoteClient(link.cluster, link, progress=self.said.append)
+        return RemoteClient(link.cluster, link, progress=self.progress_messages.append)
 
-    def ask(self, client, command, host="rke-cp01"):
+    def run_command(self, client, command, host="rke-cp01"):
         request = HostCommand(host, command, client.cluster.limits.command)
         return client.send([request])[request]
 
-    def base_nodes(self, count):
+    def keep_first_nodes(self, count):
         """Leave only the first nodes in the inventory."""
         self.base = replace(self.base, nodes=self.base.nodes[:count])
 
@@ -131,7 +136,7 @@ def wetopi():
 
 @pytest.fixture
 def site(tmp_path, wetopi, monkeypatch):
-    """A working cluster; tests break it before or while they ask."""
+    """Provide a working cluster, which tests break before or during their requests."""
     monkeypatch.delenv("SSH_AUTH_SOCK", raising=False)
     user_key = new_key()
     accepted = [user_key.convert_to_public()]
@@ -147,8 +152,8 @@ def site(tmp_path, wetopi, monkeypatch):
 
 @pytest.fixture
 def kube(site):
-    """The working cluster with a kubeconfig on its bastion."""
-    stand = KubeStand(site)
-    yield stand
-    for server in stand.servers:
+    """Provide the working cluster with a kubeconfig on its bastion."""
+    kube_site = KubeSite(site)
+    yield kube_site
+    for server in kube_site.servers:
         server.stop()

@@ -11,8 +11,8 @@ SIZE = 3 * 1024 * 1024 + 32
 NAME = "pre-addons-fase6-rke-cp01-1796044509"
 
 
-class Sites:
-    """A site whose bastion and first control plane run real commands."""
+class CopySite:
+    """A site whose bastion and first control-plane node run real commands."""
 
     def __init__(self, site, folder):
         self.site = site
@@ -32,9 +32,9 @@ class Sites:
         self.original.parent.mkdir()
         self.original.write_bytes(os.urandom(SIZE))
         self.folder = self.bastion.home / "rke2-snapshots"
-        self.told = []
+        self.progress = []
         self.sent = []
-        self.noted = []
+        self.evidence = []
 
     @property
     def copy(self):
@@ -47,10 +47,10 @@ class Sites:
         return self.folder / f"{NAME}.part"
 
     @property
-    def beside(self):
-        """What else is in the folder, by what follows the copy's name."""
-        found = {path.name.removeprefix(NAME): path for path in self.folder.iterdir()}
-        return {name: path.read_bytes() for name, path in found.items() if name}
+    def other_files(self):
+        """Return the content of the other files in the directory, keyed by name suffix."""
+        paths = {path.name.removeprefix(NAME): path for path in self.folder.iterdir()}
+        return {name: path.read_bytes() for name, path in paths.items() if name}
 
     def put(self, path, content):
         self.folder.mkdir(mode=0o700, exist_ok=True)
@@ -62,15 +62,15 @@ class Sites:
         path.chmod(0o755)
 
     def run(self, copy=None):
-        streamer = FileCopier(
+        copier = FileCopier(
             self.site.link(),
-            on_progress=lambda *told: self.told.append(told),
+            on_progress=lambda *report: self.progress.append(report),
             before_change=self.sent.append,
-            record_evidence=self.noted.append,
+            record_evidence=self.evidence.append,
         )
-        return streamer.copy(copy or self.copy)
+        return copier.copy(copy or self.copy)
 
-    def is_whole(self):
+    def is_complete(self):
         copied = self.folder / NAME
         return (
             copied.read_bytes() == self.original.read_bytes()

@@ -1,4 +1,4 @@
-"""SSH servers that behave, and misbehave, as a test says."""
+"""SSH servers whose behaviour and faults a test controls."""
 
 from __future__ import annotations
 
@@ -22,22 +22,22 @@ USER = "ubuntu"
 
 @dataclass
 class Gauge:
-    """How many commands run at once, over all hosts that share it."""
+    """Counts concurrent commands across all hosts that share it."""
 
     now: int = 0
-    most: int = 0
+    peak: int = 0
 
 
 @dataclass
 class SshHost:
-    """One SSH server and what it saw.
+    """One SSH server and a record of what it received.
 
     Attributes:
-        crowded: so many sessions are refused before one is opened.
-        forwards: address and port asked for -> local port, or a reason for the refusal, or None
-            for a connection that never comes about.
-        offers: fingerprints of the keys it was shown, in order.
-        commands: command lines it was sent.
+        sessions_to_refuse: The number of sessions to refuse before one is opened.
+        forwards: Maps a requested address and port to a local port, to an error, or to None for a
+            connection attempt that hangs.
+        offers: The fingerprints of the keys that were offered, in order.
+        commands: The command lines that were received.
     """
 
     host_keys: list[asyncssh.SSHKey]
@@ -48,7 +48,7 @@ class SshHost:
     runs_commands: bool = True
     takes_keys: bool = True
     answers_auth: bool = True
-    crowded: int = 0
+    sessions_to_refuse: int = 0
     after_refusal: str = "nothing"
     behaviours: dict[str, Callable[[], object]] = field(default_factory=dict)
     answers: dict[str, tuple[int, bytes, bytes]] = field(default_factory=dict)
@@ -70,7 +70,7 @@ class SshHost:
         return self
 
     def restart(self):
-        """Listen on the same port again, with what is configured now."""
+        """Listen on the same port again with the current configuration."""
         port = self.port
         self.stop()
         self.server = BACKGROUND.run(self._listen(port))
@@ -83,7 +83,7 @@ class SshHost:
             BACKGROUND.run(self.server.wait_closed())
 
     def drop_connections(self):
-        """Cut every connection without a word."""
+        """Abort every connection without a disconnect message."""
 
         def cut():
             for connection in self.connections:
@@ -138,8 +138,8 @@ class _Server(asyncssh.SSHServer):
         return accepted
 
     def session_requested(self):
-        if self._host.crowded:
-            self._host.crowded -= 1
+        if self._host.sessions_to_refuse:
+            self._host.sessions_to_refuse -= 1
             raise refusing("open failed")
         if not self._host.runs_commands:
             return _NoCommands()
@@ -165,7 +165,7 @@ class _Server(asyncssh.SSHServer):
         task = asyncio.current_task()
         host.tasks.add(task)
         host.gauge.now += 1
-        host.gauge.most = max(host.gauge.most, host.gauge.now)
+        host.gauge.peak = max(host.gauge.peak, host.gauge.now)
         host.started.set()
         try:
             await self._behave(process, command)
@@ -179,7 +179,7 @@ class _Server(asyncssh.SSHServer):
 
     async def _behave(self, process, command):
         host = self._host
-        word, _, rest = command.partition(" ")
+        word, _, arguments = command.partition(" ")
         if command in host.behaviours:
             host.behaviours[command]()
             await asyncio.sleep(FOREVER)
@@ -191,15 +191,17 @@ class _Server(asyncssh.SSHServer):
         elif word == "exit":
             process.stdout.write(b"out\n")
             process.stderr.write(b"err\n")
-            process.exit(int(rest))
+            process.exit(int(arguments))
         elif word == "kill":
-            process.exit_with_signal(rest)
+            process.exit_with_signal(arguments)
         elif word in {"cut", "vanish", "hang"}:
             process.stdout.write(b"half")
             await asyncio.sleep(FOREVER if word == "hang" else 0)
-            (self._connection.abort if word == "cut" else process.open_tunnel.close)()
+            (self._connection.abort if word == "cut" else process.channel.close)()
         else:
-            process.exit(await _program(process, word, *map(float, re.findall(r"\d[\d.]*", rest))))
+            process.exit(
+                await _program(process, word, *map(float, re.findall(r"\d[\d.]*", arguments)))
+            )
 
 
 class _NoCommands(asyncssh.SSHServerSession[bytes]):
@@ -211,7 +213,7 @@ async def _program(process, word, *numbers):
     match word:
         case "out" | "err" | "both" | "spin":
             streams = [process.stderr] if word == "err" else [process.stdout, process.stderr]
-            await asyncio.gather(*map(_pour, streams, numbers or [1 << 60]))
+            await asyncio.gather(*map(_write_filler, streams, numbers or [1 << 60]))
         case "cat":
             process.stdout.write(await process.stdin.read())
         case "sleep" | "hold":
@@ -225,9 +227,9 @@ async def _program(process, word, *numbers):
     return 0
 
 
-async def _pour(writer, count):
-    for left in range(int(count), 0, -32768):
-        writer.write(b"\xff" * min(left, 32768))
+async def _write_filler(writer, count):
+    for remaining in range(int(count), 0, -32768):
+        writer.write(b"\xff" * min(remaining, 32768))
         await writer.drain()
 
 

@@ -5,14 +5,14 @@ import threading
 
 
 class BackgroundLoop:
-    """Runs coroutines in a thread of its own."""
+    """Runs coroutines in a dedicated thread."""
 
     def __init__(self):
         self.loop = asyncio.new_event_loop()
         threading.Thread(target=self.loop.run_forever, daemon=True).start()
 
     def run(self, work):
-        """Run to the end and give its result."""
+        """Run the coroutine to completion and return its result."""
         return asyncio.run_coroutine_threadsafe(work, self.loop).result(30)
 
     def call(self, function, *args):

@@ -60,7 +60,7 @@ class Authority:
         self.certificate = certificate.public_bytes(serialization.Encoding.PEM)
 
     def issue(self, common, addresses=(), *, start=-DAY, end=DAY):
-        """A certificate valid from now + `start` to now + `end`."""
+        """Return a certificate that is valid from now + `start` to now + `end`."""
         key = ec.generate_private_key(ec.SECP256R1())
         now = datetime.now(UTC)
         builder = (
@@ -79,19 +79,19 @@ class Authority:
         return Pair(certificate.public_bytes(serialization.Encoding.PEM), pem(key))
 
     def server_context(self, pair):
-        """A server that asks for a certificate of this authority and takes none other."""
+        """Return a server TLS context that requires a client certificate from this CA."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_verify_locations(cadata=self.certificate.decode())
         context.verify_mode = ssl.CERT_REQUIRED
-        with tempfile.TemporaryDirectory() as folder:
-            path = Path(folder) / "pair.pem"
+        with tempfile.TemporaryDirectory() as directory:
+            path = Path(directory) / "pair.pem"
             path.write_bytes(pair.certificate + pair.key)
             context.load_cert_chain(path)
         return context
 
 
 def kubeconfig(authority, admin, server="https://127.0.0.1:6443"):
-    """rke2.yaml as RKE2 writes it; on the bastion it leads to the VIP."""
+    """Return a kubeconfig in the format of rke2.yaml that points to `server`."""
     encoded = [base64.b64encode(part).decode() for part in (authority, *vars(admin).values())]
     return f"""\
 apiVersion: v1

@@ -1,4 +1,4 @@
-"""SSH servers that really run what they are told, in a home folder of their own."""
+"""SSH servers that really run their commands, each in its own home directory."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ _BLOCK = 65536
 
 @dataclass
 class ShellHost(SshHost):
-    """Runs each command with `/bin/sh` and a `sudo` that changes nobody.
+    """Runs each command with `/bin/sh` and a fake `sudo` that does not switch users.
 
     Attributes:
-        home: the account's home folder.
-        cut_after: the connection is cut once a command has read or written so many bytes.
+        home: The account's home directory.
+        cut_after: The connection is aborted once a command has read or written this many bytes.
     """
 
     home: Path = Path()
@@ -63,7 +63,7 @@ class _Server(hosts._Server):
     async def _pass(self, reader, writer):
         host = self._host
         count = 0
-        while data := await reader.read_file(_BLOCK):
+        while data := await reader.read(_BLOCK):
             with contextlib.suppress(BrokenPipeError, ConnectionError):
                 writer.write(data)
                 await writer.drain()

@@ -1,4 +1,4 @@
-"""Raw TCP servers: silent, rude, and a relay that can be frozen or cut."""
+"""Raw TCP servers that hang or disconnect, and a relay that can be frozen or cut."""
 
 import asyncio
 import socket
@@ -9,8 +9,8 @@ from selftests.transport.loop import BACKGROUND
 
 
 async def silent(reader, _writer):
-    """Take everything, say nothing."""
-    while await reader.read_file(65536):
+    """Read everything and never respond."""
+    while await reader.read(65536):
         pass
 
 
@@ -22,7 +22,7 @@ async def reset(_reader, writer):
 
 
 def saying(text):
-    """Say `text`, then nothing."""
+    """Return a handler that sends `text` and then stays silent."""
 
     async def say(reader, writer):
         writer.write(text)
@@ -32,7 +32,7 @@ def saying(text):
 
 
 def hanging_up_after(text):
-    """Say `text` and close."""
+    """Return a handler that sends `text` and disconnects."""
 
     async def say(_reader, writer):
         writer.write(text)
@@ -43,7 +43,7 @@ def hanging_up_after(text):
 
 
 class RawServer:
-    """Listens on loopback; the n-th connection gets the n-th behaviour, then the last one."""
+    """A loopback server that gives each connection the next behaviour, repeating the last."""
 
     def __init__(self, behaviours, tls=None):
         self.behaviours, self.tls, self.accepted = behaviours, tls, 0
@@ -51,7 +51,7 @@ class RawServer:
     def start(self):
         listening = asyncio.start_server(self._serve, "127.0.0.1", 0, ssl=self.tls)
         self.server = BACKGROUND.run(listening)
-        self.port = self.server.socket_directory[0].getsockname()[1]
+        self.port = self.server.sockets[0].getsockname()[1]
         return self
 
     def stop(self):
@@ -65,11 +65,11 @@ class RawServer:
 
 
 class Relay(RawServer):
-    """Passes bytes on to `target`, each way `delay` seconds late.
+    """Forwards bytes to `target`, delayed by `delay` seconds in each direction.
 
     Attributes:
-        turns: how often the client spoke after the server had: one per round trip.
-        greetings: behaviours of the first connections, instead of passing them on.
+        turns: The number of round trips, counted when the client sends after the server has.
+        greetings: Behaviours for the first connections, which are not forwarded.
     """
 
     def __init__(self, target, delay=0.0, greetings=()):
@@ -82,20 +82,20 @@ class Relay(RawServer):
         self.cut()
 
     async def _relay(self, reader, writer):
-        there_reader, there_writer = await asyncio.open_connection("127.0.0.1", self.target)
-        self._writers += [writer, there_writer]
+        target_reader, target_writer = await asyncio.open_connection("127.0.0.1", self.target)
+        self._writers += [writer, target_writer]
         await asyncio.gather(
-            self._pass(reader, there_writer, from_client=True),
-            self._pass(there_reader, writer, from_client=False),
+            self._pass(reader, target_writer, from_client=True),
+            self._pass(target_reader, writer, from_client=False),
             return_exceptions=True,
         )
 
     def settle(self):
-        """Wait until what is under way has arrived."""
+        """Wait until the data in transit has arrived."""
         BACKGROUND.run(asyncio.sleep(4 * self.delay))
 
     def freeze(self):
-        """Pass nothing on any more, and keep the connections open."""
+        """Stop forwarding, but keep the connections open."""
         BACKGROUND.call(self.frozen.set)
 
     def thaw(self):
@@ -107,14 +107,14 @@ class Relay(RawServer):
         BACKGROUND.call(self.cut_soon)
 
     def cut_soon(self):
-        """The same, called in the loop's thread."""
+        """Close every connection. Call this in the event loop's thread."""
         for writer in self._writers:
             writer.transport.abort()
         self._writers.clear()
 
     async def _pass(self, reader, writer, *, from_client):
         loop = asyncio.get_running_loop()
-        while data := await reader.read_file(1 << 20):
+        while data := await reader.read(1 << 20):
             if self.frozen.is_set():
                 continue
             if from_client and self._server_spoke:

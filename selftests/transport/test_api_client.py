@@ -9,7 +9,7 @@ from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.requests import KubeChange, KubeGet, format_kube_request
 from rke2_acceptance.transport.api_client import BastionApiClient
 from rke2_acceptance.transport.kube.safety import is_read_only
-from selftests.transport.stand import answering, silent
+from selftests.transport.kube_api import responding_with, silent
 
 JSON = "Content-Type: application/json\r\n"
 POD = "/api/v1/namespaces/a/pods/b"
@@ -17,24 +17,26 @@ REVIEWS = "/apis/authorization.k8s.io/v1"
 
 
 def core_api(kube, **limits):
-    client_ = kube.client(**limits)
+    remote_client = kube.client(**limits)
     return client.CoreV1Api(
-        BastionApiClient(client_, may_change=lambda: False, register_secret=print)
-    ), client_
+        BastionApiClient(remote_client, may_change=lambda: False, register_secret=print)
+    ), remote_client
 
 
 def test_headers_are_passed_in_both_directions(kube):
     extra = f'{JSON}Warning: 299 - "one"\r\nWarning: 299 - "two"\r\n'
-    server = kube.serve(answering({"items": []}, extra=extra))
-    api, client = core_api(kube)
+    server = kube.serve(responding_with({"items": []}, extra=extra))
+    api, remote_client = core_api(kube)
     api.api_client.set_default_header("Impersonate-Group", "ops")
     response = api.list_node_with_http_info(_headers={"Impersonate-User": "jane"})
     assert server.lines == ["GET /api/v1/nodes"]
-    assert b"Impersonate-User: jane\r\n" in server.asked[0].head
-    assert b"Impersonate-Group: ops\r\n" in server.asked[0].head
-    assert server.asked[0].head.count(b"Accept: ") == 1
+    assert b"Impersonate-User: jane\r\n" in server.requests[0].head
+    assert b"Impersonate-Group: ops\r\n" in server.requests[0].head
+    assert server.requests[0].head.count(b"Accept: ") == 1
     assert '299 - "one", 299 - "two"' in str(response)
-    assert format_kube_request(client.pop_evidence()[-1].request) == "GET /api/v1/nodes as jane"
+    assert (
+        format_kube_request(remote_client.pop_evidence()[-1].request) == "GET /api/v1/nodes as jane"
+    )
 
 
 @pytest.mark.parametrize(
@@ -42,8 +44,8 @@ def test_headers_are_passed_in_both_directions(kube):
     [
         (lambda api: api.list_node(_headers={"Authorization": "Bearer x"}), "Impersonate-User"),
         (lambda api: api.list_node(_headers={"host": "other"}), "Host header"),
-        (lambda api: api.list_node(_headers={"X": "a\r\nB: c"}), "not fit for HTTP"),
-        (lambda api: api.list_node(_headers={"A: b": "c"}), "header is not fit"),
+        (lambda api: api.list_node(_headers={"X": "a\r\nB: c"}), "not valid HTTP"),
+        (lambda api: api.list_node(_headers={"A: b": "c"}), "header is not valid"),
         (lambda api: list(watch.Watch().stream(api.list_node)), "timeout_seconds"),
         (lambda api: api.delete_node("a"), "only reads"),
         (
@@ -52,13 +54,13 @@ def test_headers_are_passed_in_both_directions(kube):
         ),
     ],
 )
-def test_what_cannot_be_sent_as_meant_is_refused(kube, call, message):
-    server = kube.serve(answering())
-    api, client = core_api(kube)
+def test_a_request_that_cannot_be_sent_unchanged_is_refused(kube, call, message):
+    server = kube.serve(responding_with())
+    api, remote_client = core_api(kube)
     with pytest.raises(InconclusiveError, match=message):
         call(api)
-    assert client.inconclusive_requests
-    assert not server.asked
+    assert remote_client.inconclusive_requests
+    assert not server.requests
 
 
 @pytest.mark.parametrize(
@@ -75,11 +77,11 @@ def test_what_cannot_be_sent_as_meant_is_refused(kube, call, message):
     ],
 )
 def test_a_403_is_a_result_unless_it_is_about_our_own_credentials(kube, headers, message, raised):
-    kube.serve(answering({"kind": "Status", "message": message}, 403, JSON))
-    api, client = core_api(kube)
+    kube.serve(responding_with({"kind": "Status", "message": message}, 403, JSON))
+    api, remote_client = core_api(kube)
     with pytest.raises(raised):
         api.create_namespaced_pod("a", {}, dry_run="All", _headers=headers)
-    assert bool(client.inconclusive_requests) == (raised is InconclusiveError)
+    assert bool(remote_client.inconclusive_requests) == (raised is InconclusiveError)
 
 
 def test_timeouts_name_their_cause(kube):

@@ -1,4 +1,4 @@
-"""testinfra's `host` on the bastion connection."""
+"""Tests of testinfra's `host` over the bastion connection."""
 
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
@@ -33,9 +33,9 @@ def test_modules_work(site, cp01):
     assert cp01.file("/etc/hosts").exists
     assert not cp01.file("/etc/none").exists
     assert cp01.file("/etc/hosts").mode == 0o644
-    asked = len(site.cp01.commands)
+    command_count = len(site.cp01.commands)
     assert cp01.service("keepalived").is_running
-    assert len(site.cp01.commands) == asked + 1
+    assert len(site.cp01.commands) == command_count + 1
 
 
 def test_sudo_never_asks_for_a_password(site, cp01):
@@ -51,19 +51,19 @@ def test_sudo_never_asks_for_a_password(site, cp01):
     ]
 
 
-def test_a_lost_link_is_no_exit_code(cp01):
+def test_a_lost_connection_is_inconclusive(cp01):
     with pytest.raises(InconclusiveError, match="the connection was lost after"):
         cp01.run("cut")
 
 
-def test_bytes_that_are_not_utf_8_are_said_when_read_as_text(cp01):
+def test_invalid_utf_8_is_inconclusive_when_read_as_text(cp01):
     result = cp01.run("out 3")
     assert result.stdout_bytes == b"\xff\xff\xff"
     with pytest.raises(InconclusiveError, match="not UTF-8"):
         _ = result.stdout
 
 
-def test_output_beyond_the_cap_is_not_judged(site):
+def test_output_beyond_the_cap_is_inconclusive(site):
     host = ClusterHost(site.client(read_cap_bytes=10), "rke-cp01")
     with pytest.raises(
         InconclusiveError, match=r"printed 90 bytes more than .*limits.read_cap_bytes"
@@ -71,12 +71,12 @@ def test_output_beyond_the_cap_is_not_judged(site):
         host.run("out 100")
 
 
-def test_answers_are_evidence(site):
+def test_results_are_recorded_as_evidence(site):
     client = site.client()
     host = ClusterHost(client, "rke-cp01")
     host.run("exit 3")
-    (answer,) = client.pop_evidence()
-    assert getattr(answer, "rc", None) == 3
+    (result,) = client.pop_evidence()
+    assert getattr(result, "rc", None) == 3
     assert client.bastion.connections == 1
 
 
@@ -120,7 +120,7 @@ def test_a_command_that_did_not_run_is_unknown_even_if_the_test_catches_that(sit
     assert len(cp01.backend.client.inconclusive_requests) == len(site.cp01.answers)
 
 
-def test_a_command_that_ran_and_said_no_is_a_result(site, cp01):
+def test_a_command_that_ran_and_failed_is_a_result(site, cp01):
     site.cp01.answers = {
         "command -v smartctl": (127, b"", b""),
         "type smartctl": (1, b"", b"bash: line 1: type: smartctl: not found\n"),

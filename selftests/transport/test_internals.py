@@ -1,4 +1,4 @@
-"""What is relied on inside paramiko; a new version that lacks it fails here by name."""
+"""Pins the paramiko internals in use, so that an incompatible version fails by name."""
 
 import inspect
 import logging
@@ -27,7 +27,7 @@ import rke2_acceptance.transport.ssh.connection  # noqa: F401 - silences paramik
         (Packetizer, "start_handshake set_keepalive"),
     ],
 )
-def test_paramiko_still_has(owner, names):
+def test_paramiko_still_has_the_private_members(owner, names):
     assert not set(names.split()) - set(dir(owner))
 
 
@@ -45,5 +45,5 @@ def test_paramiko_still_opens_channels_as_this_connection_does():
         assert step in source
 
 
-def test_paramiko_logs_nothing_of_what_remote_hosts_say():
+def test_paramiko_logging_is_disabled():
     assert not logging.getLogger("paramiko.transport").isEnabledFor(logging.CRITICAL)

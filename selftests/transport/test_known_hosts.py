@@ -1,4 +1,4 @@
-"""Reading known_hosts as OpenSSH does."""
+"""Tests that known_hosts files are read as OpenSSH reads them."""
 
 import base64
 import hashlib
@@ -44,7 +44,7 @@ def hashed(name):
         ("|1|not-base64|either", "10.72.0.21", False),
     ],
 )
-def test_which_names_a_line_speaks_of(patterns, name, covered):
+def test_which_names_a_line_matches(patterns, name, covered):
     key = parse_known_hosts_line(f"{patterns} {KEY} comment", 1)
     assert key.matches_host(name) is covered
 
@@ -64,25 +64,25 @@ def test_lines_that_name_no_host_key_are_skipped(line):
     assert parse_known_hosts_line(line, 1) is None
 
 
-def test_revoked_lines_are_told_from_trusted_ones(tmp_path):
+def test_revoked_and_trusted_lines_are_distinguished(tmp_path):
     path = tmp_path / "known_hosts"
     path.write_text(f"# ours\n10.72.0.21 {KEY}\n@revoked 10.72.0.22 {KEY}\n")
-    known = KnownHosts(path)
-    assert [key.line for key in known.find_trusted_keys("10.72.0.21")] == [2]
-    assert known.find_trusted_keys("10.72.0.22") == []
-    revoked = known.find_revocation("10.72.0.22", BLOB)
+    known_hosts = KnownHosts(path)
+    assert [key.line for key in known_hosts.find_trusted_keys("10.72.0.21")] == [2]
+    assert known_hosts.find_trusted_keys("10.72.0.22") == []
+    revoked = known_hosts.find_revocation("10.72.0.22", BLOB)
     assert revoked.line == 3
-    assert known.find_revocation("10.72.0.21", BLOB) is None
+    assert known_hosts.find_revocation("10.72.0.21", BLOB) is None
 
 
-def test_an_unreadable_file_is_one_sentence(tmp_path):
+def test_an_unreadable_file_is_reported(tmp_path):
     with pytest.raises(
         AuthenticationError, match=r"known_hosts file .* cannot be read: No such file"
     ):
         KnownHosts(tmp_path / "missing")
 
 
-def test_the_fingerprint_is_openssh_s():
+def test_the_fingerprint_matches_openssh():
     # ssh-keygen -lf on the same key.
     assert format_fingerprint(b"") == "SHA256:47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU"
 

@@ -1,4 +1,4 @@
-"""The kubeconfig on the bastion: what is asked with it, what is not, and where its key is."""
+"""Tests of the bastion's kubeconfig: when it is accepted and how its key is protected."""
 
 import base64
 import textwrap
@@ -17,22 +17,22 @@ from rke2_acceptance.transport.errors import TransportError
 from rke2_acceptance.transport.kube import bastion_kubeconfig
 from rke2_acceptance.transport.kube.bastion_kubeconfig import Kubeconfig
 from rke2_acceptance.transport.kube.kubeconfig import AdminCertificate
+from selftests.transport.kube_api import SERVER, VIP, assert_no_response, responding_with
 from selftests.transport.pki import DAY, Authority, kubeconfig
-from selftests.transport.stand import SERVER, VIP, answering, unanswered
 
 
-def refused(kube):
-    """Why nothing was asked of the API."""
-    api = kube.serve(answering())
-    answer = unanswered(kube.get())
+def get_refusal_reason(kube):
+    """Return the reason why no request was sent to the API."""
+    api = kube.serve(responding_with())
+    result = assert_no_response(kube.get())
     assert api.accepted == 0
-    return answer.reason
+    return result.reason
 
 
 @pytest.mark.parametrize("mode", ["644", "640", "400", "0600", "4600", "660", "6"])
-def test_only_mode_600_will_do(kube, mode):
-    kube.give(head=f"{mode} ubuntu regular file\n".encode())
-    reason = refused(kube)
+def test_only_mode_600_is_accepted(kube, mode):
+    kube.install_kubeconfig(head=f"{mode} ubuntu regular file\n".encode())
+    reason = get_refusal_reason(kube)
     assert f"wetopi-ops01:~/secrets/rke2-admin-kubeconfig has mode {mode}" in reason
     assert "next: on wetopi-ops01: chmod 600 ~/secrets/" in reason
 
@@ -48,24 +48,24 @@ def test_only_mode_600_will_do(kube, mode):
         "https://10.72.0.200:6443",
     ],
 )
-def test_it_must_lead_to_the_vip_to_the_letter(kube, server):
-    kube.give(server=server)
-    assert f"leads to {server}, it must lead to the VIP" in refused(kube)
+def test_the_server_must_be_exactly_the_vip(kube, server):
+    kube.install_kubeconfig(server=server)
+    assert f"points to {server}, expected the VIP" in get_refusal_reason(kube)
 
 
 @pytest.mark.parametrize(
-    ("start", "end", "word"), [(-3 * DAY, -DAY, "expired"), (DAY, 3 * DAY, "is not valid yet")]
+    ("start", "end", "message"), [(-3 * DAY, -DAY, "expired"), (DAY, 3 * DAY, "is not valid yet")]
 )
-def test_an_outdated_certificate_is_said_with_its_dates(kube, start, end, word):
+def test_an_invalid_certificate_is_reported_with_its_dates(kube, start, end, message):
     kube.admin = kube.authority.issue("system:admin", start=start, end=end)
-    kube.give()
-    reason = refused(kube)
-    assert f"~/secrets/rke2-admin-kubeconfig {word} (valid from 20" in reason
-    assert "bring it over from cp01 again" in reason
+    kube.install_kubeconfig()
+    reason = get_refusal_reason(kube)
+    assert f"~/secrets/rke2-admin-kubeconfig {message} (valid from 20" in reason
+    assert "copy the kubeconfig from cp01 again" in reason
 
 
 @pytest.mark.parametrize(
-    ("given", "word"),
+    ("file_options", "message"),
     [
         ({"rc": 1, "head": b"", "content": b"", "stderr": b"cat: No such file"}, "cannot be read"),
         ({"content": b""}, "is not the kubeconfig that RKE2 writes"),
@@ -76,12 +76,12 @@ def test_an_outdated_certificate_is_said_with_its_dates(kube, start, end, word):
     ],
     ids=["absent", "empty", "no yaml", "no stat", "folder", "link"],
 )
-def test_what_is_no_kubeconfig_is_said_without_its_content(kube, given, word):
-    kube.give(**given)
-    reason = refused(kube)
-    assert word in reason
+def test_an_invalid_file_is_reported_without_its_content(kube, file_options, message):
+    kube.install_kubeconfig(**file_options)
+    reason = get_refusal_reason(kube)
+    assert message in reason
     assert "hush" not in reason
-    assert kube.learnt == []
+    assert kube.registered_secrets == []
 
 
 UNSUPPORTED_FORMS = [
@@ -139,71 +139,73 @@ def test_base64_may_have_line_breaks(document):
 @pytest.mark.parametrize("same_ca", [True, False])
 def test_an_intermediate_ca_is_trusted_without_its_root(kube, same_ca):
     root = Authority("root")
-    ours, sibling = Authority("ours", root), Authority("sibling", root)
-    kube.give(content=kubeconfig(ours.certificate, kube.admin, SERVER))
-    kube.serve(answering(), (ours if same_ca else sibling).issue("kube-apiserver", [VIP]))
+    trusted_ca, sibling = Authority("ours", root), Authority("sibling", root)
+    kube.install_kubeconfig(content=kubeconfig(trusted_ca.certificate, kube.admin, SERVER))
+    kube.serve(
+        responding_with(), (trusted_ca if same_ca else sibling).issue("kube-apiserver", [VIP])
+    )
     assert isinstance(kube.get(), HttpResponse) == same_ca
 
 
-def test_an_inventory_that_names_none(kube, monkeypatch):
+def test_a_missing_kubeconfig_path_is_reported(kube, monkeypatch):
     monkeypatch.delitem(kube.site.base.operations, bastion_kubeconfig.KUBECONFIG_INVENTORY_KEY)
-    assert "the inventory does not say where" in refused(kube)
+    assert "the inventory does not say where" in get_refusal_reason(kube)
 
 
-def test_the_current_context_counts(kube):
+def test_the_current_context_is_used(kube):
     other = kubeconfig(Authority().certificate, kube.admin, "https://10.72.9.9:6443").decode()
-    mine = kubeconfig(kube.authority.certificate, kube.admin, "https://10.72.0.20:6443").decode()
-    other, mine = yaml.safe_load(other.replace("default", "other")), yaml.safe_load(mine)
-    both = {part: other[part] + mine[part] for part in ("clusters", "contexts", "users")}
-    kube.give(content=yaml.safe_dump(mine | both).encode())
-    kube.serve(answering())
+    current = kubeconfig(kube.authority.certificate, kube.admin, "https://10.72.0.20:6443").decode()
+    other, current = yaml.safe_load(other.replace("default", "other")), yaml.safe_load(current)
+    both = {part: other[part] + current[part] for part in ("clusters", "contexts", "users")}
+    kube.install_kubeconfig(content=yaml.safe_dump(current | both).encode())
+    kube.serve(responding_with())
     assert isinstance(kube.get(), HttpResponse)
 
 
-def test_it_is_read_once_and_again_only_when_it_failed_or_is_asked_for(kube):
-    kube.serve(answering())
+def test_the_file_is_read_again_only_after_a_failure_or_refresh(kube):
+    kube.serve(responding_with())
     client = kube.client()
     for _ in range(2):
         kube.get(client=client)
         client.clear_cache()
-    assert kube.readings == 1
-    reading = bastion_kubeconfig.build_kubeconfig_request(client.cluster)
-    assert isinstance(client.send([reading])[reading], CommandResult)
-    assert kube.readings == 1
-    kube.give(head=b"644 ubuntu regular file\n")
-    assert isinstance(client.refresh([reading])[reading], CommandResult)
-    assert kube.readings == 2
+    assert kube.read_count == 1
+    read_request = bastion_kubeconfig.build_kubeconfig_request(client.cluster)
+    assert isinstance(client.send([read_request])[read_request], CommandResult)
+    assert kube.read_count == 1
+    kube.install_kubeconfig(head=b"644 ubuntu regular file\n")
+    assert isinstance(client.refresh([read_request])[read_request], CommandResult)
+    assert kube.read_count == 2
     assert isinstance(kube.get("/api/v1/pods", client=client), NoResponse)
-    kube.give()
+    kube.install_kubeconfig()
     assert isinstance(kube.get("/api/v1/secrets", client=client), NoResponse)
     request = KubeGet("/api/v1/secrets", 5)
     assert isinstance(client.refresh([request])[request], HttpResponse)
-    assert kube.readings == 3
+    assert kube.read_count == 3
 
 
-def test_who_asks_for_the_file_sees_it_all_and_evidence_does_not(kube):
-    kube.give(head=b"640 ubuntu regular file\n", server="https://127.0.0.1:6443")
+def test_the_caller_gets_the_content_but_the_evidence_does_not(kube):
+    kube.install_kubeconfig(head=b"640 ubuntu regular file\n", server="https://127.0.0.1:6443")
     client = kube.client()
-    reading = bastion_kubeconfig.build_kubeconfig_request(client.cluster)
-    output = client.send([reading])[reading]
+    read_request = bastion_kubeconfig.build_kubeconfig_request(client.cluster)
+    output = client.send([read_request])[read_request]
     assert isinstance(output, CommandResult)
-    found = Kubeconfig.from_result(output)
-    assert (found.mode, found.owner, found.admin.server) == (
+    config = Kubeconfig.from_result(output)
+    assert (config.mode, config.owner, config.admin.server) == (
         "640",
         "ubuntu",
         "https://127.0.0.1:6443",
     )
-    assert found.admin.certificate.encode() == kube.admin.certificate
-    assert len(found.admin.authority_digest) == len(found.admin.certificate_digest) == 64
+    assert config.admin.certificate.encode() == kube.admin.certificate
+    assert len(config.admin.authority_digest) == len(config.admin.certificate_digest) == 64
     key = kube.admin.key.decode()
-    assert kube.learnt == [key]
-    assert key not in repr(client.pop_evidence()) + repr(found) + repr(reading)
+    assert kube.registered_secrets == [key]
+    assert key not in repr(client.pop_evidence()) + repr(config) + repr(read_request)
 
 
-def test_a_bastion_that_does_not_answer_is_silence_for_the_file_too(kube):
-    kube.site.bastion.behaviours[kube.reading] = lambda: None
+def test_a_timeout_reading_the_file_also_fails_api_requests(kube):
+    kube.site.bastion.behaviours[kube.read_command] = lambda: None
     client = kube.client(command=0.3)
-    reading = bastion_kubeconfig.build_kubeconfig_request(client.cluster)
-    assert isinstance(reading, HostCommand)
-    answers = client.send([reading, KubeGet("/api/v1/nodes", 5)])
-    assert {type(answer) for answer in answers.values()} == {NoResponse}
+    read_request = bastion_kubeconfig.build_kubeconfig_request(client.cluster)
+    assert isinstance(read_request, HostCommand)
+    results = client.send([read_request, KubeGet("/api/v1/nodes", 5)])
+    assert {type(result) for result in results.values()} == {NoResponse}

@@ -1,4 +1,4 @@
-"""Programs in containers: both streams, the exit code, and what is none."""
+"""Tests of commands in containers: output streams, exit codes and missing statuses."""
 
 import asyncio
 import json
@@ -19,37 +19,37 @@ from rke2_acceptance.queries.requests import (
 )
 from rke2_acceptance.transport.errors import TransportError
 from rke2_acceptance.transport.kube.websocket_exec import ExecOutputBuffer
-from selftests.transport.stand import (
+from selftests.transport.kube_api import (
     ETCD,
     SUCCESS,
-    answering,
+    assert_no_response,
     exit_code,
+    responding_with,
     saying,
     silent,
-    unanswered,
 )
 
 
 def running(*frames, status=SUCCESS, protocol="v5.channel.k8s.io"):
-    """A program that says this and ends so."""
+    """Return a handler that sends these frames and then the status."""
 
-    async def handler(asked):
-        await asked.upgrade(protocol)
+    async def handler(received):
+        await received.upgrade(protocol)
         for frame in frames:
-            await asked.frame(frame)
-        await asked.status(status)
-        await asked.goodbye()
-        asked.writer.close()
+            await received.frame(frame)
+        await received.status(status)
+        await received.send_close()
+        received.writer.close()
 
     return handler
 
 
-def test_a_program_and_how_it_was_asked_for(kube):
+def test_exec_sends_the_command_and_returns_its_output(kube):
     api = kube.serve(running(b"\x01out", b"\x02err", b"\x01\xff\xfe", b"\xff\x01", b"\x00", b""))
-    answer = kube.execute("sh", "-c", "echo 'a b' & 100%")
-    assert (answer.rc, answer.stdout, answer.stderr, answer.cut) == (0, b"out\xff\xfe", b"err", 0)
-    (asked,) = api.asked
-    url = urlsplit(asked.line.removeprefix("GET "))
+    result = kube.execute("sh", "-c", "echo 'a b' & 100%")
+    assert (result.rc, result.stdout, result.stderr, result.cut) == (0, b"out\xff\xfe", b"err", 0)
+    (received,) = api.requests
+    url = urlsplit(received.line.removeprefix("GET "))
     assert url.path == "/api/v1/namespaces/kube-system/pods/etcd-rke-cp01/exec"
     assert parse_qsl(url.query) == [
         ("command", "sh"),
@@ -59,27 +59,27 @@ def test_a_program_and_how_it_was_asked_for(kube):
         ("stdout", "true"),
         ("stderr", "true"),
     ]
-    assert b"Sec-WebSocket-Protocol: v5.channel.k8s.io,v4.channel.k8s.io" in asked.head
-    assert b"Origin:" not in asked.head
+    assert b"Sec-WebSocket-Protocol: v5.channel.k8s.io,v4.channel.k8s.io" in received.head
+    assert b"Origin:" not in received.head
 
 
 @pytest.mark.parametrize("code", [1, 3, 126, 127, 137, 255])
-def test_an_exit_code_is_an_answer(kube, code):
+def test_a_nonzero_exit_code_is_a_result(kube, code):
     kube.serve(running(b"\x02no", status=exit_code(str(code)), protocol="v4.channel.k8s.io"))
-    answer = kube.execute()
-    assert (answer.rc, answer.stderr) == (code, b"no")
+    result = kube.execute()
+    assert (result.rc, result.stderr) == (code, b"no")
 
 
-def test_four_megabytes_of_stderr_beside_an_answer(kube):
+def test_large_stderr_does_not_affect_stdout(kube):
     kube.serve(running(*[b"\x02" + b"e" * 65536] * 64, b"\x01fine"))
-    answer = kube.execute(limit=20)
-    assert (answer.stdout, len(answer.stderr)) == (b"fine", 64 * 65536)
+    result = kube.execute(limit=20)
+    assert (result.stdout, len(result.stderr)) == (b"fine", 64 * 65536)
 
 
-def test_what_is_beyond_the_cap_is_counted(kube):
+def test_output_beyond_the_cap_is_counted(kube):
     kube.serve(running(*[b"\x01" + b"o" * 1000] * 20, b"\x02" + b"e" * 1000))
-    answer = kube.execute(client=kube.client(read_cap_bytes=5500))
-    assert (len(answer.stdout), answer.stderr, answer.cut) == (5500, b"", 15500)
+    result = kube.execute(client=kube.client(read_cap_bytes=5500))
+    assert (len(result.stdout), result.stderr, result.cut) == (5500, b"", 15500)
 
 
 @pytest.mark.parametrize(
@@ -89,37 +89,37 @@ def test_what_is_beyond_the_cap_is_counted(kube):
         {"status": "Failure", "message": "error dialing backend"},
     ],
 )
-def test_a_program_that_did_not_start_is_the_apis_refusal(kube, status):
+def test_a_command_that_did_not_start_is_an_http_error(kube, status):
     kube.serve(running(status=status))
-    answer = kube.execute()
-    assert answer.status == 500
-    assert json.loads(answer.body) == status
+    result = kube.execute()
+    assert result.status == 500
+    assert json.loads(result.body) == status
 
 
-@pytest.mark.parametrize("answered", [302, 307, 400, 401, 403, 404, 500])
-def test_a_refusal_before_it_begins_is_an_answer(kube, answered):
+@pytest.mark.parametrize("http_status", [302, 307, 400, 401, 403, 404, 500])
+def test_a_rejected_upgrade_is_an_http_response(kube, http_status):
     extra = "Location: https://10.72.0.20:6443/elsewhere\r\n"
-    api = kube.serve(answering(b'{"message": "no"}', answered, extra))
-    answer = kube.execute()
-    assert answer.status == answered
-    assert answer.body in (b"", b'{"message": "no"}')
-    assert len(api.asked) == 1
+    api = kube.serve(responding_with(b'{"message": "no"}', http_status, extra))
+    result = kube.execute()
+    assert result.status == http_status
+    assert result.body in (b"", b'{"message": "no"}')
+    assert len(api.requests) == 1
 
 
 @pytest.mark.parametrize(
-    "said",
+    "raw_bytes",
     [b"\x82\x04\x01all\x88\x02\x03\xe8", b"\x82\x02\x01a", b"\x82\x7e\xff\xff\x01a", b"\xff" * 100],
     ids=["closed", "vanished", "cut", "garbage"],
 )
-def test_a_lost_status_is_no_exit_code(kube, said):
-    async def handler(asked):
-        await asked.upgrade()
-        await saying(said)(asked)
+def test_a_missing_status_is_not_an_exit_code(kube, raw_bytes):
+    async def handler(received):
+        await received.upgrade()
+        await saying(raw_bytes)(received)
 
     api = kube.serve(handler)
-    what = "exec kube-system/etcd-rke-cp01 -c etcd -- etcdctl"
-    unanswered(kube.execute(), "how the program ended was not reported", what)
-    assert len(api.asked) == 1
+    description = "exec kube-system/etcd-rke-cp01 -c etcd -- etcdctl"
+    assert_no_response(kube.execute(), "the command's exit status was not reported", description)
+    assert len(api.requests) == 1
 
 
 @pytest.mark.parametrize(
@@ -133,17 +133,17 @@ def test_a_lost_status_is_no_exit_code(kube, said):
         {"status": "Failure", "reason": "NonZeroExitCode"},
     ],
 )
-def test_a_status_in_other_words_is_no_exit_code(kube, status):
+def test_a_malformed_status_is_not_an_exit_code(kube, status):
     kube.serve(running(status=status))
-    unanswered(kube.execute(), "exit status makes no sense")
+    assert_no_response(kube.execute(), "exit status cannot be parsed")
 
 
 @given(st.binary(max_size=200))
-def test_no_status_is_ever_more_than_it_says(status):
-    found = ExecOutputBuffer(1000)
-    found.add_message(b"\x03" + status)
+def test_arbitrary_bytes_never_become_an_exit_code(status):
+    buffer = ExecOutputBuffer(1000)
+    buffer.add_message(b"\x03" + status)
     try:
-        rc = found.rc
+        rc = buffer.rc
     except TransportError:
         return
     assert rc is None or b'"Success"' in status or b"NonZeroExitCode" in status
@@ -155,76 +155,76 @@ def test_no_status_is_ever_more_than_it_says(status):
         saying(b""),
         saying(b"SSH-2.0\r\n\r\n"),
         saying(b"HTTP/1.1 101 X\r\n\r\n"),
-        answering(b"{}", 200),
+        responding_with(b"{}", 200),
         running(protocol="v9.channel.k8s.io"),
     ],
     ids=["closed", "ssh", "no websocket", "ok", "other protocol"],
 )
-def test_what_speaks_no_exec_is_never_a_program(kube, handler):
+def test_a_server_without_exec_never_gives_an_exec_result(kube, handler):
     kube.serve(handler)
     assert isinstance(kube.execute(limit=2), ConnectionRejected | HttpResponse | NoResponse)
 
 
-def test_a_status_in_pieces_and_pings_between(kube):
-    async def handler(asked):
-        await asked.upgrade()
-        await asked.frame(b"?", opcode=9)
-        await asked.frame(b"\x03" + b'{"status":', final=False)
-        await asked.frame(b"?", opcode=9)
-        await asked.frame(b'"Success"}', opcode=0)
-        await asked.goodbye()
+def test_a_fragmented_status_with_pings_is_reassembled(kube):
+    async def handler(received):
+        await received.upgrade()
+        await received.frame(b"?", opcode=9)
+        await received.frame(b"\x03" + b'{"status":', final=False)
+        await received.frame(b"?", opcode=9)
+        await received.frame(b'"Success"}', opcode=0)
+        await received.send_close()
 
     kube.serve(handler)
-    answer = kube.execute()
-    assert isinstance(answer, ExecResult)
+    result = kube.execute()
+    assert isinstance(result, ExecResult)
 
 
 def test_a_server_that_never_closes_after_the_status(kube, monkeypatch):
-    async def handler(asked):
-        await asked.upgrade()
-        await asked.status(SUCCESS)
-        await silent(asked)
+    async def handler(received):
+        await received.upgrade()
+        await received.status(SUCCESS)
+        await silent(received)
 
     monkeypatch.setattr("rke2_acceptance.transport.kube.websocket_exec._CLOSE_TIMEOUT_SECONDS", 0.2)
     kube.serve(handler)
-    answer = kube.execute(limit=30)
-    assert isinstance(answer, ExecResult)
-    assert answer.seconds < 5
+    result = kube.execute(limit=30)
+    assert isinstance(result, ExecResult)
+    assert result.seconds < 5
 
 
-def test_silence_and_floods_end_within_the_limit(kube):
-    async def hang(asked):
-        await asked.upgrade()
-        await asked.frame(b"\x01half")
-        await silent(asked)
+def test_hangs_and_endless_output_end_within_the_timeout(kube):
+    async def hang(received):
+        await received.upgrade()
+        await received.frame(b"\x01half")
+        await silent(received)
 
-    async def flood(asked):
-        await asked.upgrade()
+    async def flood(received):
+        await received.upgrade()
         while True:
-            await asked.frame(b"\x01" + b"x" * 60000)
+            await received.frame(b"\x01" + b"x" * 60000)
 
-    async def endless_frame(asked):
-        await asked.upgrade()
-        await asked.say(b"\x82\x7f" + (1 << 40).to_bytes(8, "big"))
+    async def endless_frame(received):
+        await received.upgrade()
+        await received.write(b"\x82\x7f" + (1 << 40).to_bytes(8, "big"))
         while True:
-            await asked.say(b"x" * 60000)
+            await received.write(b"x" * 60000)
 
     client = kube.client(read_cap_bytes=200_000)
-    for limit, handler, word in (
+    for limit, handler, message in (
         (0.3, silent, "within 0.3 s"),
-        (0.31, hang, "did not end within 0.31 s (4 bytes on stdout, 0 on stderr so far"),
-        (0.32, flood, "did not end within 0.32 s (200000 bytes on stdout"),
+        (0.31, hang, "timed out after 0.31 s (4 bytes on stdout, 0 on stderr so far"),
+        (0.32, flood, "timed out after 0.32 s (200000 bytes on stdout"),
         (5, endless_frame, "longer than the read cap"),
     ):
         kube.serve(handler)
         started = time.monotonic()
-        unanswered(kube.execute(limit=limit, client=client), word)
+        assert_no_response(kube.execute(limit=limit, client=client), message)
         assert time.monotonic() - started < 2
 
 
-def test_it_takes_over_a_kept_connection(kube):
-    async def both(asked):
-        await (running() if "/exec" in asked.line else answering())(asked)
+def test_exec_reuses_a_pooled_connection(kube):
+    async def both(received):
+        await (running() if "/exec" in received.line else responding_with())(received)
 
     api = kube.serve(both)
     client = kube.client()
@@ -234,15 +234,15 @@ def test_it_takes_over_a_kept_connection(kube):
     assert api.accepted == 3
 
 
-def test_programs_and_objects_share_the_places(kube):
-    async def both(asked):
+def test_execs_and_reads_share_the_concurrency_limit(kube):
+    async def both(received):
         await asyncio.sleep(0.02)
-        await (running() if "/exec" in asked.line else answering())(asked)
+        await (running() if "/exec" in received.line else responding_with())(received)
 
     api = kube.serve(both)
     client = kube.client(parallel_commands=3)
     gets = [KubeGet(f"/api/v1/nodes/{number}", 5) for number in range(10)]
     programs = [KubeExec(*ETCD, (str(number),), 5) for number in range(10)]
-    answers = client.send([*gets, *programs])
-    assert {type(answer) for answer in answers.values()} == {HttpResponse, ExecResult}
-    assert api.most <= 3
+    results = client.send([*gets, *programs])
+    assert {type(result) for result in results.values()} == {HttpResponse, ExecResult}
+    assert api.peak <= 3

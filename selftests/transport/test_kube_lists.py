@@ -1,4 +1,4 @@
-"""Long lists come page by page and are one list."""
+"""Tests that long lists are read page by page and merged."""
 
 import json
 from urllib.parse import parse_qs, urlsplit
@@ -9,13 +9,13 @@ from hypothesis import strategies as st
 
 from rke2_acceptance.transport.errors import TransportError
 from rke2_acceptance.transport.kube.pagination import fetch_all_pages
-from selftests.transport.stand import unanswered
+from selftests.transport.kube_api import assert_no_response
 
 CAP = 1_000_000
 
 
 class Pages:
-    """An API whose list has so many items on each page."""
+    """A fake API whose list has the given number of items on each page."""
 
     def __init__(self, *sizes):
         self.sizes = sizes
@@ -23,8 +23,8 @@ class Pages:
         self.replaced = {}
         self.changes = {}
 
-    def ask(self, path, room):
-        """One page."""
+    def fetch(self, path, max_bytes):
+        """Return the status and body of one page."""
         self.paths.append(path)
         token = parse_qs(urlsplit(path).query).get("continue", ["0"])[0]
         number = int(token.rstrip("/+=") or 0)
@@ -40,9 +40,9 @@ class Pages:
 
 
 @given(st.lists(st.integers(0, 5), min_size=1, max_size=6))
-def test_all_items_are_there_in_their_order(sizes):
+def test_all_items_are_returned_in_order(sizes):
     pages = Pages(*sizes)
-    status, body = fetch_all_pages(pages.ask, "/api/v1/nodes?labelSelector=a%3Db", CAP)
+    status, body = fetch_all_pages(pages.fetch, "/api/v1/nodes?labelSelector=a%3Db", CAP)
     document = json.loads(body)
     assert status == 200
     assert [item["n"] for item in document["items"]] == list(range(sum(sizes)))
@@ -67,9 +67,9 @@ def test_all_items_are_there_in_their_order(sizes):
         "/api/v1/pods?watch=1",
     ],
 )
-def test_what_is_no_list_is_asked_as_it_is(path):
+def test_other_paths_are_not_paginated(path):
     pages = Pages(1, 1)
-    assert fetch_all_pages(pages.ask, path, CAP)[0] == 200
+    assert fetch_all_pages(pages.fetch, path, CAP)[0] == 200
     assert pages.paths == [path]
 
 
@@ -83,14 +83,14 @@ def test_what_is_no_list_is_asked_as_it_is(path):
         "/apis/cilium.io/v2/namespaces/x/ciliumendpoints",
     ],
 )
-def test_lists_are_asked_by_pages(path):
+def test_lists_are_paginated(path):
     pages = Pages(1)
-    fetch_all_pages(pages.ask, path, CAP)
+    fetch_all_pages(pages.fetch, path, CAP)
     assert pages.paths == [f"{path}?limit=500"]
 
 
 @pytest.mark.parametrize(
-    ("status", "body", "word"),
+    ("status", "body", "message"),
     [
         (410, b"{}", "changed while it was read"),
         (200, b"{}", "cannot be read"),
@@ -105,63 +105,63 @@ def test_lists_are_asked_by_pages(path):
         (200, b'{"metadata": {"resourceVersion": "7"}, "items": []' + b" " * 2000, "longer than"),
     ],
 )
-def test_a_page_that_does_not_fit_makes_the_list_unknown(status, body, word):
+def test_an_inconsistent_page_is_an_error(status, body, message):
     pages = Pages(2, 2, 2)
     pages.replaced[1] = status, body
     with pytest.raises(TransportError) as caught:
-        fetch_all_pages(pages.ask, "/api/v1/nodes", 1000)
-    assert word in str(caught.value)
+        fetch_all_pages(pages.fetch, "/api/v1/nodes", 1000)
+    assert message in str(caught.value)
 
 
 @pytest.mark.parametrize("status", [401, 403, 500, 503])
-def test_a_refusal_in_the_middle_is_the_answer(status):
+def test_an_http_error_on_a_later_page_is_returned(status):
     pages = Pages(2, 2)
     pages.replaced[1] = status, b"no"
-    assert fetch_all_pages(pages.ask, "/api/v1/nodes", CAP) == (status, b"no")
+    assert fetch_all_pages(pages.fetch, "/api/v1/nodes", CAP) == (status, b"no")
 
 
 @pytest.mark.parametrize(
     "body",
     [b"", b"null", b"[]", b"{}", b'{"items": []}', b'{"metadata": 3, "items": []}', b"[" * 9999],
 )
-def test_what_is_no_list_stays_as_it_came(body):
+def test_a_body_that_is_not_a_list_is_returned_unchanged(body):
     pages = Pages(1)
     pages.replaced[0] = 200, body
-    assert fetch_all_pages(pages.ask, "/api/v1/nodes", CAP) == (200, body)
+    assert fetch_all_pages(pages.fetch, "/api/v1/nodes", CAP) == (200, body)
 
 
 def test_pages_share_one_limit_and_one_connection(kube):
-    async def page(asked):
-        number = int(parse_qs(urlsplit(asked.line).query).get("continue", ["0"])[0])
+    async def page(received):
+        number = int(parse_qs(urlsplit(received.line).query).get("continue", ["0"])[0])
         metadata = {"resourceVersion": "7"} | ({"continue": str(number + 1)} if number < 3 else {})
-        await asked.answer({"metadata": metadata, "items": [number]})
+        await received.respond({"metadata": metadata, "items": [number]})
 
     api = kube.serve(page)
-    answer = kube.get("/api/v1/pods")
-    assert json.loads(answer.body)["items"] == [0, 1, 2, 3]
-    assert (len(api.asked), api.accepted) == (4, 1)
+    result = kube.get("/api/v1/pods")
+    assert json.loads(result.body)["items"] == [0, 1, 2, 3]
+    assert (len(api.requests), api.accepted) == (4, 1)
 
 
-def test_pages_that_never_end_are_silence_within_the_limit(kube):
+def test_endless_pages_time_out(kube):
     count = 0
 
-    async def page(asked):
+    async def page(received):
         nonlocal count
         count += 1
         metadata = {"resourceVersion": "7", "continue": str(count)}
-        await asked.answer({"metadata": metadata, "items": []})
+        await received.respond({"metadata": metadata, "items": []})
 
     kube.serve(page)
-    answer = unanswered(kube.get("/api/v1/pods", limit=0.4))
-    assert 0.4 <= answer.seconds < 1.5
+    result = assert_no_response(kube.get("/api/v1/pods", limit=0.4))
+    assert 0.4 <= result.seconds < 1.5
 
 
-def test_six_thousand_pods_are_read_without_what_nobody_judges():
-    def ask(path, _room):
-        status, body = pages.ask(path, CAP)
+def test_six_thousand_pods_are_read_without_unused_fields():
+    def fetch(path, _max_bytes):
+        status, body = pages.fetch(path, CAP)
         env = f'"name": "a", "image": "b", "env": "{"x" * 4000}", "n"'
         return status, body.replace(b'"n"', env.encode())
 
     pages = Pages(*[500] * 12)
-    _, body = fetch_all_pages(ask, "/api/v1/pods", 16 << 20, slim=True)
+    _, body = fetch_all_pages(fetch, "/api/v1/pods", 16 << 20, slim=True)
     assert json.loads(body)["items"] == [{"name": "a", "image": "b"}] * 6000

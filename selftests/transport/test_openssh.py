@@ -1,4 +1,4 @@
-"""The same promises kept with an OpenSSH server instead of a Python one."""
+"""Tests of the transport against a real OpenSSH server."""
 
 import getpass
 import os
@@ -14,8 +14,8 @@ from rke2_acceptance.queries.requests import CommandResult, HostCommand, NoRespo
 from rke2_acceptance.transport.errors import ChannelRefusedError
 from rke2_acceptance.transport.remote_client import RemoteClient
 from rke2_acceptance.transport.ssh.bastion import BastionTransport
-from selftests.transport.conftest import BASTION, known_line, new_key
-from selftests.transport.stand import unanswered
+from selftests.transport.conftest import BASTION, known_hosts_line, new_key
+from selftests.transport.kube_api import assert_no_response
 
 pytestmark = pytest.mark.external
 
@@ -23,7 +23,7 @@ MIB = 1024 * 1024
 
 
 class Sshd:
-    """A bastion played by sshd, as the user who runs the tests."""
+    """A real sshd that acts as the bastion and runs as the current user."""
 
     def __init__(self, site, folder):
         self._site = site
@@ -48,16 +48,16 @@ class Sshd:
             f"HostCertificate {folder}/host_key-cert.pub\nTrustedUserCAKeys {folder}/authority\n"
             f"LogLevel VERBOSE\nPermitOpen 127.0.0.1:*\n"
         )
-        site.known_hosts.write_text(known_line(f"[127.0.0.1]:{self.port}", host_key))
+        site.known_hosts.write_text(known_hosts_line(f"[127.0.0.1]:{self.port}", host_key))
         if os.getuid() == 0:
             Path("/run/sshd").mkdir(exist_ok=True)
         self.process = subprocess.Popen(
-            [str(server()), "-D", "-E", str(self.log), "-f", str(folder / "sshd_config")]
+            [str(find_sshd()), "-D", "-E", str(self.log), "-f", str(folder / "sshd_config")]
         )
         self.await_log("Server listening")
 
     def await_log(self, text):
-        """The server's log once it has `text`."""
+        """Wait until the server's log contains `text`, and return the log."""
         while text not in (log := self.log.read_text() if self.log.exists() else ""):
             assert self.process.poll() is None
             os.sched_yield()
@@ -71,9 +71,9 @@ class Sshd:
         return RemoteClient(link.cluster, link)
 
 
-def server():
-    found = shutil.which("sshd") or "/usr/sbin/sshd"
-    return Path(found)
+def find_sshd():
+    path = shutil.which("sshd") or "/usr/sbin/sshd"
+    return Path(path)
 
 
 @pytest.fixture
@@ -84,28 +84,28 @@ def sshd(site, tmp_path):
     running.process.wait(10)
 
 
-def ask(client, command, limit=10):
+def run_command(client, command, limit=10):
     request = HostCommand(BASTION, command, limit)
-    answer = client.send([request])[request]
-    assert isinstance(answer, CommandResult | NoResponse)
-    return answer
+    result = client.send([request])[request]
+    assert isinstance(result, CommandResult | NoResponse)
+    return result
 
 
 @pytest.mark.parametrize(
     ("command", "rc"), [("true", 0), ("exit 255", 255), ("kill -9 $$", 137), ("cat", 0)]
 )
 def test_exit_codes(sshd, command, rc):
-    answer = ask(sshd.client(), command)
-    assert answer.rc == rc
+    result = run_command(sshd.client(), command)
+    assert result.rc == rc
 
 
 def test_big_streams_and_many_commands_over_one_connection(sshd):
     client = sshd.client()
-    big = ask(client, f"head -c {4 * MIB} /dev/zero >&2; head -c {20 * MIB} /dev/zero", 30)
+    big = run_command(client, f"head -c {4 * MIB} /dev/zero >&2; head -c {20 * MIB} /dev/zero", 30)
     assert len(big.stdout) + len(big.stderr) + big.cut == 24 * MIB
     requests = [HostCommand(BASTION, f"echo {n}", 20) for n in range(60)]
-    answers = client.send(requests)
-    assert [getattr(answers[request], "stdout", b"") for request in requests] == [
+    results = client.send(requests)
+    assert [getattr(results[request], "stdout", b"") for request in requests] == [
         f"{n}\n".encode() for n in range(60)
     ]
     assert client.bastion.connections == 1
@@ -113,8 +113,8 @@ def test_big_streams_and_many_commands_over_one_connection(sshd):
 
 def test_a_process_that_never_ends(sshd):
     client = sshd.client()
-    unanswered(ask(client, "sleep 3600", 0.5), "did not end within 0.5 s")
-    assert isinstance(ask(client, "true"), CommandResult)
+    assert_no_response(run_command(client, "sleep 3600", 0.5), "timed out after 0.5 s")
+    assert isinstance(run_command(client, "true"), CommandResult)
     assert client.bastion.connections == 1
 
 
@@ -123,14 +123,14 @@ def test_a_wrong_key_is_one_failed_attempt_in_the_server_s_log(sshd, site):
     site.write_key()
     client = sshd.client()
     for command in ("true", "false"):
-        unanswered(ask(client, command), "refuses to log")
+        assert_no_response(run_command(client, command), "rejected the login")
     client.clear_cache()
-    ask(client, "true")
+    run_command(client, "true")
     assert client.bastion.connections == 1
     assert sshd.await_log("Failed publickey").count("Failed publickey") == 1
 
 
-def test_the_reason_of_a_refused_channel_is_the_system_s(sshd):
+def test_a_refused_channel_has_the_system_error_as_its_reason(sshd):
     client = sshd.client()
     link = client.bastion
     with socket.create_server(("127.0.0.1", 0)) as probe:
@@ -140,30 +140,34 @@ def test_the_reason_of_a_refused_channel_is_the_system_s(sshd):
 
 
 def test_known_hosts_as_openssh_reads_it(sshd, site):
-    vouches = known_line("@cert-authority *", sshd.authority)
+    authority_line = known_hosts_line("@cert-authority *", sshd.authority)
     for text, trusted in (
-        (known_line("127.0.0.1", sshd.host_key), True),
-        (known_line("127.0.0.1", sshd.host_key) + known_line("[127.0.0.1]:*", new_key()), False),
-        (vouches, True),
-        (vouches + known_line("@revoked *", sshd.authority), False),
-        (vouches + known_line("@revoked *", sshd.host_key), False),
-        (known_line("@cert-authority *", new_key()), False),
-        (known_line("@cert-authority 10.*", sshd.authority), False),
-        (known_line("@cert-authority *", sshd.host_key), False),
+        (known_hosts_line("127.0.0.1", sshd.host_key), True),
+        (
+            known_hosts_line("127.0.0.1", sshd.host_key)
+            + known_hosts_line("[127.0.0.1]:*", new_key()),
+            False,
+        ),
+        (authority_line, True),
+        (authority_line + known_hosts_line("@revoked *", sshd.authority), False),
+        (authority_line + known_hosts_line("@revoked *", sshd.host_key), False),
+        (known_hosts_line("@cert-authority *", new_key()), False),
+        (known_hosts_line("@cert-authority 10.*", sshd.authority), False),
+        (known_hosts_line("@cert-authority *", sshd.host_key), False),
     ):
         site.known_hosts.write_text(text)
-        assert isinstance(ask(sshd.client(), "true"), CommandResult) is trusted, text
+        assert isinstance(run_command(sshd.client(), "true"), CommandResult) is trusted, text
 
 
 @pytest.mark.parametrize("kind", ["ssh-ed25519", "ssh-rsa"])
-def test_a_key_beside_its_certificate_and_in_an_agent(sshd, site, monkeypatch, kind):
+def test_a_user_certificate_works_from_a_file_and_from_an_agent(sshd, site, monkeypatch, kind):
     site.user_key = key = new_key(kind)
     site.write_key()
     certificate = sshd.authority.generate_user_certificate(
         key, "me", principals=[getpass.getuser()]
     )
     certificate.write_certificate(f"{site.key_file}-cert.pub")
-    assert isinstance(ask(sshd.client(), "true"), CommandResult)
+    assert isinstance(run_command(sshd.client(), "true"), CommandResult)
     key.write_public_key(public := site.key_file.with_suffix(".pub"))
     monkeypatch.chdir(site.folder)
     monkeypatch.setenv("SSH_AUTH_SOCK", "agent")
@@ -172,9 +176,9 @@ def test_a_key_beside_its_certificate_and_in_an_agent(sshd, site, monkeypatch, k
             agent.stdout.readline()
             subprocess.run(["ssh-add", "-q", site.key_file], check=True)
             site.key_file.unlink()
-            for named in (public, None):
-                assert isinstance(answer := ask(sshd.client(key=named), "true"), CommandResult), (
-                    answer
-                )
+            for key_path in (public, None):
+                assert isinstance(
+                    result := run_command(sshd.client(key=key_path), "true"), CommandResult
+                ), result
         finally:
             agent.terminate()

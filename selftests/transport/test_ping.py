@@ -1,4 +1,4 @@
-"""`--ping`: reachable or why not, sudo, clocks."""
+"""Tests of `--ping`, which checks reachability, sudo and clocks."""
 
 import time
 from datetime import UTC, datetime
@@ -14,7 +14,7 @@ from selftests.transport.conftest import BASTION
 from selftests.transport.hosts import refusing
 
 
-def healthy(host, name, ahead=0.0):
+def make_healthy(host, name, ahead=0.0):
     host.answers = {
         "sudo -n true": (0, b"", b""),
         "hostname": (0, name.encode() + b"\n", b""),
@@ -23,16 +23,16 @@ def healthy(host, name, ahead=0.0):
 
 
 @pytest.fixture
-def up(site):
-    healthy(site.bastion, BASTION)
-    healthy(site.cp01, "rke-cp01")
-    healthy(site.cp02, "rke-cp02")
-    site.base_nodes(2)
+def healthy_site(site):
+    make_healthy(site.bastion, BASTION)
+    make_healthy(site.cp01, "rke-cp01")
+    make_healthy(site.cp02, "rke-cp02")
+    site.keep_first_nodes(2)
     return site
 
 
-def test_every_host_in_inventory_order(up):
-    client = up.client(command=20)
+def test_every_host_is_reported_in_inventory_order(healthy_site):
+    client = healthy_site.client(command=20)
     hosts = list(ping_hosts(client.cluster, client))
     assert [host.line.split()[0] for host in hosts] == [BASTION, "rke-cp01", "rke-cp02"]
     assert all(host.ok for host in hosts)
@@ -40,17 +40,17 @@ def test_every_host_in_inventory_order(up):
     assert client.bastion.connections == 1
 
 
-def test_what_is_wrong_is_said_host_by_host(up):
-    healthy(up.bastion, BASTION, ahead=-60)
-    up.cp01.answers["sudo -n true"] = (1, b"", b"sudo: a password is required\n")
-    up.cp01.answers["hostname"] = (0, b"rke-cp09\x1b[2J\n", b"")
-    up.bastion.forwards["10.72.0.22", 22] = refusing("No route to host")
-    client = up.client(command=20)
+def test_problems_are_reported_per_host(healthy_site):
+    make_healthy(healthy_site.bastion, BASTION, ahead=-60)
+    healthy_site.cp01.answers["sudo -n true"] = (1, b"", b"sudo: a password is required\n")
+    healthy_site.cp01.answers["hostname"] = (0, b"rke-cp09\x1b[2J\n", b"")
+    healthy_site.bastion.forwards["10.72.0.22", 22] = refusing("No route to host")
+    client = healthy_site.client(command=20)
     bastion, cp01, cp02 = ping_hosts(client.cluster, client)
     assert [bastion.ok, cp01.ok, cp02.ok] == [False, False, False]
     assert "more than 2 s" in bastion.line
     assert "sudo: a password is required" in cp01.line
-    assert "calls itself" in cp01.line
+    assert "its hostname is" in cp01.line
     assert cp01.line.replace("\n", "").isprintable()
     assert "No route to host" in cp02.line
     assert "clock" not in cp02.line
@@ -61,20 +61,20 @@ def test_the_clock_is_compared_with_the_middle_of_the_round_trip(ahead, took):
     at = datetime(2026, 11, 30, 12, tzinfo=UTC)
     remote = at.timestamp() + took / 2 + ahead
     request = HostCommand(BASTION, "date -u +%s.%N", 5)
-    answer = CommandResult(request, 0, f"{remote:.9f}\n".encode(), b"", at, took)
-    skew = parse_skew(answer)
+    result = CommandResult(request, 0, f"{remote:.9f}\n".encode(), b"", at, took)
+    skew = parse_skew(result)
     assert abs(skew.ahead - ahead) < 1e-3
     assert skew.within == took / 2
 
 
 @pytest.mark.parametrize("stdout", [b"", b"yesterday\n", b"12\n", b"\xff\n", b"1e9\n", b"nan\n"])
-def test_what_is_no_time_is_none(stdout):
+def test_an_invalid_timestamp_gives_no_skew(stdout):
     request = HostCommand(BASTION, "date -u +%s.%N", 5)
     at = datetime(2026, 11, 30, 12, tzinfo=UTC)
     assert parse_skew(CommandResult(request, 0, stdout, b"", at, 0.1)) is None
 
 
-def test_a_skew_within_the_uncertainty_is_not_called_one():
+def test_a_skew_within_the_uncertainty_is_accepted():
     assert Skew(5.0, 0.1).exceeds(2)
     assert Skew(-5.0, 0.1).exceeds(2)
     assert not Skew(5.0, 4.0).exceeds(2)

@@ -1,4 +1,4 @@
-"""What a command reads, and whether an address accepts connections."""
+"""Tests of a command's stdin and of TCP probes."""
 
 import pytest
 
@@ -6,14 +6,14 @@ from rke2_acceptance.applylog import evidence
 from rke2_acceptance.queries.requests import ConnectionRejected, HostCommand, TcpConnected, TcpProbe
 from selftests.transport.conftest import BASTION
 from selftests.transport.hosts import FORBIDDEN, refusing
+from selftests.transport.kube_api import assert_no_response, assert_rejected
 from selftests.transport.sockets import RawServer, silent
-from selftests.transport.stand import turned_away, unanswered
 
 NODE = "10.72.0.22"
 MIB = 1024 * 1024
 
 
-def fed(site, line, stdin, host=BASTION, limit=5):
+def run_with_stdin(site, line, stdin, host=BASTION, limit=5):
     request = HostCommand(host, line, limit, stdin=stdin)
     return site.client().send([request])[request]
 
@@ -21,18 +21,19 @@ def fed(site, line, stdin, host=BASTION, limit=5):
 @pytest.mark.parametrize("host", [BASTION, "rke-cp01"])
 @pytest.mark.parametrize("stdin", [b"", b"one\ntwo\x00\xff", b"x" * MIB])
 def test_a_command_reads_its_stdin_to_the_end(site, host, stdin):
-    answer = fed(site, "cat", stdin, host, 10)
-    assert (answer.rc, answer.stdout) == (0, stdin)
+    result = run_with_stdin(site, "cat", stdin, host, 10)
+    assert (result.rc, result.stdout) == (0, stdin)
 
 
-def test_a_command_that_never_reads_is_answered_all_the_same(site):
-    answer = fed(site, "exit 3", b"x" * 4 * MIB)
-    assert answer.rc == 3
+def test_a_command_that_ignores_stdin_still_has_a_result(site):
+    result = run_with_stdin(site, "exit 3", b"x" * 4 * MIB)
+    assert result.rc == 3
 
 
-def test_a_command_that_takes_no_input_is_silence_in_time(site):
-    unanswered(
-        fed(site, "hold", b"x" * 8 * MIB, limit=0.4), "did not take its input within 0.4 s (`hold`"
+def test_a_command_that_blocks_stdin_times_out(site):
+    assert_no_response(
+        run_with_stdin(site, "hold", b"x" * 8 * MIB, limit=0.4),
+        "did not read its input within 0.4 s (`hold`",
     )
 
 
@@ -44,31 +45,31 @@ def test_stdin_is_shown_nowhere(site):
     assert "hush" not in repr(evidence.build_evidence(client.pop_evidence(), 1000))
 
 
-def test_a_command_is_another_one_with_another_stdin(site):
+def test_stdin_is_part_of_the_cache_key(site):
     client = site.client()
     for stdin in (b"one", b"two"):
         request = HostCommand(BASTION, "cat", 5, stdin=stdin)
-        answer = client.send([request])[request]
-        assert answer.stdout == stdin
+        result = client.send([request])[request]
+        assert result.stdout == stdin
 
 
 @pytest.fixture
-def door():
+def open_port():
     server = RawServer([silent]).start()
     yield server
     server.stop()
 
 
-def probed(site, client=None, limit=1.0):
+def probe_port(site, client=None, limit=1.0):
     request = TcpProbe(NODE, 2379, limit)
-    return (client or site.client()).ask([request])[request]
+    return (client or site.client()).send([request])[request]
 
 
-def test_an_open_port(site, door):
-    site.bastion.forwards[NODE, 2379] = door.port
-    answer = probed(site)
-    assert isinstance(answer, TcpConnected)
-    (entry,) = evidence.build_evidence([answer], 1000)
+def test_an_open_port_is_recorded_as_opened(site, open_port):
+    site.bastion.forwards[NODE, 2379] = open_port.port
+    result = probe_port(site)
+    assert isinstance(result, TcpConnected)
+    (entry,) = evidence.build_evidence([result], 1000)
     assert entry | {"seconds": 0, "at": ""} == {
         "host": NODE,
         "request": "TCP 2379",
@@ -78,38 +79,40 @@ def test_an_open_port(site, door):
     }
 
 
-@pytest.mark.parametrize("word", ["Connection refused", "No route to host", "Connection timed out"])
-def test_a_refusal_has_the_bastion_s_own_words(site, word):
-    site.bastion.forwards[NODE, 2379] = refusing(word)
-    answer = turned_away(probed(site))
-    assert answer.reason == word
-    (entry,) = evidence.build_evidence([answer], 1000)
-    assert (entry["refused"], entry["opened"]) == (word, False)
+@pytest.mark.parametrize(
+    "reason", ["Connection refused", "No route to host", "Connection timed out"]
+)
+def test_a_refusal_has_the_reason_from_the_bastion(site, reason):
+    site.bastion.forwards[NODE, 2379] = refusing(reason)
+    result = assert_rejected(probe_port(site))
+    assert result.reason == reason
+    (entry,) = evidence.build_evidence([result], 1000)
+    assert (entry["refused"], entry["opened"]) == (reason, False)
 
 
 def test_a_forward_that_is_forbidden_says_nothing_about_the_port(site):
     site.bastion.forwards[NODE, 2379] = FORBIDDEN
-    unanswered(probed(site), f"refuses the connection to {NODE} port 2379")
+    assert_no_response(probe_port(site), f"refused the connection to {NODE} port 2379")
 
 
-def test_a_dropped_connection_attempt_is_silence_in_time(site):
+def test_a_dropped_connection_attempt_times_out(site):
     site.bastion.forwards[NODE, 2379] = None
-    answer = unanswered(
-        probed(site, limit=0.3), f"did not open the connection to {NODE} port 2379 within 0.3 s"
+    result = assert_no_response(
+        probe_port(site, limit=0.3), f"did not open the connection to {NODE} port 2379 within 0.3 s"
     )
-    (entry,) = evidence.build_evidence([answer], 1000)
-    assert entry["unanswered"] == answer.reason
+    (entry,) = evidence.build_evidence([result], 1000)
+    assert entry["unanswered"] == result.reason
 
 
-def test_an_unreachable_bastion_is_silence(site):
+def test_an_unreachable_bastion_gives_no_response(site):
     site.bastion.stop()
-    unanswered(probed(site), BASTION)
+    assert_no_response(probe_port(site), BASTION)
 
 
-def test_a_probe_can_be_repeated(site, door):
+def test_a_probe_can_be_repeated(site, open_port):
     client = site.client()
-    assert isinstance(probed(site, client), ConnectionRejected)
-    site.bastion.forwards[NODE, 2379] = door.port
-    assert isinstance(probed(site, client), ConnectionRejected)
-    (answer,) = client.refresh([TcpProbe(NODE, 2379, 1.0)]).values()
-    assert isinstance(answer, TcpConnected)
+    assert isinstance(probe_port(site, client), ConnectionRejected)
+    site.bastion.forwards[NODE, 2379] = open_port.port
+    assert isinstance(probe_port(site, client), ConnectionRejected)
+    (result,) = client.refresh([TcpProbe(NODE, 2379, 1.0)]).values()
+    assert isinstance(result, TcpConnected)

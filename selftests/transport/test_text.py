@@ -1,4 +1,4 @@
-"""Remote text in sentences."""
+"""Tests of formatting remote text for messages."""
 
 import pytest
 from hypothesis import given
@@ -8,7 +8,7 @@ from rke2_acceptance.transport.text import format_command, to_printable_line
 
 
 @given(st.text() | st.binary(), st.integers(0, 50))
-def test_whatever_a_host_says_becomes_one_short_printable_line(remote, cap):
+def test_any_text_becomes_one_short_printable_line(remote, cap):
     text = to_printable_line(remote, cap)
     assert text.isprintable()
     assert len(text) <= cap + 1
@@ -23,7 +23,7 @@ def test_whatever_a_host_says_becomes_one_short_printable_line(remote, cap):
         ("\u202egnp.exe", "\\u202egnp.exe"),
     ],
 )
-def test_what_cannot_be_shown_is_escaped(remote, text):
+def test_unprintable_characters_are_escaped(remote, text):
     assert to_printable_line(remote) == text
 
 

@@ -1,4 +1,4 @@
-"""Streams through the bastion that live longer than one request, and signs of life beside them."""
+"""Tests of keepalives and of long-lived streams through the bastion."""
 
 import threading
 
@@ -20,59 +20,59 @@ from selftests.transport.sockets import RawServer, Relay
 VIP = ("10.72.0.20", 6443)
 
 
-def test_a_round_trip_leaves_no_trace(site):
-    link = site.link(connect=10)
+def test_a_round_trip_runs_no_command(site):
+    bastion = site.link(connect=10)
     for _ in range(3):
-        link.round_trip(10)
-    assert link.connections == 1
+        bastion.round_trip(10)
+    assert bastion.connections == 1
     assert site.bastion.commands == []
 
 
 def test_many_round_trips_at_once_all_come_back(site):
-    link = site.link(connect=10)
-    link.round_trip(10)
-    threads = [threading.Thread(target=link.round_trip, args=(10,)) for _ in range(20)]
+    bastion = site.link(connect=10)
+    bastion.round_trip(10)
+    threads = [threading.Thread(target=bastion.round_trip, args=(10,)) for _ in range(20)]
     for thread in threads:
         thread.start()
     for thread in threads:
         thread.join(10)
-    connection = link.get_host(BASTION).connector.current_connection
+    connection = bastion.get_host(BASTION).connector.current_connection
     assert not connection._pending_keepalives
 
 
-def test_a_short_silence_is_told_and_ends_nothing(site):
+def test_a_short_silence_times_out_but_keeps_the_connection(site):
     relay = site.behind_relay(Relay(site.bastion.port))
-    link = site.link(connect=10)
-    link.round_trip(10)
+    bastion = site.link(connect=10)
+    bastion.round_trip(10)
     relay.freeze()
-    with pytest.raises(ResponseTimeoutError, match=r"no sign of life within 0\.2 s"):
-        link.round_trip(0.2)
+    with pytest.raises(ResponseTimeoutError, match=r"no keepalive reply within 0\.2 s"):
+        bastion.round_trip(0.2)
     with pytest.raises(ResponseTimeoutError, match=r"did not open the connection .* within 0\.2 s"):
-        link.open_tunnel(*VIP, 0.2)
-    connection = link.get_host(BASTION).connector.current_connection
+        bastion.open_tunnel(*VIP, 0.2)
+    connection = bastion.get_host(BASTION).connector.current_connection
     assert connection.is_active()
-    assert link.connections == 1
+    assert bastion.connections == 1
 
 
 def test_a_long_silence_ends_the_connection(site):
     relay = site.behind_relay(Relay(site.bastion.port))
-    link = site.link(connect=2)
-    link.round_trip(10)
-    connection = link.get_host(BASTION).connector.current_connection
+    bastion = site.link(connect=2)
+    bastion.round_trip(10)
+    connection = bastion.get_host(BASTION).connector.current_connection
     relay.freeze()
     with pytest.raises(TransportError):
-        link.round_trip(5)
+        bastion.round_trip(5)
     connection.join(10)
     assert not connection.is_active()
 
 
 def test_a_round_trip_after_a_cut_uses_a_new_connection(site):
     relay = site.behind_relay(Relay(site.bastion.port))
-    link = site.link(connect=10)
-    link.round_trip(10)
+    bastion = site.link(connect=10)
+    bastion.round_trip(10)
     relay.cut()
-    link.round_trip(10)
-    assert link.connections == 2
+    bastion.round_trip(10)
+    assert bastion.connections == 2
 
 
 def test_a_stream_that_opens_too_late_is_closed(site):
@@ -80,27 +80,27 @@ def test_a_stream_that_opens_too_late_is_closed(site):
 
     async def note(reader, _writer):
         opened.set()
-        await reader.read_file()
+        await reader.read()
         ended.set()
 
     raw = RawServer([note]).start()
     site.bastion.forwards[VIP] = raw.port
     relay = site.behind_relay(Relay(site.bastion.port))
-    link = site.link(connect=10)
-    link.round_trip(10)
+    bastion = site.link(connect=10)
+    bastion.round_trip(10)
     relay.delay = 0.2
     with pytest.raises(ResponseTimeoutError):
-        link.open_tunnel(*VIP, 0.1)
+        bastion.open_tunnel(*VIP, 0.1)
     assert opened.wait(10)
     assert ended.wait(10)
     raw.stop()
 
 
-class Scripted(TlsConnection):
-    """A wire that says what it is told and notes what it is sent."""
+class ScriptedConnection(TlsConnection):
+    """A fake connection that returns scripted chunks and records what is sent."""
 
-    def __init__(self, *said):
-        self.said, self.sent, self.closed_abruptly, self.kept = list(said), b"", False, True
+    def __init__(self, *chunks):
+        self.chunks, self.sent, self.closed_abruptly, self.is_open = list(chunks), b"", False, True
 
     def handshake(self):
         pass
@@ -109,44 +109,44 @@ class Scripted(TlsConnection):
         return True
 
     def close(self):
-        self.kept = False
+        self.is_open = False
 
     def send(self, data):
         self.sent += data
 
     def recv(self, size):
-        return self.said.pop(0) if self.said else b""
+        return self.chunks.pop(0) if self.chunks else b""
 
 
-def client_of(stream, keep=1):
+def build_http_client(stream, keep=1):
     client = KubeHttpClient(None, *VIP, None, keep)
     client._connect = lambda _deadline: stream
     return client
 
 
-def ask(stream, *, keep):
-    status, body, _ = client_of(stream, keep).get_health("/readyz", Deadline(5))
-    return status, body, stream.kept
+def get_readyz(stream, *, keep):
+    status, body, _ = build_http_client(stream, keep).get_health("/readyz", Deadline(5))
+    return status, body, stream.is_open
 
 
 def test_neither_path_nor_header_adds_a_line_to_a_request():
-    stream = Scripted(b"HTTP/1.1 200 OK\r\n\r\n")
+    stream = ScriptedConnection(b"HTTP/1.1 200 OK\r\n\r\n")
     with pytest.raises(TransportError, match="not sent"):
-        client_of(stream).send_change(
+        build_http_client(stream).send_change(
             KubeChange("PUT", "/", 5, "{}", False, "a\r\nb"), Deadline(5), 9
         )
-    client_of(stream).get("/a b\r\n?c=d%3De,f", Deadline(5), 9)
+    build_http_client(stream).get("/a b\r\n?c=d%3De,f", Deadline(5), 9)
     assert stream.sent.startswith(b"GET /a%20b%0D%0A?c=d%3De,f HTTP/1.1\r\n")
 
 
-def test_an_answer_with_two_lengths_is_none():
-    answer = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nContent-Length: 3\r\n\r\n{}x"
-    with pytest.raises(EndpointError, match="two lengths"):
-        client_of(Scripted(answer)).get("/", Deadline(5), 9)
+def test_a_response_with_two_lengths_is_rejected():
+    response = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nContent-Length: 3\r\n\r\n{}x"
+    with pytest.raises(EndpointError, match="conflicting Content-Length"):
+        build_http_client(ScriptedConnection(response)).get("/", Deadline(5), 9)
 
 
 @pytest.mark.parametrize(
-    ("answer", "keep", "kept"),
+    ("response", "keep", "stays_open"),
     [
         (b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok", True, True),
         (b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok", False, False),
@@ -156,32 +156,32 @@ def test_an_answer_with_two_lengths_is_none():
         (b"HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\nok", True, False),
     ],
 )
-def test_which_answers_leave_the_stream_usable(answer, keep, kept):
-    for said in ([answer], [answer[n : n + 1] for n in range(len(answer))]):
-        stream = Scripted(*said)
-        assert ask(stream, keep=keep) == (200, b"ok", kept)
+def test_which_responses_leave_the_connection_reusable(response, keep, stays_open):
+    for chunks in ([response], [response[n : n + 1] for n in range(len(response))]):
+        stream = ScriptedConnection(*chunks)
+        assert get_readyz(stream, keep=keep) == (200, b"ok", stays_open)
         assert (b"Connection: keep-alive" in stream.sent) is keep
 
 
 def test_two_requests_over_one_stream():
-    stream = Scripted(
+    stream = ScriptedConnection(
         b"HTTP/1.1 500 X\r\nContent-Length: 3\r\n\r\nbad",
         b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok",
     )
-    assert ask(stream, keep=True) == (500, b"bad", True)
-    assert ask(stream, keep=True) == (200, b"ok", True)
+    assert get_readyz(stream, keep=True) == (500, b"bad", True)
+    assert get_readyz(stream, keep=True) == (200, b"ok", True)
     with pytest.raises(IncompleteResponseError):
-        ask(stream, keep=True)
+        get_readyz(stream, keep=True)
 
 
 @pytest.mark.parametrize(
-    "answer",
+    "response",
     [
         b"HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\nok",
         b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok",
         b"",
     ],
 )
-def test_an_answer_cut_short_is_told_apart(answer):
+def test_a_truncated_response_is_detected(response):
     with pytest.raises(IncompleteResponseError):
-        ask(Scripted(answer), keep=True)
+        get_readyz(ScriptedConnection(response), keep=True)

@@ -1,4 +1,4 @@
-"""Commands on the controller itself."""
+"""Tests of commands that run on the workstation."""
 
 import pytest
 
@@ -17,11 +17,13 @@ def test_streams_and_status_are_kept_apart():
     output = run_local_command(command("echo out; echo err >&2; exit 3"), CAP)
     assert (output.rc, output.stdout, output.stderr) == (3, b"out\n", b"err\n")
     assert run_local_command(command("kill -9 $$"), CAP).rc == 137
-    assert run_local_command(command("cat", stdin=b"fed"), CAP).stdout == b"fed"
+    assert (
+        run_local_command(command("cat", stdin=b"run_with_stdin"), CAP).stdout == b"run_with_stdin"
+    )
     assert run_local_command(command("cat"), CAP).stdout == b""
 
 
-def test_the_environment_points_git_nowhere(monkeypatch):
+def test_git_variables_are_removed_and_the_locale_is_fixed(monkeypatch):
     monkeypatch.setenv("GIT_DIR", "elsewhere")
     monkeypatch.setenv("LC_ALL", "es_ES.UTF-8")
     assert run_local_command(command('echo "$GIT_DIR $LC_ALL"'), CAP).stdout == b" C.UTF-8\n", (
@@ -29,13 +31,13 @@ def test_the_environment_points_git_nowhere(monkeypatch):
     )
 
 
-def test_a_flood_is_cut_and_counted():
+def test_excess_output_is_truncated_and_counted():
     output = run_local_command(command("head -c 1500 /dev/zero"), CAP)
     assert (len(output.stdout), output.cut) == (CAP, 500)
 
 
-def test_a_command_that_hangs_is_ended():
+def test_a_command_that_hangs_times_out():
     with pytest.raises(
-        TransportError, match=r"the controller: .* did not end within 0.2 s .`sleep 60"
+        TransportError, match=rf"{WORKSTATION}: .* timed out after 0.2 s .`sleep 60"
     ):
         run_local_command(command("sleep 60 & wait", limit=0.2), CAP)

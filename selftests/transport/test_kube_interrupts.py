@@ -1,4 +1,4 @@
-"""A process that is interrupted or killed while it asks."""
+"""Tests of a process that is interrupted or killed during a request."""
 
 import asyncio
 import os
@@ -14,7 +14,7 @@ import pytest
 
 from rke2_acceptance.queries.requests import HttpResponse, KubeGet
 from selftests.transport import sockets
-from selftests.transport.stand import silent
+from selftests.transport.kube_api import silent
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -24,37 +24,37 @@ from dataclasses import replace
 from ipaddress import IPv4Address
 from pathlib import Path
 from rke2_acceptance.inventory.cluster import Bastion, Limits
-from rke2_acceptance.inventory.loader import load
+from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.queries.requests import HostCommand, KubeExec, KubeGet
-from rke2_acceptance.transport.remote_client import RemoteAsker
-from rke2_acceptance.transport.ssh.bastion import BastionLink
+from rke2_acceptance.transport.remote_client import RemoteClient
+from rke2_acceptance.transport.ssh.bastion import BastionTransport
 
 port, known_hosts, key = int(sys.argv[1]), Path(sys.argv[2]), Path(sys.argv[3])
 bastion = Bastion("ops01", "127.0.0.1", port, "ubuntu", IPv4Address("10.72.0.10"), known_hosts, key)
-cluster = replace(load(Path(sys.argv[4])), bastion=bastion, limits=Limits(connect=600))
-asker = RemoteAsker(cluster, BastionLink(cluster))
-asker.ask([REQUEST])
+cluster = replace(load_inventory(Path(sys.argv[4])), bastion=bastion, limits=Limits(connect=600))
+client = RemoteClient(cluster, BastionTransport(cluster))
+client.send([REQUEST])
 """
 
 
-def test_ctrl_c_ends_it_and_the_bastion_stays_connected(kube):
+def test_ctrl_c_ends_an_exec_and_keeps_the_bastion_connected(kube):
     main = threading.main_thread().ident
     ended = threading.Event()
 
-    async def handler(asked):
-        if "/exec" not in asked.line:
-            await asked.answer(b"{}")
+    async def handler(received):
+        if "/exec" not in received.line:
+            await received.respond(b"{}")
             return
-        await asked.upgrade()
+        await received.upgrade()
         signal.pthread_kill(main, signal.SIGINT)
         try:
-            await silent(asked)
+            await silent(received)
         finally:
             ended.set()
 
-    async def until_gone(asked):
-        work = asyncio.ensure_future(handler(asked))
-        while not work.done() and not asked.writer.transport.is_closing():
+    async def until_gone(received):
+        work = asyncio.ensure_future(handler(received))
+        while not work.done() and not received.writer.transport.is_closing():
             await asyncio.sleep(0.01)
         work.cancel()
         await asyncio.gather(work, return_exceptions=True)
@@ -65,17 +65,17 @@ def test_ctrl_c_ends_it_and_the_bastion_stays_connected(kube):
         kube.execute(limit=60, client=client)
     assert ended.wait(5)
     assert isinstance(kube.get(client=client), HttpResponse)
-    assert (client.bastion.connections, kube.readings) == (1, 1)
+    assert (client.bastion.connections, kube.read_count) == (1, 1)
 
 
-def test_ctrl_c_drops_what_waits_for_its_turn(kube):
+def test_ctrl_c_cancels_queued_requests(kube):
     main = threading.main_thread().ident
     interrupt = partial(signal.pthread_kill, main, signal.SIGINT)
 
-    async def handler(asked):
-        if "/1" in asked.line:
+    async def handler(received):
+        if "/1" in received.line:
             interrupt()
-        await silent(asked)
+        await silent(received)
 
     api = kube.serve(handler)
     client = kube.client(parallel_commands=2)
@@ -83,17 +83,17 @@ def test_ctrl_c_drops_what_waits_for_its_turn(kube):
     with pytest.raises(KeyboardInterrupt):
         client.send(requests)
     time.sleep(0.2)
-    assert len(api.asked) <= 3
+    assert len(api.requests) <= 3
 
 
-def started(kube, request, **environment):
-    """A process that asks this, in a folder of its own."""
+def start_process(kube, request, **environment):
+    """Start a process that sends this request, in the site's directory."""
     site = kube.site
     inventory = ROOT / "inventories" / "wetopi.yaml"
     return subprocess.Popen(
         [
             *(sys.executable, "-c", SCRIPT.replace("REQUEST", request)),
-            *map(str, (site.door, site.known_hosts, site.key_file, inventory)),
+            *map(str, (site.bastion_port, site.known_hosts, site.key_file, inventory)),
         ],
         cwd=site.folder,
         env={**os.environ, "PYTHONPATH": str(ROOT), **environment},
@@ -102,34 +102,34 @@ def started(kube, request, **environment):
     )
 
 
-@pytest.mark.parametrize("waiting_for", ["the door", "a command", "a program"])
+@pytest.mark.parametrize("waiting_for", ["the SSH handshake", "a command", "a program"])
 def test_an_interrupted_process_ends_at_once(kube, waiting_for):
     async def note(reader, writer):
-        met.set()
+        reached.set()
         await sockets.silent(reader, writer)
 
-    met = kube.serve(silent).met
-    kube.site.bastion.behaviours["true"] = met.set
+    reached = kube.serve(silent).request_received
+    kube.site.bastion.behaviours["true"] = reached.set
     request = '*(HostCommand(host, "true", 600) for host in ("ops01", "rke-cp01", "rke-cp02"))'
-    if waiting_for == "the door":
+    if waiting_for == "the SSH handshake":
         kube.site.replaced_by(sockets.RawServer([note]))
     elif waiting_for == "a program":
         request = 'KubeExec("kube-system", "etcd-rke-cp01", "etcd", ("sleep",), 600)'
-    with started(kube, request) as run:
-        assert met.wait(20)
+    with start_process(kube, request) as run:
+        assert reached.wait(20)
         run.send_signal(signal.SIGINT)
         _, stderr = run.communicate(timeout=5)
     assert "KeyboardInterrupt" in stderr
     assert run.returncode == -signal.SIGINT
 
 
-def test_nothing_of_the_key_is_on_a_disk_after_sigkill(kube, tmp_path):
+def test_the_key_is_not_on_disk_after_sigkill(kube, tmp_path):
     api = kube.serve(silent)
     scratch = tmp_path / "scratch"
     scratch.mkdir()
     request = 'KubeGet("/api/v1/nodes", 600)'
-    with started(kube, request, TMPDIR=str(scratch), HOME=str(scratch)) as run:
-        assert api.met.wait(20)
+    with start_process(kube, request, TMPDIR=str(scratch), HOME=str(scratch)) as run:
+        assert api.request_received.wait(20)
         run.send_signal(signal.SIGKILL)
     written = b"".join(path.read_bytes() for path in tmp_path.rglob("*") if path.is_file())
     for line in kube.admin.key.splitlines()[1:-1]:

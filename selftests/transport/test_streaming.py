@@ -1,4 +1,4 @@
-"""A command that is followed: its lines as they come, and no command left behind."""
+"""Tests that a streamed command delivers its lines live and is never left running."""
 
 import time
 
@@ -9,13 +9,13 @@ from hypothesis import strategies as st
 from rke2_acceptance.queries.requests import CommandResult, HostCommand
 from rke2_acceptance.transport.streaming import LineSplitter
 from selftests.transport.conftest import BASTION
+from selftests.transport.kube_api import assert_no_response
 from selftests.transport.shells import ShellHost
-from selftests.transport.stand import unanswered
 
 SLOW = "for i in 1 2 3; do echo line $i; sleep 0.3; done; printf end; echo bad >&2; exit 3"
 
 
-def shell(site, folder):
+def use_shell_bastion(site, folder):
     site.bastion.stop()
     accepted = [site.user_key.convert_to_public()]
     host = ShellHost(site.bastion.host_keys, accepted, home=folder / "home")
@@ -30,35 +30,35 @@ def command(line, limit=5.0):
 
 
 def test_lines_come_while_the_command_runs(site, tmp_path):
-    shell(site, tmp_path)
-    client, told = site.client(), list[tuple[float, str | None]]()
+    use_shell_bastion(site, tmp_path)
+    client, received = site.client(), list[tuple[float, str | None]]()
     began = time.monotonic()
-    answer = client.stream(command(SLOW), lambda line: told.append((time.monotonic(), line)))
-    lines = [line for _, line in told if line is not None]
+    result = client.stream(command(SLOW), lambda line: received.append((time.monotonic(), line)))
+    lines = [line for _, line in received if line is not None]
     assert lines == ["line 1", "line 2", "line 3", "end"]
-    assert told[0][0] - began < told[-1][0] - began - 0.5
-    assert None in [line for _, line in told]
-    assert (answer.rc, answer.stdout, answer.stderr) == (
+    assert received[0][0] - began < received[-1][0] - began - 0.5
+    assert None in [line for _, line in received]
+    assert (result.rc, result.stdout, result.stderr) == (
         3,
         b"line 1\nline 2\nline 3\nend",
         b"bad\n",
     )
-    assert client.pop_evidence() == [answer]
+    assert client.pop_evidence() == [result]
 
 
-def test_the_same_is_sent_each_time(site):
+def test_streamed_commands_are_not_cached(site):
     client = site.client()
     for _ in range(2):
         client.stream(command("exit 0"), lambda _line: None)
     assert site.bastion.commands == ["exit 0", "exit 0"]
 
 
-def test_what_is_beyond_the_cap_is_told_all_the_same(site, tmp_path):
-    shell(site, tmp_path)
-    told = []
-    answer = site.client(read_cap_bytes=10).stream(command("seq 1 1000"), told.append)
-    assert (answer.stdout, answer.cut) == (b"1\n2\n3\n4\n5\n", 3883)
-    assert [line for line in told if line is not None] == [str(n) for n in range(1, 1001)]
+def test_lines_beyond_the_cap_are_still_delivered(site, tmp_path):
+    use_shell_bastion(site, tmp_path)
+    received = []
+    result = site.client(read_cap_bytes=10).stream(command("seq 1 1000"), received.append)
+    assert (result.stdout, result.cut) == (b"1\n2\n3\n4\n5\n", 3883)
+    assert [line for line in received if line is not None] == [str(n) for n in range(1, 1001)]
 
 
 @pytest.mark.parametrize("error", [KeyboardInterrupt, ValueError])
@@ -70,8 +70,8 @@ def test_an_interruption_ends_the_command(site, error):
     client = site.client()
     with pytest.raises(error):
         client.stream(command("wait-for-signal"), interrupted)
-    again = client.send([command("exit 0")])[command("exit 0")]
-    assert isinstance(again, CommandResult)
+    next_result = client.send([command("exit 0")])[command("exit 0")]
+    assert isinstance(next_result, CommandResult)
     until = time.monotonic() + 5
     while not site.bastion.signals and time.monotonic() < until:
         time.sleep(0.02)
@@ -81,30 +81,32 @@ def test_an_interruption_ends_the_command(site, error):
 
 def test_an_interruption_before_it_is_sent_keeps_it_from_being_sent(site):
     client = site.client(command=1, parallel_commands=1)
-    link = client.bastion
-    with link._slots, pytest.raises(KeyboardInterrupt):
+    bastion = client.bastion
+    with bastion._slots, pytest.raises(KeyboardInterrupt):
         client.stream(command("exit 0"), lambda _line: (_ for _ in ()).throw(KeyboardInterrupt))
     time.sleep(0.3)
     assert site.bastion.commands == []
 
 
-def test_silence_has_a_reason(site):
-    unanswered(
+def test_timeouts_and_disconnects_are_reported(site):
+    assert_no_response(
         site.client().stream(command("hang", limit=0.5), lambda _line: None),
-        "did not end within 0.5 s (`hang`; 4 bytes of output so far)",
+        "timed out after 0.5 s (`hang`; 4 bytes of output so far)",
     )
-    unanswered(site.client().stream(command("cut"), lambda _line: None), "the connection was lost")
+    assert_no_response(
+        site.client().stream(command("cut"), lambda _line: None), "the connection was lost"
+    )
 
 
 @given(st.lists(st.binary(max_size=30)))
 def test_lines_do_not_depend_on_how_the_bytes_come(pieces):
-    lines, whole = LineSplitter(), LineSplitter()
-    told = [line for piece in pieces for line in lines.feed(piece)] + lines.flush()
-    assert told == whole.feed(b"".join(pieces)) + whole.flush()
+    lines, single_chunk = LineSplitter(), LineSplitter()
+    received = [line for piece in pieces for line in lines.feed(piece)] + lines.flush()
+    assert received == single_chunk.feed(b"".join(pieces)) + single_chunk.flush()
 
 
-def test_a_line_without_end_is_told_in_pieces():
+def test_an_endless_line_is_delivered_in_pieces():
     lines = LineSplitter()
-    told = [line for _ in range(5) for line in lines.feed(b"." * 40_000)]
-    assert [len(line) for line in told] == [80_000, 80_000]
+    received = [line for _ in range(5) for line in lines.feed(b"." * 40_000)]
+    assert [len(line) for line in received] == [80_000, 80_000]
     assert lines.flush() == ["." * 40_000]

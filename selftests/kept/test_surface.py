@@ -94,10 +94,10 @@ def test_commands():
 
 def test_faults():
     lines = python("-m", "lab", "faults").splitlines()
-    current = dict(line.split(": ", 1) for line in lines if re.match(r"[\w-]+: \{", line))
+    current = dict(line.split(": ", 1) for line in lines if re.match(r"[\w-]+: ", line))
     for name, parameters in offered("fault").items():
         before, now = (set(text.strip("{}").split(", ")) for text in (parameters, current[name]))
-        assert before - {""} <= now, name
+        assert before - {"no parameters"} <= now, name
         assert all("=" in added for added in now - before), f"{name} gained a required parameter"
 
 

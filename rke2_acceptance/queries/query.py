@@ -44,6 +44,7 @@ P = ParamSpec("P")
 T = TypeVar("T")
 ObserverT = TypeVar("ObserverT", bound="Observer")
 Query: TypeAlias = Generator[Any, Any, T]
+"""The return type of a query: a generator that yields requests and returns a parsed `T`."""
 
 
 class DryRunClient(ABC):
@@ -223,6 +224,11 @@ class QueryMethod(Generic[ObserverT, P, T]):
 
 
 query = QueryMethod
+"""Decorates a method of an `Observer` that yields requests and receives their results.
+
+Calling the method sends the requests, or takes their results from the batch of the phase.
+`method.refresh()` sends them again, and `method.subquery()` can be yielded by another query.
+"""
 
 
 @dataclass(frozen=True, slots=True)

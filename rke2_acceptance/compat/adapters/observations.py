@@ -8,8 +8,7 @@ from functools import partial, wraps
 from ipaddress import IPv4Address
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from rke2_acceptance.queries import fields
-from rke2_acceptance.queries import results as command_answers
+from rke2_acceptance.queries import fields, results
 from rke2_acceptance.queries.host import clocks, files, units
 from rke2_acceptance.queries.kube import kubectl, objects, pod_exec
 from rke2_acceptance.queries.not_queried import NotQueried
@@ -30,7 +29,7 @@ def _no_requests(*_args: Any, **_kwargs: Any) -> Sequence[Request]:
 
 
 class Observation(QueryMethod[Any, ..., Any]):
-    """A question whose requests are declared apart from the method that reads the answers."""
+    """A query whose requests are declared separately from the method that parses the results."""
 
     def __init__(
         self,
@@ -78,8 +77,8 @@ def _accept_mapping(function: Callable[..., T]) -> Callable[..., T]:
     return call
 
 
-ran = _accept_mapping(command_answers.require_executed)
-succeeded = _accept_mapping(command_answers.require_success)
+ran = _accept_mapping(results.require_executed)
+succeeded = _accept_mapping(results.require_success)
 clock_ahead = _accept_mapping(clocks.read_clock_skew)
 file_content = _accept_mapping(files.read_file_content)
 file_facts = _accept_mapping(files.read_file_stat)

@@ -1,1 +1,1 @@
-"""The engine of drills, which knows no subject: authorization, locks, steps, undo."""
+"""The drill engine: authorization, locks, steps and undo. It knows no specific component."""

@@ -1,9 +1,9 @@
-"""The cluster's health around a drill. What health is, the session tells the engine."""
+"""Checks the cluster's health before and after a drill. The session supplies the checks."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Findings, format_findings, require_no_findings
@@ -11,22 +11,33 @@ from rke2_acceptance.queries.findings import Findings, format_findings, require_
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rke2_acceptance.drills.context import DrillContext
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.queries.requests import Client
 
 
+class _Context(Protocol):
+    """The part of a drill's context that `require_healthy` uses."""
+
+    @property
+    def clear_cache(self) -> Callable[[], None]: ...
+
+    @property
+    def log(self) -> Callable[..., bool]: ...
+
+    def evaluate(self, check: Callable[[], Findings]) -> Findings: ...
+
+
 def _raise_not_configured(_cluster: Cluster, _client: Client) -> Findings:
-    raise InconclusiveError("this drill was given no way to look at the cluster's health")
+    raise InconclusiveError("no health check is configured for this drill")
 
 
 @dataclass(frozen=True, slots=True)
 class HealthChecks:
-    """What the engine has to know of the subjects.
+    """The component checks that the drill engine needs but must not import.
 
     Attributes:
-        check_health: what speaks against healthy control planes.
-        check_only_control_planes: what there is beside the control planes.
+        check_health: Returns findings unless the control-plane nodes are healthy.
+        check_only_control_planes: Returns findings if the cluster has more than its control plane.
     """
 
     check_health: Callable[[Cluster, Client], Findings] = _raise_not_configured
@@ -34,13 +45,24 @@ class HealthChecks:
 
 
 def require_healthy(
-    context: DrillContext, check: Callable[[], Findings], when: str, description: str
+    context: _Context, check: Callable[[], Findings], when: str, description: str
 ) -> None:
-    """Look anew, `before` or `after` a drill, and record it; nothing may speak against health."""
+    """Check the cluster's health with fresh queries, and log the result.
+
+    Args:
+        context: The drill's context.
+        check: Returns the findings that make the cluster unhealthy.
+        when: Either `before` or `after`.
+        description: What follows that word in the message, such as `the drill`.
+
+    Raises:
+        CheckFailedError: The cluster is unhealthy.
+        InconclusiveError: Its health could not be determined.
+    """
     context.clear_cache()
     findings = context.evaluate(check)
     context.log(
         f"health {when}", state="failed" if findings else "done", why=format_findings(findings)
     )
-    begun = ", which is not begun" if when == "before" else ""
-    require_no_findings(findings, f"the cluster is not healthy {when} {description}{begun}")
+    suffix = ", so it was not started" if when == "before" else ""
+    require_no_findings(findings, f"the cluster is unhealthy {when} {description}{suffix}")

@@ -1,32 +1,71 @@
-"""What a run tells beside its verdicts: a headline, what is seen, what to do; a note a line."""
+"""Formats the notes that a run shows in addition to its verdicts.
+
+A report consists of a headline, what was observed, and what to do next. Each note is one line.
+"""
 
 from __future__ import annotations
 
-from rke2_acceptance.queries.findings import Finding
+from typing import TYPE_CHECKING, Final, Self
+
+from rke2_acceptance.queries.findings import Finding, get_hint_label
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+OBSERVED_LABEL: Final = "observed"
+
+
+class LabeledNote(str):  # noqa: SLOT000
+    """A note that belongs to the headline before it. As a string, it reads `label: text`.
+
+    Attributes:
+        label: `observed`, or the label of a hint.
+        text: The note without its label.
+    """
+
+    label: str
+    text: str
+
+    def __new__(cls, label: str, text: str) -> Self:
+        """Return a note that keeps its label and its text as separate attributes."""
+        note = super().__new__(cls, f"{label}: {text}")
+        note.label, note.text = label, text
+        return note
 
 
 def split_into_findings(*causes: object) -> list[Finding]:
-    """The findings of these texts and errors, one by one."""
+    """Return the individual findings that these messages and exceptions contain."""
     texts = map(str, causes)
-    return [Finding(each) for text in texts for each in getattr(text, "findings", [text]) if each]
+    return [Finding(part) for text in texts for part in getattr(text, "findings", [text]) if part]
 
 
 def summarize_finding(finding: Finding) -> str:
-    """Where, what is seen and what is right: without details and advice."""
+    """Return a finding's location, observation and expectation, without its details and hint."""
     return Finding(finding.observed, where=finding.where, expected=finding.expected)
 
 
 def format_cause_lines(*causes: object) -> list[str]:
-    """What each of them has seen, and its details, a line each."""
+    """Return one line for the summary of each finding in the causes, and one for each detail."""
     return [
-        row
-        for each in split_into_findings(*causes)
-        for row in (summarize_finding(each), *each.details)
+        line
+        for finding in split_into_findings(*causes)
+        for line in (summarize_finding(finding), *finding.details)
     ]
 
 
-def format_notes(headline: str, *causes: object, hint: str = "") -> list[str]:
-    """The notes that tell it; what its causes advise comes before `hint`."""
-    seen = [f"seen: {row}" for row in format_cause_lines(*causes)]
-    steps = "\n".join([*(each.hint for each in split_into_findings(*causes)), hint]).split("\n")
-    return [headline, *seen, *(f"look: {step}" for step in dict.fromkeys(steps) if step)]
+def format_notes(headline: str, *causes: object, hint: str | Sequence[str] = "") -> list[str]:
+    """Return the notes that report a problem: the headline, the observations and the hints.
+
+    Args:
+        headline: The first note.
+        causes: Messages or exceptions that describe the problem.
+        hint: One or more hints, which follow those of the causes. Repeated lines are dropped.
+    """
+    observations = [LabeledNote(OBSERVED_LABEL, line) for line in format_cause_lines(*causes)]
+    hints = [finding.hint for finding in split_into_findings(*causes)]
+    hints += [hint] if isinstance(hint, str) else hint
+    steps: dict[str, LabeledNote] = {}
+    for text in hints:
+        for step in filter(None, text.split("\n")):
+            steps.setdefault(step, LabeledNote(get_hint_label(text), step))
+    return [headline, *observations, *steps.values()]

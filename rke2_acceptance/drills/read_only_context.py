@@ -1,7 +1,7 @@
-"""What a drill stands on: asking, waiting, and being stopped in time. It changes nothing.
+"""The read-only part of a drill's context: querying, waiting and reacting to signals.
 
-Here and in all of a drill, a measured no raises `CheckFailedError`, and what could not be asked, or is
-not known to be done, raises `InconclusiveError`.
+Throughout a drill, a check that fails raises `CheckFailedError`. A query that cannot be made, or a
+change whose outcome is unknown, raises `InconclusiveError`.
 """
 
 from __future__ import annotations
@@ -31,31 +31,37 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.requests import Client, HostCommand
 
 T = TypeVar("T")
-INTERRUPT_WITHOUT_UNDO = "stop at the next safe point; that undoes nothing"
+INTERRUPT_WITHOUT_UNDO = "stop at the next safe point without undoing anything"
 
 
 class StepLogger(Protocol):
-    """Writes one `step` line; False when the log cannot be written any more."""
+    """A function that writes one `step` line to the apply log."""
 
     def __call__(self, title: str, /, **fields: Any) -> bool:
-        """Record it before it happens, or what became of it."""
+        """Log a step or its outcome, and return False if the log cannot be written."""
         ...
 
 
 @dataclass
 class ReadOnlyContext:
-    """One drill's surroundings.
+    """Everything that one drill needs in order to query the cluster and to report progress.
 
     Attributes:
-        run: the run's id, in the names of transient units.
-        gate: the gate's id.
-        client: reaches the hosts; `clear_cache` lets silent ones be tried again.
-        get_pending_signal: the name of a signal that arrived, or None.
-        show_progress: the live line.
-        record_deviation: records how the commands differ from the runbook's.
-        add_note: tells the operator something at the end of the run.
-        show_line: a line that stays on the screen, and is no step of the log.
-        interrupt_message: what Ctrl-C does now.
+        cluster: The cluster as the inventory describes it.
+        run: The id of the run, which is part of the names of transient units.
+        gate: The id of the gate.
+        client: Sends requests to the hosts.
+        clear_cache: Discards cached results, so that unreachable hosts are tried again too.
+        locks: The lock, the latch and the STOP file on the bastion.
+        authorization: The authorization under which the drill runs.
+        log: Writes a step to the apply log.
+        get_pending_signal: Returns the name of a signal that was received, or None.
+        show_progress: Updates the progress line.
+        record_deviation: Records how the drill's commands differ from the runbook's.
+        add_note: Adds a note that the operator sees at the end of the run.
+        checks: The health checks that run before and after the drill.
+        show_line: Prints a permanent line on the console without logging it.
+        interrupt_message: Describes what Ctrl-C would do at this moment.
     """
 
     cluster: Cluster
@@ -71,13 +77,18 @@ class ReadOnlyContext:
     record_deviation: Callable[[str], None]
     add_note: Callable[[str], None]
     checks: HealthChecks = field(default_factory=HealthChecks)
-    show_line: Callable[[str], None] = field(default=lambda _said: None, kw_only=True)
+    show_line: Callable[[str], None] = field(default=lambda _line: None, kw_only=True)
     interrupt_message: str = "stop safely and undo"
     _step_numbers: Iterator[int] = field(default_factory=lambda: itertools.count(1))
     _recovery_deadline: float | None = None
 
     def require_only_control_planes(self) -> None:
-        """`DrillRefusedError`, whatever the options, if the cluster has more than its control planes."""
+        """Check that the cluster consists of nothing but its control plane.
+
+        Raises:
+            DrillRefusedError: The cluster has more than that. No option overrides this.
+            InconclusiveError: The cluster could not be queried.
+        """
         if findings := self.evaluate(
             lambda: self.checks.check_only_control_planes(self.cluster, self.client)
         ):
@@ -85,14 +96,19 @@ class ReadOnlyContext:
 
     @property
     def units(self) -> DrillUnits:
-        """The units of a node that drills stop and make."""
+        """Return the observer for the systemd units that drills stop or create."""
         return DrillUnits(self.cluster, self.client)
 
     @contextmanager
     def recovering(self, timeout: float, description: str = "the undo") -> Iterator[None]:
-        """Inside, no signal ends a wait: undo is never cut. Its waits are over after `timeout`."""
+        """Return a context manager for a recovery, during which signals interrupt no wait.
+
+        Args:
+            timeout: Seconds that all waits inside the block may take together.
+            description: The name of the recovery in the message about Ctrl-C.
+        """
         self._recovery_deadline = time.monotonic() + timeout
-        self.interrupt_message = f"stop after {description}, which is never cut"
+        self.interrupt_message = f"stop after {description}, which cannot be interrupted"
         try:
             yield
         finally:
@@ -100,36 +116,68 @@ class ReadOnlyContext:
 
     @property
     def remaining_recovery_time(self) -> float | None:
-        """Seconds that a recovery may still take; None outside one."""
+        """Return the seconds that are left for the recovery, or None outside a recovery."""
         if self._recovery_deadline is None:
             return None
         return max(0.0, self._recovery_deadline - time.monotonic())
 
     def raise_if_interrupted(self) -> None:
-        """Raise `StopRequestedError` when a signal arrived, but never in a recovery."""
+        """Raise `StopRequestedError` if a signal was received, except during a recovery."""
         if self._recovery_deadline is None and (signal := self.get_pending_signal()):
             raise StopRequestedError(f"interrupted by {signal} during {self.gate}")
 
     def or_placeholder(self, read: Callable[[], T], placeholder: T) -> T:
-        """What an observation tells; in a plan, where nothing answers, what stands for it."""
+        """Return the result of `read`, or the placeholder under `--plan`.
+
+        Args:
+            read: Queries the cluster. In a real run, its exceptions propagate.
+            placeholder: The value with which the drill continues when nothing is contacted.
+        """
         del placeholder
         return read()
 
     def read_stdout(self, request: HostCommand, placeholder: str = "") -> str:
-        """What a command prints now; it must succeed."""
-        answers = self.client.refresh([request])
-        return self.or_placeholder(lambda: require_success(answers[request]).text, placeholder)
+        """Run a command, bypassing the cache, and return its standard output.
+
+        Args:
+            request: The command, which must not change anything.
+            placeholder: The value to return under `--plan`.
+
+        Raises:
+            InconclusiveError: The command could not be run or did not exit 0.
+        """
+        results = self.client.refresh([request])
+        return self.or_placeholder(lambda: require_success(results[request]).text, placeholder)
 
     def evaluate(self, check: Callable[[], Findings]) -> Findings:
-        """Look once; what speaks against the claim. A plan sees nothing that does."""
+        """Run the check once and return its findings. Under `--plan` there are none.
+
+        Raises:
+            InconclusiveError: The check was inconclusive.
+        """
         return self.or_placeholder(check, ())
 
     def require(self, *checks: Callable[[], Findings], failure_message: str = "") -> None:
-        """Look once at all of it; nothing may speak against it."""
+        """Run each check once, and raise if any of them has findings.
+
+        Args:
+            checks: Functions that return findings.
+            failure_message: The consequence of a failure, which is shown before the findings.
+
+        Raises:
+            CheckFailedError: A check has findings.
+            InconclusiveError: There are no findings, but a check was inconclusive.
+        """
         require_no_findings(self.evaluate(lambda: check_all(*checks)), failure_message)
 
     def retry_once(self, read: Callable[[], T]) -> T:
-        """Observe; a host that stays silent is asked once more over a new connection."""
+        """Return the result of `read`, retrying once if it is inconclusive.
+
+        The second attempt reconnects to a host that was unreachable.
+
+        Raises:
+            InconclusiveError: The second attempt was inconclusive too.
+        """
         try:
             return read()
         except InconclusiveError:
@@ -144,31 +192,51 @@ class ReadOnlyContext:
         last_verified: float | None,
         max_age: float,
     ) -> None:
-        """Prove it again, and log that, if it was `last_verified` proved (monotonic) too long ago."""
-        title, why = f"prove {description} again", "this run has not proved it"
+        """Verify a precondition again if it was not verified recently, and log the result.
+
+        Args:
+            description: The name of the precondition in the log.
+            verify: Raises if the precondition is not met.
+            last_verified: The `time.monotonic()` of the last verification, or None if there was
+                none.
+            max_age: Seconds for which a verification stays valid.
+
+        Raises:
+            AssertionError: The precondition is not met.
+            InconclusiveError: It could not be verified in two attempts.
+        """
+        title, reason = f"prove {description} again", "this run has not verified it"
         if last_verified is not None:
             if (age := time.monotonic() - last_verified) <= max_age:
                 return
-            why = f"proved {age:.0f} s ago, at most {max_age:g} s are allowed"
+            reason = f"verified {age:.0f} s ago, but the limit is {max_age:g} s"
         try:
             self.retry_once(verify)
         except (AssertionError, InconclusiveError) as error:
-            self.log(title, state="failed", why=f"{why}; {error}")
+            self.log(title, state="failed", why=f"{reason}; {error}")
             raise
-        self.log(title, state="done", why=why)
+        self.log(title, state="done", why=reason)
 
     def wait_until_passes(
         self, check: Callable[[], Findings], description: str, *, within: float
     ) -> None:
-        """Wait until a look finds nothing, as `poll_until`; `StopRequestedError` when a signal arrives.
+        """Poll a check with fresh queries until it has no findings.
 
-        `description` follows "waiting until"; if it never holds, the look's findings say why.
+        Args:
+            check: Returns findings. Those of the last attempt are reported at the timeout.
+            description: The condition, worded to follow "waiting until".
+            within: The timeout in seconds. In a recovery, the remaining recovery time limits it.
+
+        Raises:
+            CheckFailedError: The check still has findings at the timeout.
+            InconclusiveError: The last attempt was inconclusive.
+            StopRequestedError: A signal was received outside a recovery.
         """
 
-        def on_wait(claim: str, elapsed: float, limit: float) -> None:
+        def on_wait(condition: str, elapsed: float, limit: float) -> None:
             self.raise_if_interrupted()
             self.show_progress(
-                f"{self.gate}: waiting until {claim}: {elapsed:.0f} s of {limit:.0f} s"
+                f"{self.gate}: waiting until {condition}: {elapsed:.0f} s of {limit:.0f} s"
             )
 
         def observe() -> str:
@@ -177,31 +245,47 @@ class ReadOnlyContext:
 
         if self.remaining_recovery_time is not None:
             within = min(within, self.remaining_recovery_time)
-        every = self.cluster.limits.vip_poll
+        interval = self.cluster.limits.vip_poll
         poll_until(
-            observe, not_, within=within, every=every, description=description, on_wait=on_wait
+            observe, not_, within=within, every=interval, description=description, on_wait=on_wait
         )
 
     def wait_and_report(
         self, check: Callable[[], Findings], description: str, *, within: float
     ) -> None:
-        """The same, where no other line tells that it holds: `description` then stays on the screen."""
+        """Wait as `wait_until_passes` does, and then print `description` on the console.
+
+        Use this when no other line shows that the condition was met.
+        """
         self.wait_until_passes(check, description, within=within)
         self.show_line(description)
 
     def pause(self, seconds: float, description: str) -> None:
-        """Let time pass while the sampler watches; `StopRequestedError` when a signal arrives."""
-        end = time.monotonic() + seconds
-        while (left := end - time.monotonic()) > 0:
+        """Sleep while the availability sampler keeps running.
+
+        Args:
+            seconds: How long to sleep.
+            description: The reason, for the progress line.
+
+        Raises:
+            StopRequestedError: A signal was received outside a recovery.
+        """
+        deadline = time.monotonic() + seconds
+        while (remaining := deadline - time.monotonic()) > 0:
             self.raise_if_interrupted()
-            self.show_progress(f"{self.gate}: {description}: {left:.0f} s left")
-            time.sleep(min(left, 0.2))
+            self.show_progress(f"{self.gate}: {description}: {remaining:.0f} s left")
+            time.sleep(min(remaining, 0.2))
 
     @contextmanager
     def undo_on_error(
         self, undo: Callable[[BaseException | None], None], when: str
     ) -> Iterator[None]:
-        """What goes wrong inside is told to the undo, then raised; a plan says `when` that is."""
+        """Return a context manager that calls `undo` if its block raises, and then re-raises.
+
+        Args:
+            undo: Reverts the block's changes. It receives the exception, or None under `--plan`.
+            when: The condition under which the undo runs, as `--plan` shows it.
+        """
         del when
         try:
             yield

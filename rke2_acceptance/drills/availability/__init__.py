@@ -1,1 +1,1 @@
-"""What users of the API felt during a drill: samples, gaps, timeline."""
+"""Measures the availability of the API during a drill: samples, outages and a timeline."""

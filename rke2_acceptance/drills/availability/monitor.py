@@ -1,4 +1,4 @@
-"""The sampler around one drill: its baseline, the marks in its series, its record in the log."""
+"""Runs the sampler around one drill: checks the baseline, marks events and logs the results."""
 
 from __future__ import annotations
 
@@ -17,34 +17,34 @@ if TYPE_CHECKING:
 
 
 class SampleStore(Protocol):
-    """Where the samples go."""
+    """The storage for a drill's samples."""
 
     name: str
 
     def prepare(self) -> None:
-        """Make the place."""
+        """Create the storage."""
         ...
 
     def write(self, sample: dict[str, Any], /) -> None:
-        """Keep one."""
+        """Store one sample."""
         ...
 
     @property
     def sha256(self) -> str:
-        """Of all of them."""
+        """Return the SHA-256 digest of all stored samples."""
         ...
 
 
 @dataclass
 class AvailabilityMonitor:
-    """What a drill sees of the API's users.
+    """Measures the availability of the API, as its clients experience it, during a drill.
 
     Attributes:
-        create_sampler: makes the sampler, told where samples and changes of state go.
-        samples: keeps the samples.
-        log: writes a line of the log for each change of state, and the closing one.
-        record: puts totals and picture into the gate's record.
-        marks: fault, recovery, in seconds since the sampling began.
+        create_sampler: Creates the sampler from a sink for samples and one for state changes.
+        samples: Stores the samples.
+        log: Writes a log line for each state change, and a last one with the totals.
+        record: Adds the totals and the timeline to the gate's record.
+        marks: Events such as the fault and the recovery, in seconds since sampling started.
     """
 
     create_sampler: Callable[[RecordSink, RecordSink], Sampler]
@@ -56,7 +56,7 @@ class AvailabilityMonitor:
 
     @contextmanager
     def sampling(self) -> Iterator[AvailabilityMonitor]:
-        """Sample inside; leaving it stops the sampling and records what was measured."""
+        """Sample during the block, and record the results when it is left."""
         self.samples.prepare()
         with self.create_sampler(
             self.samples.write, lambda change: self.log(**change)
@@ -67,19 +67,19 @@ class AvailabilityMonitor:
                 self._record_results(self._sampler.stop())
 
     def require_stable_baseline(self, seconds: float) -> None:
-        """Wait for a steady API; else `InconclusiveError`, and there is no drill."""
+        """Sample for this many seconds, and raise `InconclusiveError` unless all samples are up."""
         assert self._sampler is not None
         self._sampler.require_stable_baseline(seconds)
 
     def mark(self, name: str) -> float:
-        """Remember that something happens now; returns when, in seconds since the start."""
+        """Mark an event on the timeline, and return its time in seconds since sampling started."""
         assert self._sampler is not None
         now = self._sampler.elapsed
         self.marks.append(TimelineMark(now, name))
         return now
 
     def stop_and_measure(self) -> Availability:
-        """Stop the sampling, if it still runs, and return all that was measured."""
+        """Stop sampling if it is still running, and return the measurements."""
         assert self._sampler is not None
         return self._sampler.stop()
 

@@ -1,4 +1,4 @@
-"""What is read and decided of the root Application: G.6, G.7."""
+"""Tests of the parsing and the checks of the root Application (G.6 and G.7)."""
 
 import json
 from dataclasses import replace
@@ -54,15 +54,15 @@ GOOD = {
     "status.history": [{}],
     "status.reconciledAt": at(0),
 }
-LAST = "status.operationState"
+LAST_SYNC = "status.operationState"
 ERROR = {"status.conditions": [{"type": "ComparisonError", "message": "no such path"}]}
-NO_TIMES = ("yesterday", "", None, 5, ...)
+INVALID_TIMES = ("yesterday", "", None, 5, ...)
 
 
 def application(*changes):
-    """The good one with other values at these paths; `...` takes one away."""
+    """Return a healthy Application with these values by path. `...` removes a field."""
     document = {}
-    for path, value in (each for change in (GOOD, *changes) for each in change.items()):
+    for path, value in (item for change in (GOOD, *changes) for item in change.items()):
         *keys, last = path.split(".")
         part = document
         for key in keys:
@@ -83,23 +83,23 @@ def application(*changes):
         ("spec.syncPolicy.automated", "on"),
         ("status.resources", {}),
         ("status.resources", ["x"]),
-        (LAST, []),
-        (LAST, None),
-        (f"{LAST}.operation.initiatedBy.automated", "yes"),
+        (LAST_SYNC, []),
+        (LAST_SYNC, None),
+        (f"{LAST_SYNC}.operation.initiatedBy.automated", "yes"),
         ("status.conditions", [{"type": 1}]),
         ("status.sync.comparedTo", "x"),
         ("metadata.name", None),
     ],
 )
-def test_what_is_of_another_type_is_no_answer(path, value):
+def test_a_field_of_the_wrong_type_is_a_parse_error(path, value):
     with pytest.raises(ParseError):
         application({path: value})
 
 
 @given(st.text(), st.sampled_from(["Synced", "OutOfSync", "Unknown"]))
-def test_what_it_says_is_read_as_it_is(text, sync):
-    rows = {"resources": [{"name": text, "status": sync}], "conditions": [{"message": text}]}
-    status = application({"status": rows}).status
+def test_status_text_is_parsed_unchanged(text, sync):
+    raw_status = {"resources": [{"name": text, "status": sync}], "conditions": [{"message": text}]}
+    status = application({"status": raw_status}).status
     assert (status.resources, status.conditions[0].message) == (
         (ManagedResource(name=text, sync=sync),),
         text,
@@ -113,37 +113,35 @@ def test_what_it_says_is_read_as_it_is(text, sync):
         {"spec.destination": {"name": "in-cluster", "namespace": "platform"}},
         {"status.sync.comparedTo.source": SOURCE},
         {"status.conditions": [{"type": "OrphanedResourceWarning", "message": "2 orphaned"}]},
-        {f"{LAST}.syncResult.source.repoURL": URL},
-        {f"{LAST}.syncResult.source": SOURCE},
-        {f"{LAST}.startedAt": ...},
+        {f"{LAST_SYNC}.syncResult.source.repoURL": URL},
+        {f"{LAST_SYNC}.syncResult.source": SOURCE},
+        {f"{LAST_SYNC}.startedAt": ...},
     ],
 )
-def test_what_is_synced_healthy_and_as_reviewed_passes(changes):
-    seen = application(changes)
+def test_a_synced_and_healthy_application_passes(changes):
+    app = application(changes)
     assert (
-        check_root_application(seen, CLUSTER, CLOCK)
-        == check_last_sync_succeeded(seen, CLUSTER)
-        == ()
+        check_root_application(app, CLUSTER, CLOCK) == check_last_sync_succeeded(app, CLUSTER) == ()
     )
-    assert (summarize_last_sync(seen)["revision"], summarize_application(seen)["history"]) == (
+    assert (summarize_last_sync(app)["revision"], summarize_application(app)["history"]) == (
         "b610209",
         1,
     )
-    assert "trivial" in summarize_application(seen)["resources"]
+    assert "trivial" in summarize_application(app)["resources"]
 
 
-MAY_CHANGE = [
+TRANSIENT_PROBLEMS = [
     {"status": {}},
-    *({"status.sync.status": each} for each in ("Unknown", "OutOfSync", "", "synced")),
-    *({"status.health.status": each} for each in ("Progressing", "Degraded", "")),
-    # Healthy all the same (argo-cd#10330).
+    *({"status.sync.status": value} for value in ("Unknown", "OutOfSync", "", "synced")),
+    *({"status.health.status": value} for value in ("Progressing", "Degraded", "")),
+    # It is still reported as Healthy (argo-cd#10330).
     {"status.sync.status": "Unknown"} | ERROR,
     {"status.conditions": [{"type": "InvalidSpecError", "message": "no such project"}]},
-    # It says Synced, of what it was before.
+    # It is Synced, but to its previous source.
     {"status.sync.comparedTo.source": SOURCE | {"targetRevision": "feature/x"}},
     {"status.sync.comparedTo": {}},
 ]
-LASTS = [
+PERMANENT_PROBLEMS = [
     {"spec.project": "default"},
     {"spec.source.repoURL": "git@github.com:wetopi-platform/infrastructure.git"},
     {"spec.source.path": "kubernetes"},
@@ -152,82 +150,90 @@ LASTS = [
     {"spec.sources": [SOURCE, SOURCE]},
     {"spec.destination": {}},
     {"spec.destination.namespace": "default"},
-    *({"spec.destination.server": each} for each in ("https://10.9.9.9:6443", "")),
-    *({f"spec.syncPolicy.automated.{each}": False} for each in ("prune", "selfHeal", "enabled")),
-    # Synced and Healthy to the end, which is what its controller wrote before.
+    *({"spec.destination.server": value} for value in ("https://10.9.9.9:6443", "")),
+    *({f"spec.syncPolicy.automated.{key}": False} for key in ("prune", "selfHeal", "enabled")),
+    # A terminating Application keeps its last status, Synced and Healthy.
     {"metadata.deletionTimestamp": at(0)},
 ]
 
 
-@pytest.mark.parametrize("changes", MAY_CHANGE + LASTS)
-def test_what_is_not_fails_and_is_waited_for_only_where_it_may_change(changes):
-    found = check_root_application(application(changes), CLUSTER, CLOCK)
-    assert {"root" in each.seen for each in found} == {True}
-    assert any(isinstance(each, PermanentFinding) for each in found) is (changes in LASTS)
-    # However old it is, and whoever's clock is silent.
+@pytest.mark.parametrize("changes", TRANSIENT_PROBLEMS + PERMANENT_PROBLEMS)
+def test_problems_fail_and_only_spec_problems_are_permanent(changes):
+    findings = check_root_application(application(changes), CLUSTER, CLOCK)
+    assert {"root" in finding.observed for finding in findings} == {True}
+    assert any(isinstance(finding, PermanentFinding) for finding in findings) is (
+        changes in PERMANENT_PROBLEMS
+    )
+    # The findings depend neither on the age of the status nor on the clock.
     ageless = application(changes, {"status.reconciledAt": None})
-    assert check_root_application(ageless, CLUSTER, Unknown("silent")) == found
+    assert check_root_application(ageless, CLUSTER, Unknown("silent")) == findings
 
 
-MAY_BE_OLD = [
-    (application({"status.reconciledAt": at(-3600)}), CLOCK, "s old, allowed"),
+POSSIBLY_STALE = [
+    (application({"status.reconciledAt": at(-3600)}), CLOCK, "s old, expected at most"),
     (application({"status.reconciledAt": at(300)}), CLOCK, "in the future"),
-    *((application({"status.reconciledAt": no}), CLOCK, "does not tell when") for no in NO_TIMES),
+    *(
+        (application({"status.reconciledAt": no}), CLOCK, "does not report when")
+        for no in INVALID_TIMES
+    ),
     (application(), Unknown("rke-platform01 is silent"), "rke-platform01 is silent"),
-    (replace(application(), read_interval=None), CLOCK, "nobody knows when it was read"),
-    *((application({"status.sync.revision": no}), CLOCK, "is no commit") for no in ("", "main")),
+    (replace(application(), read_interval=None), CLOCK, "at which it was read is unknown"),
+    *((application({"status.sync.revision": no}), CLOCK, "is not a commit") for no in ("", "main")),
 ]
 
 
-@pytest.mark.parametrize(("seen", "clock", "why"), MAY_BE_OLD)
-@pytest.mark.parametrize("judge", [check_root_application, get_deferral_reason])
-def test_what_may_be_old_neither_passes_nor_defers_the_drill(judge, seen, clock, why):
-    with pytest.raises(InconclusiveError, match=why):
-        judge(seen, CLUSTER, clock)
+@pytest.mark.parametrize(("app", "clock", "message"), POSSIBLY_STALE)
+@pytest.mark.parametrize("check", [check_root_application, get_deferral_reason])
+def test_a_possibly_stale_status_is_inconclusive(check, app, clock, message):
+    with pytest.raises(InconclusiveError, match=message):
+        check(app, CLUSTER, clock)
 
 
 @given(ahead=st.floats(-1e6, 1e6), age=st.floats(0.0, 350.0))
-def test_its_age_is_by_the_clock_that_wrote_it(ahead, age):
+def test_the_age_uses_the_controllers_clock(ahead, age):
     new, old = (application({"status.reconciledAt": at(ahead - age - more)}) for more in (0, 400))
     assert check_root_application(new, CLUSTER, Skew(ahead, 0.01)) == ()
     with pytest.raises(InconclusiveError, match="old"):
         check_root_application(old, CLUSTER, Skew(ahead, 0.01))
 
 
-def test_an_application_that_is_not_there_fails():
-    (found,) = check_root_application(None, CLUSTER, CLOCK)
-    assert isinstance(found, PermanentFinding)
+def test_a_missing_application_fails():
+    (finding,) = check_root_application(None, CLUSTER, CLOCK)
+    assert isinstance(finding, PermanentFinding)
     assert check_last_sync_succeeded(None, CLUSTER)
 
 
-def test_an_inventory_without_the_repository_is_undecided():
+def test_an_inventory_without_the_repository_is_inconclusive():
     with pytest.raises(InconclusiveError, match="infrastructure_repository"):
         check_root_application(application(), replace(CLUSTER, names={}), CLOCK)
 
 
 @pytest.mark.parametrize(
-    ("changes", "says", "lasts"),
+    ("changes", "message", "is_permanent"),
     [
-        ({"operation.sync.revision": "main"}, "has not begun", False),
-        ({LAST: ...}, "was never synced", False),
-        ({LAST: SYNC | {"phase": "Running", "finishedAt": None}}, "is `Running`", False),
-        ({f"{LAST}.phase": "Terminating"}, "is `Terminating`", False),
-        ({f"{LAST}.phase": ""}, "is nothing, must be Succeeded", False),
-        ({LAST: SYNC | {"phase": "Failed", "message": "no\nroom"}}, "is Failed", True),
-        ({f"{LAST}.phase": "Error"}, "is Error", True),
-        *(({f"{LAST}.finishedAt": no}, "does not tell when it ended", False) for no in NO_TIMES),
-        ({f"{LAST}.syncResult": {}}, "does not tell its revision", False),
-        ({LAST: {"phase": "Succeeded"}}, "(finishedAt) and its revision", False),
-        ({f"{LAST}.finishedAt": at(-7200)}, "ended before it began", False),
-        ({f"{LAST}.syncResult.source.repoURL": "https://x/y.git"}, "its last sync was of", True),
-        ({f"{LAST}.syncResult.source": SOURCE | {"path": "old"}}, "sync was of `old`", True),
-        ({f"{LAST}.operation.sync.dryRun": True}, "was a dry run", True),
+        ({"operation.sync.revision": "main"}, "has not started", False),
+        ({LAST_SYNC: ...}, "was never synced", False),
+        ({LAST_SYNC: SYNC | {"phase": "Running", "finishedAt": None}}, "is `Running`", False),
+        ({f"{LAST_SYNC}.phase": "Terminating"}, "is `Terminating`", False),
+        ({f"{LAST_SYNC}.phase": ""}, "is nothing, expected Succeeded", False),
+        ({LAST_SYNC: SYNC | {"phase": "Failed", "message": "no\nroom"}}, "is Failed", True),
+        ({f"{LAST_SYNC}.phase": "Error"}, "is Error", True),
+        *(
+            ({f"{LAST_SYNC}.finishedAt": no}, "does not report when it ended", False)
+            for no in INVALID_TIMES
+        ),
+        ({f"{LAST_SYNC}.syncResult": {}}, "does not report its revision", False),
+        ({LAST_SYNC: {"phase": "Succeeded"}}, "(finishedAt) and its revision", False),
+        ({f"{LAST_SYNC}.finishedAt": at(-7200)}, "finished before it started", False),
+        ({f"{LAST_SYNC}.syncResult.source.repoURL": "https://x/y.git"}, "its last sync used", True),
+        ({f"{LAST_SYNC}.syncResult.source": SOURCE | {"path": "old"}}, "sync used `old`", True),
+        ({f"{LAST_SYNC}.operation.sync.dryRun": True}, "was a dry run", True),
     ],
 )
-def test_a_sync_that_did_not_succeed_or_does_not_tell_fails(changes, says, lasts):
-    (found,) = check_last_sync_succeeded(application(changes), CLUSTER)
-    assert (says in found, "\n" in found, isinstance(found, PermanentFinding)) == (
+def test_an_unsuccessful_or_incomplete_sync_fails(changes, message, is_permanent):
+    (finding,) = check_last_sync_succeeded(application(changes), CLUSTER)
+    assert (message in finding, "\n" in finding, isinstance(finding, PermanentFinding)) == (
         True,
         False,
-        lasts,
+        is_permanent,
     )

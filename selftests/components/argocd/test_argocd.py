@@ -1,4 +1,4 @@
-"""Argo CD's pods (G.1) and their clocks; what is no answer of Argo CD."""
+"""Tests of Argo CD's pods (G.1), the clocks of their nodes, and the parsers' robustness."""
 
 import json
 from contextlib import suppress
@@ -45,7 +45,7 @@ JSON = st.recursive(
 
 @settings(deadline=None)
 @given(st.text(max_size=60) | JSON.map(json.dumps))
-def test_a_parser_reads_or_says_that_it_cannot(text):
+def test_any_text_parses_or_is_a_parse_error(text):
     for parse in PARSERS:
         with suppress(ParseError):
             parse(text)
@@ -56,20 +56,20 @@ def pod(name=APPLICATION_CONTROLLER, node="rke-platform01", metadata=(), **statu
         "kind": "StatefulSet" if name == APPLICATION_CONTROLLER else "ReplicaSet",
         "name": name,
     }
-    about = {"name": f"{name}-{node[-1:]}", "namespace": "argocd", "uid": name + node}
-    about |= {"labels": {"app.kubernetes.io/name": name}, "ownerReferences": [owner]}
+    defaults = {"name": f"{name}-{node[-1:]}", "namespace": "argocd", "uid": name + node}
+    defaults |= {"labels": {"app.kubernetes.io/name": name}, "ownerReferences": [owner]}
     ready = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
     return {
-        "metadata": about | dict(metadata),
+        "metadata": defaults | dict(metadata),
         "spec": {"nodeName": node, "containers": [{"name": "c"}]},
         "status": ready | {"containerStatuses": [{"name": "c", "ready": True}]} | status,
     }
 
 
 def argocd(pods, clock=""):
-    """Of the hosts only rke-platform02 answers."""
+    """Return an observer of these pods, for which only rke-platform02 is reachable."""
 
-    def answer(request):
+    def respond(request):
         if isinstance(request, KubeGet):
             body = json.dumps({"kind": "PodList", "items": pods}).encode()
             return HttpResponse(request, 200, body, AT, 0.01)
@@ -77,10 +77,10 @@ def argocd(pods, clock=""):
             return NoResponse(request, f"{request.host}: no answer", AT, 1.0)
         return CommandResult(request, 0, clock.encode(), b"", AT, 0.02)
 
-    def ask(requests):
-        return {each: answer(each) for each in requests}
+    def send(requests):
+        return {request: respond(request) for request in requests}
 
-    return ArgoCd(wetopi(), SimpleNamespace(ask=ask, refresh=ask))
+    return ArgoCd(wetopi(), SimpleNamespace(send=send, refresh=send))
 
 
 NAMES = (APPLICATION_CONTROLLER, *DEPLOYMENTS)
@@ -88,8 +88,11 @@ NAMES = (APPLICATION_CONTROLLER, *DEPLOYMENTS)
 
 @pytest.mark.parametrize("missing", [(), NAMES, *((name,) for name in NAMES)])
 def test_each_missing_pod_is_named(missing):
-    seen = argocd([pod(name) for name in NAMES if name not in missing]).pods()
-    assert tuple(each.split()[0] for each in check_argocd_pods_ready(seen, wetopi())) == missing
+    pod_list = argocd([pod(name) for name in NAMES if name not in missing]).pods()
+    assert (
+        tuple(finding.split()[0] for finding in check_argocd_pods_ready(pod_list, wetopi()))
+        == missing
+    )
 
 
 @pytest.mark.parametrize(
@@ -97,7 +100,7 @@ def test_each_missing_pod_is_named(missing):
     [
         pod(containerStatuses=[]),
         pod(containerStatuses=[{"name": "c", "ready": False}]),
-        # A dead node's: the containers stay ready.
+        # On a dead node, the containers are still reported as ready.
         pod(conditions=[{"type": "Ready", "status": "False"}]),
         pod(conditions=[]),
         pod(phase="Pending"),
@@ -106,22 +109,22 @@ def test_each_missing_pod_is_named(missing):
         pod(metadata={"labels": {}}),
     ],
 )
-def test_a_pod_that_is_not_as_it_should_be_fails(first):
+def test_an_unready_or_foreign_pod_fails(first):
     assert check_argocd_pods_ready(argocd([first, *map(pod, DEPLOYMENTS)]).pods(), wetopi())
 
 
-def test_a_program_s_clock_is_that_of_its_own_node():
+def test_a_components_clock_is_that_of_its_node():
     pods = [
         pod(ARGOCD_SERVER),
         pod(node="rke-platform02"),
         pod(node="rke-platform03", phase="Failed"),
     ]
-    seen = argocd(pods, f"{AT.timestamp() + 90:.6f}\n").clock(APPLICATION_CONTROLLER)
-    assert seen.ahead == pytest.approx(90, abs=0.02)
+    skew = argocd(pods, f"{AT.timestamp() + 90:.6f}\n").clock(APPLICATION_CONTROLLER)
+    assert skew.ahead == pytest.approx(90, abs=0.02)
 
 
 @pytest.mark.parametrize(
-    ("pods", "why"),
+    ("pods", "message"),
     [
         ([], "runs on `no node`"),
         ([pod(node="", phase="Pending")], "runs on"),
@@ -131,7 +134,7 @@ def test_a_program_s_clock_is_that_of_its_own_node():
         ([pod(node="rke-platform02")], "cannot be read"),
     ],
 )
-def test_a_clock_that_cannot_be_told_is_undecided(pods, why):
-    with pytest.raises(InconclusiveError, match=why) as undecided:
+def test_an_unreadable_clock_is_inconclusive(pods, message):
+    with pytest.raises(InconclusiveError, match=message) as raised:
         argocd(pods, "noon").clock(APPLICATION_CONTROLLER)
-    assert "\n" not in str(undecided.value)
+    assert "\n" not in str(raised.value)

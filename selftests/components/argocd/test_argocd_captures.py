@@ -25,8 +25,12 @@ from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.requests import CommandResult
 from rke2_acceptance.queries.results import ReadInterval
 from selftests.components.argocd.test_application import CLOCK, CLUSTER, NOW, URL
-from selftests.components.argocd.test_drift import BACK, since
-from selftests.components.argocd.test_repository import OURS, judged, row
+from selftests.components.argocd.test_drift import RESTORED, make_tracker
+from selftests.components.argocd.test_repository import (
+    EXPECTED_SECRET,
+    check_repositories,
+    connection,
+)
 from selftests.components.captured import Replaying, titled
 from selftests.lab.world import ask, world_at
 
@@ -79,22 +83,22 @@ def cli(title, command):
     ],
 )
 def test_real_applications_give_their_causes(title, g6, g7):
-    seen = application(title)
+    app = application(title)
     for findings, causes in (
-        (check_root_application(seen, CLUSTER, CLOCK), g6),
-        (check_last_sync_succeeded(seen, CLUSTER), g7),
+        (check_root_application(app, CLUSTER, CLOCK), g6),
+        (check_last_sync_succeeded(app, CLUSTER), g7),
     ):
         assert bool(findings) == bool(causes), findings
         assert [cause for cause in causes if cause not in " ".join(findings)] == []
         for finding in findings:
-            assert finding.look.startswith("on wetopi-ops01: KUBECONFIG=")
-            assert finding.look.endswith(FORWARD)
+            assert finding.hint.startswith("on wetopi-ops01: KUBECONFIG=")
+            assert finding.hint.endswith(FORWARD)
 
 
 def test_the_first_sync_of_an_empty_path_is_recorded_as_trivial():
     root = json.dumps(world_at("g").objects.get("Application", "argocd", "root"))
-    for seen in (application("empty path, after a sync by hand"), parse_application(root)):
-        assert summarize_last_sync(seen)["applied"] == "0: only the namespace was created"
+    for app in (application("empty path, after a sync by hand"), parse_application(root)):
+        assert summarize_last_sync(app)["applied"] == "0: only the namespace was created"
     assert summarize_last_sync(application("after a self-heal"))["applied"] == 1
 
 
@@ -114,14 +118,16 @@ def test_the_drill_edits_only_what_argo_cd_heals(title, name):
     [("empty path, after a sync by hand", "after a self-heal"), ("after a self-heal", FULL_SYNC)],
 )
 def test_a_self_heal_between_two_polls_proves_the_drill(before, after):
-    drill = since(application(before))
-    assert drill.evaluate(application(after), BACK) == ()
+    drill = make_tracker(application(before))
+    assert drill.check_healed(application(after), RESTORED) == ()
     assert drill.saw_out_of_sync
 
 
 def test_a_reachable_repository_passes_despite_the_noise():
     assert (
-        check_repository_connected(cli("well", "repo list").repositories(), [OURS], CLOCK, CLUSTER)
+        check_repository_connected(
+            cli("well", "repo list").repositories(), [EXPECTED_SECRET], CLOCK, CLUSTER
+        )
         == ()
     )
 
@@ -137,11 +143,11 @@ def test_a_reachable_repository_passes_despite_the_noise():
 )
 def test_a_new_token_is_advised_only_if_the_token_is_refused(title, cause, ending):
     (finding,) = check_repository_connected(
-        cli(title, "repo list").repositories(), [OURS], CLOCK, CLUSTER
+        cli(title, "repo list").repositories(), [EXPECTED_SECRET], CLOCK, CLUSTER
     )
-    assert cause in finding.seen
-    assert finding.rows[0].endswith(f"{ending}`")
-    assert ("token" in finding.look) == (title == "wrong token")
+    assert cause in finding.observed
+    assert finding.details[0].endswith(f"{ending}`")
+    assert ("token" in finding.hint) == (title == "wrong token")
 
 
 @pytest.mark.parametrize(
@@ -155,7 +161,9 @@ def test_a_new_token_is_advised_only_if_the_token_is_refused(title, cause, endin
     ],
 )
 def test_other_connection_errors_get_their_own_advice(error, advice):
-    (finding,) = judged([row("Failed", message=f"rpc error: code = Unknown desc = {error}")])
+    (finding,) = check_repositories(
+        [connection("Failed", message=f"rpc error: code = Unknown desc = {error}")]
+    )
     assert advice in finding.hint
 
 

@@ -1,4 +1,4 @@
-"""What `argocd` prints, and whether its versions are the pinned one: G.2."""
+"""Tests of the parsers of `argocd` output, and of the version check (G.2)."""
 
 import json
 from dataclasses import replace
@@ -26,19 +26,19 @@ VERSION = st.from_regex(
 
 @example(GOOD, "v3.4.8+1a2b3c4", "")
 @given(VERSION, VERSION, st.sampled_from(["", "time=x level=warning msg=y\n", "  \n"]))
-def test_versions_are_read_whatever_stands_around_them(client, server, noise):
+def test_versions_are_parsed_despite_log_noise(client, server, noise):
     text = f"{noise}argocd: {client}\n{noise}argocd-server: {server}\n"
     assert parse_versions(text) == {"argocd": client, "argocd-server": server}
 
 
 @pytest.mark.parametrize("text", ["", "argocd-server: v3.4.8\n", "argocd: v1\nargocd: v2\n"])
-def test_what_does_not_tell_the_client_is_no_answer(text):
+def test_output_without_one_client_version_is_a_parse_error(text):
     with pytest.raises(ParseError):
         parse_versions(text)
 
 
 @pytest.mark.parametrize("version", ["v3.4.8", "v3.4.8+1a2b3c4", GOOD, "v3.4.8+"])
-def test_what_stands_before_the_build_is_the_version(version):
+def test_the_build_suffix_is_ignored(version):
     assert check_argocd_versions(ArgoCdVersions(version, GOOD), CLUSTER) == ()
     assert check_argocd_versions(ArgoCdVersions(GOOD, version), CLUSTER) == ()
 
@@ -47,23 +47,23 @@ def test_what_stands_before_the_build_is_the_version(version):
     "version",
     ["v3.4.80", "v3.4.80+1", "v3.4.8-rc1+1", "3.4.8", "v3.4", "v3.4.9+v3.4.8", "v13.4.8", "V3.4.8"],
 )
-def test_any_other_is_not_the_pinned_one_whoever_says_it(version):
-    (found,) = check_argocd_versions(ArgoCdVersions(version, GOOD), CLUSTER)
-    assert "the client is" in found
-    (found,) = check_argocd_versions(ArgoCdVersions(GOOD, version), CLUSTER)
-    assert "the server is" in found
+def test_another_client_or_server_version_fails(version):
+    (finding,) = check_argocd_versions(ArgoCdVersions(version, GOOD), CLUSTER)
+    assert "the client is" in finding
+    (finding,) = check_argocd_versions(ArgoCdVersions(GOOD, version), CLUSTER)
+    assert "the server is" in finding
     assert len(check_argocd_versions(ArgoCdVersions(version, version), CLUSTER)) == 2
 
 
-def test_a_server_that_does_not_tell_is_undecided_unless_the_client_is_wrong():
+def test_an_unknown_server_version_is_inconclusive_unless_the_client_fails():
     with pytest.raises(InconclusiveError, match="silent"):
         check_argocd_versions(ArgoCdVersions(GOOD, Unknown("silent")), CLUSTER)
     assert check_argocd_versions(ArgoCdVersions("v3.4.9", Unknown("silent")), CLUSTER)
-    with pytest.raises(InconclusiveError, match="names no `argocd`"):
+    with pytest.raises(InconclusiveError, match="has no `argocd`"):
         check_argocd_versions(ArgoCdVersions(GOOD, GOOD), replace(CLUSTER, versions={}))
 
 
-KEPT = [
+SAFE_URLS = [
     "https://github.com/a/b.git",
     "https://github.com:8443/a/b_c~d.git",
     "git@github.com:a/b.git",
@@ -74,7 +74,7 @@ KEPT = [
 
 @given(
     secret=st.from_regex(r"[A-Za-z0-9]{8,20}", fullmatch=True),
-    around=st.sampled_from(
+    template=st.sampled_from(
         [
             "https://user:{}@github.com/a/b.git",
             "https://{}@github.com/a/b.git",
@@ -95,25 +95,32 @@ KEPT = [
         ]
     ),
 )
-def test_a_credential_in_a_url_is_never_kept(secret, around):
-    seen = redact_url_credential(around.format(secret))
-    assert secret not in seen
-    assert seen not in KEPT
+def test_a_credential_in_a_url_is_never_kept(secret, template):
+    redacted = redact_url_credential(template.format(secret))
+    assert secret not in redacted
+    assert redacted not in SAFE_URLS
 
 
 @given(st.text(max_size=60))
 def test_any_url_is_shortened_or_kept(url):
-    seen = redact_url_credential(url)
-    assert redact_url_credential(seen) == seen or "(credential)" in seen or seen.startswith("(not")
+    redacted = redact_url_credential(url)
+    assert (
+        redact_url_credential(redacted) == redacted
+        or "(credential)" in redacted
+        or redacted.startswith("(not")
+    )
 
 
-def test_a_url_without_a_place_for_a_credential_is_kept_as_it_is():
-    listed = json.dumps([{"repo": url} for url in (*KEPT, "https://u:hush@x/y")])
-    assert [row.repo for row in parse_repositories(listed)] == [*KEPT, "https://(credential)@x/…"]
+def test_a_credential_free_url_is_unchanged():
+    listed = json.dumps([{"repo": url} for url in (*SAFE_URLS, "https://u:hush@x/y")])
+    assert [row.repo for row in parse_repositories(listed)] == [
+        *SAFE_URLS,
+        "https://(credential)@x/…",
+    ]
 
 
 @pytest.mark.parametrize("text", ["[]", "null"])
-def test_no_repository_is_an_answer(text):
+def test_an_empty_repository_list_is_valid(text):
     assert parse_repositories(text) == ()
 
 
@@ -130,6 +137,6 @@ def test_no_repository_is_an_answer(text):
         "",
     ],
 )
-def test_what_is_no_list_of_repositories_is_no_answer(text):
+def test_an_invalid_repository_list_is_a_parse_error(text):
     with pytest.raises(ParseError):
         parse_repositories(text)

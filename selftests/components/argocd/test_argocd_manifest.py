@@ -1,4 +1,4 @@
-"""The pinned manifest of Argo CD, split as the runbook splits it: G.10."""
+"""Tests of G.10, which checks the digest and the split of Argo CD's pinned manifest."""
 
 import subprocess
 import tempfile
@@ -36,7 +36,7 @@ AWK = r"""
   { buf = buf $0 "\n" }
   END { flush() }
 """
-"""The runbook's, with its paths replaced."""
+"""The runbook's awk program, with other output paths."""
 API, CRD = "apiVersion: v1", "kind: CustomResourceDefinition"
 NAME = "  name: applicationsets.argoproj.io"
 ALIKE = ["apiVersion:", f" {API}", f"{CRD}s", NAME.replace(".", "X", 1), f"  {NAME}", "--- ", "x"]
@@ -53,10 +53,10 @@ def split(lines):
 
 @settings(max_examples=25, deadline=None)
 @given(st.lists(st.sampled_from(["---", API, CRD, NAME, *ALIKE]), max_size=14))
-def test_any_manifest_splits_as_the_runbook_s_awk_splits_it(lines):
-    with tempfile.TemporaryDirectory() as folder:
-        run(lines, "awk", AWK, cwd=folder).check_returncode()
-        paths = (Path(folder, name) for name in ("apart.yaml", "rest.yaml"))
+def test_the_split_agrees_with_the_runbooks_awk(lines):
+    with tempfile.TemporaryDirectory() as directory:
+        run(lines, "awk", AWK, cwd=directory).check_returncode()
+        paths = (Path(directory, name) for name in ("apart.yaml", "rest.yaml"))
         texts = [path.read_text() if path.exists() else "" for path in paths]
     assert split(lines) == ManifestSplit(*(f"\n{text}".count("\napiVersion:") for text in texts))
 
@@ -65,7 +65,7 @@ def test_documents_are_counted_as_the_runbook_counts_them():
     assert split(build_argocd_manifest().splitlines()) == ManifestSplit(1, 58)
     assert split([]) == ManifestSplit(0, 0)
     assert split(["---", API, CRD, NAME, "---", "---", API]) == ManifestSplit(1, 1)
-    # A name of the same text in another kind, or before the kind, goes with the rest.
+    # A document is not split off if the name is in another kind or precedes the kind.
     assert split([API, CRD]) == split([API, NAME]) == split([API, NAME, CRD]) == ManifestSplit(0, 1)
 
 
@@ -73,19 +73,21 @@ GOOD = Manifest("e223122b" + "0" * 56, ManifestSplit(1, 58))
 
 
 def test_another_manifest_or_none_fails():
-    others = [replace(GOOD, sha256=each) for each in ("1" * 64, "e223122c" + "0" * 56)]
-    others += [replace(GOOD, split=ManifestSplit(*each)) for each in ((0, 59), (1, 57), (2, 58))]
-    for seen in (None, *others):
-        (found,) = check_argocd_manifest(seen, CLUSTER)
-        assert "apply nothing from it" in found
+    others = [replace(GOOD, sha256=digest) for digest in ("1" * 64, "e223122c" + "0" * 56)]
+    others += [
+        replace(GOOD, split=ManifestSplit(*counts)) for counts in ((0, 59), (1, 57), (2, 58))
+    ]
+    for manifest in (None, *others):
+        (finding,) = check_argocd_manifest(manifest, CLUSTER)
+        assert "apply nothing from it" in finding
 
 
-def test_the_inventory_names_the_version_and_enough_of_the_digest_in_any_case():
+def test_the_inventory_needs_a_version_and_a_digest_prefix():
     key = "argocd_manifest_sha256"
     for names in (CLUSTER.names, {key: "E223122B"}):
         assert check_argocd_manifest(GOOD, replace(CLUSTER, names=names)) == ()
     for names in ({}, {key: ""}, {key: "e223"}):
         with pytest.raises(InconclusiveError, match=key):
             check_argocd_manifest(GOOD, replace(CLUSTER, names=names))
-    with pytest.raises(InconclusiveError, match="names no `argocd`"):
+    with pytest.raises(InconclusiveError, match="has no `argocd`"):
         check_argocd_manifest(None, replace(CLUSTER, versions={}))

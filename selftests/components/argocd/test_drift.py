@@ -1,4 +1,4 @@
-"""What may be made to drift, and whether it was seen and healed: G.9."""
+"""Tests of which object the drift drill edits, and when it counts as healed (G.9)."""
 
 from contextlib import nullcontext
 from dataclasses import replace
@@ -21,25 +21,25 @@ from selftests.components.argocd.test_application import (
     CLOCK,
     CLUSTER,
     ERROR,
-    LAST,
-    LASTS,
-    MAY_CHANGE,
+    LAST_SYNC,
+    PERMANENT_PROBLEMS,
     SYNC,
+    TRANSIENT_PROBLEMS,
     application,
     at,
 )
 
 
 def config_map(data=None, immutable=False, **metadata):
-    about = {"namespace": "platform", "name": "settings", "uid": "u", "resourceVersion": "7"}
-    item = {"kind": "ConfigMap", "metadata": about | {"labels": {"a": "b"}} | metadata}
+    defaults = {"namespace": "platform", "name": "settings", "uid": "u", "resourceVersion": "7"}
+    item = {"kind": "ConfigMap", "metadata": defaults | {"labels": {"a": "b"}} | metadata}
     data = {"region": "gra"} if data is None else data
     return convert_json(item | {"data": data, "immutable": immutable}, ConfigMap)
 
 
 ROW = {"version": "v1", "kind": "ConfigMap", "namespace": "platform", "name": "settings"}
 OTHERS = ({"namespace": "default"}, {"name": "settings2"}, {"kind": "Secret"}, {"group": "apps"})
-EDITED, BACK = config_map({"region": "gra\n"}), config_map(resourceVersion="9")
+EDITED, RESTORED = config_map({"region": "gra\n"}), config_map(resourceVersion="9")
 AUTOMATED = {"initiatedBy": {"automated": True}}
 HEALING = SYNC | {"startedAt": at(5), "finishedAt": at(5), "operation": AUTOMATED}
 UNCHANGED = {"resources": [ROW | {"message": "configmap/settings unchanged"}]}
@@ -48,28 +48,28 @@ HEALING["syncResult"] = {"resources": [ROW]}
 
 def managing(last=SYNC, sync="Synced", **row):
     rows = [ROW | {"status": "Synced"}] * bool(row) + [ROW | {"status": sync} | row]
-    return application({LAST: last, "status.sync.status": sync, "status.resources": rows})
+    return application({LAST_SYNC: last, "status.sync.status": sync, "status.resources": rows})
 
 
 def healed(**changes):
     return managing(HEALING | changes)
 
 
-BEFORE, OUT = managing(), managing(sync="OutOfSync")
+BEFORE, OUT_OF_SYNC = managing(), managing(sync="OutOfSync")
 
 
-def since(before=BEFORE):
+def make_tracker(before=BEFORE):
     return SelfHealTracker(before, config_map(), convert_json(ROW, ManagedResource))
 
 
 @pytest.mark.parametrize(
-    ("first", "then", "proved"),
+    ("first", "second", "proved"),
     [
-        (OUT, healed(), True),
-        # A full sync counts, unless it found the object as Git has it.
+        (OUT_OF_SYNC, healed(), True),
+        # A full sync counts, unless it found the object unchanged.
         (BEFORE, healed(), True),
         (managing(sync="OutOfSync", name="other"), healed(syncResult=UNCHANGED), False),
-        # A self-heal that names it has seen it; without a result, what it was asked counts.
+        # A self-heal that lists the object has detected it. Without a result, its request counts.
         (
             BEFORE,
             healed(operation=AUTOMATED | {"sync": {"resources": [ROW | {"namespace": ""}]}}),
@@ -78,38 +78,41 @@ def since(before=BEFORE):
         (BEFORE, healed(operation=AUTOMATED | {"sync": {"resources": [ROW]}}, syncResult={}), True),
     ],
 )
-def test_healed_drift_passes_only_if_this_object_was_seen_to_drift(first, then, proved):
-    ours = since()
-    assert ours.check_healed(first, EDITED)
-    assert ours.check_healed(then, BACK) == ()
+def test_healed_drift_passes_only_if_this_object_was_seen_to_drift(first, second, proved):
+    tracker = make_tracker()
+    assert tracker.check_healed(first, EDITED)
+    assert tracker.check_healed(second, RESTORED) == ()
     with nullcontext() if proved else pytest.raises(InconclusiveError, match="never seen"):
-        ours.require_drift_detected()
+        tracker.require_drift_detected()
 
 
 @pytest.mark.parametrize(
-    ("seen", "item", "says"),
+    ("app", "item", "message"),
     [
-        (OUT, EDITED, "still differs"),
-        (OUT, BACK, "is `OutOfSync`"),
+        (OUT_OF_SYNC, EDITED, "still differs"),
+        (OUT_OF_SYNC, RESTORED, "is `OutOfSync`"),
         (BEFORE, EDITED, "drift was not seen"),
         (healed(), None, "is gone"),
         (healed(), EDITED, "still differs"),
         (healed(), config_map(labels={}), "still differs"),
-        (healed(), config_map(uid="v"), "is another one now"),
-        (BEFORE, config_map(), "no newer operation"),
+        (healed(), config_map(uid="v"), "is a different object now"),
+        (BEFORE, config_map(), "no sync operation has started"),
         (None, config_map(), "root is gone"),
-        (managing(...), BACK, "no operation tells"),
-        (healed(startedAt=None), BACK, "no operation tells"),
-        (healed(operation={}), BACK, "somebody began"),
-        (healed(syncResult={}), BACK, "does not name"),
-        (healed(phase="Running"), BACK, "is `Running`"),
-        (healed(phase="Failed"), BACK, "is `Failed`"),
-        (healed(finishedAt=None), BACK, "is `Succeeded`"),
-        *((healed(syncResult={"resources": [ROW | it]}), BACK, "does not name") for it in OTHERS),
+        (managing(...), RESTORED, "no sync operation has healed"),
+        (healed(startedAt=None), RESTORED, "no sync operation has healed"),
+        (healed(operation={}), RESTORED, "started manually"),
+        (healed(syncResult={}), RESTORED, "does not include"),
+        (healed(phase="Running"), RESTORED, "is `Running`"),
+        (healed(phase="Failed"), RESTORED, "is `Failed`"),
+        (healed(finishedAt=None), RESTORED, "is `Succeeded`"),
+        *(
+            (healed(syncResult={"resources": [ROW | changes]}), RESTORED, "does not include")
+            for changes in OTHERS
+        ),
     ],
 )
-def test_drift_that_is_not_healed_or_not_told_does_not(seen, item, says):
-    assert says in "; ".join(since().check_healed(seen, item))
+def test_drift_that_no_automated_sync_healed_fails(app, item, message):
+    assert message in "; ".join(make_tracker().check_healed(app, item))
 
 
 @pytest.mark.parametrize(
@@ -117,24 +120,24 @@ def test_drift_that_is_not_healed_or_not_told_does_not(seen, item, says):
     [
         (managing(...), True),
         (BEFORE, True),
-        # In the same second, and another one.
+        # This is a different sync that started in the same second.
         (healed(syncResult={}, operation={}), True),
         (healed(startedAt=None), True),
         (healed(), False),
-        # It ran when the edit was made, and ended later.
+        # This sync was running when the edit was made, and finished later.
         (healed(phase="Running", finishedAt=None), False),
         (healed(phase="Running", finishedAt=None, syncResult={}), False),
         (healed(startedAt=at(6)), False),
     ],
 )
-def test_only_a_newer_operation_tells_of_it(before, newer):
-    assert (since(before).check_healed(healed(), BACK) == ()) is newer
+def test_only_a_sync_after_the_edit_counts(before, newer):
+    assert (make_tracker(before).check_healed(healed(), RESTORED) == ()) is newer
 
 
-def test_the_drill_is_deferred_only_where_nothing_is_managed_and_all_is_in_order():
+def test_the_drill_is_deferred_only_for_a_healthy_empty_application():
     assert "0 resources" in get_deferral_reason(application(), CLUSTER, CLOCK)
     assert get_deferral_reason(BEFORE, CLUSTER, Unknown("silent")) == ""
-    for changes in (*MAY_CHANGE, *LASTS, ERROR):
+    for changes in (*TRANSIENT_PROBLEMS, *PERMANENT_PROBLEMS, ERROR):
         with pytest.raises(InconclusiveError):
             get_deferral_reason(application(changes), CLUSTER, CLOCK)
 
@@ -142,9 +145,11 @@ def test_the_drill_is_deferred_only_where_nothing_is_managed_and_all_is_in_order
 def test_nothing_but_a_config_map_of_the_platform_is_ever_changed():
     kinds = ["ConfigMap", "Deployment", "Namespace", "Secret", "StatefulSet"]
     kinds += ["CustomResourceDefinition", "PersistentVolume", "PersistentVolumeClaim"]
-    spaces = ["platform", "argocd", "kube-system", "kube-public", "cilium-secrets", ""]
-    every = product(["", "apps"], ["v1"], kinds, spaces, ["settings", "kube-root-ca.crt"])
-    rows = [ManagedResource(*each, sync="Synced") for each in every]
+    namespaces = ["platform", "argocd", "kube-system", "kube-public", "cilium-secrets", ""]
+    combinations = product(
+        ["", "apps"], ["v1"], kinds, namespaces, ["settings", "kube-root-ca.crt"]
+    )
+    rows = [ManagedResource(*fields, sync="Synced") for fields in combinations]
     assert list_drift_candidates(
         replace(BEFORE, status=ApplicationStatus(resources=rows)), CLUSTER
     ) == (rows[0],)
@@ -178,8 +183,8 @@ def test_a_config_map_that_argo_cd_does_not_heal_is_not_chosen(changes):
 )
 def test_a_config_map_whose_data_is_ignored_is_not_chosen(rule, chosen):
     rows = [ROW | {"name": name, "status": "Synced"} for name in ("first", "settings")]
-    seen = application({"status.resources": rows, "spec.ignoreDifferences": [rule]})
-    assert list_drift_candidates(seen, CLUSTER)[0].name == chosen
+    app = application({"status.resources": rows, "spec.ignoreDifferences": [rule]})
+    assert list_drift_candidates(app, CLUSTER)[0].name == chosen
 
 
 def test_a_key_that_a_controller_added_is_not_edited():
@@ -195,6 +200,6 @@ def test_a_key_that_a_controller_added_is_not_edited():
 
 def test_which_config_map_can_be_edited():
     assert get_uneditable_reason(config_map()) == ""
-    assert "is not there" in get_uneditable_reason(None)
+    assert "does not exist" in get_uneditable_reason(None)
     assert get_uneditable_reason(config_map({})) == "has no data"
     assert get_uneditable_reason(config_map(immutable=True)) == "is immutable"

@@ -1,4 +1,4 @@
-"""A healthy cluster with Cilium, for a test to change."""
+"""A fixture with a healthy simulated cluster that has Cilium, for tests to modify."""
 
 import pytest
 

@@ -1,6 +1,6 @@
-"""Outputs of `cilium connectivity test`, shortened: cilium-cli v0.18 and older, as published.
+"""Shortened real outputs of `cilium connectivity test`, from cilium-cli v0.18 and older.
 
-From reports of issues (cilium/cilium#36771, #34995, #37819) and of public test runs.
+They come from issues (cilium/cilium#36771, #34995, #37819) and from public test runs.
 """
 
 _CLIENT = "cilium-test-1/client-645b68dcf7-w7kcn (172.22.48.10)"

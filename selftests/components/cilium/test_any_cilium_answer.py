@@ -1,4 +1,4 @@
-"""Whatever is answered of Cilium's installation, a parser gives a value or `ParseError`."""
+"""Tests that the parsers of phase E return a value or raise `ParseError` for any input."""
 
 import json
 
@@ -33,7 +33,7 @@ from selftests.components.joined import LIST_PODS
 from selftests.components.world import AT
 
 ADDRESSES = ("10.72.0.22", "10.72.0.23")
-AILING = {"cilium": {"cilium-1": {"Errors": [{}], "Warnings": [{}], "Disabled": False}}}
+AGENT_ERRORS = {"cilium": {"cilium-1": {"Errors": [{}], "Warnings": [{}], "Disabled": False}}}
 VERSIONS = {
     "ansible-core": "ansible-playbook [core 2.21.3]\n  config file = None\n",
     "helm": "v3.19.0+g3d8990f\n",
@@ -43,41 +43,41 @@ VERSIONS = {
 }
 
 
-def told(path):
-    """What the API of a cluster with Cilium answers."""
+def api_response(path):
+    """Return the API's JSON response for this path in a cluster with Cilium."""
     return json.dumps(installed().document(path, AT)[1])
 
 
-def version(name):
+def version_parser(name):
     return lambda text: parse_tool_version(text, name)
 
 
-def knocks(text):
+def parse_probes(text):
     return parse_port_probes(text, ADDRESSES)
 
 
 SAMPLES = {
     "status": (
         parse_cilium_status,
-        json.dumps(status(errors=AILING, cilium_status={"cilium-1": {"cluster": {}}})),
+        json.dumps(status(errors=AGENT_ERRORS, cilium_status={"cilium-1": {"cluster": {}}})),
     ),
     "health": (parse_agent_health, json.dumps(view("rke-cp01"))),
     "releases": (parse_helm_releases, json.dumps([release(), release(name="rke2-coredns")])),
-    "configuration": (parse_cilium_config, told(CONFIG)),
-    "daemonsets": (parse_daemonsets, told(DAEMONSETS)),
-    "endpoints": (parse_cilium_endpoints, told(ENDPOINTS)),
-    "running": (parse_running_pods, told(LIST_PODS)),
-    "knocks": (knocks, "10.72.0.22 0\n10.72.0.23 1 bash: connect: Connection refused\n"),
+    "configuration": (parse_cilium_config, api_response(CONFIG)),
+    "daemonsets": (parse_daemonsets, api_response(DAEMONSETS)),
+    "endpoints": (parse_cilium_endpoints, api_response(ENDPOINTS)),
+    "running": (parse_running_pods, api_response(LIST_PODS)),
+    "port probes": (parse_probes, "10.72.0.22 0\n10.72.0.23 1 bash: connect: Connection refused\n"),
     "head": (parse_commit_id, f"{COMMIT}\n"),
     "changes": (parse_git_status, " M group_vars/all.yml\n?? notes\n"),
     "shallow": (parse_git_boolean, "false\n"),
     "rendered": (parse_hosts_json_stat, "600 ubuntu 1788059400 regular file\n"),
-    **{name: (version(name), text) for name, text in VERSIONS.items()},
+    **{name: (version_parser(name), text) for name, text in VERSIONS.items()},
 }
 
 
 @pytest.mark.parametrize("name", SAMPLES)
-def test_every_sample_is_understood(name):
+def test_every_sample_parses(name):
     parse, text = SAMPLES[name]
     assert parse(text) is not None
 
@@ -88,25 +88,25 @@ class TestAnyAnswer(AnyAnswer):
 
 @quick
 @given(cut=st.integers(0, 2))
-def test_a_list_of_knocks_that_lacks_one_is_not_understood(cut):
-    """A node nobody knocked at is not one that answered."""
-    lines = SAMPLES["knocks"][1].splitlines(keepends=True)
+def test_a_missing_port_probe_is_a_parse_error(cut):
+    """A node that was not probed must not count as reachable."""
+    lines = SAMPLES["port probes"][1].splitlines(keepends=True)
     text = "".join(lines[:cut])
     if cut < len(lines):
         with pytest.raises(ParseError):
-            knocks(text)
+            parse_probes(text)
     else:
-        assert knocks(text) == dict(
+        assert parse_probes(text) == dict(
             zip(ADDRESSES, (TcpResult.OPEN, TcpResult.REFUSED), strict=True)
         )
 
 
 @quick
 @given(names=st.lists(st.sampled_from(["a", "b", "c"]), min_size=1, max_size=4))
-def test_a_name_that_is_there_twice_is_not_understood(names):
-    """Of two rows of one name, none is believed."""
-    once = len(set(names)) == len(names)
-    rows = {
+def test_a_duplicate_name_is_a_parse_error(names):
+    """If two entries have the same name, neither can be trusted."""
+    is_unique = len(set(names)) == len(names)
+    documents = {
         parse_helm_releases: [release(name=name) for name in names],
         parse_agent_health: view("rke-cp01") | {"nodes": [{"name": name} for name in names]},
         parse_daemonsets: {
@@ -114,8 +114,8 @@ def test_a_name_that_is_there_twice_is_not_understood(names):
             "items": [daemonset(name, "image") for name in names],
         },
     }
-    for parse, document in rows.items():
-        if once:
+    for parse, document in documents.items():
+        if is_unique:
             parse(json.dumps(document))
         else:
             with pytest.raises(ParseError):

@@ -38,8 +38,8 @@ def healthy_but(error, rc):
         ("one endpoint regenerates", "FAIL", "1 endpoints are not ready"),
         ("an agent in CrashLoopBackOff", "FAIL", "`cilium cilium-58fvd` has 2 errors"),
         ("the same state; the CLI cancelled itself", "FAIL", "cilium-agent is in CrashLoopBackOff"),
-        ("no DaemonSet", "FAIL", "knows no DaemonSet cilium"),
-        ("not installed", "FAIL", "knows no DaemonSet cilium"),
+        ("no DaemonSet", "FAIL", "finds no DaemonSet cilium"),
+        ("not installed", "FAIL", "finds no DaemonSet cilium"),
         ("hubble-relay scaled to 0", "FAIL", "hubble-relay is scaled to 0"),
         ("cilium-operator scaled to 0", "FAIL", "cilium-operator is scaled to 0"),
         ("cilium-operator deleted", "FAIL", "the Deployment cilium-operator does not exist"),
@@ -152,7 +152,7 @@ def test_flows_never_claim_that_no_event_was_lost():
     flows = replay_hubble("flows").recent_flows()
     assert [flow.drop_reason for flow in flows.flows] == ["", "POLICY_DENIED", "205"]
     assert flows.missing_nodes == ("default/rke-platform03",)
-    for each in (flows, replay_hubble("only lost events").recent_flows()):
-        assert hubble.summarize_flows(each)["lost events"] == "not reported"
+    for parsed in (flows, replay_hubble("only lost events").recent_flows()):
+        assert hubble.summarize_flows(parsed)["lost events"] == "not reported"
     reported = parse_flows('{"lost_events": {"num_events_lost": "412"}}')
     assert hubble.summarize_flows(reported)["lost events"] == 412

@@ -1,4 +1,4 @@
-"""E.6: each pod of the pod network is Cilium's, under its own address."""
+"""Tests of E.6, which checks that each pod has a matching CiliumEndpoint."""
 
 import pytest
 
@@ -7,70 +7,79 @@ from selftests.components.deciding import decide
 from selftests.components.installed import endpoint
 
 
-def of(world, name="coredns-1"):
-    return next(each for each in world.endpoints if each["metadata"]["name"] == name)
+def get_endpoint(world, name="coredns-1"):
+    return next(item for item in world.endpoints if item["metadata"]["name"] == name)
 
 
-def moved(world, address, name="coredns-1"):
-    """A pod with another address, and its endpoint with it."""
+def move_pod(world, address, name="coredns-1"):
+    """Give a pod and its endpoint another address, and return the pod."""
     pod = world.pod(name)
     pod["status"] |= {"podIP": address, "podIPs": [{"ip": address}]}
-    world.endpoints = [each for each in world.endpoints if each["metadata"]["name"] != name]
+    world.endpoints = [item for item in world.endpoints if item["metadata"]["name"] != name]
     world.endpoints.append(endpoint(pod))
     return pod
 
 
-def no_endpoint(world):
-    world.endpoints.remove(of(world))
+def remove_endpoint(world):
+    world.endpoints.remove(get_endpoint(world))
 
 
-def other_address(world):
-    addressing = of(world)["status"]["networking"]["addressing"]
+def change_endpoint_address(world):
+    addressing = get_endpoint(world)["status"]["networking"]["addressing"]
     addressing[0]["ipv4"] = "10.64.0.99"
 
 
-def other_owner(world):
-    of(world)["metadata"]["ownerReferences"] = [{"kind": "Pod", "uid": "old"}]
+def change_endpoint_owner(world):
+    get_endpoint(world)["metadata"]["ownerReferences"] = [{"kind": "Pod", "uid": "old"}]
 
 
-def share_of_kubernetes_only(world):
-    """Node.spec.podCIDR has it, Cilium's own share is another (cilium#33861)."""
+def use_different_cilium_cidr(world):
+    """Put the pod's address in Node.spec.podCIDR but outside Cilium's CIDR (cilium#33861)."""
     world.nodes["rke-cp01"]["spec"]["podCIDR"] = "10.64.0.0/24"
     world.ciliumnodes["rke-cp01"]["spec"]["ipam"]["podCIDRs"] = ["10.66.0.0/24"]
 
 
 @pytest.mark.parametrize(
-    ("change", "said"),
+    ("change", "message"),
     [
-        (no_endpoint, "has no CiliumEndpoint"),
-        (lambda w: of(w)["metadata"].update(namespace="default"), "has no CiliumEndpoint"),
-        (other_address, "has a CiliumEndpoint with `10.64.0.99`"),
-        (lambda w: of(w)["status"].update(networking=None), "has a CiliumEndpoint with nothing"),
-        (other_owner, "but that of an earlier pod of its name"),
-        (lambda w: moved(w, "10.64.5.7"), "5.7, and the CiliumNode of its node has 10.64.0.0/24"),
-        (share_of_kubernetes_only, "the CiliumNode of its node has 10.66.0.0/24"),
+        (remove_endpoint, "has no CiliumEndpoint"),
+        (
+            lambda w: get_endpoint(w)["metadata"].update(namespace="default"),
+            "has no CiliumEndpoint",
+        ),
+        (change_endpoint_address, "has a CiliumEndpoint with `10.64.0.99`"),
+        (
+            lambda w: get_endpoint(w)["status"].update(networking=None),
+            "has a CiliumEndpoint with nothing",
+        ),
+        (change_endpoint_owner, "belongs to an earlier pod with the same name"),
+        (
+            lambda w: move_pod(w, "10.64.5.7"),
+            "5.7, and the CiliumNode of its node has 10.64.0.0/24",
+        ),
+        (use_different_cilium_cidr, "the CiliumNode of its node has 10.66.0.0/24"),
         (lambda w: w.ciliumnodes.pop("rke-cp01"), "the CiliumNode of its node has no podCIDR"),
-        (lambda w: moved(w, "fd00::7"), "has no IPv4 address"),
+        (lambda w: move_pod(w, "fd00::7"), "has no IPv4 address"),
     ],
 )
-def test_a_pod_that_cilium_does_not_have(world, change, said):
+def test_a_pod_without_a_matching_endpoint_fails(world, change, message):
     change(world)
-    decided = expect(world, "E.6", "FAIL", "`kube-system/coredns-1` on `rke-cp01`", said)
-    assert "kube-system/coredns-1" in decided.facts["pod network"]["exceptions"]
-    assert decided.waited == world.cluster.limits.cilium_status
+    outcome = expect(world, "E.6", "FAIL", "`kube-system/coredns-1` on `rke-cp01`", message)
+    assert "kube-system/coredns-1" in outcome.facts["pod network"]["exceptions"]
+    assert outcome.waited == world.cluster.limits.cilium_status
 
 
 @pytest.mark.parametrize("address", ["10.0.3.7", "10.68.0.7", "10.6.4.1", "192.168.1.1"])
 def test_an_address_of_another_pool_is_not_waited_for(world, address):
-    moved(world, address)
+    move_pod(world, address)
     world.ciliumnodes["rke-cp01"]["spec"]["ipam"]["podCIDRs"] = [f"{address}/32"]
-    decided = expect(world, "E.6", "FAIL", "not in the cluster's pod network 10.64.0.0/14")
-    assert decided.waited == 0.0
+    outcome = expect(world, "E.6", "FAIL", "not in the cluster's pod network 10.64.0.0/14")
+    assert outcome.waited == 0.0
 
 
 @pytest.mark.parametrize("address", ["10.64.0.1", "10.65.255.255", "10.67.255.254"])
-def test_the_whole_pool_is_the_clusters(world, address):
-    moved(world, address)
+def test_any_address_in_the_pod_network_passes(world, address):
+    move_pod(world, address)
     world.ciliumnodes["rke-cp01"]["spec"]["ipam"]["podCIDRs"].append(f"{address}/32")
     expect(world, "E.6", "PASS")
 
@@ -83,35 +92,35 @@ def test_the_whole_pool_is_the_clusters(world, address):
         lambda pod: pod.update(status={"phase": "Pending"}),
         lambda pod: pod["spec"].update(hostNetwork=True),
     ],
-    ids=["ended", "leaving", "not started", "on the host"],
+    ids=["finished", "terminating", "not started", "on the host"],
 )
-def test_pods_that_are_not_on_the_pod_network_now(world, change):
-    no_endpoint(world)
+def test_pods_outside_the_pod_network_are_ignored(world, change):
+    remove_endpoint(world)
     change(world.pod("coredns-1"))
     expect(world, "E.6", "PASS")
 
 
-def test_an_old_api_tells_one_address(world):
+def test_pod_ip_is_used_without_pod_ips(world):
     del world.pod("coredns-1")["status"]["podIPs"]
     expect(world, "E.6", "PASS")
 
 
-def test_without_a_pod_nothing_is_shown(world):
+def test_a_cluster_without_pods_is_inconclusive(world):
     for name in ("coredns", "autoscaler", "metrics", "relay"):
         world.remove(name)
-    expect(world, "E.6", "UNKNOWN", "not one pod runs on the pod network")
+    expect(world, "E.6", "UNKNOWN", "no pod runs on the pod network")
 
 
-def test_many_exceptions_are_told_in_part_and_recorded_in_full(world):
+def test_many_failing_pods_are_truncated_but_all_recorded(world):
     for number in range(20):
         world.copy("coredns-1", f"early-{number:02}")
-    decided = decide(world, "E.6")
-    assert "and 10 more pods" in decided.text
-    assert len(decided.facts["pod network"]["exceptions"]) == 20
+    outcome = decide(world, "E.6")
+    assert "and 10 more pods" in outcome.text
+    assert len(outcome.facts["pod network"]["exceptions"]) == 20
 
 
 def test_an_endpoint_that_comes_a_moment_later_is_waited_for(world):
-    late = of(world)
+    late = get_endpoint(world)
     world.endpoints.remove(late)
     world.later(10, lambda: world.endpoints.append(late))
     expect(world, "E.6", "PASS")

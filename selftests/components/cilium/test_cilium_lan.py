@@ -1,4 +1,4 @@
-"""E.5: Hubble's port and the tunnel, between every two nodes."""
+"""Tests of E.5, which checks the Hubble port and the tunnel between all pairs of nodes."""
 
 import json
 
@@ -17,7 +17,7 @@ REFUSED = "1 bash: connect: Connection refused bash: line 1: /dev/tcp/x/4244: Co
 
 
 @pytest.mark.parametrize(
-    ("text", "verdict", "said"),
+    ("text", "verdict", "message"),
     [
         (REFUSED, "FAIL", "rke-cp02, TCP 4244 (Hubble): refused from rke-cp01; next: nothing lis"),
         ("124", "FAIL", "timed out from rke-cp01; next: packets are dropped"),
@@ -26,14 +26,14 @@ REFUSED = "1 bash: connect: Connection refused bash: line 1: /dev/tcp/x/4244: Co
         ("1 bash: connect: No route to host", "FAIL", "no route"),
         ("1 bash: connect: Network is unreachable", "FAIL", "no route"),
         ("0", "PASS", ""),
-        ("1", "UNKNOWN", "does not say how"),
-        ("127 timeout: failed to run command", "UNKNOWN", "does not say how"),
-        ("1 bash: /dev/tcp/x/4244: No such file or directory", "UNKNOWN", "does not say how"),
+        ("1", "UNKNOWN", "unrecognized error"),
+        ("127 timeout: failed to run command", "UNKNOWN", "unrecognized error"),
+        ("1 bash: /dev/tcp/x/4244: No such file or directory", "UNKNOWN", "unrecognized error"),
     ],
 )
-def test_one_port(world, text, verdict, said):
+def test_one_port(world, text, verdict, message):
     world.knocks("rke-cp01", rke_cp02=text)
-    expect(world, "E.5", verdict, said)
+    expect(world, "E.5", verdict, message)
 
 
 @pytest.mark.parametrize(
@@ -47,7 +47,7 @@ def test_one_port(world, text, verdict, said):
         Reply(stderr="bash: syntax error\n", rc=2),
     ],
 )
-def test_a_node_that_does_not_tell_is_unknown(world, reply):
+def test_unusable_port_probe_output_is_inconclusive(world, reply):
     world.say("rke-cp01", knocking("rke-cp01"), reply)
     expect(world, "E.5", "UNKNOWN")
     world.knocks("rke-cp02", rke_cp03=REFUSED)
@@ -55,13 +55,13 @@ def test_a_node_that_does_not_tell_is_unknown(world, reply):
 
 
 @pytest.mark.parametrize(
-    ("ways", "verdict", "said"),
+    ("probes", "verdict", "message"),
     [
         ({"http": BAD, "icmp": BAD}, "FAIL", "not reach rke-cp03's endpoint `10.64.2.118`"),
         ({"http": BAD}, "FAIL", "http: `Connection timed out`"),
         ({"icmp": BAD}, "FAIL", "icmp: `Connection timed out`"),
-        ({"http": NEVER}, "UNKNOWN", "has not tried http"),
-        ({"http": None, "icmp": None}, "UNKNOWN", "has not tried icmp and http"),
+        ({"http": NEVER}, "UNKNOWN", "has not probed rke-cp03 with http"),
+        ({"http": None, "icmp": None}, "UNKNOWN", "has not probed rke-cp03 with icmp and http"),
         ({"ip": ""}, "UNKNOWN", "knows no endpoint of rke-cp03"),
         ({"ip": "", "http": None, "icmp": None}, "UNKNOWN", "knows no endpoint of rke-cp03"),
         ({"http": {"latency": 1}}, "PASS", ""),
@@ -69,60 +69,63 @@ def test_a_node_that_does_not_tell_is_unknown(world, reply):
         ({"http": {**GOOD, "status": 3}}, "UNKNOWN", "status"),
     ],
 )
-def test_one_endpoint(world, ways, verdict, said):
-    world.probe("rke-cp01", "rke-cp03", **ways)
-    expect(world, "E.5", verdict, said)
+def test_one_endpoint(world, probes, verdict, message):
+    world.probe("rke-cp01", "rke-cp03", **probes)
+    expect(world, "E.5", verdict, message)
 
 
-def test_the_nodes_own_answer_proves_nothing_of_the_tunnel(world):
+def test_reaching_only_the_node_address_is_inconclusive(world):
     for health in world.views.values():
-        for row in health["nodes"]:
-            del row["health-endpoint"]
-    decided = expect(world, "E.5", "UNKNOWN", "endpoint health checking is off")
-    assert decided.waited == 0.0
+        for entry in health["nodes"]:
+            del entry["health-endpoint"]
+    outcome = expect(world, "E.5", "UNKNOWN", "endpoint health checking is off")
+    assert outcome.waited == 0.0
 
 
-def test_its_own_endpoint_says_nothing_of_others(world):
+def test_an_agents_probe_of_its_own_node_is_ignored(world):
     world.probe("rke-cp01", "rke-cp01", http=BAD, icmp=BAD)
     expect(world, "E.5", "PASS")
 
 
 @pytest.mark.parametrize(
-    ("reply", "said"),
+    ("reply", "message"),
     [
-        (Reply(stderr="Error: Cannot get status: … no such file or directory\n", rc=1), "rc 1"),
-        (Reply("OK\n"), "cannot be read"),
+        (
+            Reply(stderr="Error: Cannot get status: … no such file or directory\n", rc=1),
+            "exited with status 1",
+        ),
+        (Reply("OK\n"), "cannot be parsed"),
         (Reply(silent="the stream ended without a status"), "without a status"),
         (Reply('{"kind": "Status", "message": "error dialing backend"}', rc=500), "dialing"),
-        (Reply(json.dumps(view("rke-cp02"))), "takes itself for `rke-cp02`"),
+        (Reply(json.dumps(view("rke-cp02"))), "reports its node as `rke-cp02`"),
         (Reply("x", cut=1), "read cap"),
     ],
 )
-def test_an_agent_that_does_not_tell_is_unknown(world, reply, said):
+def test_an_unusable_health_report_is_inconclusive(world, reply, message):
     world.ends[agent("rke-cp01")] = reply
-    expect(world, "E.5", "UNKNOWN", said)
+    expect(world, "E.5", "UNKNOWN", message)
 
 
-def test_a_clusters_name_before_a_nodes_is_none_of_it(world):
+def test_the_cluster_prefix_of_node_names_is_ignored(world):
     for health in world.views.values():
-        for each in (health["local"], *health["nodes"]):
-            each["name"] = f"wetopi/{each['name']}"
+        for node in (health["local"], *health["nodes"]):
+            node["name"] = f"wetopi/{node['name']}"
     expect(world, "E.5", "PASS")
 
 
 @pytest.mark.parametrize("count", [0, 2])
-def test_a_node_without_just_one_agent_is_unknown(world, count):
+def test_a_node_without_exactly_one_agent_is_inconclusive(world, count):
     if count:
         world.copy(agent("rke-cp02"), "cilium-x")
     else:
         world.remove(agent("rke-cp02"))
-    expect(world, "E.5", "UNKNOWN", f"rke-cp02 has {count} running agents")
+    expect(world, "E.5", "UNKNOWN", f"rke-cp02 has {count} running Cilium agents")
 
 
 def test_only_registered_nodes_take_part():
     world = control_planes_only()
-    decided = expect(world, "E.5", "PASS")
-    assert decided.facts["node LAN"] == {"nodes": list(CPS), "TCP 4244": {"open": 6}}
+    outcome = expect(world, "E.5", "PASS")
+    assert outcome.facts["node LAN"] == {"nodes": list(CPS), "TCP 4244": {"open": 6}}
 
 
 def control_planes_only():
@@ -130,18 +133,18 @@ def control_planes_only():
     for name in WORKERS:
         del world.nodes[name]
     for name in CPS:
-        others = [each for each in CPS if each != name]
-        lines = "".join(f"10.72.0.2{CPS.index(each) + 1} 0\n" for each in others)
+        others = [node for node in CPS if node != name]
+        lines = "".join(f"10.72.0.2{CPS.index(node) + 1} 0\n" for node in others)
         world.say(name, knocking(name, CPS), Reply(lines))
     return world
 
 
-@pytest.mark.parametrize("left", [(), CPS[:1]])
-def test_nothing_is_proved_by_no_pair(left):
+@pytest.mark.parametrize("remaining", [(), CPS[:1]])
+def test_fewer_than_two_nodes_are_inconclusive(remaining):
     world = control_planes_only()
-    for name in set(CPS) - set(left):
+    for name in set(CPS) - set(remaining):
         del world.nodes[name]
-    expect(world, "E.5", "UNKNOWN", "there is no way to try")
+    expect(world, "E.5", "UNKNOWN", "no connection can be tested")
 
 
 def test_a_control_plane_that_is_not_registered_is_unknown(world):
@@ -154,9 +157,9 @@ def test_a_control_plane_that_is_not_registered_is_unknown(world):
     expect(world, "E.5", "UNKNOWN", "rke-cp02 is not registered")
 
 
-@pytest.mark.parametrize("ways", [{"http": BAD, "icmp": BAD}, {"http": NEVER, "icmp": NEVER}])
-def test_an_agents_next_probe_is_waited_for(world, ways):
-    world.probe("rke-cp01", "rke-cp03", **ways)
+@pytest.mark.parametrize("probes", [{"http": BAD, "icmp": BAD}, {"http": NEVER, "icmp": NEVER}])
+def test_an_agents_next_probe_is_waited_for(world, probes):
+    world.probe("rke-cp01", "rke-cp03", **probes)
     world.later(90, lambda: world.probe("rke-cp01", "rke-cp03", http=GOOD, icmp=GOOD))
-    decided = expect(world, "E.5", "PASS")
-    assert 90 <= decided.waited < 110
+    outcome = expect(world, "E.5", "PASS")
+    assert 90 <= outcome.waited < 110

@@ -1,4 +1,4 @@
-"""E.7: Helm's release and Cilium's configuration."""
+"""Tests of E.7, which checks Cilium's Helm release and configuration."""
 
 from dataclasses import replace
 
@@ -10,7 +10,7 @@ from selftests.components.world import Reply
 
 
 @pytest.mark.parametrize(
-    ("releases", "verdict", "said"),
+    ("releases", "verdict", "message"),
     [
         ([{}], "PASS", ""),
         ([{}, {"name": "rke2-coredns", "chart": "rke2-coredns-1"}], "PASS", ""),
@@ -18,19 +18,19 @@ from selftests.components.world import Reply
         ([{"status": "pending-install"}], "FAIL", "is `pending-install`"),
         ([{"status": "Deployed"}], "FAIL", "is `Deployed`"),
         ([{"status": "uninstalled"}], "FAIL", "is `uninstalled`"),
-        ([{"chart": "cilium-1.20.10"}], "FAIL", "chart `cilium-1.20.10`, must be cilium-1.20.1"),
-        ([{"chart": "cilium-1.20.1-rc.0"}], "FAIL", "must be cilium-1.20.1"),
-        ([{"chart": "other-1.20.1"}], "FAIL", "must be cilium-1.20.1"),
-        ([{"name": "network"}], "FAIL", "must be kube-system/cilium"),
-        ([{"namespace": "default"}], "FAIL", "must be kube-system/cilium"),
+        ([{"chart": "cilium-1.20.10"}], "FAIL", "chart `cilium-1.20.10`, expected cilium-1.20.1"),
+        ([{"chart": "cilium-1.20.1-rc.0"}], "FAIL", "expected cilium-1.20.1"),
+        ([{"chart": "other-1.20.1"}], "FAIL", "expected cilium-1.20.1"),
+        ([{"name": "network"}], "FAIL", "expected kube-system/cilium"),
+        ([{"namespace": "default"}], "FAIL", "expected kube-system/cilium"),
         ([{}, {"namespace": "default"}], "FAIL", "2 releases of Cilium"),
         ([], "FAIL", "Helm has no release of Cilium"),
         ([{"name": "x", "chart": "cilium-cli-1"}], "FAIL", "Helm has no release of Cilium"),
     ],
 )
-def test_release(world, releases, verdict, said):
+def test_release(world, releases, verdict, message):
     world.releases(*releases)
-    expect(world, "E.7", verdict, said)
+    expect(world, "E.7", verdict, message)
 
 
 @pytest.mark.parametrize(
@@ -45,7 +45,7 @@ def test_release(world, releases, verdict, said):
         Reply(silent="ops01: no answer"),
     ],
 )
-def test_what_helm_does_not_tell_is_unknown(world, reply):
+def test_unusable_helm_output_is_inconclusive(world, reply):
     world.say(OPS, LIST, reply)
     expect(world, "E.7", "UNKNOWN")
     world.config = None
@@ -76,15 +76,15 @@ def test_config(world, key, value, verdict):
     world.config.pop(key, None)
     if value is not None:
         world.config[key] = value
-    decided = expect(world, "E.7", verdict)
+    outcome = expect(world, "E.7", verdict)
     if verdict == "FAIL":
-        assert key in decided.text
-        assert value is not None or "not set" in decided.text
+        assert key in outcome.text
+        assert value is not None or "not set" in outcome.text
 
 
-def test_without_the_configmap_nothing_is_as_designed(world):
+def test_a_missing_config_map_fails(world):
     world.config = None
-    expect(world, "E.7", "FAIL", "ConfigMap kube-system/cilium-config is not there")
+    expect(world, "E.7", "FAIL", "ConfigMap kube-system/cilium-config does not exist")
 
 
 def test_without_a_pinned_chart_it_is_unknown(world):

@@ -1,4 +1,4 @@
-"""E.2: what `cilium status` says, held against the inventory and the API."""
+"""Tests of E.2, which compares `cilium status` with the inventory and the API."""
 
 import json
 
@@ -9,11 +9,11 @@ from selftests.components.deciding import decide
 from selftests.components.installed import OPS, STATUS, installed, status
 from selftests.components.world import Reply
 
-FINE = {"Errors": None, "Warnings": None, "Disabled": False}
-RELAY = {"hubble-relay": {"hubble-relay": FINE}}
+NO_PROBLEMS = {"Errors": None, "Warnings": None, "Disabled": False}
+RELAY = {"hubble-relay": {"hubble-relay": NO_PROBLEMS}}
 
 
-def told(**changes):
+def run_gate_with_status(**changes):
     world = installed()
     world.status(**changes)
     return decide(world, "E.2")
@@ -24,43 +24,43 @@ def agents(desired, ready, available):
     return {"cilium": counts}
 
 
-def ailing(component, pod, **found):
-    return {component: {pod: {**FINE, **found}}}
+def problems_for(component, pod, **problems):
+    return {component: {pod: {**NO_PROBLEMS, **problems}}}
 
 
 @pytest.mark.parametrize(
-    ("changes", "verdict", "said"),
+    ("changes", "verdict", "message"),
     [
         ({"pod_state": agents(3, 3, 3)}, "FAIL", "Desired 3, Ready 3, Available 3 agents, but 6"),
         ({"pod_state": agents(6, 5, 6)}, "FAIL", "Ready 5 agents"),
         ({"pod_state": agents(6, 6, 5)}, "FAIL", "Available 5 agents"),
         ({"pod_state": agents(7, 7, 7)}, "FAIL", "Desired 7"),
         ({"pod_state": agents(0, 0, 0)}, "FAIL", "Desired 0"),
-        ({"pod_state": {}}, "FAIL", "knows no DaemonSet cilium"),
-        ({"pod_state": None}, "FAIL", "knows no DaemonSet cilium"),
-        ({"errors": {**RELAY, **ailing("cilium", "cilium-1", Errors=[{}])}}, "FAIL",
+        ({"pod_state": {}}, "FAIL", "finds no DaemonSet cilium"),
+        ({"pod_state": None}, "FAIL", "finds no DaemonSet cilium"),
+        ({"errors": {**RELAY, **problems_for("cilium", "cilium-1", Errors=[{}])}}, "FAIL",
          "`cilium cilium-1` has 1 error"),
-        ({"errors": {**RELAY, **ailing("cilium", "cilium-1", Warnings=[{}, {}])}}, "FAIL",
+        ({"errors": {**RELAY, **problems_for("cilium", "cilium-1", Warnings=[{}, {}])}}, "FAIL",
          "has 2 warnings"),
-        ({"errors": {**RELAY, **ailing("cilium-operator", "cilium-operator", Errors=["down"])}},
+        ({"errors": {**RELAY, **problems_for("cilium-operator", "cilium-operator", Errors=["down"])}},
          "FAIL", "`cilium-operator` has 1 error (`down`)"),
-        ({"errors": ailing("hubble-relay", "hubble-relay", Errors=[{}])}, "FAIL",
+        ({"errors": problems_for("hubble-relay", "hubble-relay", Errors=[{}])}, "FAIL",
          "`hubble-relay` has 1 error"),
-        ({"errors": ailing("hubble-relay", "hubble-relay", Disabled=True)}, "FAIL",
+        ({"errors": problems_for("hubble-relay", "hubble-relay", Disabled=True)}, "FAIL",
          "hubble-relay is disabled"),
-        ({"errors": {**RELAY, **ailing("cilium-envoy", "cilium-envoy", Disabled=True)}},
+        ({"errors": {**RELAY, **problems_for("cilium-envoy", "cilium-envoy", Disabled=True)}},
          "PASS", ""),
-        ({"errors": {}}, "UNKNOWN", "says nothing of hubble-relay"),
-        ({"errors": None}, "UNKNOWN", "says nothing of hubble-relay"),
+        ({"errors": {}}, "UNKNOWN", "does not mention hubble-relay"),
+        ({"errors": None}, "UNKNOWN", "does not mention hubble-relay"),
         ({"collection_errors": [{}]}, "UNKNOWN", "could not collect 1 part"),
         ({"collection_errors": None}, "PASS", ""),
-        ({"errors": ailing("hubble-relay", "hubble-relay", Errors={})}, "UNKNOWN", ""),
+        ({"errors": problems_for("hubble-relay", "hubble-relay", Errors={})}, "UNKNOWN", ""),
         ({"pod_state": {"cilium": {"Desired": "6", "Ready": 6, "Available": 6}}}, "UNKNOWN", ""),
         ({"pod_state": {"cilium": {"Desired": 6}}}, "UNKNOWN", ""),
     ],
 )  # fmt: skip
-def test_status(changes, verdict, said):
-    told(**changes).expect(verdict, said)
+def test_status(changes, verdict, message):
+    run_gate_with_status(**changes).expect(verdict, message)
 
 
 @pytest.mark.parametrize(
@@ -79,37 +79,37 @@ def test_status(changes, verdict, said):
         (Reply(json.dumps(status()), cut=1), "UNKNOWN"),
     ],
 )  # fmt: skip
-def test_an_answer_that_is_none_is_unknown(world, reply, verdict):
+def test_unusable_output_is_inconclusive(world, reply, verdict):
     world.say(OPS, STATUS, reply)
     expect(world, "E.2", verdict)
 
 
 @pytest.mark.parametrize("part", ["pod_state", "errors", "cilium_status"])
-def test_a_name_that_steers_a_terminal_is_shown_and_not_obeyed(part):
+def test_terminal_escapes_in_names_are_sanitized(part):
     hostile = {"\x1b[2J\x07" + "x" * 9000: "neither object nor null"}
-    decided = told(**{part: hostile if part != "cilium_status" else {"x": hostile}})
-    assert decided.text.isprintable()
-    assert len(decided.text) < 2000
+    outcome = run_gate_with_status(**{part: hostile if part != "cilium_status" else {"x": hostile}})
+    assert outcome.text.isprintable()
+    assert len(outcome.text) < 2000
 
 
-def test_what_the_agents_say_is_told_beside_the_counts():
+def test_the_finding_includes_the_agents_own_errors():
     failing = {"consecutive-failure-count": 7, "last-failure-msg": "no route"}
-    said = {
+    agent_status = {
         "cilium": {"state": "Ok", "msg": "1.20.1"},
         "hubble": {"state": "Failure", "msg": "\x1b[31mdown"},
         "cluster": {"ciliumHealth": {"state": "Warning", "msg": "slow"}},
         "controllers": [{"name": "sync", "status": failing}, {"name": "x", "status": None}],
     }
-    decided = told(
-        errors={**RELAY, **ailing("cilium", "cilium-1", Errors=[{}, {}])},
-        cilium_status={"cilium-1": said, "cilium-2": None},
+    outcome = run_gate_with_status(
+        errors={**RELAY, **problems_for("cilium", "cilium-1", Errors=[{}, {}])},
+        cilium_status={"cilium-1": agent_status, "cilium-2": None},
     )
-    assert decided.verdict == "FAIL"
-    assert "hubble: \\x1b[31mdown" in decided.text
-    assert "health: slow" in decided.text
+    assert outcome.verdict == "FAIL"
+    assert "hubble: \\x1b[31mdown" in outcome.text
+    assert "health: slow" in outcome.text
 
 
-def test_as_many_agents_as_the_inventorys_nodes_that_are_registered(world):
+def test_the_agent_count_must_equal_the_joined_nodes(world):
     for name in ("rke-platform01", "rke-platform02", "rke-platform03"):
         del world.nodes[name]
     world.status(pod_state=agents(3, 3, 3))
@@ -118,10 +118,10 @@ def test_as_many_agents_as_the_inventorys_nodes_that_are_registered(world):
     expect(world, "E.2", "FAIL")
 
 
-def test_a_node_that_the_inventory_has_not_is_named(world):
+def test_a_node_outside_the_inventory_is_named(world):
     world.nodes["stranger"] = {**world.nodes["rke-platform01"], "metadata": {"name": "stranger"}}
     world.status(pod_state=agents(7, 7, 7))
-    expect(world, "E.2", "FAIL", "the inventory has not `stranger`")
+    expect(world, "E.2", "FAIL", "`stranger` is not in the inventory")
 
 
 def test_the_api_must_agree(world):
@@ -131,15 +131,15 @@ def test_the_api_must_agree(world):
     expect(world, "E.2", "FAIL")
 
 
-def test_what_starts_is_waited_for(world):
+def test_starting_agents_are_waited_for(world):
     starting, good = (Reply(json.dumps(status(pod_state=agents(6, n, n)))) for n in (4, 6))
     world.say(OPS, STATUS, starting)
     world.later(100, lambda: world.say(OPS, STATUS, good))
-    decided = expect(world, "E.2", "PASS")
-    assert 100 <= decided.waited < 120
+    outcome = expect(world, "E.2", "PASS")
+    assert 100 <= outcome.waited < 120
 
 
-def test_what_never_starts_fails_within_its_limit(world):
+def test_agents_that_never_start_fail_at_the_timeout(world):
     world.status(pod_state=agents(6, 4, 4))
-    decided = expect(world, "E.2", "FAIL")
-    assert decided.waited == world.cluster.limits.cilium_status
+    outcome = expect(world, "E.2", "FAIL")
+    assert outcome.waited == world.cluster.limits.cilium_status

@@ -1,4 +1,4 @@
-"""D2.ciliumnodes: one for each node, with addresses of its own inside the pod network."""
+"""Tests of D2.ciliumnodes, which checks that each node has its own valid pod CIDR."""
 
 from ipaddress import ip_network
 
@@ -24,12 +24,12 @@ def with_cidrs(*cidrs):
 
 
 def test_a_healthy_cluster_passes_at_once_and_is_recorded():
-    decided = decide(joined(), GATE).expect("PASS", waited=0.0)
-    assert decided.facts["podCIDRs"][NODE] == ["10.64.4.0/24"]
+    outcome = decide(joined(), GATE).expect("PASS", waited=0.0)
+    assert outcome.facts["podCIDRs"][NODE] == ["10.64.4.0/24"]
 
 
 @pytest.mark.parametrize(
-    ("cidrs", "verdict", "says"),
+    ("cidrs", "verdict", "message"),
     [
         (["10.64.0.0/14"], "FAIL", "overlaps"),
         (["10.67.255.0/24"], "PASS", ""),
@@ -51,22 +51,22 @@ def test_a_healthy_cluster_passes_at_once_and_is_recorded():
         ([1], "UNKNOWN", ""),
     ],
 )
-def test_networks(cidrs, verdict, says):
-    expect(with_cidrs(*cidrs), GATE, verdict, says)
+def test_networks(cidrs, verdict, message):
+    expect(with_cidrs(*cidrs), GATE, verdict, message)
 
 
-def test_what_no_waiting_changes_is_not_waited_for():
+def test_a_permanent_problem_is_not_waited_for():
     assert decide(with_cidrs("10.0.3.0/24"), GATE).waited == 0
     assert decide(with_cidrs(), GATE).waited == 300
 
 
-def test_the_nodes_own_pod_cidr_counts_for_nothing():
+def test_the_pod_cidr_of_the_node_object_is_ignored():
     world = with_cidrs("10.0.3.0/24")
     world.nodes[NODE]["spec"]["podCIDRs"] = ["10.64.4.0/24"]
     expect(world, GATE, "FAIL")
 
 
-def test_names_are_those_of_the_nodes(world):
+def test_names_must_match_the_inventory(world):
     world.ciliumnodes["stray"] = world.ciliumnodes.pop(NODE)
     world.ciliumnodes["stray"]["metadata"]["name"] = "stray"
     expect(world, GATE, "FAIL", f"{NODE} has no CiliumNode", "`stray`")
@@ -74,14 +74,14 @@ def test_names_are_those_of_the_nodes(world):
     expect(world, GATE, "FAIL")
 
 
-def test_what_the_operator_says_is_named(world):
+def test_the_operators_error_is_reported(world):
     world.ciliumnodes[NODE]["status"]["ipam"]["operator-status"] = {
         "error": "allocator full\x1b[31m"
     }
-    decided = expect(
-        world, GATE, "FAIL", f"{NODE}: the operator could not allocate (`allocator full"
+    outcome = expect(
+        world, GATE, "FAIL", f"{NODE}: the operator could not allocate a podCIDR (`allocator full"
     )
-    assert decided.text.isprintable()
+    assert outcome.text.isprintable()
 
 
 def test_a_late_allocation_is_waited_for(world):
@@ -103,7 +103,7 @@ def test_a_late_allocation_is_waited_for(world):
         Reply('{"kind":"NodeList","items":[{"spec":{}}]}'),
     ],
 )
-def test_what_is_no_list_is_unknown(world, body):
+def test_an_invalid_list_is_inconclusive(world, body):
     world.bodies = {LIST_CILIUMNODES: body}
     expect(world, GATE, "UNKNOWN")
 
@@ -119,10 +119,10 @@ NETWORKS = st.builds(
 @settings(max_examples=200, deadline=None)
 @given(st.lists(NETWORKS, min_size=6, max_size=6))
 def test_any_two_that_overlap_are_found(networks):
-    seen = {
+    cilium_nodes = {
         name: CiliumNode(name, (network,)) for name, network in zip(NODES, networks, strict=True)
     }
     overlap = any(
-        one.overlaps(other) for index, one in enumerate(networks) for other in networks[:index]
+        first.overlaps(other) for index, first in enumerate(networks) for other in networks[:index]
     )
-    assert bool(check_ciliumnodes(seen, wetopi())) == overlap
+    assert bool(check_ciliumnodes(cilium_nodes, wetopi())) == overlap

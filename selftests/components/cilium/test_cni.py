@@ -1,4 +1,4 @@
-"""E.1: kube-proxy before Cilium, and no other CNI ever."""
+"""Tests of E.1, which checks for kube-proxy before Cilium and for other CNIs."""
 
 import pytest
 
@@ -39,12 +39,12 @@ def not_installed():
         ("network", "weaveworks/weave-kube:2.8.1"),
     ],
 )
-@pytest.mark.parametrize("there", [True, False])
-def test_another_cni_is_told_whenever_it_is_there(name, image, there):
-    world = installed() if there else not_installed()
+@pytest.mark.parametrize("has_cilium", [True, False])
+def test_another_cni_fails_with_or_without_cilium(name, image, has_cilium):
+    world = installed() if has_cilium else not_installed()
     world.daemonset(name, image, namespace="elsewhere")
-    decided = expect(world, "E.1", "FAIL", f"elsewhere/{name}", standing=EARLIER)
-    assert decided.waited == 0.0
+    outcome = expect(world, "E.1", "FAIL", f"elsewhere/{name}", standing=EARLIER)
+    assert outcome.waited == 0.0
 
 
 @pytest.mark.parametrize(
@@ -59,14 +59,14 @@ def test_another_cni_is_told_whenever_it_is_there(name, image, there):
         ("network", "calico:5000/busybox:flannel"),
     ],
 )
-def test_what_only_sounds_like_one_is_none(world, name, image):
+def test_a_similar_name_is_not_another_cni(world, name, image):
     world.daemonset(name, image)
     expect(world, "E.1", "PASS", standing=EARLIER)
 
 
-def test_a_cluster_without_any_daemonset_is_an_answer():
-    decided = expect(not_installed(), "E.1", "PASS")
-    assert decided.facts["before Cilium"] == "measured: Cilium is not installed"
+def test_a_cluster_without_daemonsets_passes():
+    outcome = expect(not_installed(), "E.1", "PASS")
+    assert outcome.facts["before Cilium"] == "measured: Cilium is not installed"
 
 
 def test_before_cilium_kube_proxy_must_run_on_each_control_plane():
@@ -86,27 +86,27 @@ def test_a_mirror_pod_that_is_late_is_waited_for():
     missing = world.pod("kube-proxy-rke-cp02")
     world.pods.remove(missing)
     world.later(20, lambda: world.pods.append(missing))
-    decided = expect(world, "E.1", "PASS")
-    assert 20 <= decided.waited <= 40
+    outcome = expect(world, "E.1", "PASS")
+    assert 20 <= outcome.waited <= 40
 
 
 @pytest.mark.parametrize("verdict", list(Verdict))
-def test_once_installed_what_was_measured_before_counts(world, verdict):
-    """A statement stays one: it never becomes the PASS of a later run."""
+def test_once_installed_only_an_earlier_pass_counts(world, verdict):
+    """An attested verdict never turns into a PASS in a later run."""
     world.remove("kube-proxy-rke-cp02")
-    decided = decide(world, "E.1", standing={"E.1": verdict, "F6-2R": Verdict.PASS})
-    assert decided.verdict == ("PASS" if verdict is Verdict.PASS else "FAIL")
+    outcome = decide(world, "E.1", standing={"E.1": verdict, "F6-2R": Verdict.PASS})
+    assert outcome.verdict == ("PASS" if verdict is Verdict.PASS else "FAIL")
 
 
-def test_once_installed_the_gate_before_counts_with_kube_proxy_as_it_is_now():
-    decided = expect(installed(), "E.1", "PASS", standing=BEFORE)
-    assert "at F6-2R there was no CNI" in decided.facts["before Cilium"]
+def test_once_installed_a_pass_of_the_previous_gate_counts():
+    outcome = expect(installed(), "E.1", "PASS", standing=BEFORE)
+    assert "at F6-2R there was no CNI" in outcome.facts["before Cilium"]
 
 
 def test_once_installed_and_never_measured_is_unknown():
     expect(installed(), "E.1", "UNKNOWN", "Cilium is installed already", "nobody has stated it")
 
 
-def test_an_agents_pod_alone_is_cilium_too(world):
+def test_an_agent_pod_alone_counts_as_installed(world):
     world.daemonsets.clear()
     expect(world, "E.1", "UNKNOWN")

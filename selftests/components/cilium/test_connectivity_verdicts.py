@@ -1,4 +1,4 @@
-"""D2.connectivity: what a connectivity test proves, and what it does not."""
+"""Tests of the verdicts that D2.connectivity draws from a connectivity test report."""
 
 from dataclasses import replace
 
@@ -15,18 +15,22 @@ from rke2_acceptance.components.cilium.traffic.connectivity_report import (
 )
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from selftests.components.cilium.connectivities import FAILED, OLD_FAILED, OLD_PASSED, PASSED
-from selftests.components.cilium.test_connectivity import read
+from selftests.components.cilium.test_connectivity import parse_output
 
-PLAIN = "no-policies"
-ACROSS = Action(PLAIN, "pod-to-pod", "s/client-a", "s/echo-other-node-b")
+NO_POLICIES = "no-policies"
+CROSS_NODE_ACTION = Action(NO_POLICIES, "pod-to-pod", "s/client-a", "s/echo-other-node-b")
 GOOD = ConnectivityReport(
     rc=0,
     totals=(Totals(75, 0, 600, 40, 1),),
-    tests=(PLAIN, "health"),
+    tests=(NO_POLICIES, "health"),
     scenarios=frozenset(
-        {(PLAIN, "pod-to-pod"), (PLAIN, "pod-to-service"), (PLAIN, "pod-to-world")}
+        {
+            (NO_POLICIES, "pod-to-pod"),
+            (NO_POLICIES, "pod-to-service"),
+            (NO_POLICIES, "pod-to-world"),
+        }
     ),
-    actions=frozenset({ACROSS}),
+    actions=frozenset({CROSS_NODE_ACTION}),
     last_line="✅ all",
 )
 
@@ -38,8 +42,10 @@ def failing(*names):
 
 def test_success():
     assert check_connectivity_passed(GOOD) == ()
-    assert check_connectivity_passed(read(PASSED, 0)) == ()
-    by_cidr = {each for each in GOOD.scenarios if "world" not in each[1]} | {(PLAIN, "pod-to-cidr")}
+    assert check_connectivity_passed(parse_output(PASSED, 0)) == ()
+    by_cidr = {scenario for scenario in GOOD.scenarios if "world" not in scenario[1]} | {
+        (NO_POLICIES, "pod-to-cidr")
+    }
     assert check_connectivity_passed(replace(GOOD, scenarios=frozenset(by_cidr))) == ()
 
 
@@ -51,40 +57,46 @@ def test_success():
             "2 of 75 connectivity tests failed (`client-egress`",
         ),
         (failing("a", "b", "c", "d", "e", "f", "g"), "`e` and 2 more"),
-        (failing("check-log-errors"), "only that: it counts drops or log lines from before"),
-        (failing("no-unexpected-packet-drops", "check-log-errors"), "may be run again"),
+        (failing("check-log-errors"), "nothing else failed, and drops or log lines from before"),
+        (failing("no-unexpected-packet-drops", "check-log-errors"), "run it again"),
         (failing("no-unexpected-packet-drops", "health"), "the whole output is in the evidence"),
         (replace(failing("x"), rc=0), "1 of 75 connectivity tests failed"),
         (replace(failing("x"), failed=()), "the report does not name them"),
-        (read(FAILED, 1), "2 of 77 connectivity tests failed (`client-egress-l7`"),
-        (read(OLD_FAILED, 1), "1 of 11 connectivity tests failed (`no-policies`"),
+        (parse_output(FAILED, 1), "2 of 77 connectivity tests failed (`client-egress-l7`"),
+        (parse_output(OLD_FAILED, 1), "1 of 11 connectivity tests failed (`no-policies`"),
         (replace(GOOD, totals=(Totals(0, 0, 0, 115, 0),)), "ran no test at all"),
         (replace(GOOD, single_node=True), "a single node"),
         (replace(GOOD, skipped={"health": "skipped by user"}), "a filter left out tests"),
-        (replace(GOOD, skipped={PLAIN: "skipped by condition"}), "was skipped"),
-        (replace(GOOD, scenarios=frozenset({("health", "x")})), "does not try pod-to-pod"),
+        (replace(GOOD, skipped={NO_POLICIES: "skipped by condition"}), "was skipped"),
+        (replace(GOOD, scenarios=frozenset({("health", "x")})), "did not run pod-to-pod"),
         (
-            replace(GOOD, scenarios=GOOD.scenarios - {(PLAIN, "pod-to-service")}),
-            "does not try pod-to-service",
+            replace(GOOD, scenarios=GOOD.scenarios - {(NO_POLICIES, "pod-to-service")}),
+            "did not run pod-to-service",
         ),
         (
-            replace(GOOD, scenarios=GOOD.scenarios - {(PLAIN, "pod-to-world")}),
+            replace(GOOD, scenarios=GOOD.scenarios - {(NO_POLICIES, "pod-to-world")}),
             "neither pod-to-world nor pod-to-cidr",
         ),
         (
-            replace(GOOD, actions=frozenset({replace(ACROSS, destination="s/echo-same-node-c")})),
+            replace(
+                GOOD,
+                actions=frozenset({replace(CROSS_NODE_ACTION, destination="s/echo-same-node-c")}),
+            ),
             "on one node only",
         ),
         (
-            # What crosses nodes under a policy may have been meant to fail.
+            # Under a policy, cross-node traffic may be expected to fail.
             replace(
-                GOOD, scenarios=frozenset({("all-egress-deny", each) for _, each in GOOD.scenarios})
+                GOOD,
+                scenarios=frozenset(
+                    {("all-egress-deny", scenario) for _, scenario in GOOD.scenarios}
+                ),
             ),
-            "no-policies does not try pod-to-pod",
+            "no-policies did not run pod-to-pod",
         ),
     ],
 )
-def test_what_speaks_against_it(report, text):
+def test_failing_reports(report, text):
     assert text in "; ".join(check_connectivity_passed(report))
 
 
@@ -96,15 +108,15 @@ def test_what_speaks_against_it(report, text):
             ConnectivityReport(rc=1, last_line="Error: timeout reached waiting for deployment"),
             "timeout reached",
         ),
-        (ConnectivityReport(rc=124, tests=("a", "b")), "2 tests had begun, the last one `b`"),
+        (ConnectivityReport(rc=124, tests=("a", "b")), "2 tests had started, the last one `b`"),
         (ConnectivityReport(rc=137), "was killed"),
-        (replace(GOOD, rc=1), "reports that all tests passed and ended with rc 1"),
-        (replace(GOOD, scenarios=frozenset(), actions=frozenset()), "does not show what it tried"),
-        (replace(GOOD, actions=frozenset()), "between which pods"),
-        (read(OLD_PASSED, 0), "does not show what it tried"),
+        (replace(GOOD, rc=1), "reports that all tests passed but exited with status 1"),
+        (replace(GOOD, scenarios=frozenset(), actions=frozenset()), "does not list the scenarios"),
+        (replace(GOOD, actions=frozenset()), "which pods it connected"),
+        (parse_output(OLD_PASSED, 0), "does not list the scenarios"),
     ],
 )
-def test_what_does_not_decide(report, text):
+def test_inconclusive_reports(report, text):
     with pytest.raises(InconclusiveError, match=text):
         check_connectivity_passed(report)
 
@@ -113,7 +125,7 @@ HEADING = "📋 Test Report [cilium-test-2]"
 
 
 @pytest.mark.parametrize(
-    "also",
+    "extra_output",
     [
         HEADING,
         f"{HEADING}\n❌ 1 test failed",
@@ -122,29 +134,31 @@ HEADING = "📋 Test Report [cilium-test-2]"
     ],
 )
 @pytest.mark.parametrize("rc", [0, 1])
-def test_success_beside_a_report_that_cannot_be_read_is_none(also, rc):
-    with pytest.raises(InconclusiveError, match="cannot be read"):
-        check_connectivity_passed(read(f"{PASSED}{also}\n", rc))
+def test_success_with_an_unparsable_failure_report_is_inconclusive(extra_output, rc):
+    with pytest.raises(InconclusiveError, match="cannot be parsed"):
+        check_connectivity_passed(parse_output(f"{PASSED}{extra_output}\n", rc))
 
 
 @pytest.mark.parametrize("end", [":", ""])
 def test_success_of_one_namespace_does_not_hide_the_failure_of_another(end):
     counts = "1/3 tests failed (1/6 actions), 0 tests skipped, 0 scenarios skipped"
-    (finding,) = check_connectivity_passed(read(f"{PASSED}{HEADING}\n❌ {counts}{end}\n", 0))
+    (finding,) = check_connectivity_passed(
+        parse_output(f"{PASSED}{HEADING}\n❌ {counts}{end}\n", 0)
+    )
     assert finding.startswith("1 of 78 connectivity tests failed")
 
 
 def test_the_record_has_every_test():
-    record = summarize_connectivity_test(read(FAILED, 1))
+    record = summarize_connectivity_test(parse_output(FAILED, 1))
     assert record["tests"] == {
         "client-egress-l7": "failed",
         "check-log-errors": "passed",
         "to-fqdns-with-proxy": "failed",
     }
     assert (record["tests run"], record["tests failed"], record["actions"]) == (77, 2, 781)
-    assert summarize_connectivity_test(read(PASSED, 0))["tests"]["no-policies-from-outside"] == (
-        "skipped (by condition)"
-    )
+    assert summarize_connectivity_test(parse_output(PASSED, 0))["tests"][
+        "no-policies-from-outside"
+    ] == ("skipped (by condition)")
     assert summarize_connectivity_test(ConnectivityReport(rc=124, tests=("a",)))["tests"] == {
         "a": "no report"
     }

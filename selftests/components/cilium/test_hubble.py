@@ -1,4 +1,4 @@
-"""What `hubble` prints is read as it was measured; anything else is `ParseError`, never a guess."""
+"""Tests that real `hubble` output is parsed, and that other output raises `ParseError`."""
 
 import json
 from contextlib import suppress
@@ -27,7 +27,7 @@ WITHOUT_NODES = (
     '{"num_flows":"2031","max_flows":"4095","seen_flows":"2348885","uptime_ns":"301515181665",'
     '"version":"cilium v1.10.3+g4145278"}'
 )
-# A flow as hubble v0.13 prints one that a policy denied, shortened in nothing but its labels.
+# A flow that a policy denied, as hubble v0.13 prints it. Only its labels are shortened.
 DENIED = (
     '{"flow":{"time":"2026-09-20T14:56:45.779111730Z","uuid":"2848b6b6-59c0-4be2-8bdc-3a5861de4c68"'
     ',"verdict":"DROPPED","drop_reason":133,"IP":{"source":"10.64.1.116","destination":"10.64.1.117"'
@@ -65,7 +65,7 @@ def test_the_relays_status_is_read():
     )
 
 
-def test_a_server_that_knows_of_no_nodes_does_not_say_how_many():
+def test_a_status_without_node_counts_has_none():
     assert parse_hubble_status(WITHOUT_NODES).connected is None
 
 
@@ -82,7 +82,7 @@ def test_named_nodes_count_even_without_their_number():
 
 
 @pytest.mark.parametrize("text", BROKEN)
-def test_a_status_that_is_none_is_misread(text):
+def test_an_invalid_status_is_a_parse_error(text):
     with pytest.raises(ParseError):
         parse_hubble_status(text)
 
@@ -97,14 +97,14 @@ def test_a_denied_flow_is_read():
     assert (flow.node, flow.time) == ("default/rke-platform01", "2026-09-20T14:56:45.779111730Z")
 
 
-def test_what_is_no_flow_is_counted_apart():
+def test_lost_events_and_node_status_are_counted_separately():
     noise = "E1130 memcache.go:265] the server is currently unable\n"
     assert parse_flows(f"{LOST}\n{GONE}\n", f"{noise}{BACK}\n{GONE}\n") == Flows(
         (), 12, ("default/b", "c")
     )
 
 
-def test_nothing_printed_is_no_flow():
+def test_empty_output_has_no_flows():
     assert parse_flows("\n") == Flows()
 
 
@@ -126,7 +126,7 @@ def test_a_flow_without_parts_has_no_identity():
         f"{DENIED}{DENIED}",
     ],
 )
-def test_lines_that_are_none_are_misread(text):
+def test_invalid_lines_are_parse_errors(text):
     with pytest.raises(ParseError):
         parse_flows(text)
 
@@ -137,7 +137,7 @@ _PARTS = st.sampled_from(
 
 
 @given(st.dictionaries(_PARTS, VALUES), st.text(max_size=20), st.integers(0, 800))
-def test_any_answer_is_read_or_misread(part, noise, cut):
+def test_any_output_parses_or_is_a_parse_error(part, noise, cut):
     lines = json.dumps({"flow": part | {"source": part}})
     for text in (lines, noise, lines + noise, (DENIED + "\r\n" + lines)[:cut]):
         with suppress(ParseError):

@@ -1,4 +1,4 @@
-"""D2.hubble and D2.flows: what speaks against Hubble, and what only is not known."""
+"""Tests of when D2.hubble and D2.flows pass, fail or are inconclusive."""
 
 from collections import defaultdict
 from dataclasses import replace
@@ -48,7 +48,7 @@ def registered(*names):
 
 
 def hubble(**reply):
-    """Every command is answered the same."""
+    """Return a Hubble observer whose commands all get the same reply."""
     return Hubble(CLUSTER, World(CLUSTER, defaultdict(lambda: [Reply(**reply)])))
 
 
@@ -76,15 +76,15 @@ def test_a_relay_that_is_connected_to_all():
     assert check_relay_reaches_all_nodes(GOOD, CLUSTER) == ()
 
 
-def test_a_server_that_does_not_say_is_no_relay():
-    with pytest.raises(InconclusiveError, match="no hubble-relay"):
+def test_a_status_without_a_node_count_is_inconclusive():
+    with pytest.raises(InconclusiveError, match="did not reach hubble-relay"):
         check_relay_reaches_all_nodes(replace(GOOD, connected=None), CLUSTER)
 
 
-def test_the_relay_of_another_cluster_is_told_by_the_api():
+def test_the_api_node_count_reveals_another_clusters_relay():
     two = registered("rke-cp01", "rke-cp02")
     assert check_relay_node_count(GOOD, registered(), CLUSTER) == ()
-    # That is told already.
+    # Another check already reports this mismatch.
     assert check_relay_node_count(replace(GOOD, connected=5), two, CLUSTER) == ()
     (finding,) = check_relay_node_count(GOOD, two, CLUSTER)
     assert "connected to 6 nodes, the API has 2" in finding
@@ -99,59 +99,61 @@ def test_flows_of_a_node_of_this_cluster(node):
 
 
 @pytest.mark.parametrize("node", ["rke-cp0", "rke-cp01x", "other/elsewhere\x1b"])
-def test_flows_of_another_cluster_s_nodes_decide_nothing(node):
-    with pytest.raises(InconclusiveError, match="which the API does not have"):
+def test_flows_from_another_cluster_are_inconclusive(node):
+    with pytest.raises(InconclusiveError, match="which is not a registered node"):
         check_flows_observed(Flows((structs.replace(REAL, node=node),)), registered("rke-cp01"))
 
 
-def grown(*seen):
-    """Whether later counts are growth, and after how many seconds."""
-    time, left = Time(), list(seen)
+def seconds_until_growth(*counts):
+    """Assert that these flow counts pass as growth, and return the seconds waited."""
+    time, remaining = Time(), list(counts)
 
-    def again():
-        count = left.pop(0) if len(left) > 1 else left[0]
+    def refresh():
+        count = remaining.pop(0) if len(remaining) > 1 else remaining[0]
         if isinstance(count, str):
             raise InconclusiveError(count)
         return replace(GOOD, seen_flows=count)
 
     wait = partial(poll_until, clock=lambda: time.now, sleep=time.sleep)
-    assert not (found := check_flow_count_grows(GOOD, again, wait, CLUSTER.limits)), found[0]
+    assert not (findings := check_flow_count_grows(GOOD, refresh, wait, CLUSTER.limits)), findings[
+        0
+    ]
     return time.now
 
 
 def test_growth_is_waited_for():
-    assert grown(101) == 0
-    assert grown(100, 100, 101) == 4
-    assert grown(100, "the link was lost", 101) == 4
+    assert seconds_until_growth(101) == 0
+    assert seconds_until_growth(100, 100, 101) == 4
+    assert seconds_until_growth(100, "the link was lost", 101) == 4
 
 
-def test_an_agent_that_restarts_counts_anew():
-    assert grown(40, 40, 41) == 4
+def test_the_count_may_fall_when_an_agent_restarts():
+    assert seconds_until_growth(40, 40, 41) == 4
 
 
-def test_a_count_that_stands_still():
-    with pytest.raises(AssertionError, match=r"no more than the 100 flows .* next: hubble observe"):
-        grown(100)
+def test_a_count_that_does_not_grow_fails():
+    with pytest.raises(AssertionError, match=r"did not rise above 100 .* next: hubble observe"):
+        seconds_until_growth(100)
     with pytest.raises(AssertionError):
-        grown(90, 80, 70)
+        seconds_until_growth(90, 80, 70)
 
 
-def test_a_count_that_is_not_told_beside_flows():
-    with pytest.raises(InconclusiveError, match="9 flows held and of none seen"):
-        grown(0)
+def test_buffered_flows_without_a_count_are_inconclusive():
+    with pytest.raises(InconclusiveError, match="9 buffered flows but 0 seen flows"):
+        seconds_until_growth(0)
 
 
-def test_a_count_that_cannot_be_had():
-    with pytest.raises(InconclusiveError, match="no way"):
-        grown("no way")
+def test_an_unreadable_count_is_inconclusive():
+    with pytest.raises(InconclusiveError, match="unreachable"):
+        seconds_until_growth("unreachable")
 
 
 @pytest.mark.parametrize(
-    ("seen", "text"),
+    ("flows", "text"),
     [
         (Flows(), "shows no flow at all"),
         (Flows(lost_events=12), "12 events were lost"),
-        (Flows(missing_nodes=("rke-cp02",)), "nothing came from `rke-cp02`"),
+        (Flows(missing_nodes=("rke-cp02",)), "no flows were received from `rke-cp02`"),
         (
             Flows((structs.replace(REAL, source=FlowEndpoint()),)),
             "no flow of 1 has a verdict and the identity",
@@ -159,20 +161,20 @@ def test_a_count_that_cannot_be_had():
         (Flows((structs.replace(REAL, verdict=""),)), "no flow of 1 has a verdict"),
     ],
 )
-def test_flows_that_prove_nothing(seen, text):
-    (finding,) = check_flows_observed(seen, registered())
+def test_flows_that_prove_nothing(flows, text):
+    (finding,) = check_flows_observed(flows, registered())
     assert text in finding
 
 
 def test_one_real_flow_is_enough():
-    seen = Flows((structs.replace(REAL, verdict=""), REAL), lost_events=3)
-    assert check_flows_observed(seen, registered()) == ()
-    assert summarize_flows(seen)["verdicts"] == {"none": 1, "FORWARDED": 1}
-    assert summarize_flows(seen)["examples"] == ["reserved:host (1) -> a/b (7) FORWARDED"]
+    flows = Flows((structs.replace(REAL, verdict=""), REAL), lost_events=3)
+    assert check_flows_observed(flows, registered()) == ()
+    assert summarize_flows(flows)["verdicts"] == {"none": 1, "FORWARDED": 1}
+    assert summarize_flows(flows)["examples"] == ["reserved:host (1) -> a/b (7) FORWARDED"]
 
 
 @pytest.mark.parametrize(
-    "answer",
+    "reply",
     [
         {
             "rc": PORT_FORWARD_FAILED_STATUS,
@@ -180,25 +182,25 @@ def test_one_real_flow_is_enough():
         },
         {"rc": 1, "stderr": "failed to connect to '127.0.0.1:1': connection refused\n"},
         {"rc": 1, "stderr": "failed getting status: rpc error: code = Unavailable desc = x\n"},
-        {"rc": 1, "stdout": WITH_NODES, "stderr": "not healthy, said somebody\n"},
+        {"rc": 1, "stdout": WITH_NODES, "stderr": "not healthy, and more text\n"},
         {"rc": 127, "stderr": "bash: line 1: /home/ubuntu/bin/hubble: No such file\n"},
         {"rc": 0, "stdout": "Healthcheck (via localhost:4245): Ok\n"},
         {"rc": 0},
         {"silent": "the link was lost"},
     ],
 )
-def test_what_is_no_answer_of_the_relay(answer):
+def test_an_unusable_reply_is_inconclusive(reply):
     with pytest.raises(InconclusiveError):
-        hubble(**answer).status()
+        hubble(**reply).status()
 
 
-@pytest.mark.parametrize("word", ["not healthy", "Error: not healthy", "noise\nnot healthy"])
-def test_a_relay_that_says_it_does_not_serve(word):
-    assert hubble(rc=1, stderr=f"{word}\n").status() == HubbleStatus(healthy=False)
+@pytest.mark.parametrize("stderr", ["not healthy", "Error: not healthy", "noise\nnot healthy"])
+def test_an_unhealthy_relay_is_recognized(stderr):
+    assert hubble(rc=1, stderr=f"{stderr}\n").status() == HubbleStatus(healthy=False)
 
 
 def test_flows_without_a_forward_are_not_empty():
-    with pytest.raises(InconclusiveError, match="no way to hubble-relay"):
+    with pytest.raises(InconclusiveError, match="cannot reach hubble-relay"):
         hubble(rc=PORT_FORWARD_FAILED_STATUS, stderr="refused").recent_flows()
     assert hubble().recent_flows() == Flows()
 

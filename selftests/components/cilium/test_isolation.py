@@ -1,4 +1,4 @@
-"""D2.netpol against what wget and Hubble may say: only a proved drop passes."""
+"""Tests that D2.netpol passes only if wget and Hubble both prove a drop."""
 
 import json
 
@@ -8,17 +8,19 @@ from selftests.sandbox.bodies import decide
 from selftests.sandbox.cluster import RUN, Api
 
 RUN_NAME = RUN.lower()
+WEB_POD = f"rke2-acceptance-netpol-{RUN_NAME}/web-{RUN_NAME}"
 TIMED_OUT = (1, "", "wget: download timed out\n")
 DROPPED = ("DROPPED", "POLICY_DENIED")
 
 
 class Network:
-    """What the probe and Hubble see.
+    """A fake of the results of wget and Hubble.
 
     Attributes:
-        before, after: what wget does without the policy and with it, one after the other.
-        flows: verdict and reason of the flows to web that Hubble tells of.
-        to: the pod they go to.
+        before: The successive results of wget without the policy.
+        after: The successive results of wget with the policy.
+        flows: The verdict and drop reason of each flow that Hubble reports.
+        to: The destination pod of those flows.
     """
 
     def __init__(self, after, flows, before=None, to="web"):
@@ -29,16 +31,21 @@ class Network:
     def _wget(self, argv):
         assert argv == ("wget", "-qO-", "--timeout=5", f"http://web-{RUN_NAME}")
         denied = any("networkpolicies" in path for path in self.api.objects)
-        answers = self.after if denied else self.before
-        return answers.pop(0) if len(answers) > 1 else answers[0]
+        results = self.after if denied else self.before
+        return results.pop(0) if len(results) > 1 else results[0]
 
     def _observe(self, command):
-        space = f"rke2-acceptance-netpol-{RUN_NAME}"
-        assert f"--namespace {space}" in command
+        namespace = f"rke2-acceptance-netpol-{RUN_NAME}"
+        assert f"--namespace {namespace}" in command
         pods = {"source": f"probe-{RUN_NAME}", "destination": f"{self.to}-{RUN_NAME}"}
-        ends = {end: {"namespace": space, "pod_name": pod} for end, pod in pods.items()}
-        flows = ({"verdict": it, "drop_reason_desc": why, **ends} for it, why in self.flows)
-        return "".join(json.dumps({"flow": e, "node_name": "rke-platform01"}) + "\n" for e in flows)
+        ends = {end: {"namespace": namespace, "pod_name": pod} for end, pod in pods.items()}
+        flows = (
+            {"verdict": verdict, "drop_reason_desc": reason, **ends}
+            for verdict, reason in self.flows
+        )
+        return "".join(
+            json.dumps({"flow": flow, "node_name": "rke-platform01"}) + "\n" for flow in flows
+        )
 
 
 SEGFAULT = (139, "", "Segmentation fault\n")
@@ -49,13 +56,13 @@ REACHED = (0, "<html>", "")
 
 
 @pytest.mark.parametrize(
-    ("network", "verdict", "told"),
+    ("network", "verdict", "fragment"),
     [
         (Network([TIMED_OUT], [("FORWARDED", ""), DROPPED]), "PASS", ""),
         # A policy takes a moment to take effect.
         (Network([REACHED, REACHED, TIMED_OUT], [DROPPED]), "PASS", ""),
         (Network([TIMED_OUT], [("DROPPED", "")]), "PASS", ""),
-        # Endpoints come about a moment after their service.
+        # Endpoints appear shortly after their Service.
         (Network([TIMED_OUT], [DROPPED], before=[REFUSED, TIMED_OUT, REACHED]), "PASS", ""),
         (Network([REACHED], [DROPPED]), "FAIL", "the probe still fetches"),
         (
@@ -67,22 +74,22 @@ REACHED = (0, "<html>", "")
         (Network([NO_OPTION], [DROPPED]), "UNKNOWN", "unrecognized option"),
         (Network([NO_NAME], [DROPPED]), "UNKNOWN", "bad address"),
         (Network([REFUSED], [DROPPED]), "UNKNOWN", "Connection refused"),
-        (Network([TIMED_OUT], []), "UNKNOWN", "seen to it: none at all"),
-        (Network([TIMED_OUT], [("FORWARDED", "")]), "UNKNOWN", "seen to it: `FORWARDED`"),
+        (Network([TIMED_OUT], []), "UNKNOWN", f"to pod {WEB_POD}: none at all"),
+        (Network([TIMED_OUT], [("FORWARDED", "")]), "UNKNOWN", f"to pod {WEB_POD}: `FORWARDED`"),
         (Network([TIMED_OUT], [("DROPPED", "CT_MAP_INSERTION_FAILED")]), "UNKNOWN", "CT_MAP_INSER"),
-        (Network([TIMED_OUT], [DROPPED], to="else"), "UNKNOWN", "seen to it: none at all"),
-        (Network([TIMED_OUT], [DROPPED], before=[TIMED_OUT]), "UNKNOWN", "the control failed"),
-        (Network([TIMED_OUT], [DROPPED], before=[SEGFAULT]), "UNKNOWN", "the control failed"),
-        (Network([TIMED_OUT], [DROPPED], before=[NO_NAME]), "UNKNOWN", "the control failed"),
+        (Network([TIMED_OUT], [DROPPED], to="else"), "UNKNOWN", f"to pod {WEB_POD}: none at all"),
+        (Network([TIMED_OUT], [DROPPED], before=[TIMED_OUT]), "UNKNOWN", "the baseline failed"),
+        (Network([TIMED_OUT], [DROPPED], before=[SEGFAULT]), "UNKNOWN", "the baseline failed"),
+        (Network([TIMED_OUT], [DROPPED], before=[NO_NAME]), "UNKNOWN", "the baseline failed"),
     ],
 )
-def test_only_a_dropped_probe_that_got_through_before_proves_it(network, verdict, told):
-    found, said, facts = decide(network.api, "D2.netpol")
-    assert (found, told in said) == (verdict, True), said
+def test_only_a_drop_after_a_successful_baseline_passes(network, verdict, fragment):
+    actual, message, facts = decide(network.api, "D2.netpol")
+    assert (actual, fragment in message) == (verdict, True), message
     assert ("dropped" in facts) == (verdict == "PASS")
 
 
-def test_the_control_comes_before_the_policy():
+def test_the_baseline_probe_runs_before_the_policy():
     network = Network([TIMED_OUT], [DROPPED])
     decide(network.api, "D2.netpol")
     kinds = [
@@ -92,9 +99,9 @@ def test_the_control_comes_before_the_policy():
     ]
     assert kinds == ["exec", "networkpolicies", "exec"]
     (policy,) = (
-        json.loads(each.body or "")
-        for each in network.api.sent
-        if getattr(each, "path", "").endswith("networkpolicies")
+        json.loads(request.body or "")
+        for request in network.api.sent
+        if getattr(request, "path", "").endswith("networkpolicies")
     )
     assert policy["spec"] == {"podSelector": {}, "policyTypes": ["Ingress"]}
     assert policy["apiVersion"] == "networking.k8s.io/v1"

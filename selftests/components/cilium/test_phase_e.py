@@ -1,4 +1,4 @@
-"""Phase E as a whole: it holds when all is well, asks what its rows say, and survives anything."""
+"""Tests that the gates of phase E pass on a healthy cluster and handle any response."""
 
 import json
 
@@ -20,14 +20,14 @@ COMMANDS = {"E.2": (STATUS, status()), "E.7": (LIST, [release()])}
 
 
 @each_gate
-def test_it_holds_when_all_is_well(gate):
-    decided = decide(installed(), gate.id, standing=BEFORE).expect("PASS", waited=0.0)
-    assert decided.facts
-    json.dumps(decided.facts)
+def test_gate_passes_on_a_healthy_cluster(gate):
+    outcome = decide(installed(), gate.id, standing=BEFORE).expect("PASS", waited=0.0)
+    assert outcome.facts
+    json.dumps(outcome.facts)
 
 
 @each_gate
-def test_a_gate_asks_what_its_row_says(gate, monkeypatch):
+def test_gate_runs_the_queries_that_it_declares(gate, monkeypatch):
     assert observations_used(installed(), gate.id, "", monkeypatch) == named_by(gate.id)
 
 
@@ -44,22 +44,22 @@ def test_a_gate_asks_what_its_row_says(gate, monkeypatch):
         Reply(raw=b"\xff"),
     ],
 )
-def test_what_the_api_does_not_answer_is_unknown(gate, reply):
+def test_a_failed_api_request_is_inconclusive(gate, reply):
     world = installed()
     decide(world, gate.id, standing=BEFORE)
-    for path in {each.path for each in world.sent if isinstance(each, KubeGet)}:
+    for path in {request.path for request in world.sent if isinstance(request, KubeGet)}:
         world = installed()
         world.bodies = {path: reply}
-        decided = decide(world, gate.id, standing=BEFORE)
-        assert decided.verdict == "UNKNOWN", (path, decided.text)
+        outcome = decide(world, gate.id, standing=BEFORE)
+        assert outcome.verdict == "UNKNOWN", (path, outcome.text)
 
 
-def any_answer(world, gate, data):
-    """Replaces one value in one of the answers that the gate stands on."""
-    asked = sorted({each.path for each in world.sent if isinstance(each, KubeGet)})
-    asked += sorted({each.pod for each in world.sent if isinstance(each, KubeExec)})
-    asked += [gate.id] if gate.id in COMMANDS else []
-    chosen = data.draw(st.sampled_from(asked))
+def corrupt_one_response(world, gate, data):
+    """Replace one value in one of the responses that the gate depends on."""
+    sources = sorted({request.path for request in world.sent if isinstance(request, KubeGet)})
+    sources += sorted({request.pod for request in world.sent if isinstance(request, KubeExec)})
+    sources += [gate.id] if gate.id in COMMANDS else []
+    chosen = data.draw(st.sampled_from(sources))
     if chosen in COMMANDS:
         document = COMMANDS[chosen][1]
     elif chosen in world.views:
@@ -78,11 +78,11 @@ def any_answer(world, gate, data):
 @each_gate
 @settings(max_examples=25, deadline=None, suppress_health_check=list(HealthCheck))
 @given(data=st.data())
-def test_a_gate_says_something_of_any_answer(gate, data):
+def test_gate_gives_a_verdict_for_any_response(gate, data):
     world = installed()
     assert decide(world, gate.id, standing=BEFORE).verdict == "PASS"
-    any_answer(world, gate, data)
-    decided = decide(world, gate.id, standing=BEFORE)
-    assert decided.verdict in {"PASS", "FAIL", "UNKNOWN"}
-    assert decided.text.isprintable()
-    json.dumps(decided.facts)
+    corrupt_one_response(world, gate, data)
+    outcome = decide(world, gate.id, standing=BEFORE)
+    assert outcome.verdict in {"PASS", "FAIL", "UNKNOWN"}
+    assert outcome.text.isprintable()
+    json.dumps(outcome.facts)

@@ -1,4 +1,4 @@
-"""The one shell line that forwards a port, asks, and leaves nothing behind, in real shells."""
+"""Tests, in real shells, that the Hubble script forwards a port and cleans up afterwards."""
 
 import os
 import shutil
@@ -25,37 +25,37 @@ REFUSES = "echo 'Error: unable to port forward' >&2; exit 1"
 
 @pytest.mark.parametrize("shell", SHELLS)
 @pytest.mark.parametrize("rc", [0, 3])
-def test_a_question_is_asked_at_the_forwarded_port(tmp_path, shell, rc):
-    ended = _asked(tmp_path, shell, FORWARDS, f'echo "$@"; echo why >&2; exit {rc}')
-    assert ended.returncode == rc
-    assert ended.stdout == "status -o json --server 127.0.0.1:40123\n"
-    assert ended.stderr == "why\n"
-    # `timeout` passes the signal on, which takes it a moment.
+def test_hubble_connects_to_the_forwarded_port(tmp_path, shell, rc):
+    result = _run_script(tmp_path, shell, FORWARDS, f'echo "$@"; echo why >&2; exit {rc}')
+    assert result.returncode == rc
+    assert result.stdout == "status -o json --server 127.0.0.1:40123\n"
+    assert result.stderr == "why\n"
+    # `timeout` needs a moment to forward the signal.
     forward = Path("/proc", (tmp_path / "forward").read_text().strip(), "stat")
     end = time.monotonic() + 3
-    while _lives(forward) and time.monotonic() < end:
+    while _is_running(forward) and time.monotonic() < end:
         time.sleep(0.05)
-    assert not _lives(forward)
+    assert not _is_running(forward)
 
 
 @pytest.mark.parametrize("shell", SHELLS)
-def test_no_forward_has_its_own_exit_status(tmp_path, shell):
-    ended = _asked(tmp_path, shell, REFUSES, "echo never")
-    assert ended.returncode == PORT_FORWARD_FAILED_STATUS
-    assert ended.stdout == ""
-    assert "unable to port forward" in ended.stderr
+def test_a_failed_port_forward_has_its_own_exit_status(tmp_path, shell):
+    result = _run_script(tmp_path, shell, REFUSES, "echo never")
+    assert result.returncode == PORT_FORWARD_FAILED_STATUS
+    assert result.stdout == ""
+    assert "unable to port forward" in result.stderr
 
 
-def _lives(stat):
-    """Whether that process runs; one that nobody has collected does not."""
+def _is_running(stat):
+    """Return whether the process is running. A zombie does not count."""
     try:
         return stat.read_text().split()[2] != "Z"
     except OSError:
         return False
 
 
-def _asked(home, shell, cilium, hubble):
-    """What the line gives with these programs in place of the tools; no file is left."""
+def _run_script(home, shell, cilium, hubble):
+    """Run the script with these stubs as the tools, and assert that it leaves no file."""
     for name, body in {"bin/cilium": cilium, "bin/hubble": hubble}.items():
         program = home / name
         program.parent.mkdir(exist_ok=True)
@@ -65,7 +65,7 @@ def _asked(home, shell, cilium, hubble):
     temporary.mkdir()
     limits = replace(CLUSTER.limits, hubble=5.0)
     request = build_hubble_command(replace(CLUSTER, limits=limits), "status -o json")
-    ended = subprocess.run(
+    result = subprocess.run(
         [shell, "-c", request.command],
         env={"PATH": os.environ["PATH"], "HOME": str(home), "TMPDIR": str(temporary)},
         capture_output=True,
@@ -74,4 +74,4 @@ def _asked(home, shell, cilium, hubble):
         timeout=20,
     )
     assert list(temporary.iterdir()) == []
-    return ended
+    return result

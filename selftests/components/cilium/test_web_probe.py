@@ -1,4 +1,4 @@
-"""Only a time-out of wget is one; whatever else went wrong proves nothing."""
+"""Tests that only a real wget timeout is classified as a timeout."""
 
 import pytest
 from hypothesis import given
@@ -11,7 +11,7 @@ TIMED_OUT = "wget: download timed out\n"
 
 
 @pytest.mark.parametrize(
-    ("rc", "stderr", "reach"),
+    ("rc", "stderr", "expected"),
     [
         (0, "", Reachability.REACHED),
         (0, "remote noise\n", Reachability.REACHED),
@@ -23,7 +23,7 @@ TIMED_OUT = "wget: download timed out\n"
             "wget: can't connect to remote host (10.68.7.9): Connection timed out\n",
             Reachability.TIMED_OUT,
         ),
-        # Everything that a naive "wget MUST fail" takes for a drop.
+        # A naive "wget must fail" check would mistake all of these for a drop.
         (1, "wget: bad address 'web'\n", Reachability.OTHER),
         (
             1,
@@ -44,12 +44,12 @@ TIMED_OUT = "wget: download timed out\n"
         (1, "wget: bad address 'download timed out'\n", Reachability.OTHER),
     ],
 )
-def test_what_an_attempt_shows(rc, stderr, reach):
-    assert parse_wget_attempt(ExecOutput(rc, "", stderr)).reachability is reach
+def test_attempts_are_classified(rc, stderr, expected):
+    assert parse_wget_attempt(ExecOutput(rc, "", stderr)).reachability is expected
 
 
 @given(st.integers(1, 255), st.text(), st.text())
-def test_nothing_else_is_taken_for_a_time_out(rc, stdout, stderr):
+def test_no_other_failure_counts_as_a_timeout(rc, stdout, stderr):
     attempt = parse_wget_attempt(ExecOutput(rc, stdout, stderr))
     assert attempt.reachability is Reachability.OTHER or "wget: " in (stderr or stdout)
     assert all(char.isprintable() for char in attempt.message)

@@ -1,8 +1,8 @@
-"""What the tests of Cilium's gates, and of the pods', have in common."""
+"""A helper that the tests of the Cilium and pod gates share."""
 
 from selftests.components.deciding import decide
 
 
-def expect(world, gate, verdict, *said, **given):
-    """The gate comes to that verdict, with all of these words."""
-    return decide(world, gate, **given).expect(verdict, *said)
+def expect(world, gate, verdict, *fragments, **options):
+    """Run the gate and assert its verdict, and that its message contains every fragment."""
+    return decide(world, gate, **options).expect(verdict, *fragments)

@@ -1,4 +1,4 @@
-"""A cluster with one credential: how etcd keeps it, and what the bastion keeps of its stop."""
+"""A fake cluster with one credential in etcd and a CLEANUP STOP file on the bastion."""
 
 import json
 from contextlib import contextmanager
@@ -29,49 +29,51 @@ UID, VERSION = "aaaaaaaa-1111", "12"
 
 
 class BlockedError(Exception):
-    """Stands for the fixture that ends a gate as BLOCKED."""
+    """Raised in place of the fixture that ends a gate as BLOCKED."""
 
 
 @dataclass
-class Exposed:
-    """It answers as the cluster would, and remembers what it was told.
+class FakeCluster:
+    """A client that responds as the cluster would, and records what it receives.
 
     Attributes:
-        there: UID and resourceVersion of the Secret; None if there is none.
-        value: what the shell on the control plane prints of its stored value.
-        file: what the bastion keeps of the stop.
-        unreadable: it cannot be read.
-        unwritable: it cannot be written.
-        latched: the drills' latch is set.
-        green: check (i) is.
-        answers: the deletion with this status; None is no answer.
-        deletes: and does it.
-        instead: what has its name afterwards.
-        changes: the Secret is changed between two looks.
+        secret: The Secret's UID and resourceVersion, or None if it does not exist.
+        value: The masked dump of the value in etcd, as the node prints it.
+        file: The content of the stop file on the bastion.
+        unreadable: Whether reading the stop file fails.
+        unwritable: Whether writing the stop file fails.
+        latched: Whether the drill latch is set.
+        encryption_enabled: Whether check (i) passes.
+        delete_status: The HTTP status of the deletion, or None for no response.
+        deletes: Whether the deletion takes effect.
+        replacement: The Secret that has the same name after the deletion, if any.
+        changes: Whether the Secret changes between any two reads.
+        authorized_by: The operator who authorized the deletion, if any.
+        attestation: The text that attests the revocation, if any.
     """
 
-    there: tuple[str, str] | None = (UID, VERSION)
+    secret: tuple[str, str] | None = (UID, VERSION)
     value: str = " 6b 38 73 00 -- -- -- -- -- -- -- -- -- -- -- -- -- --\n181\n"
     file: dict[str, Any] | None = None
     unreadable: bool = False
     unwritable: bool = False
     latched: bool = False
-    green: bool = True
-    answers: int | None = 200
+    encryption_enabled: bool = True
+    delete_status: int | None = 200
     deletes: bool = True
-    instead: tuple[str, str] | None = None
+    replacement: tuple[str, str] | None = None
     changes: bool = False
-    names: str | None = None
-    states: str | None = None
+    authorized_by: str | None = None
+    attestation: str | None = None
     signal: str | None = None
     log_breaks: bool = False
     log: list[dict[str, Any]] = field(default_factory=list)
-    told: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
     facts: dict[str, Any] = field(default_factory=dict)
     sent: list[KubeChange] = field(default_factory=list)
 
     def send(self, requests):
-        return {each: self._answer(each) for each in requests}
+        return {request: self._answer(request) for request in requests}
 
     refresh = send
 
@@ -89,7 +91,7 @@ class Exposed:
         if "etcdctl" in line:
             return self.value, "", 0
         if "secrets-encrypt" in line:
-            return json.dumps(STATUS | {"enable": self.green}), "", 0
+            return json.dumps(STATUS | {"enable": self.encryption_enabled}), "", 0
         if "get nodes" in line:
             nodes = [node_object(name) for name in CPS]
             for node in nodes:
@@ -117,37 +119,42 @@ class Exposed:
         return json.dumps(self.file), "", 0
 
     def _version(self):
-        if self.there is None:
+        if self.secret is None:
             return ""
-        uid, version = self.there
+        uid, version = self.secret
         if self.changes:
-            self.there = uid, str(int(version) + 1)
+            self.secret = uid, str(int(version) + 1)
         return f"{uid} {version} 2026-11-30T10:00:00Z"
 
     def _delete(self, request):
         self.sent.append(request)
         assert request.method == "DELETE"
         assert request.secret
-        wanted = json.loads(request.body or "")["preconditions"]
-        if self.there and wanted != {"uid": self.there[0], "resourceVersion": self.there[1]}:
+        preconditions = json.loads(request.body or "")["preconditions"]
+        if self.secret and preconditions != {
+            "uid": self.secret[0],
+            "resourceVersion": self.secret[1],
+        }:
             return HttpResponse(request, 409, b'{"message":"modified"}', AT, 0.01)
         if self.deletes:
-            self.there = self.instead
-        if self.answers is None:
+            self.secret = self.replacement
+        if self.delete_status is None:
             return NoResponse(request, "the link was lost", AT, 1.0)
-        return HttpResponse(request, self.answers, b'{"message":"no"}', AT, 0.01)
+        return HttpResponse(request, self.delete_status, b'{"message":"no"}', AT, 0.01)
 
     @contextmanager
     def authorized(self):
-        if self.names is None:
+        if self.authorized_by is None:
             yield None
             return
         if self.latched:
             raise InconclusiveError("the latch is set")
-        yield self.context(self.names)
+        yield self.context(self.authorized_by)
 
     def context(self, name):
-        given = Authorization(name, frozenset({"G.4"}), datetime.now(UTC), 2700.0, "id", "op")
+        authorization = Authorization(
+            name, frozenset({"G.4"}), datetime.now(UTC), 2700.0, "id", "op"
+        )
         return DrillContext(
             cluster=wetopi(),
             run="me",
@@ -155,17 +162,17 @@ class Exposed:
             client=self,
             clear_cache=lambda: None,
             locks=DrillLocks(wetopi(), self, {"run": "me"}),
-            authorization=given,
+            authorization=authorization,
             log=self.step,
             get_pending_signal=lambda: self.signal,
-            show_progress=self.told.append,
-            record_deviation=self.told.append,
-            add_note=self.told.append,
+            show_progress=self.notes.append,
+            record_deviation=self.notes.append,
+            add_note=self.notes.append,
         )
 
-    def step(self, what, /, **fields):
+    def step(self, title, /, **fields):
         if not self.log_breaks:
-            self.log.append({"step": what, **fields})
+            self.log.append({"step": title, **fields})
         return not self.log_breaks
 
     def event(self, state, **fields):
@@ -173,20 +180,20 @@ class Exposed:
 
     @property
     def events(self):
-        return [each for each in self.log if each["step"] == "CLEANUP STOP"]
+        return [record for record in self.log if record["step"] == "CLEANUP STOP"]
 
     @property
     def titles(self):
-        return [f"{each['step']}: {each.get('state')}" for each in self.log]
+        return [f"{record['step']}: {record.get('state')}" for record in self.log]
 
-    def stated(self):
-        if self.states is None:
+    def get_attestation(self):
+        if self.attestation is None:
             return None
-        return Attestation("G.4", self.states, "Ana", "2026-11-30T12:00:00Z")
+        return Attestation("G.4", self.attestation, "Ana", "2026-11-30T12:00:00Z")
 
     def cleanup(self):
-        def blocked(why):
-            raise BlockedError(why)
+        def block(reason):
+            raise BlockedError(reason)
 
         return CredentialCleanup(
             cluster=wetopi(),
@@ -195,20 +202,20 @@ class Exposed:
             get_events=lambda: self.events,
             log=self.event,
             authorized_context=self.authorized,
-            get_statement=self.stated,
+            get_statement=self.get_attestation,
             record=self.facts.__setitem__,
-            block_gate=blocked,
-            notify=self.told.append,
+            block_gate=block,
+            notify=self.notes.append,
         )
 
-    def gate(self):
-        """What a run of the gate comes to: `PASS`, or `FAIL …`, `UNKNOWN …`, `BLOCKED …`."""
+    def run_gate(self):
+        """Run the gate and return `PASS`, `FAIL …`, `UNKNOWN …` or `BLOCKED …`."""
         try:
             findings = self.cleanup().check_credential_protected(
                 get_repository_credential(wetopi())
             )
-        except InconclusiveError as undecided:
-            return f"UNKNOWN {undecided}"
+        except InconclusiveError as error:
+            return f"UNKNOWN {error}"
         except BlockedError as blocked:
             return f"BLOCKED {blocked}"
         return f"FAIL {'; '.join(findings)}" if findings else "PASS"

@@ -1,4 +1,4 @@
-"""How etcd keeps a Secret, and what came before it was made."""
+"""Tests of how a Secret's value in etcd is read, and of the order of check and creation."""
 
 import subprocess
 from contextlib import suppress
@@ -31,31 +31,31 @@ from selftests.components.world import wetopi
 CLUSTER = wetopi()
 
 SECRET = SecretRef("kube-system", "csi-rbd-secret")
-MADE = datetime(2026, 8, 30, 3, 0, 10, tzinfo=UTC)
-VERSION = SecretVersion("0c5d7f5e-1111-4222-8333-944455566677", "1136", MADE)
+CREATED = datetime(2026, 8, 30, 3, 0, 10, tzinfo=UTC)
+VERSION = SecretVersion("0c5d7f5e-1111-4222-8333-944455566677", "1136", CREATED)
 
 
-SHORTENS = _build_raw_value_command(CLUSTER, SECRET).command.partition(" | ")[2]
-"""What the shell on the control plane does to what etcdctl prints."""
+MASK_PIPELINE = _build_raw_value_command(CLUSTER, SECRET).command.partition(" | ")[2]
+"""The shell pipeline that truncates and masks etcdctl's output on the node."""
 
 
 def shell(value):
-    """That, done by a real shell. Behind the value etcdctl ends a line."""
-    bash = ["bash", "-c", f"set -o pipefail; cat | {SHORTENS}"]
+    """Run the pipeline in a real shell on the value, with the newline that etcdctl appends."""
+    bash = ["bash", "-c", f"set -o pipefail; cat | {MASK_PIPELINE}"]
     return subprocess.run(
         bash, input=value + b"\n", capture_output=True, check=True
     ).stdout.decode()
 
 
 def printed(value):
-    """The same, quicker."""
-    shown = 1
+    """Return the same output as `shell`, computed in Python for speed."""
+    visible = 1
     if value.startswith((b"k8s:enc:aescbc:", b"k8s:enc:secretbox:")):
-        shown = VALUE_PREFIX_BYTES
+        visible = VALUE_PREFIX_BYTES
     elif value.startswith(b"k8s"):
-        shown = 8 if value.startswith(b"k8s:enc:") else 4
+        visible = 8 if value.startswith(b"k8s:enc:") else 4
     head, rest = (value + b"\n")[:VALUE_PREFIX_BYTES], (value + b"\n")[VALUE_PREFIX_BYTES:]
-    row = head[:shown].hex(" ").split() + ["--"] * len(head[shown:])
+    row = head[:visible].hex(" ").split() + ["--"] * len(head[visible:])
     return f" {' '.join(row)}\n{len(rest)}\n"
 
 
@@ -70,7 +70,7 @@ VALUES = st.binary(max_size=300) | st.builds(
 
 
 @given(VALUES)
-def test_the_length_is_read_back_and_of_the_prefix_only_what_is_no_content(value):
+def test_only_the_length_and_a_safe_prefix_are_parsed(value):
     raw = parse_raw_etcd_value(printed(value))
     assert raw.length == len(value)
     assert value.startswith(raw.prefix)
@@ -97,20 +97,20 @@ def test_the_length_is_read_back_and_of_the_prefix_only_what_is_no_content(value
         b"",
     ],
 )
-def test_the_control_plane_itself_cuts_the_value(value):
+def test_the_value_is_masked_on_the_node(value):
     text = shell(value)
     assert parse_raw_etcd_value(text) == parse_raw_etcd_value(printed(value))
     assert b"hu" not in bytes.fromhex(text.partition("\n")[0].replace("--", ""))
 
 
 @given(st.text(max_size=60))
-def test_any_other_text_is_misread(text):
+def test_any_text_parses_or_is_a_parse_error(text):
     for parse in (parse_raw_etcd_value, parse_secret_version):
         with suppress(ParseError):
             parse(text)
 
 
-def test_nothing_is_an_empty_value_and_an_absent_secret():
+def test_empty_output_means_no_value_and_no_secret():
     assert parse_raw_etcd_value("0\n").length == 0
     assert parse_secret_version("") is None
 
@@ -136,12 +136,12 @@ def test_plaintext_is_a_finding_that_shows_nothing_of_it(value):
 
 
 @pytest.mark.parametrize("value", [b"", b"k8s:enc:kms:v2:key:", b"k8s:enc:", b"anything", b"k8s"])
-def test_what_is_neither_is_not_decided(value):
+def test_an_unknown_format_is_inconclusive(value):
     with pytest.raises(InconclusiveError):
         check_secret_encrypted(stored(value))
 
 
-def test_another_secret_or_state_is_not_decided():
+def test_a_changed_or_missing_secret_is_inconclusive():
     good = stored(b"k8s:enc:aescbc:v1:aescbckey:x")
     for after in (None, replace(VERSION, uid="0c5d7f5e-2222"), replace(VERSION, version="1137")):
         with pytest.raises(InconclusiveError):
@@ -150,16 +150,16 @@ def test_another_secret_or_state_is_not_decided():
         check_secret_encrypted(replace(good, before=None, after=None))
 
 
-def test_the_check_was_over_before_the_secret_was_made():
-    made = int(MADE.timestamp())
+def test_the_check_must_pass_before_the_secret_is_created():
+    created_at = int(CREATED.timestamp())
     require_encryption_checked_first([], SECRET, None)
     require_encryption_checked_first(
-        [{PASSED_AT_KEY: made + 60}, {PASSED_AT_KEY: made - 1}], SECRET, VERSION
+        [{PASSED_AT_KEY: created_at + 60}, {PASSED_AT_KEY: created_at - 1}], SECRET, VERSION
     )
     for checks in (
         [],
-        [{PASSED_AT_KEY: made}],
-        [{PASSED_AT_KEY: made + 1}],
+        [{PASSED_AT_KEY: created_at}],
+        [{PASSED_AT_KEY: created_at + 1}],
         [{PASSED_AT_KEY: "yesterday"}],
         [{}],
     ):
@@ -168,16 +168,17 @@ def test_the_check_was_over_before_the_secret_was_made():
 
 
 @pytest.mark.parametrize(
-    ("fell", "proved"), [(-20, True), (-10, False), (-5, False), (0, False), (1, True), (60, True)]
+    ("failed_offset", "proved"),
+    [(-20, True), (-10, False), (-5, False), (0, False), (1, True), (60, True)],
 )
-def test_a_check_that_failed_since_takes_its_worth_away(fell, proved):
-    """Green, then red, then the Secret, then green: it was made although the check said no."""
-    made = int(MADE.timestamp())
+def test_a_later_failure_invalidates_an_earlier_pass(failed_offset, proved):
+    """A Secret that was created after a failed check is not covered by an earlier pass."""
+    created_at = int(CREATED.timestamp())
     checks = [
-        {PASSED_AT_KEY: made - 30},
-        {PASSED_AT_KEY: made - 10},
-        {FAILED_AT_KEY: made + fell},
-        {PASSED_AT_KEY: made + 90},
+        {PASSED_AT_KEY: created_at - 30},
+        {PASSED_AT_KEY: created_at - 10},
+        {FAILED_AT_KEY: created_at + failed_offset},
+        {PASSED_AT_KEY: created_at + 90},
     ]
     if proved:
         require_encryption_checked_first(checks, SECRET, VERSION)

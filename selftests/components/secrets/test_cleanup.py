@@ -1,4 +1,4 @@
-"""What sets a CLEANUP STOP, what ends it, and what is said of it (F2.enc-ii, G.4)."""
+"""Tests of how a CLEANUP STOP is set, released and reported (F2.enc-ii, G.4)."""
 
 from datetime import UTC, datetime
 
@@ -34,7 +34,9 @@ SET = {"state": CleanupStopEvent.SET, "why": "plaintext", "uid": "u"}
 REVOKED = {"state": CleanupStopEvent.REVOKED, "why": "Ana"}
 RELEASED = {"state": CleanupStopEvent.RELEASED}
 
-each_credential = pytest.mark.parametrize("credential", CREDENTIALS, ids=lambda each: each.gate)
+each_credential = pytest.mark.parametrize(
+    "credential", CREDENTIALS, ids=lambda credential: credential.gate
+)
 
 
 def stored(value, secret=CREDENTIALS[0].secret):
@@ -42,9 +44,9 @@ def stored(value, secret=CREDENTIALS[0].secret):
 
 
 def status(**changes):
-    """Check (i), green but for these changes on every control plane."""
-    held = {"enabled": True, "hashes_match": True} | changes
-    one = EncryptionStatus(stage="start", hash_error="", active="AES-CBC k", **held)
+    """Return a passing status of check (i), with these changes on every server."""
+    fields = {"enabled": True, "hashes_match": True} | changes
+    server_status = EncryptionStatus(stage="start", hash_error="", active="AES-CBC k", **fields)
     names = [node.name for node in CLUSTER.control_planes]
     nodes = tuple(
         RegisteredNode(
@@ -52,16 +54,16 @@ def status(**changes):
         )
         for name in names
     )
-    return ClusterEncryption(dict.fromkeys(names, one), NodeList(nodes))
+    return ClusterEncryption(dict.fromkeys(names, server_status), NodeList(nodes))
 
 
 @pytest.mark.parametrize(
-    ("events", "stands"),
+    ("events", "expected"),
     [
         ([], None),
         ([SET], CleanupStop("plaintext", "u")),
         ([SET, REVOKED], CleanupStop("plaintext", "u", "Ana")),
-        # What was stated before another exposure says nothing of that one.
+        # An attestation does not cover a later exposure.
         ([SET, REVOKED, SET], CleanupStop("plaintext", "u")),
         ([REVOKED, SET], CleanupStop("plaintext", "u")),
         ([SET, RELEASED], None),
@@ -71,49 +73,51 @@ def status(**changes):
         ([{"state": CleanupStopEvent.SET, "uid": None}], CleanupStop("", "")),
     ],
 )
-def test_a_stop_stands_until_it_is_released(events, stands):
-    assert cleanup.find_active_cleanup_stop(events) == stands
+def test_a_stop_is_active_until_it_is_released(events, expected):
+    assert cleanup.find_active_cleanup_stop(events) == expected
 
 
 @each_credential
-def test_all_three_together_end_it(credential):
+def test_a_stop_is_releasable_when_all_three_conditions_are_met(credential):
     assert cleanup.check_cleanup_stop_releasable(credential, STOP, "", status(), CLUSTER) == ()
 
 
 @each_credential
 @pytest.mark.parametrize("gone", [True, False])
 @pytest.mark.parametrize("revoked", [True, False])
-@pytest.mark.parametrize("green", [True, False, None])
-def test_none_of_the_three_is_enough_and_each_that_is_missing_is_named(
-    credential, gone, revoked, green
-):
-    if gone and revoked and green:
+@pytest.mark.parametrize("enabled", [True, False, None])
+def test_every_unmet_condition_is_named(credential, gone, revoked, enabled):
+    if gone and revoked and enabled:
         return
     stop = STOP if revoked else CleanupStop(STOP.reason, STOP.uid)
     remains = cleanup.describe_remaining_secret(credential, None if gone else VERSION, "")
-    seen = status(enabled=green is not False)
-    if green is None:
-        seen = ClusterEncryption(
-            seen.statuses | {"rke-cp01": Unknown("cp01 is silent")}, seen.registered
+    encryption = status(enabled=enabled is not False)
+    if enabled is None:
+        encryption = ClusterEncryption(
+            encryption.statuses | {"rke-cp01": Unknown("cp01 is silent")}, encryption.registered
         )
     try:
-        (why,) = cleanup.check_cleanup_stop_releasable(credential, stop, remains, seen, CLUSTER)
-        assert not gone or green is False
-    except InconclusiveError as undecided:
-        why = str(undecided)
+        (message,) = cleanup.check_cleanup_stop_releasable(
+            credential, stop, remains, encryption, CLUSTER
+        )
+        assert not gone or enabled is False
+    except InconclusiveError as error:
+        message = str(error)
         assert gone
-        assert green is not False
-    assert ("is there (UID" in why) is not gone
-    assert (credential.delete_command in why) is not gone
-    assert ("needs your word" in why) is not revoked
-    assert (credential.attest_command in why) is not revoked
-    assert ("is not enabled" in why) is (green is False)
-    assert ("cp01 is silent" in why) is (green is None)
+        assert enabled is not False
+    assert ("exists (UID" in message) is not gone
+    assert (credential.delete_command in message) is not gone
+    assert ("sign-off required" in message) is not revoked
+    assert (credential.attest_command in message) is not revoked
+    assert ("is not enabled" in message) is (enabled is False)
+    assert ("cp01 is silent" in message) is (enabled is None)
 
 
 @each_credential
-def test_what_is_said_has_every_step_and_how_to_do_it(credential):
-    said = cleanup.build_cleanup_stop_finding(credential, stored(b"k8s\0", credential.secret), "")
+def test_the_finding_lists_every_cleanup_step(credential):
+    finding = cleanup.build_cleanup_stop_finding(
+        credential, stored(b"k8s\0", credential.secret), ""
+    )
     for part in (
         "PLAINTEXT",
         credential.delete_command,
@@ -123,36 +127,36 @@ def test_what_is_said_has_every_step_and_how_to_do_it(credential):
         credential.stop_instruction,
         credential.revoke_instruction,
         f'--attest="{credential.gate}=',
-        "Make no new Secret",
+        "Create no new Secret",
     ):
-        assert part in said
+        assert part in finding
     done = cleanup.build_cleanup_stop_finding(credential, stored(b"k8s\0"), "it is deleted")
     assert "1. it is deleted\n2. " in done
     assert credential.delete_command not in done
 
 
-def said_of(secret):
-    """Every sentence that names it."""
-    said = []
+def list_messages(secret):
+    """Return every message that names the Secret."""
+    messages = []
     for credential in CREDENTIALS:
-        said += [
+        messages += [
             cleanup.build_cleanup_stop_finding(credential, stored(b"k8s\0", secret), ""),
             cleanup.describe_remaining_secret(credential, VERSION, ""),
             credential.no_undo_warning,
         ]
-    said += check_secret_encrypted(stored(b"{", secret))
-    said += cleanup.check_admin_password_encrypted(stored(b"{", secret))
+    messages += check_secret_encrypted(stored(b"{", secret))
+    messages += cleanup.check_admin_password_encrypted(stored(b"{", secret))
     for value in (b"", b"k8s:enc:", b"x"):
-        with pytest.raises(InconclusiveError) as undecided:
+        with pytest.raises(InconclusiveError) as raised:
             check_secret_encrypted(stored(value, secret))
-        said.append(str(undecided.value))
-    return said
+        messages.append(str(raised.value))
+    return messages
 
 
 @pytest.mark.parametrize("name", ["argocd-initial-admin-secret", "token", "my-password", "x"])
-def test_nothing_of_what_is_said_looks_like_a_secret_to_the_log(name):
+def test_no_message_is_altered_by_redaction(name):
     secret = SecretRef("argocd", name)
-    for sentence in said_of(secret):
+    for sentence in list_messages(secret):
         assert REDACTOR.redact_text(sentence) == sentence
     assert REDACTED_MARKER not in str(
         REDACTOR.redact_value(summarize_stored_secret(stored(b"k8s:enc:aescbc:v1:", secret)))
@@ -160,27 +164,27 @@ def test_nothing_of_what_is_said_looks_like_a_secret_to_the_log(name):
 
 
 @pytest.mark.parametrize("value", [b"k8s\0", b"{"])
-def test_plaintext_exposes_whatever_the_api_says(value):
-    seen = stored(value)
-    assert seen.is_plaintext
-    assert StoredSecret(seen.secret, None, seen.raw, None).is_plaintext
+def test_plaintext_counts_even_if_the_api_has_no_secret(value):
+    stored_secret = stored(value)
+    assert stored_secret.is_plaintext
+    assert StoredSecret(stored_secret.secret, None, stored_secret.raw, None).is_plaintext
 
 
 @pytest.mark.parametrize("value", [b"", b"k8s:enc:aescbc:v1:", b"k8s:enc:", b"k8s", b"x"])
-def test_nothing_else_does(value):
+def test_other_formats_are_not_plaintext(value):
     assert not stored(value).is_plaintext
 
 
-def test_a_uid_is_sure_only_if_it_was_the_same_before_and_after():
-    seen = stored(b"k8s\0")
+def test_the_uid_is_known_only_if_the_version_did_not_change():
+    stored_secret = stored(b"k8s\0")
     other = SecretVersion(VERSION.uid, "13", VERSION.created)
-    assert seen.uid == VERSION.uid
-    assert StoredSecret(seen.secret, VERSION, seen.raw, other).uid == ""
-    assert StoredSecret(seen.secret, VERSION, seen.raw, None).uid == ""
-    assert StoredSecret(seen.secret, None, seen.raw, VERSION).uid == ""
+    assert stored_secret.uid == VERSION.uid
+    assert StoredSecret(stored_secret.secret, VERSION, stored_secret.raw, other).uid == ""
+    assert StoredSecret(stored_secret.secret, VERSION, stored_secret.raw, None).uid == ""
+    assert StoredSecret(stored_secret.secret, None, stored_secret.raw, VERSION).uid == ""
 
 
-def test_a_first_password_that_goes_while_it_is_read_is_gone():
+def test_an_admin_secret_deleted_during_the_read_passes_unless_plaintext():
     secret = cleanup.get_argocd_admin_secret_ref(CLUSTER)
     for before in (None, VERSION):
         for value in (b"", b"k8s:enc:aescbc:v1:"):

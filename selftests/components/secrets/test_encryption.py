@@ -1,4 +1,4 @@
-"""Encryption at rest, part (i): every server for itself, and none left out."""
+"""Tests of encryption check (i), which queries every server separately."""
 
 import json
 from contextlib import suppress
@@ -35,13 +35,13 @@ Active  Key Type  Name
 
 
 def status(**changes):
-    answer = {
+    fields = {
         "stage": "start",
         "activekey": "AES-CBC aescbckey",
         "enable": True,
         "hashmatch": True,
     } | changes
-    return Reply(json.dumps({key: value for key, value in answer.items() if value is not None}))
+    return Reply(json.dumps({key: value for key, value in fields.items() if value is not None}))
 
 
 def annotated(**hashes):
@@ -62,16 +62,16 @@ def world(nodes=None, **changed):
     return world
 
 
-def seen(world):
+def query_status(world):
     return Encryption(world.cluster, world).cluster_status()
 
 
-def judged(nodes=None, **changed):
-    return check_encryption_enabled(seen(world(nodes, **changed)), wetopi())
+def check_servers(nodes=None, **changed):
+    return check_encryption_enabled(query_status(world(nodes, **changed)), wetopi())
 
 
 def test_every_control_plane_encrypts():
-    assert judged() == ()
+    assert check_servers() == ()
 
 
 @pytest.mark.parametrize(
@@ -85,17 +85,17 @@ def test_every_control_plane_encrypts():
         status(inactivekeys=["AES-CBC old"]),
     ],
 )
-def test_what_is_protected(reply):
-    assert judged(rke_cp02=reply) == ()
+def test_valid_statuses_pass(reply):
+    assert check_servers(rke_cp02=reply) == ()
 
 
-def test_an_answer_that_contradicts_itself_is_not_believed():
+def test_a_contradictory_status_is_inconclusive():
     with pytest.raises(InconclusiveError, match="contradict"):
-        judged(rke_cp02=status(hasherror="hash does not match between a and b"))
+        check_servers(rke_cp02=status(hasherror="hash does not match between a and b"))
 
 
 @pytest.mark.parametrize(
-    ("reply", "says"),
+    ("reply", "message"),
     [
         (status(hashmatch=None), "hashes do not match"),
         (
@@ -110,20 +110,20 @@ def test_an_answer_that_contradicts_itself_is_not_believed():
         (status(stage="prepare"), "rotation stage is `prepare`"),
         (status(stage="reencrypt_active"), "rotation stage is `reencrypt_active`"),
         (status(activekey=""), "no key is active"),
-        (status(activekey="XSalsa20-POLY1305 secretboxkey"), "must be an AES-CBC key"),
-        (status(activekey="secretboxkey"), "must be an AES-CBC key"),
+        (status(activekey="XSalsa20-POLY1305 secretboxkey"), "expected an AES-CBC key"),
+        (status(activekey="secretboxkey"), "expected an AES-CBC key"),
         (Reply(TEXT.replace("All hashes match", "hash does not match between a and b")), "hashes"),
         (Reply(TEXT.replace("Enabled", "Disabled").replace(" *  ", "    ")), "is not enabled"),
     ],
 )
-def test_what_is_not(reply, says):
-    found = judged(rke_cp02=reply)
-    assert any(says in finding for finding in found), found
-    assert all(finding.startswith("rke-cp02: ") for finding in found)
+def test_unhealthy_statuses_fail(reply, message):
+    findings = check_servers(rke_cp02=reply)
+    assert any(message in finding for finding in findings), findings
+    assert all(finding.startswith("rke-cp02: ") for finding in findings)
 
 
 @pytest.mark.parametrize(
-    ("nodes", "says"),
+    ("nodes", "message"),
     [
         (annotated(rke_cp03=None), "rke-cp03 has no annotation"),
         (annotated(rke_cp03=""), "rke-cp03 has no annotation"),
@@ -131,8 +131,8 @@ def test_what_is_not(reply, says):
         (Reply(items([node_object("rke-cp01")])), "rke-cp02 has no annotation"),
     ],
 )
-def test_a_server_that_the_others_leave_out(nodes, says):
-    assert any(says in finding for finding in judged(nodes))
+def test_a_missing_or_different_hash_annotation_fails(nodes, message):
+    assert any(message in finding for finding in check_servers(nodes))
 
 
 ERRORS = [
@@ -145,30 +145,32 @@ ERRORS = [
 
 
 @pytest.mark.parametrize("error", ERRORS)
-def test_a_server_that_starts_has_no_answer_yet(error):
+def test_a_server_error_is_inconclusive(error):
     with pytest.raises(InconclusiveError, match="rke-cp02"):
-        judged(rke_cp02=Reply(stderr=f'level=fatal msg="{error}"\n'.replace('"h', "h"), rc=1))
+        check_servers(
+            rke_cp02=Reply(stderr=f'level=fatal msg="{error}"\n'.replace('"h', "h"), rc=1)
+        )
 
 
 @pytest.mark.parametrize(
     "reply", [Reply("{}"), Reply("Enabled"), Reply(""), Reply(silent="rke-cp02")]
 )
-def test_what_is_no_status_is_undecided(reply):
+def test_an_invalid_status_is_inconclusive(reply):
     with pytest.raises(InconclusiveError, match="rke-cp02"):
-        judged(rke_cp02=reply)
+        check_servers(rke_cp02=reply)
 
 
-def test_an_api_that_does_not_answer_is_undecided():
+def test_an_unreachable_api_is_inconclusive():
     with pytest.raises(InconclusiveError, match="rke-cp01"):
-        judged(Reply(stderr="The connection was refused\n", rc=1))
+        check_servers(Reply(stderr="The connection was refused\n", rc=1))
 
 
-def test_a_finding_stands_beside_a_server_that_is_silent():
-    assert judged(rke_cp01=Reply(silent="x"), rke_cp02=status(enable=False))
+def test_an_unreachable_server_does_not_hide_a_finding():
+    assert check_servers(rke_cp01=Reply(silent="x"), rke_cp02=status(enable=False))
 
 
 @pytest.mark.parametrize(
-    ("now", "says"),
+    ("changes", "message"),
     [
         ({}, ""),
         ({"rke_cp01": status(stage="reencrypt_finished")}, "it was `start, AES-CBC aescbckey`"),
@@ -176,31 +178,40 @@ def test_a_finding_stands_beside_a_server_that_is_silent():
         ({"nodes": annotated(rke_cp01="start-9")}, "changed since the snapshot"),
     ],
 )
-def test_a_rotation_since_the_snapshot(now, says):
-    found = check_encryption_unchanged(seen(world()), seen(world(**now)), wetopi())
-    assert bool(found) is bool(says)
-    assert says in "".join(found)
+def test_a_rotation_since_the_snapshot(changes, message):
+    findings = check_encryption_unchanged(
+        query_status(world()), query_status(world(**changes)), wetopi()
+    )
+    assert bool(findings) is bool(message)
+    assert message in "".join(findings)
 
 
-def test_a_rotation_of_which_nobody_knows():
+def test_rotation_is_inconclusive_if_a_server_is_unreachable():
     with pytest.raises(InconclusiveError, match="gone"):
         check_encryption_unchanged(
-            seen(world()), seen(world(rke_cp01=Reply(silent="gone"))), wetopi()
+            query_status(world()), query_status(world(rke_cp01=Reply(silent="gone"))), wetopi()
         )
 
 
-def test_the_captured_texts_and_json_say_the_same():
+def test_captured_text_and_json_statuses_agree():
     runs = [
         run for _, run in k3s.runs("encrypt", r"^secrets-encrypt status( -o json)?$") if not run.rc
     ]
     parsed = [parse_encryption_status(run.stdout) for run in runs]
     assert len(parsed) > 20
-    assert {each.stage for each in parsed} == {"start", "prepare", "rotate", "reencrypt_finished"}
+    assert {server_status.stage for server_status in parsed} == {
+        "start",
+        "prepare",
+        "rotate",
+        "reencrypt_finished",
+    }
     assert parsed[0] == parsed[1]
-    assert all(each.hashes_match is not bool(each.hash_error) for each in parsed)
+    assert all(
+        server_status.hashes_match is not bool(server_status.hash_error) for server_status in parsed
+    )
 
 
-def test_a_key_s_name_may_have_colons():
+def test_a_key_name_may_have_colons():
     name = "aescbckey-2026-11-30T13:28:03Z"
     parsed = parse_encryption_status(TEXT.replace("aescbckey", name))
     assert parsed.active == f"AES-CBC {name}"
@@ -215,6 +226,6 @@ def test_any_text_is_read_or_refused(text):
 
 
 @pytest.mark.parametrize("keys", ["what\n", " * AES-CBC a\n * AES-CBC b\n", " * AES-CBC\n"])
-def test_rows_that_are_no_keys_are_refused(keys):
+def test_invalid_key_rows_are_parse_errors(keys):
     with pytest.raises(ParseError):
         parse_encryption_status(TEXT.replace(" *      AES-CBC   aescbckey\n", keys))

@@ -1,4 +1,4 @@
-"""Runners of 0.8, ended at any step: the next run removes its Secret, whatever that run asks."""
+"""Tests that the next run of any gate removes the Secret of a killed run of gate 0.8."""
 
 from itertools import count
 
@@ -10,63 +10,63 @@ from selftests.drills.runners import Kill, Runners
 
 pytestmark = pytest.mark.thorough
 
-GATE, SELECTED, LOOK = "0.8", "--gate=0.8", "--gate=B.4"
+GATE, SELECTED, OTHER_GATE = "0.8", "--gate=0.8", "--gate=B.4"
 
 
 def secrets(lab):
-    """Every Secret in `default`, and the run that made it."""
+    """Return the run that created each Secret in `default`, by the Secret's name."""
 
-    def look():
+    def list_secrets():
         items = lab.world.objects.select("Secret", "default")
         return {
-            each["metadata"]["name"]: each["metadata"]
+            secret["metadata"]["name"]: secret["metadata"]
             .get("labels", {})
-            .get(RUN_LABEL_KEY, "nobody")
-            for each in items
+            .get(RUN_LABEL_KEY, "no run")
+            for secret in items
         }
 
-    return lab.inside(look)
+    return lab.inside(list_secrets)
 
 
-def theirs(lab):
-    """A customer's Secret."""
-    about = {"name": "rke2-acceptance-at-rest-of-a-customer", "namespace": "default", "uid": "u"}
-    item = {"apiVersion": "v1", "kind": "Secret", "metadata": about, "data": {}}
+def create_customer_secret(lab):
+    """Create a Secret that belongs to a customer."""
+    metadata = {"name": "rke2-acceptance-at-rest-of-a-customer", "namespace": "default", "uid": "u"}
+    item = {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": {}}
     lab.inside(lambda: lab.world.objects.put(item))
 
 
 def test_after_sigkill_the_next_run_removes_it_and_only_it(tmp_path):
     with lab_and_runners(tmp_path) as (lab, runners):
-        theirs(lab)
-        there = set()
+        create_customer_secret(lab)
+        all_leftovers = set()
         for at in count(1):
-            ended = runners.run(SELECTED, kill=Kill(GATE, at))
+            result = runners.run(SELECTED, kill=Kill(GATE, at))
             struck = runners.struck
             if struck is None:
                 break
-            assert ended.status == -9, ended.text
-            dead = runners.last_run
-            left = {name for name, run in secrets(lab).items() if run == dead}
-            there |= left
-            looked = runners.run(LOOK)
-            assert looked.status == 0, looked.text
-            assert set(secrets(lab).values()) == {"nobody"}, struck
+            assert result.status == -9, result.text
+            killed_run = runners.last_run
+            leftovers = {name for name, run in secrets(lab).items() if run == killed_run}
+            all_leftovers |= leftovers
+            next_result = runners.run(OTHER_GATE)
+            assert next_result.status == 0, next_result.text
+            assert set(secrets(lab).values()) == {"no run"}, struck
             gone = struck.startswith("remove") and struck.endswith("done")
-            told = f"(run {dead}); it is gone" in " ".join(looked.text.split())
-            assert told is not gone, struck
-            assert "(run " not in runners.run(LOOK).text
+            is_reported = f"(run {killed_run}); it is gone" in " ".join(next_result.text.split())
+            assert is_reported is not gone, struck
+            assert "(run " not in runners.run(OTHER_GATE).text
             runners.verify()
-        assert ended.status == 0, ended.text
+        assert result.status == 0, result.text
         assert at >= 4
-        assert there
+        assert all_leftovers
 
 
 def test_after_a_signal_it_is_removed_at_once(tmp_path):
     with lab_and_runners(tmp_path) as (lab, runners):
-        for at, means in enumerate(("SIGTERM", "SIGINT", "SIGHUP"), start=1):
-            ended = runners.run(SELECTED, kill=Kill(GATE, at, means))
-            assert ended.status == 2, ended.text
-            assert "Traceback" not in ended.text
+        for at, signal_name in enumerate(("SIGTERM", "SIGINT", "SIGHUP"), start=1):
+            result = runners.run(SELECTED, kill=Kill(GATE, at, signal_name))
+            assert result.status == 2, result.text
+            assert "Traceback" not in result.text
             assert secrets(lab) == {}, runners.struck
 
 
@@ -78,11 +78,11 @@ def test_a_run_that_is_alive_keeps_its_secret(tmp_path):
         (tmp_path / "other").mkdir()
         others = Runners(lab, tmp_path / "other")
         others.reports = runners.reports
-        beside = others.run(LOOK)
-        assert beside.status == 0, beside.text
-        assert f"(run {alive}) is of a run that may be alive" in " ".join(beside.text.split())
+        other_result = others.run(OTHER_GATE)
+        assert other_result.status == 0, other_result.text
+        assert f"(run {alive}) is of a run that may be alive" in " ".join(other_result.text.split())
         assert list(secrets(lab).values()) == [alive]
         lab.go.set()
-        ended = runners.end()
-        assert ended.status == 0, ended.text
+        result = runners.end()
+        assert result.status == 0, result.text
         assert secrets(lab) == {}

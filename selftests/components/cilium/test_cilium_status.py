@@ -42,7 +42,8 @@ def problems_for(component, pod, **problems):
          "`cilium cilium-1` has 1 error"),
         ({"errors": {**RELAY, **problems_for("cilium", "cilium-1", Warnings=[{}, {}])}}, "FAIL",
          "has 2 warnings"),
-        ({"errors": {**RELAY, **problems_for("cilium-operator", "cilium-operator", Errors=["down"])}},
+        ({"errors": {**RELAY, **problems_for(
+            "cilium-operator", "cilium-operator", Errors=["down"])}},
          "FAIL", "`cilium-operator` has 1 error (`down`)"),
         ({"errors": problems_for("hubble-relay", "hubble-relay", Errors=[{}])}, "FAIL",
          "`hubble-relay` has 1 error"),

@@ -1,1 +1,1 @@
-"""The dated apply log: its lines, their chain, and what anchors it."""
+"""The apply log: its records, their hash chain, and the anchors that protect the chain."""

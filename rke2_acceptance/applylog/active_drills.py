@@ -1,7 +1,7 @@
 """Finds the drills that other live processes are running right now.
 
-The log alone cannot tell a running drill from a killed one, because both have a beginning and no
-end. The difference is whether the run still holds its lock file (see `alive`).
+In the log, a running drill looks like a killed one, because both have a start and no end. The
+difference is whether the run still holds its lock file (see `liveness`).
 """
 
 import mmap
@@ -53,11 +53,11 @@ def find_running_drills(folder: Path, current_run: str | None = None) -> list[Ru
     drills = []
     for run in list_live_runs(folder):
         lines = _read_run_lines(folder, run) if run != current_run else []
-        decided = {line.fields.get("gate") for line in lines if line.kind is LineKind.GATE}
+        finished_gates = {line.fields.get("gate") for line in lines if line.kind is LineKind.GATE}
         drills += [
             RunningDrill(drill.gate, drill.nodes, drill.operator, run)
             for drill in find_unfinished_drills(lines)
-            if drill.acquired_lock and not drill.recovered and drill.gate not in decided
+            if drill.acquired_lock and not drill.recovered and drill.gate not in finished_gates
         ]
     return drills
 

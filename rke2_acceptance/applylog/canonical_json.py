@@ -1,6 +1,6 @@
-"""The one spelling of a record: JSON with sorted keys, no spaces and ASCII only.
+"""The canonical encoding of a record: JSON with sorted keys, no spaces and only ASCII.
 
-So an edit of white space or of an escape is an edit, and a hash has one input.
+A record thus has exactly one hash, and even a change of white space or escaping is detected.
 """
 
 import json
@@ -10,27 +10,28 @@ from typing import NoReturn, TypeAlias
 
 from rke2_acceptance.applylog.errors import RecordError
 
-# Read-only on purpose: a list of objects is then a list of JSON.
+# The containers are read-only, and so covariant: a list of objects is also a list of JSON.
 JSON: TypeAlias = bool | int | float | str | Sequence["JSON"] | Mapping[str, "JSON"] | None
-MAX_DEPTH = 64  # levels of lists and objects: more has no reader, and breaks those there are
+MAX_DEPTH = 64  # Deeper nesting is of no use, and breaks JSON parsers.
 _MAX_DIGITS = 100
-INTEGER_LIMIT = 10 ** (
-    _MAX_DIGITS - 1
-)  # larger numbers fit in no float, and Python may not spell them
+# Much larger integers do not fit in a float, and Python may refuse to convert them to text.
+INTEGER_LIMIT = 10 ** (_MAX_DIGITS - 1)
 
 
 def is_nested_too_deep(value: JSON, max_depth: int = MAX_DEPTH) -> bool:
-    """Whether lists and objects stand in one another deeper than there is room."""
-    held = value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
+    """Return whether lists and objects are nested more than `max_depth` levels deep."""
+    children = (
+        value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
+    )
     return (
-        any(not max_depth or is_nested_too_deep(each, max_depth - 1) for each in held)
-        if held
+        any(not max_depth or is_nested_too_deep(child, max_depth - 1) for child in children)
+        if children
         else False
     )
 
 
 def encode_canonical(value: Mapping[str, JSON]) -> bytes:
-    """The one spelling of a JSON object; a `ValueError` for what JSON cannot hold."""
+    """Return an object as canonical JSON, or raise `ValueError` if JSON cannot represent it."""
     try:
         return _ENCODER.encode(value).encode("ascii")
     except (TypeError, RecursionError) as error:
@@ -38,22 +39,25 @@ def encode_canonical(value: Mapping[str, JSON]) -> bytes:
 
 
 def format_timestamp(at: datetime) -> str:
-    """UTC with `Z`, to the millisecond."""
+    """Return the time in ISO 8601 format, in UTC with `Z` and to the millisecond."""
     return at.astimezone(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
 def parse_timestamp(text: str) -> datetime:
-    """The time that `format_timestamp` wrote."""
+    """Parse a time that `format_timestamp` wrote."""
     return datetime.fromisoformat(text)
 
 
 def parse_canonical_object(raw: bytes) -> dict[str, JSON]:
-    """Read one JSON object that is spelled as `encode_canonical` spells it, so with no key twice."""
+    """Parse a JSON object, or raise `RecordError` unless it is in canonical form.
+
+    This also rejects duplicate keys.
+    """
     if not raw.isascii():
-        raise RecordError("it holds bytes that are not ASCII")
+        raise RecordError("it contains bytes that are not ASCII")
     try:
         value = _DECODER.decode(raw.decode())
-        same = encode_canonical(value) == raw
+        is_canonical = encode_canonical(value) == raw
     except RecordError:
         raise
     except (ValueError, RecursionError):
@@ -62,19 +66,19 @@ def parse_canonical_object(raw: bytes) -> dict[str, JSON]:
         raise RecordError("it is not a JSON object")
     if raw.count(b"[") + raw.count(b"{") > MAX_DEPTH and is_nested_too_deep(value):
         raise RecordError(f"it nests deeper than {MAX_DEPTH} levels")
-    if not same:
-        raise RecordError("it is not spelled as the writer spells it, or has the same key twice")
+    if not is_canonical:
+        raise RecordError("it is not canonical JSON, or has the same key twice")
     return value
 
 
 def _parse_integer(digits: str) -> int:
     if len(digits) > _MAX_DIGITS:
-        raise RecordError(f"it holds a number of {len(digits)} digits")
+        raise RecordError(f"it contains a number of {len(digits)} digits")
     return int(digits)
 
 
 def _reject_non_finite(name: str) -> NoReturn:
-    raise RecordError(f"it holds the number {name}")
+    raise RecordError(f"it contains the number {name}")
 
 
 _ENCODER = json.JSONEncoder(sort_keys=True, separators=(",", ":"), allow_nan=False)

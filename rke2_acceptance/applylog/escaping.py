@@ -1,4 +1,4 @@
-"""Text of unknown origin made harmless to look at: what cannot be seen is spelled out."""
+"""Makes untrusted text safe to display by spelling out its invisible characters."""
 
 import re
 
@@ -12,17 +12,17 @@ _INVISIBLE_CHARACTERS = re.compile(
 
 
 def escape_invisible(text: str) -> str:
-    r"""Control, direction and zero-width characters as `\x1b`, `\u202e`; not newline and tab."""
+    r"""Spell out control, direction and zero-width characters as `\x1b`, except newline and tab."""
     return _INVISIBLE_CHARACTERS.sub(
-        lambda found: ascii(found[0])[1:-1].replace(r"\r", r"\x0d"), text
+        lambda match: ascii(match[0])[1:-1].replace(r"\r", r"\x0d"), text
     )
 
 
 def escape_invisible_and_newlines(text: str) -> str:
-    """Return the text as `escape_invisible` does, with its newlines spelled out so that it is one line."""
+    """Spell out invisible characters and also newlines, so that the text is one line."""
     return escape_invisible(text).replace("\n", "\\n")
 
 
 def to_single_line(text: str) -> str:
-    """As `escape_invisible`, on one line: for tables and terminals."""
+    """Spell out invisible characters, and collapse all white space into single spaces."""
     return " ".join(escape_invisible(text).split())

@@ -1,6 +1,6 @@
-"""Which runs of a log are alive: each holds a lock on a file of its own until it ends.
+"""Determines which runs are alive. Each run locks a file named after it until it ends.
 
-The system lets the lock go with the process, however that dies, so a dead run is known for sure.
+The kernel releases the lock however the process dies, so a dead run is detected reliably.
 """
 
 import fcntl
@@ -16,7 +16,7 @@ _format_lock_name = "run-{}.alive".format
 
 
 class RunLock:
-    """This run is alive from `acquire` to `release`."""
+    """Marks this run as alive from `acquire` until `release`."""
 
     def __init__(self, folder: Path, run: str) -> None:
         self._folder, self._name, self._open_files = (
@@ -28,7 +28,7 @@ class RunLock:
     def acquire(self) -> None:
         """Take this run's lock, and remove the files of dead runs."""
         for name in fnmatch.filter(self._folder.list_names(), _format_lock_name("*")):
-            # It may be alive, and another run may be faster.
+            # The file's run may be alive, or another run may remove the file first.
             with suppress(OSError), self._folder.open_file(name, os.O_RDWR) as handle:
                 if self._lock_file(name, handle, fcntl.LOCK_NB):
                     self._folder.remove(name)
@@ -36,24 +36,24 @@ class RunLock:
             while not self._lock_file(
                 self._name, self._open_files.enter_context(self._folder.open_file(self._name))
             ):
-                # Another run took it for a dead one's, just before it was locked.
+                # Another run removed the file as stale just before it was locked.
                 self._open_files.close()
 
     def _lock_file(self, name: str, handle: int, flags: int = 0) -> bool:
-        """Lock the file; false if the name is gone by then, or another file's."""
+        """Lock the open file, and return whether `name` still refers to it."""
         fcntl.flock(handle, fcntl.LOCK_EX | flags)
         with suppress(FileNotFoundError):
             return os.path.samestat((self._folder.path / name).stat(), os.fstat(handle))
         return False
 
     def release(self) -> None:
-        """This run makes nothing any more. Once is enough."""
+        """Mark this run as ended. Calling this again has no effect."""
         self._folder.remove(self._name)
         self._open_files.close()
 
 
 def is_run_alive(folder: Path, run: str) -> bool:
-    """Whether a run of this log is alive; a `LedgerError` if that cannot be told."""
+    """Return whether a run is alive, or raise `LedgerError` if its lock file cannot be read."""
     with translate_os_errors("read", folder / _format_lock_name(run)), suppress(FileNotFoundError):
         try:
             with PrivateDirectory(folder).open_file(_format_lock_name(run), os.O_RDWR) as handle:

@@ -1,1 +1,1 @@
-"""The apply log for a reader: status, advice, pages."""
+"""Presents the apply log to operators: status, advice and HTML pages."""

@@ -18,9 +18,9 @@ _F6_NOT_DONE_OPTION: Final = "--adopt=f6=not done: NAME, reason"
 
 
 def needs_adoption(log: LogState) -> bool:
-    """Return whether workers have joined although the log knows of no restore drill.
+    """Return whether workers have joined although the log has no restore drill.
 
-    Phase F6 can no longer run then, so only an adoption opens the later phases.
+    Phase F6 can no longer run then, so only an adoption unblocks the later phases.
     """
     record = log.historical.records.get(RESTORE_GATE)
     return log.current.has_workers and not (
@@ -38,12 +38,12 @@ def list_adoption_steps(
     both are left out on a cluster without Cilium.
     """
     applied = [Phase.B, Phase.C, Phase.F6, *([Phase.E, Phase.D] if has_cilium else [])]
-    open_ = {
-        each.gate.phase
-        for each in list_gate_statuses(log)
-        if not (each.is_satisfied or each.caveat)
+    open_phases = {
+        status.gate.phase
+        for status in list_gate_statuses(log)
+        if not (status.is_satisfied or status.caveat)
     }
-    phases = [phase.value.lower() for phase in applied if phase in open_]
+    phases = [phase.value.lower() for phase in applied if phase in open_phases]
     others = ",".join(phase for phase in phases if phase != "f6")
     return [
         "if the drills of phase F6 were done and that is written down:",

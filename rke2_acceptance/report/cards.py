@@ -1,18 +1,23 @@
-"""What is not green, a card for each cause, the worst first: for console, status and pages."""
+"""Builds one card for each cause of failure, worst first, for the console and the HTML pages."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from enum import StrEnum
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance import gates
 from rke2_acceptance.applylog.escaping import to_single_line
+from rke2_acceptance.applylog.legacy_text import CHANGE_NOTHING_CODE
 from rke2_acceptance.applylog.state import history
 from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.applylog.state.undos import UNDO_SUFFIX
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.queries.finding_codes import FindingCode
+from rke2_acceptance.queries.findings import get_hint_label
 from rke2_acceptance.report import advice, drill_advice
 from rke2_acceptance.report.findings import (
+    HINT_LABELS,
     format_finding_headline,
     get_record_findings,
     join_abbreviated,
@@ -28,100 +33,157 @@ if TYPE_CHECKING:
     from rke2_acceptance.applylog.state.log_state import LogState
 
 FAILING_VERDICTS: Final = frozenset({Verdict.FAIL, Verdict.UNKNOWN})
-_WORST_FIRST: Final = ("FROZEN", "NOT UNDONE", "STOP", "FAIL", "UNKNOWN", "BLOCKED")
+
+
+class CardStatus(StrEnum):
+    """The outcome that a card reports. The members are in order of severity, worst first."""
+
+    FROZEN = "FROZEN"
+    """A restore stopped after its reset was sent."""
+    UNDO_FAILED = "UNDO FAILED"
+    """What a drill changed is known not to have been undone."""
+    UNDO_NOT_CONFIRMED = "UNDO NOT CONFIRMED"
+    """It is not known whether what a drill changed has been undone."""
+    STOP = "STOP"
+    """A gate of the runbook failed."""
+    FAIL = "FAIL"
+    """A health check or a custom check failed."""
+    UNKNOWN = "UNKNOWN"
+    BLOCKED = "BLOCKED"
+    INCOMPLETE = "INCOMPLETE"
+    """The run ended before all selected gates had a verdict."""
+    UNAUTHORIZED = "UNAUTHORIZED"
+    WARN = "WARN"
+    GREEN = "GREEN"
+    """The selected gates passed, but they are only part of their phases."""
+    ALL_PASSED = "ALL PASSED"
+    """Entire phases, all health checks or the custom checks passed."""
+    ADOPTED = "ADOPTED"
+
+    @property
+    def is_about_undo(self) -> bool:
+        """Return whether this is the status of an undo that failed or is not confirmed."""
+        return self in {CardStatus.UNDO_FAILED, CardStatus.UNDO_NOT_CONFIRMED}
 
 
 @dataclass(slots=True)
 class Card:
-    """One thing that is wrong, or the answer of a green run.
+    """One problem, or the summary of a run that passed.
 
     Attributes:
-        status: the verdict, which is the first word.
-        gate_names: which gates.
-        rows: by label (`seen`, `look`, `then`), its lines.
-        footer: what follows from it.
+        status: The outcome.
+        gate_names: The gates that the card is about.
+        rows: The lines under each label, such as `observed`, `diagnose` or `fix`.
+        footer: What the problem means for the runbook.
+        follow_up: The rows after those: what to do first, and what to run afterwards.
+        selection: For ALL_PASSED, what has passed, such as `phase C`.
+        is_health: Whether it is a health check's card, whose hints have one command per line.
     """
 
-    status: str
+    status: CardStatus
     gate_names: str
     headline: str
     rows: dict[str, list[str]] = field(default_factory=dict)
     footer: str = ""
     records: Sequence[GateRecord] = ()
+    follow_up: dict[str, list[str]] = field(default_factory=dict)
+    selection: str = ""
+    is_health: bool = False
+
+    @property
+    def label(self) -> str:
+        """Return the words that start the card, such as `STOP`, `PHASE C:` or `ADOPTED:`."""
+        if self.status is CardStatus.ALL_PASSED:
+            return f"{self.selection.upper()}:"
+        return f"{self.status}:" if self.status is CardStatus.ADOPTED else self.status.value
+
+    @property
+    def all_rows(self) -> list[tuple[str, list[str]]]:
+        """Return each label with its lines, in the order in which they are shown."""
+        return [*self.rows.items(), *self.follow_up.items()]
 
     @property
     def is_urgent(self) -> bool:
-        """Whether it is about an undo or a credential: somebody must act on each of its lines."""
-        exposed = all(
-            getattr(gates.find_gate(e.gate), "has_cleanup_stop", False) for e in self.records
+        """Return whether it is about an undo or an exposed credential, so every line matters."""
+        is_about_credential = bool(self.records) and all(
+            getattr(gates.find_gate(record.gate), "has_cleanup_stop", False)
+            for record in self.records
         )
-        return (exposed and bool(self.records)) or self.status == "NOT UNDONE"
+        return is_about_credential or self.status.is_about_undo
 
 
 def format_gate_names(records: Iterable[GateRecord], *, include_nodes: bool = True) -> str:
-    """`C.1 and C.3 x 3`; without the nodes, `C.1 and C.3`."""
+    """Return the records' gates as `C.1 and C.3 x 3`, or without nodes as `C.1 and C.3`."""
     by_gate: dict[str, list[str]] = {}
-    for each in records:
-        by_gate.setdefault(each.gate, []).append(each.key)
+    for record in records:
+        by_gate.setdefault(record.gate, []).append(record.key)
     names = [f"{gate} x {len(keys)}" if keys[1:] else keys[0] for gate, keys in by_gate.items()]
     return join_abbreviated(names if include_nodes else list(by_gate))
 
 
 def build_problem_cards(records: Sequence[GateRecord], log: LogState) -> list[Card]:
-    """Of these records, and of every undo that the log has open."""
-    owed = drill_advice.list_due_undos(log)
-    undos = {each.gate: each for each in (*owed, *records) if each.gate.endswith(UNDO_SUFFIX)}
-    frozen = {each.gate for each in log.undo_tracker.frozen if each in owed}
-    found = [
-        (_build_frozen_card if key in frozen else _build_undo_card)(each, log)
-        for key, each in undos.items()
+    """Return cards for the problems in these records and for the log's open undos, worst first."""
+    due_undos = drill_advice.list_due_undos(log)
+    undos = {
+        record.gate: record
+        for record in (*due_undos, *records)
+        if record.gate.endswith(UNDO_SUFFIX)
+    }
+    frozen = {undo.gate for undo in log.undo_tracker.frozen if undo in due_undos}
+    cards = [
+        (_build_frozen_card if key in frozen else _build_undo_card)(undo, log)
+        for key, undo in undos.items()
     ]
-    # An undo's card stands for its own drill, and for no later verdict of that gate.
-    covered = {(key.removesuffix(UNDO_SUFFIX), each.run) for key, each in undos.items()}
-    rest = [
-        each for each in records if (each.gate.removesuffix(UNDO_SUFFIX), each.run) not in covered
+    # An undo's card replaces the card of its own drill, but not that of a later run of the gate.
+    covered = {(key.removesuffix(UNDO_SUFFIX), undo.run) for key, undo in undos.items()}
+    remaining = [
+        record
+        for record in records
+        if (record.gate.removesuffix(UNDO_SUFFIX), record.run) not in covered
     ]
-    groups: dict[object, list[GateRecord]] = {}
-    for each in rest:
-        if each.verdict in FAILING_VERDICTS:
-            groups.setdefault(_get_grouping_key(each), []).append(each)
-    typed, passed = advice.make_command_formatter(log), _find_last_pass_times(log) if groups else {}
-    found += [
-        _build_failure_card(e, log, typed, passed.get((e[0].gate, e[0].node), ""))
-        for e in groups.values()
-    ]
-    blocked = [each for each in rest if each.verdict is Verdict.BLOCKED]
-    if blocked and not found:
-        found.append(_build_blocked_card(blocked, log))
+    cards += _build_failure_cards(remaining, log)
+    blocked = [record for record in remaining if record.verdict is Verdict.BLOCKED]
+    if blocked and not cards:
+        cards.append(_build_blocked_card(blocked, log))
     target = advice.get_last_target_options(log)
-    for card in found:
-        if frozen and card.status != "FROZEN":
-            # Advice that fits a gate is wrong now.
-            card.rows = {"seen": card.rows.get("seen", [])}
-        for label in card.rows.keys() & {"look", "next"}:
+    for card in cards:
+        if frozen and card.status is not CardStatus.FROZEN:
+            # The usual advice for a gate is dangerous while a restore is frozen.
+            card.rows, card.follow_up = {"observed": card.rows.get("observed", [])}, {}
+        for label in card.rows.keys() & HINT_LABELS:
             card.rows[label] = [add_target_options(row, target) for row in card.rows[label]]
-        card.rows = {label: [*filter(None, e)] for label, e in card.rows.items() if any(e)}
+        card.rows, card.follow_up = _drop_empty_rows(card.rows), _drop_empty_rows(card.follow_up)
     return sorted(
-        found,
-        key=lambda e: (
-            _WORST_FIRST.index(e.status),
-            not e.is_urgent,
-            not gates.is_about_cluster(e.records[0].gate),
+        cards,
+        key=lambda card: (
+            list(CardStatus).index(card.status),
+            not card.is_urgent,
+            not gates.is_about_cluster(card.records[0].gate),
         ),
     )
 
 
+def _drop_empty_rows(rows: dict[str, list[str]]) -> dict[str, list[str]]:
+    return {label: list(filter(None, lines)) for label, lines in rows.items() if any(lines)}
+
+
 def _build_blocked_card(records: Sequence[GateRecord], log: LogState) -> Card:
+    """Return one card for all the blocked gates, with the reason of the first."""
     finding, leftover = get_record_findings(records[0])[0], log.undo_tracker.leftover_locks
-    rows = {"seen": list(finding.details), "next": finding.hint.split("\n")}
-    # The lock's own advice has to guess whether its holder is alive. The log may know.
-    locked = "--release-lock" in finding.hint or "--clear-latch" in finding.hint
-    if locked and leftover:
-        rows["seen"].append(drill_advice.describe_leftover(leftover))
-    if not finding.hint or (locked and (leftover or log.undo_tracker.running_drills)):
-        rows |= build_advice_rows(advice.get_advice(list_gate_statuses(log), log))
+    observed = list(finding.details)
+    hint_rows = {get_hint_label(finding.hint): finding.hint.split("\n")}
+    # The lock's own hint has to guess whether its holder is alive, but the log may know.
+    is_locked = finding.code == FindingCode.LOCKED
+    if is_locked and leftover:
+        observed.append(drill_advice.describe_leftover(leftover))
+    if not finding.hint or (is_locked and (leftover or log.undo_tracker.running_drills)):
+        hint_rows = build_advice_rows(advice.get_advice(list_gate_statuses(log), log)) or hint_rows
     return Card(
-        "BLOCKED", format_gate_names(records), format_finding_headline(finding), rows, "", records
+        CardStatus.BLOCKED,
+        format_gate_names(records),
+        format_finding_headline(finding),
+        {"observed": observed, **hint_rows},
+        records=records,
     )
 
 
@@ -130,14 +192,32 @@ def build_advice_rows(step: advice.Advice | None) -> dict[str, list[str]]:
     return {"next": [*step.preparation, step.step]} if step else {}
 
 
+def _build_failure_cards(records: Sequence[GateRecord], log: LogState) -> list[Card]:
+    """Return a card for each group of FAIL or UNKNOWN records that have the same problem."""
+    groups: dict[object, list[GateRecord]] = {}
+    for record in records:
+        if record.verdict in FAILING_VERDICTS:
+            groups.setdefault(_get_grouping_key(record), []).append(record)
+    format_command = advice.make_command_formatter(log)
+    pass_times = _find_last_pass_times(log) if groups else {}
+    return [
+        _build_failure_card(
+            group, log, format_command, pass_times.get((group[0].gate, group[0].node), "")
+        )
+        for group in groups.values()
+    ]
+
+
 def _get_grouping_key(record: GateRecord) -> object:
-    """Records that have the same one share a card."""
-    found, gate = get_record_findings(record), gates.find_gate(record.gate)
+    """Return a key that is equal for records that belong on the same card."""
+    findings, gate = get_record_findings(record), gates.find_gate(record.gate)
     if gate and (gate.drill or record.found.get("consequence")):
         return record.gate, record.verdict
-    if found[0].cause and (record.verdict is Verdict.UNKNOWN or all(e.cause for e in found)):
-        return found[0].cause, record.verdict
-    return record.gate if record.node else format_finding_headline(found[0]), record.verdict
+    if findings[0].cause and (
+        record.verdict is Verdict.UNKNOWN or all(finding.cause for finding in findings)
+    ):
+        return findings[0].cause, record.verdict
+    return record.gate if record.node else format_finding_headline(findings[0]), record.verdict
 
 
 def _build_failure_card(
@@ -146,57 +226,71 @@ def _build_failure_card(
     format_command: Callable[..., str],
     last_passed_at: str,
 ) -> Card:
+    """Return the card for FAIL or UNKNOWN records that have the same problem."""
     first, (headline, rows) = records[0], summarize_findings(records)
-    gate, cause = gates.find_gate(first.gate), get_record_findings(first)[0].cause
-    word = "UNKNOWN" if first.verdict is Verdict.UNKNOWN else "STOP" if gate else "FAIL"
-    card = Card(
-        word,
-        format_gate_names(records, include_nodes=not records[1:]),
-        headline,
-        rows,
-        _format_stop_instruction(gate, log),
-        records,
-    )
-    if cause and word == "UNKNOWN":
-        card.gate_names, card.headline = "", f"{cause}: {format_gate_names(records)} not decided"
-        rows["seen"].insert(0, headline if headline != cause else "")
-    nodes = unique_nonempty(each.node or "" for each in records)
-    if nodes[1:] and not cause and not any(each.where for each in get_record_findings(first)):
-        rows["seen"].append(f"on {join_abbreviated(nodes)}")
-    when = last_passed_at[:16].removeprefix(f"{first.started:%Y-%m-%d}T").replace("T", " ")
-    rows["since"] = ["; ".join(unique_nonempty([*rows["since"], when and f"last PASS {when}Z"]))]
+    gate, findings = gates.find_gate(first.gate), get_record_findings(first)
+    cause = findings[0].cause
+    gate_names = format_gate_names(records, include_nodes=not records[1:])
+    status = CardStatus.STOP if gate else CardStatus.FAIL
+    if first.verdict is Verdict.UNKNOWN:
+        status = CardStatus.UNKNOWN
+        if cause:
+            rows["observed"].insert(0, headline if headline != cause else "")
+            gate_names, headline = "", f"{cause}: {format_gate_names(records)} inconclusive"
+    nodes = unique_nonempty(record.node or "" for record in records)
+    if nodes[1:] and not cause and not any(finding.where for finding in findings):
+        rows["observed"].append(f"on {join_abbreviated(nodes)}")
+    time = last_passed_at[:16].removeprefix(f"{first.started:%Y-%m-%d}T").replace("T", " ")
+    rows["since"] = ["; ".join(unique_nonempty([*rows["since"], time and f"last PASS {time}Z"]))]
+    if findings[0].code == FindingCode.SIGN_OFF_REQUIRED:
+        rows = {label: lines for label, lines in rows.items() if label not in HINT_LABELS}
+        rows["next"] = [advice.ATTEST_FIRST]
     rows["means"] = [to_single_line(str(first.found.get("consequence", "")))]
-    stating = advice.needs_attestation(first)
-    if headline.startswith(advice.SIGN_OFF_REQUIRED):
-        rows["look"] = [advice.ATTEST_FIRST]
-    lists_repair_steps = any(row.startswith("1. ") for row in rows["look"])
-    command = _format_rerun_advice(records, format_command, with_attestation=stating)
+    has_numbered_steps = any(
+        line.startswith("1. ") for label in HINT_LABELS for line in rows.get(label, ())
+    )
+    follow_up = _build_follow_up(records, log, format_command, has_steps=has_numbered_steps)
+    footer = _format_stop_instruction(gate, log)
+    return Card(status, gate_names, headline, rows, footer, records, follow_up)
+
+
+def _build_follow_up(
+    records: Sequence[GateRecord],
+    log: LogState,
+    format_command: Callable[..., str],
+    *,
+    has_steps: bool,
+) -> dict[str, list[str]]:
+    """Return the rows that say how to go on. `has_steps` means the hint lists a full repair."""
+    needs_attestation = advice.needs_attestation(records[0])
+    step = _format_rerun_advice(records, format_command, with_attestation=needs_attestation)
+    is_command = advice.is_suite_command(step)
+    first = []
     if log.undo_tracker.running_drills:
-        rows["first"] = [f"{drill_advice.format_wait_advice(log)}: it may be the cause"]
-    elif advice.is_suite_command(command) and not (stating or lists_repair_steps):
-        rows["first"] = [advice.REPAIR_FIRST]
-    rows["then"] = [command]
-    return card
+        first = [f"{drill_advice.format_wait_advice(log)}: it may be the cause"]
+    elif is_command and not (needs_attestation or has_steps):
+        first = [advice.REPAIR_FIRST]
+    return {"first": first, "re-run" if is_command else "next": [step]}
 
 
 def _format_rerun_advice(
     records: Sequence[GateRecord], format_command: Callable[..., str], *, with_attestation: bool
 ) -> str:
-    """What decides them once more."""
-    ids = unique_nonempty(each.gate for each in records)
-    known = [gate for gate in map(gates.find_gate, ids) if gate]
-    if not known:
-        own = unique_nonempty(each.partition("(")[0] for each in ids if "::" in each)
-        return format_command(*own or ("-m", "health"))
+    """Return the command that runs these gates again, or the advice to call the lead."""
+    ids = unique_nonempty(record.gate for record in records)
+    runbook_gates = [gate for gate in map(gates.find_gate, ids) if gate]
+    if not runbook_gates:
+        custom_tests = unique_nonempty(name.partition("(")[0] for name in ids if "::" in name)
+        return format_command(*custom_tests or ("-m", "health"))
     if with_attestation:
-        return format_command(*advice.build_rerun_options(known[:1], ids))
-    if any(advice.needs_escalation(each, records[0].verdict) for each in known):
+        return format_command(*advice.build_rerun_options(runbook_gates[:1], ids))
+    if any(advice.needs_escalation(gate, records[0].verdict) for gate in runbook_gates):
         return advice.CALL_LEAD_ADVICE
-    return format_command(*advice.build_rerun_options(known))
+    return format_command(*advice.build_rerun_options(runbook_gates))
 
 
 def _find_last_pass_times(log: LogState) -> dict[tuple[str, str | None], str]:
-    """By gate and node, when it last passed on the cluster that runs now."""
+    """Return when each gate last passed on the current cluster, by gate and node."""
     return {
         (str(line.fields.get("gate")), str(line.fields.get("node") or "") or None): line.at
         for line in log.lines
@@ -206,39 +300,43 @@ def _find_last_pass_times(log: LogState) -> dict[tuple[str, str | None], str]:
 
 
 def _format_stop_instruction(gate: gates.Gate | None, log: LogState) -> str:
-    """What this gate holds up."""
+    """Return a sentence that says which part of the runbook the failed gate blocks."""
     if gate is None or (log.current.has_workers and gate.phase is gates.Phase.ZERO):
         return ""
-    later = (each for each in gates.Phase if gate in gates.list_phase_prerequisites(each))
-    phase = next(later, None)
+    blocked = (phase for phase in gates.Phase if gate in gates.list_phase_prerequisites(phase))
+    phase = next(blocked, None)
     if phase is None or (log.current.has_workers and phase.position <= gates.Phase.D.position):
         return "Do not go on with the runbook."
     return f"Do not start phase {phase.value}."
 
 
 def _build_frozen_card(undo: GateRecord, log: LogState) -> Card:
+    """Return the card for a restore that stopped after its reset was sent."""
     drill = undo.gate.removesuffix(UNDO_SUFFIX)
-    own = log.historical.records.get(drill)
-    record = own if own and own.run == undo.run else undo
-    servers = history.get_nodes_by_role(log.lines, log.latest_records).get("control-plane") or [
-        "the control planes"
-    ]
+    drill_record = log.historical.records.get(drill)
+    record = drill_record if drill_record and drill_record.run == undo.run else undo
+    servers = history.get_nodes_by_role(log.lines, log.latest_records).get("control-plane")
     rows = {
         "why": [format_finding_headline(get_record_findings(record)[0])],
-        "danger": ["a normal start can come up as an empty cluster that says ok; do NOT retry"],
+        "danger": ["a normal start can bring up an empty cluster that looks healthy; do NOT retry"],
         "now": [f"call the lead; give them the report. Runbook {drill}, recovery options 1 to 4"],
         "locked": ["every drill, until the lead has recovered the cluster (guide, FREEZE)"],
     }
-    headline = (
-        f"Touch nothing on {to_single_line(', '.join(servers))}. The restore stopped half way."
-    )
-    return Card("FROZEN", drill, headline, rows, "", [record])
+    names = to_single_line(", ".join(servers or ["the control-plane nodes"]))
+    headline = f"Touch nothing on {names}. The restore stopped half way."
+    return Card(CardStatus.FROZEN, drill, headline, rows, records=[record])
 
 
 def _build_undo_card(undo: GateRecord, log: LogState) -> Card:
-    headline, rows = summarize_findings([undo])
-    # What a gate would advise speaks against the undo.
-    rows["look"] = [each for each in rows["look"] if not each.startswith("change nothing")]
+    """Return the card for an undo that failed or is not confirmed."""
+    # A gate's warning to change nothing would contradict the repair that the undo needs.
+    headline, rows = summarize_findings([undo], omit_hints_for={CHANGE_NOTHING_CODE})
     *first, command = drill_advice.list_undo_steps(undo, log, advice.make_command_formatter(log))
-    rows |= {"first": first, "then": [command]}
-    return Card("NOT UNDONE", undo.gate.removesuffix(UNDO_SUFFIX), headline, rows, "", [undo])
+    return Card(
+        CardStatus.UNDO_FAILED if undo.verdict is Verdict.FAIL else CardStatus.UNDO_NOT_CONFIRMED,
+        undo.gate.removesuffix(UNDO_SUFFIX),
+        headline,
+        rows,
+        records=[undo],
+        follow_up={"first": first, "next": [command]},
+    )

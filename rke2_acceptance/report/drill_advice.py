@@ -59,7 +59,7 @@ def build_unlock_options(leftover: LeftoverLocks) -> list[str]:
 
 
 def describe_leftover(leftover: LeftoverLocks) -> str:
-    """Say that the cluster has recovered, and what still blocks further drills."""
+    """Return a message that the cluster has recovered, and what still blocks further drills."""
     if leftover.latch and leftover.lock_holder:
         return "the cluster has recovered; only the drill's lock and latch are left"
     name = "latch" if leftover.latch else "lock"

@@ -1,26 +1,31 @@
-"""The findings of records, safe to show, and told together: what is alike on many hosts, once."""
+"""Reads the findings of logged records for display, and merges those that many hosts share."""
 
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any, Final, Self
 
 from rke2_acceptance.applylog.escaping import escape_invisible, to_single_line
+from rke2_acceptance.applylog.legacy_text import get_finding_codes, list_finding_entries
 from rke2_acceptance.inventory.verdicts import Verdict
-from rke2_acceptance.queries.findings import HINT_TYPES, Finding, mentions_all
+from rke2_acceptance.queries.findings import HINT_TYPES, Finding, get_hint_label, mentions_all
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Container, Iterable, Sequence
 
     from rke2_acceptance.applylog.record import GateRecord
 
+HINT_LABELS: Final = frozenset({*HINT_TYPES, "next"})
+"""The labels under which a card shows hints."""
+
 _HOST_COMMAND_HINT = re.compile(r"([a-z ]+; )?on ([\w.-]+(?:, [\w.-]+)*): (.+)")
+_LOG_KEYS = {"observed": "seen", "where": "where", "expected": "right", "cause": "cause"}
 
 
 class OmittedRow(str):  # noqa: SLOT000
     """The row that stands for findings which the log does not keep.
 
-    Whoever folds rows further adds its `number`, so that the count on the screen stays right.
+    Code that shortens the rows further adds `number` to its own count, so the total stays right.
     """
 
     number: int
@@ -32,93 +37,108 @@ class OmittedRow(str):  # noqa: SLOT000
         return row
 
 
-_LOG_KEYS = {
-    "observed": "seen",
-    "where": "where",
-    "expected": "right",
-    "cause": "cause",
-    "code": "code",
-}
-
-
 def get_record_findings(record: GateRecord) -> list[Finding]:
-    """Its findings, safe to show; of a record without parts, its summary as one."""
-    found = [
+    """Return a record's findings, escaped for display. If it has none, its summary is the one."""
+    return [
         Finding(
-            **{name: to_single_line(str(each.get(key, ""))) for name, key in _LOG_KEYS.items()},
-            hint=HINT_TYPES.get(str(each.get("hint_label")), str)(
-                "\n".join(map(to_single_line, str(each.get("look", "")).split("\n")))
+            **{name: to_single_line(str(entry.get(key, ""))) for name, key in _LOG_KEYS.items()},
+            hint=HINT_TYPES.get(str(entry.get("hint_label")), str)(
+                "\n".join(map(to_single_line, str(entry.get("look", "")).split("\n")))
             ),
+            code=code or "",
             details=(
                 escape_invisible(str(row)).replace("\n", " ").strip()
-                for row in as_list(each.get("rows"))
+                for row in as_list(entry.get("rows"))
             ),
         )
-        for each in as_list(record.found.get("findings"))
-        if isinstance(each, dict)
+        for entry, code in zip(list_finding_entries(record), get_finding_codes(record), strict=True)
     ]
-    seen, _, look = to_single_line(record.summary).partition("; next: ")
-    return found or [Finding(seen, hint=look)]
 
 
 def as_list(value: object) -> list[Any]:
-    """What a log has where a list belongs, if it is one."""
+    """Return the value if it is a list, and an empty list otherwise."""
     return value if isinstance(value, list) else []
 
 
 def format_finding_headline(finding: Finding) -> str:
-    """Where, what is seen and what is right, without details and advice."""
-    in_rows = mentions_all(" ".join(finding.details), finding.where)
+    """Return a finding's location, observation and expectation, without details or hint."""
+    is_in_details = mentions_all(" ".join(finding.details), finding.where)
     return Finding(
-        finding.observed, where="" if in_rows else finding.where, expected=finding.expected
+        finding.observed, where="" if is_in_details else finding.where, expected=finding.expected
     )
 
 
 def unique_nonempty(texts: Iterable[str]) -> list[str]:
-    """Without the empty ones and the repeated."""
+    """Return the texts in order, without empty ones and duplicates."""
     return list(filter(None, dict.fromkeys(texts)))
 
 
 def join_abbreviated(items: Sequence[str]) -> str:
-    """`a, b and c`; of more than five, four and how many more."""
+    """Join items as `a, b and c`. Of more than five, name four and count the rest."""
     *first, last = [*items[:4], f"{len(items) - 4} more"] if items[5:] else items
     return f"{', '.join(first)} and {last}" if first else last
 
 
-def summarize_findings(records: Sequence[GateRecord]) -> tuple[str, dict[str, list[str]]]:
-    """The first finding as a headline; its details, the other findings, and where to look."""
+def summarize_findings(
+    records: Sequence[GateRecord], *, omit_hints_for: Container[str] = ()
+) -> tuple[str, dict[str, list[str]]]:
+    """Return the first finding as a headline, and a card's rows with everything else.
+
+    Args:
+        records: The records that share the card.
+        omit_hints_for: The codes of the findings whose hints are left out.
+    """
     by_cause: dict[str, Finding] = {}
     for record in records:
-        for each in get_record_findings(record):
-            by_cause.setdefault((record.verdict is Verdict.UNKNOWN and each.cause) or each, each)
-    alike: dict[tuple[str, ...], list[Finding]] = {}
-    for each in by_cause.values():
-        texts = (each.observed, each.expected, *each.details)
-        alike.setdefault(tuple(text.replace(each.where, "") for text in texts), []).append(each)
-    details: dict[str, list[str]] = {}
-    for first, *others in alike.values():
-        elsewhere = unique_nonempty(each.where for each in others if each.where != first.where)
-        same = [f"the same on {join_abbreviated(elsewhere)}"] if elsewhere else []
-        details.setdefault(format_finding_headline(first), []).extend(
-            [*filter(None, first.details), *same]
-        )
-    (headline, seen), *rest = details.items()
-    seen += [line for text, rows in rest for line in (text, *(f"- {row}" for row in rows))]
-    if more := sum(n for record in records if isinstance(n := record.found.get("more"), int)):
-        seen.append(OmittedRow(more))
-    # What was waited for is the headline's opposite, and the wait is over.
+        for finding in get_record_findings(record):
+            key = (record.verdict is Verdict.UNKNOWN and finding.cause) or finding
+            by_cause.setdefault(key, finding)
+    (headline, observed), *others = _merge_similar_findings(by_cause.values()).items()
+    observed += [line for text, rows in others for line in (text, *(f"- {row}" for row in rows))]
+    counts = (record.found.get("more") for record in records)
+    if omitted := sum(count for count in counts if isinstance(count, int)):
+        observed.append(OmittedRow(omitted))
+    # The condition that was waited for is just the opposite of the headline, so it is cut off.
     since = to_single_line(str(records[0].found.get("since", ""))).partition(", waiting until ")[0]
-    return headline, {"seen": seen, "since": [since], "look": _merge_hints(by_cause.values())}
+    hints = _build_hint_rows(
+        finding.hint for finding in by_cause.values() if finding.code not in omit_hints_for
+    )
+    return headline, {"observed": observed, "since": [since], **hints}
 
 
-def _merge_hints(findings: Iterable[Finding]) -> list[str]:
-    """A command that is the same on several hosts stands once."""
-    hosts: dict[tuple[str, str], list[str]] = {}
-    for line in unique_nonempty(line for each in findings for line in each.hint.split("\n")):
-        on = _HOST_COMMAND_HINT.fullmatch(line)
-        before, where, command = on.groups("") if on else ("", "", line)
-        hosts.setdefault((before, command), []).extend(where.split(", ") if where else ())
+def _merge_similar_findings(findings: Iterable[Finding]) -> dict[str, list[str]]:
+    """Return details by headline, with one entry for findings that differ only in their host."""
+    groups: dict[tuple[str, ...], list[Finding]] = {}
+    for finding in findings:
+        texts = (finding.observed, finding.expected, *finding.details)
+        key = tuple(text.replace(finding.where, "") for text in texts)
+        groups.setdefault(key, []).append(finding)
+    details: dict[str, list[str]] = {}
+    for first, *others in groups.values():
+        hosts = unique_nonempty(other.where for other in others if other.where != first.where)
+        same_elsewhere = [f"the same on {join_abbreviated(hosts)}"] if hosts else []
+        details.setdefault(format_finding_headline(first), []).extend(
+            [*filter(None, first.details), *same_elsewhere]
+        )
+    return details
+
+
+def _build_hint_rows(hints: Iterable[str]) -> dict[str, list[str]]:
+    """Return the lines of the hints, grouped under the labels `diagnose`, `fix` and `next`."""
+    by_label: dict[str, list[str]] = {}
+    for hint in filter(None, hints):
+        by_label.setdefault(get_hint_label(hint), []).extend(hint.split("\n"))
+    return {label: _merge_host_commands(lines) for label, lines in by_label.items()}
+
+
+def _merge_host_commands(lines: Iterable[str]) -> list[str]:
+    """Return the lines, with a command that is advised for several hosts listed once."""
+    by_command: dict[tuple[str, str], list[str]] = {}
+    for line in unique_nonempty(lines):
+        match = _HOST_COMMAND_HINT.fullmatch(line)
+        prefix, where, command = match.groups("") if match else ("", "", line)
+        by_command.setdefault((prefix, command), []).extend(where.split(", ") if where else ())
     return [
-        f"{before}on {join_abbreviated(unique_nonempty(where))}: {command}" if where else command
-        for (before, command), where in hosts.items()
+        f"{prefix}on {join_abbreviated(unique_nonempty(hosts))}: {command}" if hosts else command
+        for (prefix, command), hosts in by_command.items()
     ]

@@ -13,19 +13,23 @@ if TYPE_CHECKING:
 
 def split_checks_by_cluster(log: LogState) -> tuple[list[GateRecord], list[GateRecord]]:
     """Return the latest results of checks: those of this cluster, and those of a replaced one."""
-    seen = [(line.seq, identity) for line in log.lines if (identity := get_line_identity(line))]
-    last_other = max((seq for seq, identity in seen if identity != log.current.identity), default=0)
-    replaced_at = min((seq for seq, _ in seen if 0 < last_other < seq), default=0)
+    identities = [
+        (line.seq, identity) for line in log.lines if (identity := get_line_identity(line))
+    ]
+    last_other = max(
+        (seq for seq, identity in identities if identity != log.current.identity), default=0
+    )
+    replaced_at = min((seq for seq, _ in identities if 0 < last_other < seq), default=0)
     current: list[GateRecord] = []
     replaced: list[GateRecord] = []
     for check in log.checks.values():
-        # A check that could not reach its cluster has no identity, so only its age can tell.
-        old = (
+        # A check that could not reach its cluster has no identity, so only its age shows which.
+        is_replaced = (
             check.identity != log.current.identity
             if check.identity
             else (check.seq or 0) < replaced_at
         )
-        (replaced if old else current).append(check)
+        (replaced if is_replaced else current).append(check)
     return current, replaced
 
 

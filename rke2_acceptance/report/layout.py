@@ -1,4 +1,4 @@
-"""Cards and rows as lines of a terminal: at most 100 columns, and no command broken in two."""
+"""Lays out cards for a terminal, in at most 100 columns and without breaking a command."""
 
 from __future__ import annotations
 
@@ -7,8 +7,10 @@ import shutil
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.inventory.installation import COMMAND
+from rke2_acceptance.queries.findings import get_hint_label
 from rke2_acceptance.report.advice import is_suite_command
-from rke2_acceptance.report.findings import OmittedRow, get_record_findings
+from rke2_acceptance.report.cards import CardStatus
+from rke2_acceptance.report.findings import HINT_LABELS, OmittedRow, get_record_findings
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -19,111 +21,129 @@ HANGING_INDENT: Final = " " * 12
 _MAX_ROWS: Final = 8
 _MAX_CARDS: Final = 4
 _MAX_HEADLINES: Final = 8
+_WIDE_LABELS: Final = frozenset({"observed", "diagnose", "effects", "re-run"})
 _HOST_KEY = re.compile(r"\S+ [\w@.-]+ AAAA\S+")
 _STEP_COMMAND = re.compile(r"(on [^:]+: |kubectl |sudo )")
 _WORD = re.compile(r"\S*`[^`]{1,2000}`\S*|\S+")
 
 
 def get_terminal_width() -> int:
-    """The terminal's columns; 100 on a wider one and in a pipe."""
+    """Return the terminal's width, limited to between 40 and 100 columns. A pipe has 100."""
     return max(40, min(100, shutil.get_terminal_size((100, 24)).columns))
 
 
 def wrap_text(
     margin: str, text: str, *, keep_commands: bool = False, max_width: int = 100
 ) -> list[str]:
-    """The text behind its margin; of what may be `keep_commands`, commands stay whole."""
+    """Wrap text into lines, the first of which starts with the margin.
+
+    The suite's own commands are never broken. With `keep_commands`, other commands are not either.
+    """
     max_width = min(max_width, get_terminal_width())
     if len(margin + text) <= max_width or is_suite_command(text) or _HOST_KEY.fullmatch(text):
         return [margin + text]
     words = _WORD.findall(text) if keep_commands else re.split(r" (?! )", text)
     if keep_commands and "`" not in text and re.search(r" --?\w|ctl ", text):
         steps = re.split(r"(?<=;) |(?<=[:?]) (?=kubectl |sudo |rbd )|(?<=, then) ", text)
-        words = [e for step in steps for e in re.split(r"^(on [^:]+:) ", step) if e]
+        words = [part for step in steps for part in re.split(r"^(on [^:]+:) ", step) if part]
     elif " | " in text and not margin:
-        words = [
-            e for part in re.split(r"(?<= \|) ", text) for e in _split_if_too_long(part, max_width)
-        ]
-    elif own := re.search(rf"(?<= ){re.escape(COMMAND.gates)} -[^`]*$", text):
-        # The suite's own command ends the sentence, and must be copied as one line.
-        words = [*text[: own.start()].split(), own[0]]
+        parts = re.split(r"(?<= \|) ", text)
+        words = [word for part in parts for word in _split_if_too_long(part, max_width)]
+    elif command := _find_trailing_suite_command(text):
+        words = [*text[: command.start()].split(), command[0]]
     lines = [margin + "".join(words[:1])]
     for word in words[1:]:
         # A command that is too long for any line stays behind a short word such as `or:`.
-        hopeless = (
+        stays_on_line = (
             len(HANGING_INDENT + word) > max_width and len(lines[-1]) <= len(HANGING_INDENT) + 4
         )
-        if len(lines[-1]) + 1 + len(word) > max_width and not hopeless:
+        if len(lines[-1]) + 1 + len(word) > max_width and not stays_on_line:
             lines[-1:] = lines[-1].rstrip(), HANGING_INDENT + word
         else:
             lines[-1] += f" {word}"
     return lines
 
 
+def _find_trailing_suite_command(text: str) -> re.Match[str] | None:
+    """Return the match for a command of this suite that ends a sentence, if there is one."""
+    return re.search(rf"(?<= ){re.escape(COMMAND.gates)} -[^`]*$", text)
+
+
 def _split_if_too_long(part: str, max_width: int) -> list[str]:
-    """A part of the header stays together, if a line has room for it."""
+    """Return a part of the header in one piece if it fits on a line, or else as words."""
     return [part] if len(HANGING_INDENT + part) <= max_width else part.split()
 
 
 def truncate_text(text: str, max_width: int) -> str:
-    """As much as fits, of what is told whole elsewhere."""
+    """Return the text, shortened with an ellipsis if it is wider than `max_width`."""
     return text if len(text) <= max_width else f"{text[: max(0, max_width - 1)]}…"
 
 
 def format_headline(card: Card) -> list[str]:
-    """`STOP  B.3  2 nodes hold the VIP`."""
-    gap = " " if card.status.endswith(":") else "  "
-    return wrap_text(card.status + gap, f"{card.gate_names}  {card.headline}".lstrip())
+    """Return a card's wrapped first line, such as `STOP  B.3  2 nodes hold the VIP`."""
+    gap = " " if card.status in {CardStatus.ALL_PASSED, CardStatus.ADOPTED} else "  "
+    return wrap_text(card.label + gap, f"{card.gate_names}  {card.headline}".lstrip())
 
 
 def limit_rows(rows: list[str], max_rows: int) -> list[str]:
-    """So many rows, each whole, and how many there are besides."""
+    """Return the first `max_rows` rows and a count of the rest, unless that saves no line."""
     hidden = sum(row.number if isinstance(row, OmittedRow) else 1 for row in rows[max_rows:])
     more = f"and {hidden} more: see the report"
     return [*rows[:max_rows], more] if rows[max_rows + 1 :] else rows
 
 
+def get_label_width(card: Card) -> int:
+    """Return the width of the column that holds the labels of a card's rows."""
+    return 10 if any(label in _WIDE_LABELS for label, _ in card.all_rows) else 8
+
+
 def format_card(card: Card, max_rows: int | None = _MAX_ROWS) -> Iterator[str]:
-    """Headline and rows; of more than `max_rows` rows under one label, the first."""
+    """Yield the lines of a card, with about `max_rows` rows at most under each label."""
     yield from format_headline(card)
-    label_width = 10 if card.rows.keys() & {"observed", "diagnose", "effects", "re-run"} else 8
-    for label, rows in card.rows.items():
-        # The steps of the first finding's advice belong together.
-        steps = (
-            get_record_findings(card.records[0])[0].hint.count("\n") + 1 if label == "look" else 0
-        )
-        kept = rows
-        # A repair that is cut short can do more harm than none.
-        if max_rows is not None and not card.is_urgent and label != "fix" and rows[max_rows + 1 :]:
-            # Another finding counts for more than the details of one.
-            kept = limit_rows(
-                [row for row in rows if not row.startswith("- ")], max(max_rows, steps)
-            )
-        for place, row in enumerate(kept):
-            margin = f"  {'' if place else label:<{label_width}}"
-            if label in {"diagnose", "fix"} and _STEP_COMMAND.match(row):
+    label_width, previous_label = get_label_width(card), ""
+    for label, rows in card.all_rows:
+        for row in rows if max_rows is None else _select_rows(card, label, rows, max_rows):
+            margin = f"  {'' if label == previous_label else label:<{label_width}}"
+            previous_label = label
+            if card.is_health and label in HINT_LABELS and _STEP_COMMAND.match(row):
                 yield margin + row
             else:
-                yield from wrap_text(
-                    margin, row, keep_commands=label in {"look", "diagnose", "fix"}
-                )
+                is_sentence = not card.is_health and _find_trailing_suite_command(row)
+                keep_commands = label in HINT_LABELS and not is_sentence
+                yield from wrap_text(margin, row, keep_commands=keep_commands)
+
+
+def _select_rows(card: Card, label: str, rows: list[str], max_rows: int) -> list[str]:
+    """Return the rows to show under one label when space is limited."""
+    # A repair that is cut short can do more harm than none.
+    if card.is_urgent or (card.is_health and label == "fix") or not rows[max_rows + 1 :]:
+        return rows
+    if card.records and not card.is_health:
+        # For the same reason, all steps of the first finding's hint are shown.
+        hint = get_record_findings(card.records[0])[0].hint
+        if label == get_hint_label(hint):
+            max_rows = max(max_rows, hint.count("\n") + 1)
+    # Another finding is more important than the details of one.
+    return limit_rows([row for row in rows if not row.startswith("- ")], max_rows)
 
 
 def format_cards(
     cards: Sequence[Card], *, max_lines: int, show_all: bool = False, max_cards: int = _MAX_CARDS
 ) -> list[str]:
-    """The worst as cards, with as many rows as there is room for; the others a line each."""
+    """Return the worst cards with as many rows as fit, and one line for each of the others."""
     if show_all:
         return [line for card in cards for line in format_card(card, None)]
-    max_cards = 1 if cards and cards[0].status == "FROZEN" else max_cards
-    others = [
-        "  ".join(filter(None, (e.status, e.gate_names, e.headline))) for e in cards[max_cards:]
+    max_cards = 1 if cards and cards[0].status is CardStatus.FROZEN else max_cards
+    headlines = [
+        "  ".join(filter(None, (card.label, card.gate_names, card.headline)))
+        for card in cards[max_cards:]
     ]
-    others = [
-        truncate_text(each, get_terminal_width()) for each in limit_rows(others, _MAX_HEADLINES)
+    headlines = [
+        truncate_text(line, get_terminal_width()) for line in limit_rows(headlines, _MAX_HEADLINES)
     ]
-    for rows in range(_MAX_ROWS, 4 if cards[1:] else 1, -1):
-        lines = [line for card in cards[:max_cards] for line in format_card(card, rows)] + others
+    for max_rows in range(_MAX_ROWS, 4 if cards[1:] else 1, -1):
+        lines = [line for card in cards[:max_cards] for line in format_card(card, max_rows)]
+        lines += headlines
         if len(lines) <= max_lines:
             break
     return lines

@@ -1,4 +1,4 @@
-"""What a run, or the whole log, comes to: its cards, or in one sentence that it is green."""
+"""Summarizes a run or the whole log: a card for each problem, or one that says it passed."""
 
 from __future__ import annotations
 
@@ -7,16 +7,19 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance import gates
 from rke2_acceptance.applylog.escaping import to_single_line
+from rke2_acceptance.applylog.legacy_text import get_finding_codes
 from rke2_acceptance.applylog.state.done_progress import CriterionState
 from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.gates.done_criteria import CriterionKind
 from rke2_acceptance.inventory.health.catalog import CHECKS
 from rke2_acceptance.inventory.text import format_count, format_times
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.report import advice
 from rke2_acceptance.report.cards import (
     FAILING_VERDICTS,
     Card,
+    CardStatus,
     build_advice_rows,
     build_problem_cards,
     format_gate_names,
@@ -36,183 +39,234 @@ if TYPE_CHECKING:
 VERDICT_ORDER: Final = tuple(
     map(Verdict, ("FAIL", "UNKNOWN", "BLOCKED", "UNAUTHORIZED", "PASS", "ATTESTED", "DEFERRED"))
 )
+_HEALTH_SELECTION: Final = "health"
 HEALTH_CHECK_COUNT: Final = len(CHECKS)
-"""With fewer than all of them, health is not called green."""
+"""A run is reported as a full health run only if it has this many checks."""
 
 
 def format_verdict_counts(verdicts: Iterable[Verdict]) -> str:
-    """`1 FAIL, 7 PASS`."""
-    found = Counter(verdicts)
-    return ", ".join(f"{found[each]} {each}" for each in VERDICT_ORDER if found[each])
+    """Return how often each verdict occurs, worst first, such as `1 FAIL, 7 PASS`."""
+    counts = Counter(verdicts)
+    return ", ".join(f"{counts[verdict]} {verdict}" for verdict in VERDICT_ORDER if counts[verdict])
 
 
 def describe_selection(ids: Iterable[str]) -> tuple[str, str]:
-    """What these are together, and each: `phase C`, `gate`."""
-    found = {each: gates.find_gate(each.partition("[")[0]) for each in ids}
-    phases = [
-        each.value for each in gates.Phase if any(e and e.phase is each for e in found.values())
-    ]
+    """Return a name for the selected gates and a noun for one of them: `phase C` and `gate`."""
+    selected = {key: gates.find_gate(key.partition("[")[0]) for key in ids}
+    phases = [phase.value for phase in _list_phases(selected)]
     if not phases:
-        return "your checks" if any("::" in each for each in found) else "health", "check"
-    noun = (
-        "gate"
-        if any(e and (e.needs_authorization or e.creates) for e in found.values())
-        else "read-only gate"
+        return "your checks" if any("::" in key for key in selected) else _HEALTH_SELECTION, "check"
+    makes_changes = any(
+        gate and (gate.needs_authorization or gate.creates) for gate in selected.values()
     )
+    noun = "gate" if makes_changes else "read-only gate"
     return f"phase{'s' if phases[1:] else ''} {', '.join(phases)}", noun
+
+
+def _list_phases(keys: Iterable[str]) -> list[gates.Phase]:
+    """Return the phases that the gates with these keys belong to, in the runbook's order."""
+    selected = (gates.find_gate(key.partition("[")[0]) for key in keys)
+    phases = {gate.phase for gate in selected if gate}
+    return [phase for phase in gates.Phase if phase in phases]
 
 
 def build_run_cards(
     records: Sequence[GateRecord], log: LogState, *, selected_count: int, abort_reason: str = ""
 ) -> list[Card]:
-    """At least one card; `abort_reason` is what ended the run early, if anything did."""
-    found = _build_failure_cards(records, log)
-    missed = max(0, selected_count - len({each.key for each in records}))
+    """Return the cards that summarize a run; there is always at least one.
+
+    `abort_reason` says what ended the run early, if anything did.
+    """
+    cards = _build_failure_cards(records, log)
+    missed = max(0, selected_count - len({record.key for record in records}))
     if abort_reason or missed or not records:
-        said = [abort_reason, missed and f"{format_count(missed, 'gate')} not reached"]
-        found.append(
+        reasons = [abort_reason, missed and f"{format_count(missed, 'gate')} not reached"]
+        cards.append(
             Card(
-                "INCOMPLETE", "", "; ".join(each for each in said if each) or "no gate was decided"
+                CardStatus.INCOMPLETE,
+                "",
+                "; ".join(reason for reason in reasons if reason) or "no gate was run",
             )
         )
-    return found or [_build_success_card(records, log)]
+    return cards or [_build_success_card(records, log)]
 
 
 def _build_failure_cards(records: Sequence[GateRecord], log: LogState) -> list[Card]:
     """Return the cards of gates and undos, with those of health checks in order of urgency."""
-    found = build_problem_cards([record for record in records if not has_health_cards(record)], log)
-    found += [card for card in build_health_cards(records, log) if card.status != "WARN"]
-    return sorted(found, key=lambda card: card.status in {"UNKNOWN", "BLOCKED"})
+    cards = build_problem_cards([record for record in records if not has_health_cards(record)], log)
+    cards += [
+        card for card in build_health_cards(records, log) if card.status is not CardStatus.WARN
+    ]
+    return sorted(cards, key=lambda card: card.status in {CardStatus.UNKNOWN, CardStatus.BLOCKED})
 
 
 def _build_success_card(records: Sequence[GateRecord], log: LogState) -> Card:
-    due = {each.gate: each for each in records if each.verdict is Verdict.UNAUTHORIZED}
-    held = {each.key: each.verdict for each in records if each.gate not in due}
-    (what, noun), found = (
-        describe_selection(gates.exclude_repeated_gates(held) or due),
-        list_gate_statuses(log),
-    )
-    passed = sum(each is Verdict.PASS for each in held.values())
-    others = format_verdict_counts(each for each in held.values() if each is not Verdict.PASS)
-    seconds = max(1, round(sum(each.seconds for each in records)))
-    said = f"{passed} of {format_count(len(held), noun)} PASS in {seconds} s"
-    adopted = any(each.adopted for each in records) and what.startswith("phases")
+    """Return the card of a run in which nothing failed, although drills may be unauthorized."""
+    skipped = {record.gate: record for record in records if record.verdict is Verdict.UNAUTHORIZED}
+    verdicts = {record.key: record.verdict for record in records if record.gate not in skipped}
+    selection, noun = describe_selection(gates.exclude_repeated_gates(verdicts) or skipped)
+    statuses, is_health = list_gate_statuses(log), selection == _HEALTH_SELECTION
     card = Card(
-        "ADOPTED:" if adopted else f"{what.upper()}:",
+        CardStatus.ALL_PASSED,
         "",
-        f"{said}, {others}." if others else f"{said}.",
+        _format_pass_summary(records, list(verdicts.values()), noun),
+        selection=selection,
     )
-    whole = _covers_entire_phases({each.key for each in records}, found)
-    if (
-        held
-        and not adopted
-        and not (len(held) >= HEALTH_CHECK_COUNT if what == "health" else whole)
-    ):
-        card.status, card.gate_names = (
-            "GREEN",
-            format_gate_names(each for each in records if each.key in held),
-        )
-    if remarks := sum(len(as_list(each.facts.get("remarks"))) for each in records):
-        card.headline += f" {format_count(remarks, 'warning' if what == 'health' else 'remark')}."
-    step = advice.get_advice(found, log) if noun != "check" else None
-    if due:
-        shown = {each.gate.id for each in found if each.counts_as_done or each.caveat}
-        drills = [
-            e
-            for e in map(gates.find_gate, due)
-            if e
-            and e.id not in shown
-            and advice.can_still_run(e, has_workers=log.current.has_workers)
-        ]
-        card.headline += f" {_format_due_drills(drills) if drills else format_count(len(due), 'drill') + ' not run.'}"
-        if drills and not (advice.list_open_problems(found, log) or advice.get_drill_advice(log)):
+    is_complete = (
+        len(verdicts) >= HEALTH_CHECK_COUNT
+        if is_health
+        else _covers_entire_phases({record.key for record in records}, statuses)
+    )
+    phases = _list_phases(gates.exclude_repeated_gates(verdicts) or skipped)
+    if len(phases) > 1 and any(record.adopted for record in records):
+        card.status = CardStatus.ADOPTED
+    elif verdicts and not is_complete:
+        card.status = CardStatus.GREEN
+        card.gate_names = format_gate_names(record for record in records if record.key in verdicts)
+    if warning_count := sum(len(as_list(record.facts.get("remarks"))) for record in records):
+        card.headline += f" {format_count(warning_count, 'warning')}."
+    step = advice.get_advice(statuses, log) if phases else None
+    if skipped:
+        drills = _list_due_drills(skipped, statuses, log)
+        not_run = f"{format_count(len(skipped), 'drill')} not run."
+        card.headline += f" {_format_due_drills(drills) if drills else not_run}"
+        if drills and not (
+            advice.list_open_problems(statuses, log) or advice.get_drill_advice(log)
+        ):
             step = advice.Advice(
                 advice.make_command_formatter(log)(*advice.build_selection_options(drills))
             )
-        why = [to_single_line(each.summary) for each in due.values()]
-        if not held:
-            card = Card("UNAUTHORIZED", ", ".join(due), why[0])
-        elif "--authorize=NAME" not in why[0]:
-            card.rows["why"] = why[:1]
+        first = next(iter(skipped.values()))
+        if not verdicts:
+            card = Card(CardStatus.UNAUTHORIZED, ", ".join(skipped), to_single_line(first.summary))
+        elif FindingCode.NOT_AUTHORIZED not in get_finding_codes(first):
+            card.rows["why"] = [to_single_line(first.summary)]
     card.rows |= build_advice_rows(step)
     return card
 
 
+def _format_pass_summary(
+    records: Sequence[GateRecord], verdicts: Sequence[Verdict], noun: str
+) -> str:
+    """Return a sentence such as `7 of 8 gates PASS in 3 s, 1 ATTESTED.`."""
+    others = format_verdict_counts(verdict for verdict in verdicts if verdict is not Verdict.PASS)
+    seconds = max(1, round(sum(record.seconds for record in records)))
+    total = format_count(len(verdicts), noun)
+    summary = f"{verdicts.count(Verdict.PASS)} of {total} PASS in {seconds} s"
+    return f"{summary}, {others}." if others else f"{summary}."
+
+
+def _list_due_drills(
+    gate_ids: Iterable[str], statuses: Sequence[GateStatus], log: LogState
+) -> list[gates.Gate]:
+    """Return those of the gates that are not done yet and can still be run."""
+    done = {status.gate.id for status in statuses if status.counts_as_done or status.caveat}
+    return [
+        gate
+        for gate in map(gates.find_gate, gate_ids)
+        if gate
+        and gate.id not in done
+        and advice.can_still_run(gate, has_workers=log.current.has_workers)
+    ]
+
+
 def _covers_entire_phases(keys: set[str], statuses: Sequence[GateStatus]) -> bool:
-    """Whether all of their phases was asked, drills apart: else no phase is called green."""
-    own = gates.exclude_repeated_gates(keys)
-    phases = {each.gate.phase for each in statuses if each.key in own}
-    return all(e.key in keys for e in statuses if e.gate.phase in phases and not e.gate.drill)
+    """Return whether the keys include every gate of their phases, not counting drills."""
+    phase_keys = gates.exclude_repeated_gates(keys)
+    phases = {status.gate.phase for status in statuses if status.key in phase_keys}
+    return all(
+        status.key in keys
+        for status in statuses
+        if status.gate.phase in phases and not status.gate.drill
+    )
 
 
 def _format_due_drills(drills: Sequence[gates.Gate]) -> str:
-    before = [
-        f" before {e.value}" for e in gates.Phase if drills[0] in gates.list_phase_prerequisites(e)
+    """Return a sentence such as `2 drills are still due before F6.`."""
+    deadlines = [
+        f" before {phase.value}"
+        for phase in gates.Phase
+        if drills[0] in gates.list_phase_prerequisites(phase)
     ]
-    are = "are" if drills[1:] else "is"
-    return f"{format_count(len(drills), 'drill')} {are} still due{''.join(before[:1])}."
+    verb = "are" if drills[1:] else "is"
+    return f"{format_count(len(drills), 'drill')} {verb} still due{''.join(deadlines[:1])}."
 
 
 def build_status_cards(log: LogState, statuses: Sequence[GateStatus]) -> list[Card]:
     """Return a dated card for everything that is open on the cluster that runs now."""
     checks, _ = split_checks_by_cluster(log)
-    red = [
+    failing = [
         *advice.list_open_problems(statuses, log),
         *(check for check in checks if check.verdict in FAILING_VERDICTS),
     ]
-    open_cards = _build_failure_cards(red, log)
+    open_cards = _build_failure_cards(failing, log)
     for card in open_cards:
         # The card of an undo states its own times.
-        for record in card.records[:1] if card.status not in {"FROZEN", "NOT UNDONE"} else ():
+        has_times = card.status is CardStatus.FROZEN or card.status.is_about_undo
+        for record in () if has_times else card.records[:1]:
             card.rows = {"as of": [format_record_date(record, log)]} | card.rows
     return open_cards
 
 
 def format_done_summary(progress: DoneProgress) -> str:
-    """`12 of 16 rows met, 1 explicit gap`; rows that no gate can meet are not among the 16."""
+    """Return the progress of the Definition of Done, such as `12 of 16 rows met`.
+
+    Rows that no gate can meet are not among the 16. They are counted after it, as in `1 explicit
+    gap`.
+    """
     states = Counter(item.state for item in progress.items)
     possible = sum(item.criterion.kind is CriterionKind.GATES for item in progress.items)
     others = (
-        f"{states[e]} {e}"
-        for e in (CriterionState.DEFERRED, CriterionState.GAP, CriterionState.DOCUMENTED)
-        if states[e]
+        f"{states[state]} {state}"
+        for state in (CriterionState.DEFERRED, CriterionState.GAP, CriterionState.DOCUMENTED)
+        if states[state]
     )
     return ", ".join([f"{states[CriterionState.MET]} of {possible} rows met", *others])
 
 
 def get_nested(value: object, *path: str) -> Any:
-    """What a log has at that path of a fact; None if it has nothing there."""
+    """Return the value at a path of keys in nested dictionaries, or None if there is none."""
     for key in path:
         value = value.get(key) if isinstance(value, dict) else None
     return value
 
 
 def get_nested_number(value: object, *path: str) -> float:
-    """The seconds at that path; 0 for what is none."""
-    found = get_nested(value, *path)
-    return float(found) if isinstance(found, int | float) and 0 <= found < 1e9 else 0.0
+    """Return the number at a path of keys, or 0 if it is missing, negative or absurdly large."""
+    number = get_nested(value, *path)
+    return float(number) if isinstance(number, int | float) and 0 <= number < 1e9 else 0.0
 
 
 def format_api_outage(facts: Mapping[str, Any]) -> str:
-    """`API away 0.4 s twice, allowed 10 s`; empty if the API was not sampled."""
-    lane = get_nested(facts.get("availability"), "combined")
-    if lane is None:
+    """Return a summary such as `API unavailable 0.4 s twice, allowed 10 s`.
+
+    It is empty if the API was not sampled.
+    """
+    totals = get_nested(facts.get("availability"), "combined")
+    if totals is None:
         return ""
-    if not (gaps := as_list(get_nested(lane, "gaps"))):
-        return "no outage of the API seen"
-    often = f" {format_times(len(gaps))}" if gaps[1:] else ""
-    alike = len({f"{max(0.1, get_nested_number(each, 'seconds')):.1f}" for each in gaps}) == 1
+    if not (gaps := as_list(get_nested(totals, "gaps"))):
+        return "no API outage observed"
+    times = f" {format_times(len(gaps))}" if gaps[1:] else ""
+    all_equal = len({f"{max(0.1, get_nested_number(gap, 'seconds')):.1f}" for gap in gaps}) == 1
     allowed = max(
-        (get_nested_number(each, "longest") for each in as_list(facts.get("allowed"))), default=0
+        (get_nested_number(allowance, "longest") for allowance in as_list(facts.get("allowed"))),
+        default=0,
     )
-    longest = f"{max(0.1, get_nested_number(lane, 'longest')):.1f} s"
-    said = f"API away {longest}{often}" if alike else f"API away{often}, at most {longest}"
-    return f"{said}, allowed {allowed:g} s" if allowed else said
+    longest = f"{max(0.1, get_nested_number(totals, 'longest')):.1f} s"
+    summary = (
+        f"API unavailable {longest}{times}"
+        if all_equal
+        else f"API unavailable{times}, at most {longest}"
+    )
+    return f"{summary}, allowed {allowed:g} s" if allowed else summary
 
 
 def list_vip_holders(record: GateRecord) -> list[str]:
-    """The nodes on which it saw the VIP."""
-    places = (str(each).partition(": ") for each in as_list(record.facts.get("vip")))
+    """Return the nodes on which the gate observed the VIP."""
+    locations = (str(entry).partition(": ") for entry in as_list(record.facts.get("vip")))
     return list(
-        dict.fromkeys(to_single_line(node) for node, _, where in places if where != "unknown")
+        dict.fromkeys(
+            to_single_line(node) for node, _, interface in locations if interface != "unknown"
+        )
     )

@@ -19,18 +19,18 @@ _OPTION: Final = r"""(?: (?:'--[^']*'|--[\w-]+(?:=(?:"[^"]*"|[^\s`;)]*[^\s`;),.]
 def parse_target_options(command: str) -> list[str]:
     """Return the options with which a command line named its cluster and its log."""
     try:
-        words = shlex.split(command)
+        argv = shlex.split(command)
     except ValueError:
-        words = command.split()
+        argv = command.split()
     options: list[str] = []
-    for index, word in enumerate(words):
-        name, equals, _ = word.partition("=")
+    for index, argument in enumerate(argv):
+        name, equals, _ = argument.partition("=")
         if name not in _TARGET_OPTIONS:
             continue
         if equals or name == "--lab":
-            options.append(word)
-        elif index + 1 < len(words):
-            options.append(f"{name}={words[index + 1]}")
+            options.append(argument)
+        elif index + 1 < len(argv):
+            options.append(f"{name}={argv[index + 1]}")
     return options
 
 

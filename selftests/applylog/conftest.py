@@ -29,7 +29,7 @@ def make_record():
 @pytest.fixture
 def decide(ledger, make_record):
     def write(key, verdict=Verdict.PASS, identity=IDENTITY, **facts):
-        fields = make_record(key, verdict, facts=facts).fields()
+        fields = make_record(key, verdict, facts=facts).to_fields()
         ledger.append(LineKind.GATE, identity=identity, **fields)
 
     return write

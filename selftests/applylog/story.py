@@ -42,7 +42,7 @@ class Story:
         return self.add(LineKind.IDENTITY, identity=identity, **more)
 
     def decide(self, key, verdict=Verdict.PASS, identity=IDENTITY, **facts):
-        fields = record_of(key, verdict, facts=facts).fields()
+        fields = record_of(key, verdict, facts=facts).to_fields()
         return self.add(LineKind.GATE, identity=identity, **fields)
 
     def restore(self):

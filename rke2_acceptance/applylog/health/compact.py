@@ -29,6 +29,7 @@ def is_unchanged(previous: GateRecord | None, record: GateRecord) -> bool:
 
 
 def _summarize(record: GateRecord) -> object:
+    """Return the parts of a record that must be equal for it to count as unchanged."""
     findings = {(finding.id, finding.level) for finding in get_findings(record)}
     summary = "" if RESULTS in record.facts else re.sub(r"\d+", "0", record.summary)
     return record.identity, record.verdict, findings, summary
@@ -112,4 +113,5 @@ def patch_json(old: JSON, changes: JSON) -> JSON:
 
 
 def _get_fields(record: GateRecord) -> dict[str, JSON]:
+    """Return the fields of a record's log line, without its evidence."""
     return record.to_fields() | {"evidence": [], "identity": record.identity}

@@ -31,7 +31,7 @@ class Counter(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def growth(self) -> int:
-        """The sum of the increases in the 24 hours before the last reading."""
+        """Return the sum of the increases in the 24 hours before the last reading."""
         return sum(amount for _, amount in self.increases)
 
 

@@ -63,7 +63,7 @@ class Trend(msgspec.Struct, array_like=True):
 
     @property
     def points(self) -> list[tuple[datetime, float]]:
-        """All retained readings, oldest first."""
+        """Return all retained readings, oldest first."""
         return self.daily + self.recent
 
 
@@ -93,24 +93,28 @@ class CheckHistory(msgspec.Struct, omit_defaults=True):
         return min(samples, key=lambda sample: abs(now - sample.at - DAY), default=None)
 
     def add(self, record: GateRecord, drills: int) -> None:
-        """Take in a row of the check."""
+        """Update the history with a new record of the check."""
         self._add_counters(record, drills)
         self._add_samples(record)
-        for measured in get_measurements(record):
-            if measured.trend:
-                trend = self.trends.setdefault(f"{measured.name} {measured.subject}", Trend())
-                trend.add(record.started, measured.value)
+        for measurement in get_measurements(record):
+            if measurement.trend:
+                trend = self.trends.setdefault(f"{measurement.name} {measurement.subject}", Trend())
+                trend.add(record.started, measurement.value)
         findings = get_findings(record)
         complete = (RESULTS in record.facts or record.verdict is Verdict.PASS) and all(
             finding.level is not Level.UNKNOWN for finding in findings
         )
         # Of a failure and a warning with the same id, the failure comes first and is kept.
-        found = {f.id: f for f in reversed(findings) if f.level is not Level.UNKNOWN}
+        open_findings = {
+            finding.id: finding
+            for finding in reversed(findings)
+            if finding.level is not Level.UNKNOWN
+        }
         states = {
             str(name): self.states.get(str(name), record.started)
             for name in list_or_empty(record.facts.get(STATES))
         }
-        self.findings = found if complete else self.findings | found
+        self.findings = open_findings if complete else self.findings | open_findings
         self.states = states if complete else self.states | states
 
     def _add_counters(self, record: GateRecord, drills: int) -> None:
@@ -159,7 +163,7 @@ class HealthHistory(msgspec.Struct):
         return self.drills if check in _AFFECTED_BY_DRILLS else 0
 
     def add(self, record: GateRecord) -> None:
-        """Take in the row of a check. Users' own checks have no history."""
+        """Update a check's history with a new record. Custom checks have no history."""
         if "::" not in record.gate:
             self.get(record.identity, record.gate).add(record, self.count_drills(record.gate))
 

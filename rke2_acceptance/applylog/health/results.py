@@ -21,7 +21,7 @@ VALUES: Final = "values"
 
 
 class Level(StrEnum):
-    """How soon somebody has to act on a finding."""
+    """How soon the operator has to act on a finding."""
 
     FAIL = "FAIL"
     """Act today."""
@@ -51,7 +51,7 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
         code: The stable kind of the problem, such as `H11.memory`.
         subject: The node or controller that has it. This is never a pod's name or a value.
         message: What was observed. The subject is shown in front of it, so it need not name it.
-        expected: What would be right, written to follow a comma: `expected at least 10 %`.
+        expected: What was expected, written to follow a comma: `expected at least 10 %`.
         details: Further observations, one per line.
         diagnose: Complete commands that only read.
         fix: Steps and complete commands that change something, in the order to run them.
@@ -85,22 +85,22 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def id(self) -> str:
-        """The identity of the finding from one run to the next."""
+        """Return the identifier that stays the same for this finding from one run to the next."""
         return f"{self.code} {self.subject}"
 
     @property
     def check(self) -> str:
-        """The id of the check that found it."""
+        """Return the id of the check that found it."""
         return self.code.partition(".")[0]
 
     @property
     def rank(self) -> tuple[int, int]:
-        """The key that sorts the most urgent finding first."""
+        """Return the key that sorts the most urgent finding first."""
         return list(Level).index(self.level), self.urgency
 
     @property
     def headline(self) -> str:
-        """One sentence with the subject, the observation and the expectation."""
+        """Return one sentence with the subject, the observation and the expectation."""
         repeated = not self.subject or self.message.startswith(self.subject)
         observed = self.message if repeated else f"{self.subject}: {self.message}"
         return f"{observed}, {self.expected}" if self.expected else observed

@@ -1,10 +1,10 @@
-"""What gives access and is known by its shape: tokens, hashes, options, sentences."""
+"""Rules for secrets that are recognized by their shape: tokens, hashes, options and sentences."""
 
 import re
 
 from rke2_acceptance.applylog.redaction.secret_names import QUOTE_PATTERN, REDACTED_MARKER
 
-# Tokens by their issuers' prefixes.
+# These tokens are recognized by their issuers' prefixes.
 _VENDOR_TOKEN = re.compile(
     # A JSON Web Token, also where a terminal wrapped it.
     r"\b(?:eyJ[\w-]++(?:\n[\w-]{16,}+)*+\.[\w-]++(?:\n[\w-]{16,}+)*+"
@@ -16,7 +16,7 @@ _VENDOR_TOKEN = re.compile(
     r"|SG\.[\w-]{16,}+\.[\w-]{16,}+|AIza[\w-]{30,}+|ya29\.[\w-]{20,}+|hf_[A-Za-z0-9]{20,}+"
     r"|dop_v1_[0-9a-f]{32,}+)"
 )
-# A word in prose that no human made up.
+# This matches a word in prose that looks randomly generated.
 _RANDOM_LOOKING_WORD = (
     r"(?=[A-Za-z0-9_~+.=-]{0,64}?[0-9])(?=[A-Za-z0-9_~+.=-]{0,64}?[A-Za-z])"
     r"(?![A-Za-z0-9_~+.=-]{0,9}(?![A-Za-z0-9_~+.=-]))[A-Za-z0-9_~+][A-Za-z0-9_~+/.=-]++"
@@ -30,7 +30,7 @@ _NOT_REDACTED = r"(?!\[redacted\])"
 
 
 def _build_prefix_rule(pattern: str, suffix: str = "") -> tuple[re.Pattern[str], str]:
-    """What stands behind the first group goes; `suffix` stays."""
+    """Return a rule that hides the text between the pattern's first group and `suffix`."""
     return re.compile(f"{pattern}{suffix}"), rf"\g<1>{REDACTED_MARKER}{suffix}"
 
 
@@ -57,7 +57,7 @@ _OTHER_ARGUMENTS = r"(?:[ \t]++(?!-[apw])[^\s|;&]++){0,24}?[ \t]++"
 _SECRET_ARGUMENT = rf"{_NOT_REDACTED}[^\s|;&]++"
 
 _OPTION_RULES = (
-    # Passwords behind a short option, of the programs that take them so.
+    # These commands take a password after a short option.
     _build_prefix_rule(
         r"(\b(?:mysql(?:dump|admin|show|check)?|mariadb(?:-dump|-admin)?|sshpass)"
         rf"{_OTHER_ARGUMENTS}-p[ \t]?){_SECRET_ARGUMENT}"
@@ -75,7 +75,7 @@ _OPTION_RULES = (
 )
 
 REDACTION_RULES = (
-    # A join token of RKE2 or k3s keeps its kind; a bootstrap token has none.
+    # An RKE2 or k3s join token keeps its `K10` prefix. A bootstrap token has no prefix.
     (re.compile(r"K10[0-9a-f]{64}::[^\s\"'\\<>&,;]++"), "K10" + REDACTED_MARKER),
     # The end of a join token whose beginning was shortened.
     _build_prefix_rule(r"(::(?<=[0-9a-f]{4}::)(?:server|node):)(?!\[redacted\])[^\s\"'\\<>&,;]++"),
@@ -88,15 +88,16 @@ REDACTION_RULES = (
         rf"({QUOTE_PATTERN}auth{QUOTE_PATTERN}\s{{0,4}}:\s{{0,4}}{QUOTE_PATTERN})[A-Za-z0-9+/=]{{8,}}+"
     ),
     _build_prefix_rule(r"(?i)((?:set-)?cookie2?:[ \t]*+)(?!\[redacted\])[^\r\n]++"),
-    # A key of Ceph; one of keepalived or of a netrc file; a word in prose that no human made up.
+    # A Ceph key.
     (re.compile(r"(?<![A-Za-z0-9+/])AQ[A-Za-z0-9+/]{36}=="), REDACTED_MARKER),
-    # One that was cut off; they begin with the time at which they were made.
+    # A truncated Ceph key, which is recognizable because keys start with their creation time.
     (
         re.compile(
             r"(?<![A-Za-z0-9+/])AQ[A-D][A-Za-z0-9+/]{9,36}={0,2}(?=\s{0,8}(?:…|\.{3})?\s{0,8}\Z)"
         ),
         REDACTED_MARKER,
     ),
+    # Passwords in keepalived, Redis and netrc files.
     _build_prefix_rule(r"(?im)^([ \t]*(?:auth_pass|requirepass|masterauth)[ \t]++)[^\s;]++"),
     _build_prefix_rule(r"(?i)(\blogin[ \t]+\S{1,128}+[ \t]+password[ \t]+)\S++"),
     *_PROSE_RULES,
@@ -111,12 +112,12 @@ REDACTION_RULES = (
         r"(://)(?=[\w-]{0,64}?[0-9])(?=[\w-]{0,64}?[a-z])(?=[\w-]{0,64}?[A-Z])[\w-]{8,256}+",
         suffix="@",
     ),
-    # Of services that post for whoever knows the address.
+    # Webhook URLs, which let anyone who knows them post messages.
     _build_prefix_rule(
         r"((?:hooks\.slack\.com/[a-z]{1,16}|discord(?:app)?\.com/api/webhooks"
         r"|\.office\.com/webhook[a-z0-9]{0,4})/)(?!\[redacted\])[^\s\"'<>\\]++"
     ),
-    # A ticket of Proxmox; a password's hash.
+    # A Proxmox ticket, and then a password hash.
     _build_prefix_rule(r"(PVE[A-Z]{0,8}:[^\s:]{1,128}:[0-9A-F]{8}::?)[A-Za-z0-9+/=%]{8,}+"),
     _build_prefix_rule(
         r"(\$(?:1|2[abxy]?|5|6|7|y|gy|apr1|scrypt|argon2[a-z]{0,2}|pbkdf2[a-z0-9-]{0,12})\$)"
@@ -125,10 +126,10 @@ REDACTION_RULES = (
     _build_prefix_rule(
         r"(?<!\S)((?:-u|--user|--proxy-user)[ =][\"']?[^\s:\"']{1,128}+:)[^\s\"']++"
     ),
-    # What kubectl prints of an object to explain its own template: any Secret's data among it.
+    # After a template error, kubectl dumps the whole object, including a Secret's data.
     (re.compile(r"map\[string\](?:interface ?\{\}|any)\{[^\n]*+"), REDACTED_MARKER),
     # Encrypted values of etcd: the prefix is the evidence, the ciphertext (any bytes) is not.
     _build_prefix_rule(r"(k8s:enc:[a-z]{1,16}:v\d{1,3}:[^:\s]{1,253}+:)(?=[^\s\"'`)\]])[\s\S]*+"),
     _build_prefix_rule(r"(azhzOmVuYz)[A-Za-z0-9+/=_-]++"),
 )
-"""Each with what is put in its place."""
+"""Pairs of a pattern and its replacement."""

@@ -1,4 +1,4 @@
-"""Tells a sentence from an assignment when both have the form `name: words`.
+"""Distinguishes a sentence from an assignment when both have the form `name: words`.
 
 In `argocd/sealed-secrets: is OutOfSync` and `/etc/node-token: No such file`, the name ends like a
 secret's, but what follows describes the named thing and is not its value.
@@ -34,20 +34,20 @@ def is_object_name(text: str) -> bool:
 def is_sentence(text: str, value_start: int) -> bool:
     """Return whether the text at `value_start`, behind a name like a secret's, is not a value."""
     before = text[max(0, value_start - _CONTEXT_LENGTH) : value_start].rpartition("\n")[2]
-    words = text[value_start : value_start + _CONTEXT_LENGTH].partition("\n")[0].split(" ")
+    tokens = text[value_start : value_start + _CONTEXT_LENGTH].partition("\n")[0].split(" ")
     subject = before.removesuffix(": ")
-    opening = " ".join(words[:2]).rstrip(_PUNCTUATION)
+    opening = " ".join(tokens[:2]).rstrip(_PUNCTUATION)
     if subject == before or not opening.strip():
         return False
     if is_suite_phrase(f"{subject.rpartition(' ')[2]}: {opening}"):
         return True
     if _ENDS_WITH_OBJECT.search(subject):
-        return _describes_object(subject, words)
-    if _BARE_KEY.fullmatch(subject) or len(words) < 2:
+        return _describes_object(subject, tokens)
+    if _BARE_KEY.fullmatch(subject) or len(tokens) < 2:
         return False
-    if _QUANTITY.fullmatch(words[0]):
-        return _is_ordinary_word(words[1])
-    return _is_ordinary_word(words[0]) and " " in opening and is_suite_phrase(opening)
+    if _QUANTITY.fullmatch(tokens[0]):
+        return _is_ordinary_word(tokens[1])
+    return _is_ordinary_word(tokens[0]) and " " in opening and is_suite_phrase(opening)
 
 
 def _describes_object(name: str, tokens: list[str]) -> bool:

@@ -56,8 +56,8 @@ def is_suite_word(word: str) -> bool:
 @lru_cache(maxsize=4096)
 def _occurs_in_literals(text: str, *, whole_words: bool) -> bool:
     # The set rules out almost every real secret without a search through all the literals.
-    words = re.findall(r"[A-Za-z]+", text)
-    if not all(map(is_suite_word, words[1:] if whole_words else words[1:-1])):
+    tokens = re.findall(r"[A-Za-z]+", text)
+    if not all(map(is_suite_word, tokens[1:] if whole_words else tokens[1:-1])):
         return False
     literals, start = _load_literals(), -1
     while (start := literals.find(text, start + 1)) >= 0:

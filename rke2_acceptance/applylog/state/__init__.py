@@ -1,1 +1,1 @@
-"""What the log says now: which verdicts count, what is open, what is done."""
+"""The current state according to the log: valid verdicts, open problems and progress."""

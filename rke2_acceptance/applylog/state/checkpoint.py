@@ -1,6 +1,6 @@
 """The checkpoint: what reading the log up to some line has produced, so that it can be resumed.
 
-It is only a cache. It is ignored unless its digest is right, the same code wrote it, and the log
+It is only a cache. It is ignored unless its digest matches, the same code wrote it, and the log
 has the line that it ends with at the same offset. No verdict of a gate or a drill depends on
 it, and `verify` does not use it.
 """
@@ -23,6 +23,7 @@ _MAX_BYTES: Final = 256 << 20
 _SOURCE_PATTERNS: Final = (
     "applylog/**/*.py",
     "gates/*.py",
+    "queries/finding_codes.py",
     "queries/milestones.py",
     "inventory/verdicts.py",
 )
@@ -43,9 +44,9 @@ class _DataUnpickler(pickle.Unpickler):
         if (module, name) in _DATA_CLASSES:
             return super().find_class(module, name)
         if module.startswith(_DATA_MODULES) and name.isidentifier() and module != __name__:
-            found = super().find_class(module, name)
-            if isinstance(found, type) and found.__module__ == module:
-                return found
+            candidate = super().find_class(module, name)
+            if isinstance(candidate, type) and candidate.__module__ == module:
+                return candidate
         raise pickle.UnpicklingError(f"{module}.{name} does not belong in a checkpoint")
 
 
@@ -58,7 +59,7 @@ def save_checkpoint(folder: Path, chain: ChainVerifier, state: object) -> None:
 
 def load_checkpoint(folder: Path) -> tuple[ChainVerifier, Any] | None:
     """Return the chain and the state of a checkpoint that is valid for this log, or else None."""
-    # Unpickling can raise almost anything, and the answer is always to read the whole log.
+    # Unpickling can raise almost anything, and the remedy is always to read the whole log.
     with suppress(Exception), PrivateDirectory(folder).open_reader(CHECKPOINT_FILE) as file:
         digest, payload = file.read(hashlib.sha256().digest_size), file.read(_MAX_BYTES)
         if digest == _compute_digest(payload):

@@ -15,7 +15,7 @@ from rke2_acceptance.inventory.verdicts import Verdict
 
 
 class CriterionState(StrEnum):
-    """Where a row stands. Only `met` is green."""
+    """The state of a row of the Definition of Done. Only MET is shown in green."""
 
     MET = "met"
     DEFERRED = "deferred"
@@ -26,35 +26,39 @@ class CriterionState(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class GateEvidence:
-    """One gate of a row, for one node where it is decided per node."""
+    """One gate as evidence for a row. A per-node gate has one of these for each node."""
 
     key: str
-    record: GateRecord | None = None  # the last that was said of it
-    is_satisfied: bool = False  # it is satisfied, for this cluster, and nothing worse came since
-    note: str | None = None  # why it does not hold, or what is to be known of it
+    record: GateRecord | None = None  # its latest record
+    is_satisfied: bool = False  # It passed on this cluster, and nothing has invalidated that.
+    note: str | None = None  # why it does not count, or a caveat
 
     @property
     def gate(self) -> str:
-        """The id of its gate."""
+        """Return the gate's id, without the node."""
         return self.key.partition("[")[0]
 
     @property
     def date_text(self) -> str:
-        """The date it has: of a measurement, or of a statement and whose it is; empty for none."""
+        """Return when the gate ran, or when and by whom it was attested. It is empty if neither."""
         if self.record is None:
             return ""
-        said, adopted = Attestation.from_facts(self.record.facts), self.record.adopted
-        if said and (adopted or self.record.verdict is Verdict.ATTESTED):
-            then = "; ".join(f"{k}: {adopted[k]}" for k in ("date", "result") if k in adopted)
-            minute = re.sub(r"(\d{4}-\d\d-\d\d)T(\d\d:\d\d):\d\dZ", r"\1 \2Z", said.at)
-            return f"{minute} by {said.name}" + (f" [{to_single_line(then)}]" if then else "")
+        attestation, adopted = Attestation.from_facts(self.record.facts), self.record.adopted
+        if attestation and (adopted or self.record.verdict is Verdict.ATTESTED):
+            details = "; ".join(
+                f"{key}: {adopted[key]}" for key in ("date", "result") if key in adopted
+            )
+            minute = re.sub(r"(\d{4}-\d\d-\d\d)T(\d\d:\d\d):\d\dZ", r"\1 \2Z", attestation.at)
+            return f"{minute} by {attestation.name}" + (
+                f" [{to_single_line(details)}]" if details else ""
+            )
         return f"{self.record.started:%Y-%m-%d %H:%M}Z"
 
     def __str__(self) -> str:
         if self.record is None:
-            return f"{self.key} not decided"
-        said = f"{self.key} {self.record.verdict} {self.date_text}"
-        return f"{said} ({self.note})" if self.note and not self.is_satisfied else said
+            return f"{self.key} not run"
+        text = f"{self.key} {self.record.verdict} {self.date_text}"
+        return f"{text} ({self.note})" if self.note and not self.is_satisfied else text
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,50 +71,52 @@ class CriterionResult:
 
     @property
     def unsatisfied(self) -> tuple[GateEvidence, ...]:
-        """What keeps it from being met."""
+        """Return the gates that keep this row from being met."""
         return tuple(proof for proof in self.evidence if not proof.is_satisfied)
 
 
 @dataclass(frozen=True, slots=True)
 class DoneProgress:
-    """The Definition of Done. `unsatisfied` is each gate that is no evidence, and each open undo."""
+    """The state of the Definition of Done. `unsatisfied` has the open gates and open undos."""
 
     items: tuple[CriterionResult, ...]
     unsatisfied: tuple[GateEvidence, ...]
 
     @property
     def complete(self) -> bool:
-        """Whether every gate holds; the rows that no gate can meet stay what they are."""
+        """Return whether every gate is satisfied. Rows that no gate can meet are ignored."""
         return not self.unsatisfied and all(
             item.state is not CriterionState.UNMET for item in self.items
         )
 
 
 def compute_done_progress(log: LogState) -> DoneProgress:
-    """What of the Definition of Done the log shows."""
+    """Return how much of the Definition of Done the log shows to be met."""
     return build_done_progress(list_gate_statuses(log), log.open_undos)
 
 
 def build_done_progress(
     statuses: Iterable[GateStatus], undos: Iterable[GateRecord]
 ) -> DoneProgress:
-    """What of it is shown, by where each gate stands and which undos failed."""
+    """Return the state of the Definition of Done, given the gates' statuses and the open undos."""
     by_gate: dict[str, list[GateEvidence]] = {}
-    for each in statuses:
+    for status in statuses:
         proof = GateEvidence(
-            each.key, each.record, each.counts_as_done, each.invalid_reason or each.caveat
+            status.key, status.record, status.counts_as_done, status.invalid_reason or status.caveat
         )
-        by_gate.setdefault(each.gate.id, []).append(proof)
+        by_gate.setdefault(status.gate.id, []).append(proof)
     items = tuple(_evaluate_criterion(row, by_gate) for row in done_criteria.DONE_CRITERIA)
-    every = [proof for proofs in by_gate.values() for proof in proofs if not proof.is_satisfied]
-    every += [GateEvidence(record.key, record) for record in undos]
-    return DoneProgress(items, tuple(every))
+    unsatisfied = [
+        proof for proofs in by_gate.values() for proof in proofs if not proof.is_satisfied
+    ]
+    unsatisfied += [GateEvidence(record.key, record) for record in undos]
+    return DoneProgress(items, tuple(unsatisfied))
 
 
 def _evaluate_criterion(
     criterion: done_criteria.Criterion, by_gate: Mapping[str, Sequence[GateEvidence]]
 ) -> CriterionResult:
-    # A gate this suite does not decide keeps its row open.
+    # A gate that this suite does not have keeps its row unmet.
     proofs = tuple(
         proof for gate in criterion.gates for proof in by_gate.get(gate, [GateEvidence(gate)])
     )
@@ -118,7 +124,7 @@ def _evaluate_criterion(
         return CriterionResult(criterion, CriterionState[criterion.kind.name], proofs)
     if not proofs or not all(proof.is_satisfied for proof in proofs):
         return CriterionResult(criterion, CriterionState.UNMET, proofs)
-    put_off = any(proof.record and proof.record.verdict is Verdict.DEFERRED for proof in proofs)
+    is_deferred = any(proof.record and proof.record.verdict is Verdict.DEFERRED for proof in proofs)
     return CriterionResult(
-        criterion, CriterionState.DEFERRED if put_off else CriterionState.MET, proofs
+        criterion, CriterionState.DEFERRED if is_deferred else CriterionState.MET, proofs
     )

@@ -1,4 +1,4 @@
-"""The course of a drill, from the lines of its log: every step with time, host and outcome."""
+"""Reconstructs the steps of a drill from the log, each with its time, host and outcome."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -15,13 +15,13 @@ _STANDARD_FIELDS = {*_TEXT_FIELDS, "gate", "output", "stales"}
 
 @dataclass(slots=True)
 class LoggedStep:
-    """One step, from the line before it was sent to the line that tells its outcome."""
+    """One step, combined from the line written before it was sent and the line with its outcome."""
 
-    at: datetime  # when it was begun, or seen
+    at: datetime  # when it was started or observed
     title: str
     host: str
-    outcome: str  # `sending` until the log tells it
-    command: str  # empty for what is only seen
+    outcome: str  # `sending` until the log has its outcome
+    command: str  # empty for an observation
     reason: str  # what went wrong
     extra_fields: dict[str, JSON]
     output: tuple[str, ...]
@@ -30,73 +30,82 @@ class LoggedStep:
 
 @dataclass(slots=True)
 class DrillHistory:
-    """What one run's log holds of one gate beside its record."""
+    """The steps, authorization and samples that one run logged for one gate."""
 
-    steps: tuple[LoggedStep, ...]  # in the order in which they were begun
+    steps: tuple[LoggedStep, ...]  # in the order in which they were started
     console_steps: tuple[LoggedStep, ...]  # the lines that the screen showed
     authorization: dict[str, JSON] | None = None
-    samples_file: str | None = None  # their file
+    samples_file: str | None = None
     sha256: str | None = None
     sampled_until: datetime | None = None
 
     def find_step(self, title: str) -> LoggedStep | None:
-        """The last step of that title."""
-        return next((each for each in reversed(self.steps) if each.title == title), None)
+        """Return the last step with that title, or None."""
+        return next((step for step in reversed(self.steps) if step.title == title), None)
 
 
 def build_drill_history(record: GateRecord, lines: Iterable[LogLine]) -> DrillHistory:
-    """The course of one gate, from the lines of its run or of the whole log."""
-    run = [line for line in lines if record.run in {None, line.run}]
-    own = [line for line in run if line.fields.get("gate") == record.gate]
-    steps = parse_steps(line for line in own if line.kind in {LineKind.STEP, LineKind.LATCH})
-    course = DrillHistory(
-        steps, tuple(_parse_step(line) for line in own if line.fields.get("said"))
+    """Return the history of a gate's record, given the lines of its run or of the whole log."""
+    run_lines = [line for line in lines if record.run in {None, line.run}]
+    gate_lines = [line for line in run_lines if line.fields.get("gate") == record.gate]
+    steps = parse_steps(line for line in gate_lines if line.kind in {LineKind.STEP, LineKind.LATCH})
+    history = DrillHistory(
+        steps, tuple(_parse_step(line) for line in gate_lines if line.fields.get("said"))
     )
-    for line in run if steps else ():
+    for line in run_lines if steps else ():
         if line.kind is LineKind.AUTHORIZATION and record.gate in list_or_empty(
             line.fields.get("scope")
         ):
-            course.authorization = line.fields
-    for line in own:
+            history.authorization = line.fields
+    for line in gate_lines:
         if line.kind is LineKind.SAMPLE and "sha256" in line.fields:
-            course.samples_file, course.sha256 = (
+            history.samples_file, history.sha256 = (
                 _get_text_field(line, "file"),
                 _get_text_field(line, "sha256"),
             )
-            course.sampled_until = parse_timestamp(line.at)
-    return course
+            history.sampled_until = parse_timestamp(line.at)
+    return history
 
 
 def parse_steps(lines: Iterable[LogLine]) -> tuple[LoggedStep, ...]:
-    """The steps that `step` lines tell of; of several that one line closes, the last gets all."""
+    """Return the steps in these `step` lines, each merged with the line that has its outcome.
+
+    If one line completes several steps, the last of them gets the output and the duration.
+    """
     steps: list[LoggedStep] = []
-    for told in map(_parse_step, lines):
-        if told.outcome == SENDING or not (
-            closed := [e for e in steps if _completes_step(told, e)]
+    for step in map(_parse_step, lines):
+        if step.outcome == SENDING or not (
+            completed := [earlier for earlier in steps if _completes_step(step, earlier)]
         ):
-            steps.append(told)
+            steps.append(step)
             continue
-        for each in closed:
-            each.outcome = told.outcome
-        last = closed[-1]
+        for started in completed:
+            started.outcome = step.outcome
+        last = completed[-1]
         last.reason, last.output, last.extra_fields = (
-            told.reason,
-            told.output,
-            last.extra_fields | told.extra_fields,
+            step.reason,
+            step.output,
+            last.extra_fields | step.extra_fields,
         )
-        last.seconds = (told.at - last.at).total_seconds()
+        last.seconds = (step.at - last.at).total_seconds()
     return tuple(steps)
 
 
 def _parse_step(line: LogLine) -> LoggedStep:
-    title, host, outcome, command, why = (_get_text_field(line, name) for name in _TEXT_FIELDS)
-    more = {name: value for name, value in line.fields.items() if name not in _STANDARD_FIELDS}
+    title, host, outcome, command, reason = (_get_text_field(line, name) for name in _TEXT_FIELDS)
+    extra = {name: value for name, value in line.fields.items() if name not in _STANDARD_FIELDS}
     output = tuple(map(str, list_or_empty(line.fields.get("output"))))
-    return LoggedStep(parse_timestamp(line.at), title, host, outcome, command, why, more, output)
+    return LoggedStep(
+        parse_timestamp(line.at), title, host, outcome, command, reason, extra, output
+    )
 
 
 def _completes_step(outcome_step: LoggedStep, started_step: LoggedStep) -> bool:
-    """A line that repeats the command closes that one; one without closes all of its title."""
+    """Return whether `outcome_step` gives the outcome of `started_step`.
+
+    A line with a command completes only that command. One without completes every step that has its
+    title.
+    """
     if started_step.outcome != SENDING or started_step.title != outcome_step.title:
         return False
     return not outcome_step.command or (outcome_step.command, outcome_step.host) == (
@@ -106,6 +115,7 @@ def _completes_step(outcome_step: LoggedStep, started_step: LoggedStep) -> bool:
 
 
 def _get_text_field(line: LogLine, name: str) -> str:
+    """Return a field as a string. Lists are joined, and a missing field is empty."""
     if isinstance(value := line.fields.get(name), list):
         return "; ".join(map(str, value))
     return "" if value is None else str(value)

@@ -9,23 +9,24 @@ from rke2_acceptance.applylog.health.compact import is_compact
 from rke2_acceptance.applylog.record import LineKind, LogLine
 from rke2_acceptance.applylog.state.drill_history import SUCCESS_OUTCOMES, parse_steps
 
-MAX_RECENT_LINES = 4_000  # lines: ten times the whole runbook
-_FULL_HISTORY_GATES = ("F2.enc-i", "G.3")  # gates that are judged by all their earlier records
-_RunLines = tuple[list[LogLine], list[LogLine]]  # its start and end, and other lines
+MAX_RECENT_LINES = 4_000  # ten times as many as the whole runbook writes
+_FULL_HISTORY_GATES = ("F2.enc-i", "G.3")  # Their verdicts depend on all their earlier records.
+_RunLines = tuple[list[LogLine], list[LogLine]]  # a run's start and end, and its other lines
 
 
 @dataclass(slots=True)
 class LogExcerpt:
-    """Evidence is left out; that of what counts now is in the books.
+    """The newest lines of a log and the older ones that still matter, without their evidence.
 
-    Of older lines stay: the first, every latch, each gate's last of each verdict, the last restore,
-    and the steps of a run that was killed, had trouble, or cleared up after another one.
-    Of the scheduled runs in which nothing changed, only the latest stays.
+    `ValidRecords` keeps the evidence of the current verdicts. The older lines that are kept are the
+    first line, every latch, each gate's last line for each verdict, the last restore, and the steps
+    of runs that were killed, had a failed step or cleaned up after another run. Of the scheduled
+    runs in which nothing changed, only the latest is kept.
     """
 
-    max_recent_lines: int | None = MAX_RECENT_LINES  # how many of the newest stay; None is all
-    current_run: str | None = None  # the run of which every line stays
-    pinned_run: str | None = None  # a run that stays even if nothing changed in it
+    max_recent_lines: int | None = MAX_RECENT_LINES  # None keeps every line.
+    current_run: str | None = None  # the run whose lines are all kept
+    pinned_run: str | None = None  # a run that is kept even if nothing changed in it
     truncated: bool = False  # whether lines were left out
     _recent: deque[LogLine] = field(default_factory=deque)
     _unchanged: list[LogLine] = field(default_factory=list)
@@ -33,8 +34,8 @@ class LogExcerpt:
     _retained: dict[object, _RunLines] = field(default_factory=dict)
 
     def add_line(self, line: LogLine) -> None:
-        """Take the next line in."""
-        fields = {sys.intern(key): each for key, each in line.fields.items() if key != "evidence"}
+        """Add the next line of the log, and archive the oldest ones if there are too many."""
+        fields = {sys.intern(key): value for key, value in line.fields.items() if key != "evidence"}
         if line.kind is LineKind.CHECK:
             fields.pop("facts", None)
         self._recent.append(LogLine(line.seq, line.at, line.run, line.kind, "", line.hash, fields))
@@ -53,7 +54,7 @@ class LogExcerpt:
 
     @property
     def lines(self) -> list[LogLine]:
-        """Oldest first."""
+        """Return all retained lines, oldest first."""
         parts = [*self._retained.values(), *self._unsettled_runs.values()]
         older = {line.seq: line for ends, rest in parts for line in (*ends, *rest)}
         lines = [*older.values(), *self._recent, *self._unchanged]
@@ -71,12 +72,19 @@ class LogExcerpt:
         self._unsettled_runs.pop(run, None)
 
     def _archive_line(self, line: LogLine) -> None:
-        (ends, steps), said = self._unsettled_runs.setdefault(line.run, ([], [])), line.fields.get
-        in_order = line.kind is LineKind.GATE and said("gate") in _FULL_HISTORY_GATES
-        if line.seq == 1 or line.kind is LineKind.LATCH or in_order:
+        """Retain a line that is no longer recent if it still matters, and otherwise drop it."""
+        (ends, steps), get_field = (
+            self._unsettled_runs.setdefault(line.run, ([], [])),
+            line.fields.get,
+        )
+        needs_full_history = line.kind is LineKind.GATE and get_field("gate") in _FULL_HISTORY_GATES
+        if line.seq == 1 or line.kind is LineKind.LATCH or needs_full_history:
             self._retained[line.seq] = ends, [line]
         elif line.kind in {LineKind.GATE, LineKind.CHECK, LineKind.DEVIATION}:
-            self._retained[f"{said('gate')} {said('node')} {said('verdict')}"] = ends, [line]
+            self._retained[f"{get_field('gate')} {get_field('node')} {get_field('verdict')}"] = (
+                ends,
+                [line],
+            )
         if line.kind is LineKind.STEP:
             steps.append(line)
             if "clocks" in line.fields:
@@ -88,5 +96,8 @@ class LogExcerpt:
 
 
 def _ended_cleanly(steps: list[LogLine]) -> bool:
-    own = all(line.fields.get("of", line.run) == line.run for line in steps)
-    return own and all(step.outcome in SUCCESS_OUTCOMES for step in parse_steps(steps))
+    """Return whether all of a run's steps succeeded and none was about another run."""
+    all_from_this_run = all(line.fields.get("of", line.run) == line.run for line in steps)
+    return all_from_this_run and all(
+        step.outcome in SUCCESS_OUTCOMES for step in parse_steps(steps)
+    )

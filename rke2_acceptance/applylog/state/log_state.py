@@ -1,4 +1,4 @@
-"""A log read once, for everything that is to be known of it."""
+"""Derives all state from a log in a single pass."""
 
 from collections.abc import Iterable
 from contextlib import suppress
@@ -19,7 +19,7 @@ from rke2_acceptance.queries.milestones import BEGIN
 
 
 class LogState:
-    """What the lines taken so far say."""
+    """The state that results from the lines read so far."""
 
     def __init__(self, excerpt: LogExcerpt | None = None) -> None:
         self.excerpt, self.undo_tracker, self.health = (
@@ -27,21 +27,21 @@ class LogState:
             UndoTracker(),
             HealthHistory(),
         )
-        self.current = ValidRecords()  # for what may be built on
-        self.historical = ValidRecords(across_restores=True)  # for what was shown on a day
-        self.latest_records: dict[str, GateRecord] = {}  # by key the last, whether it counts or not
+        self.current = ValidRecords()  # what later gates may depend on
+        self.historical = ValidRecords(across_restores=True)  # what has been demonstrated
+        self.latest_records: dict[str, GateRecord] = {}  # by key, whether valid or not
         self.checks: dict[str, GateRecord] = {}
 
     @classmethod
     def from_lines(cls, lines: Iterable[LogLine]) -> Self:
-        """Read these lines."""
+        """Return the state that results from these lines."""
         log = cls()
         for line in lines:
             log.add_line(line)
         return log
 
     def add_line(self, line: LogLine) -> None:
-        """Take the next line in. A compact one counts as the lines that it stands for."""
+        """Update the state with the next line. A compact line counts as the lines it represents."""
         for check in compact.expand_compact_line(line, self.checks):
             self._add_expanded_line(check)
         self._add_expanded_line(compact.strip_compact_line(line))
@@ -62,12 +62,12 @@ class LogState:
 
     @property
     def lines(self) -> list[LogLine]:
-        """Those of the excerpt."""
+        """Return the lines that are kept in memory, oldest first."""
         return self.excerpt.lines
 
     @property
     def open_undos(self) -> tuple[GateRecord, ...]:
-        """Every open one, worst first."""
+        """Return the records of all open undos, worst first."""
         return self.undo_tracker.frozen + self.undo_tracker.failed + self.undo_tracker.unconfirmed
 
 
@@ -95,7 +95,7 @@ class LogReader:
             checkpoint.save_checkpoint(self.folder, *self._progress)
 
     def read_from_checkpoint(self) -> LogState | None:
-        """Return what the log says, or None if only a full verification can tell."""
+        """Return the log's state using the checkpoint, or None if a full verification is needed."""
         with suppress(LedgerError, OSError):
             if self.resume():
                 log = self.read()
@@ -105,9 +105,13 @@ class LogReader:
         return None
 
     def read(self) -> LogState:
-        """What it says now; a `LedgerError` if it cannot be read, or its chain is broken."""
+        """Read any new lines and return the log's current state.
+
+        Raises:
+            LedgerError: The log cannot be read, or its chain is broken.
+        """
         chain, log = self._progress or (ChainVerifier(), LogState(LogExcerpt(current_run=self.run)))
-        # After a signal in mid-line nothing half taken in is gone on with.
+        # If a signal interrupts the reading, the half-updated state must not be reused.
         self._progress = None
         chain.read_new_lines(self.folder, log.add_line)
         if chain.problems:

@@ -1,10 +1,10 @@
-"""The undos that are open: those that failed, and those of drills whose run was killed.
+"""Tracks open undos: those that failed, and those of drills whose run was killed.
 
-Neither is seen in the verdict of its gate, which a killed run never wrote, and which may have
-passed on another day: what the drill changed may be changed still.
+A gate's verdict shows neither. A killed run never wrote one, and the gate may have passed on
+another day while the drill's changes are still in place.
 
-Nobody's word settles one, only a look: a later run or `--clear-latch` finds the cluster whole, or
-the drill is measured again and holds.
+An attestation cannot settle an undo. Only a check can: a later run or `--clear-latch` finds the
+cluster healthy, or the drill runs again and passes.
 """
 
 from collections.abc import Sequence
@@ -19,8 +19,8 @@ from rke2_acceptance.applylog.state.unfinished_drills import UnfinishedDrill, fi
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.milestones import INSPECTED_AFTERWARDS, LOCKING
 
-UNDO_SUFFIX = ".undo"  # ends the name of an undo's record, behind its drill's
-UNDO_TITLE = "what the drill changed is brought back"
+UNDO_SUFFIX = ".undo"  # appended to a drill's id to name the record of its undo
+UNDO_TITLE = "the drill's changes are undone"
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,11 +40,11 @@ class LeftoverLocks:
 
 @dataclass(slots=True)
 class UndoTracker:
-    """What the lines read so far tell of undos.
+    """The state of the undos according to the lines read so far.
 
     Attributes:
-        running_drills: The drills whose undo is not due yet. The lines cannot tell that, so
-            whoever shows the present state of the log fills it in.
+        running_drills: The drills whose undo is not due yet. The log does not show that, so the
+            code that displays the current state fills it in.
     """
 
     running_drills: Sequence[RunningDrill] = ()
@@ -56,18 +56,20 @@ class UndoTracker:
     _last_recovered_seq: int = 0
 
     def add_line(self, line: LogLine, record: GateRecord | None, identity: str | None) -> None:
-        """Take the next line in, what it says of a gate, and the identity bound by then."""
-        said = line.fields.get
+        """Update the state with the next line, its gate record if any, and the current identity."""
+        get_field = line.fields.get
         self._track_locks(line)
         if record:
             self._add_verdict(record, line, identity)
-        elif line.kind is LineKind.LATCH and said("whole") is True:
+        elif line.kind is LineKind.LATCH and get_field("whole") is True:
             self._failed.clear()
             self._last_recovered_seq = line.seq
-        elif line.kind is LineKind.STEP and (said("step") == INSPECTED_AFTERWARDS or said("freed")):
-            self._steps.get(str(said("of")), []).append(line)
-            if said("step") == INSPECTED_AFTERWARDS and _confirms_recovery(line):
-                self._failed.pop(f"{said('gate')}{UNDO_SUFFIX}", None)
+        elif line.kind is LineKind.STEP and (
+            get_field("step") == INSPECTED_AFTERWARDS or get_field("freed")
+        ):
+            self._steps.get(str(get_field("of")), []).append(line)
+            if get_field("step") == INSPECTED_AFTERWARDS and _confirms_recovery(line):
+                self._failed.pop(f"{get_field('gate')}{UNDO_SUFFIX}", None)
         elif line.kind in {LineKind.STEP, LineKind.RUN_START, LineKind.RUN_END}:
             self._steps.setdefault(line.run, []).append(line)
             if line.kind is LineKind.RUN_END and not self._list_open_drills_in_run(line.run):
@@ -76,34 +78,34 @@ class UndoTracker:
 
     @property
     def frozen(self) -> tuple[GateRecord, ...]:
-        """A record of the restore whose reset was sent, and that has not ended well."""
+        """Return an undo record for the last restore that sent its reset and did not complete."""
         return tuple(
             map(
                 _build_undo_record,
-                [each for each in self._list_open_drills() if each.is_frozen][-1:],
+                [drill for drill in self._list_open_drills() if drill.is_frozen][-1:],
             )
         )
 
     @property
     def failed(self) -> tuple[GateRecord, ...]:
-        """The records of those that failed."""
+        """Return the logged records of the undos that failed or were inconclusive."""
         return tuple(self._failed.values())
 
     @property
     def unconfirmed(self) -> tuple[GateRecord, ...]:
-        """A record for each that a killed run owes; of one drill the last."""
-        found = {
-            f"{each.gate}{UNDO_SUFFIX}": each
-            for each in self._list_open_drills()
-            if not each.is_frozen
+        """Return an undo record for each drill that was killed, using its latest run."""
+        by_key = {
+            f"{drill.gate}{UNDO_SUFFIX}": drill
+            for drill in self._list_open_drills()
+            if not drill.is_frozen
         }
         return tuple(
-            _build_undo_record(each) for key, each in found.items() if key not in self._failed
+            _build_undo_record(drill) for key, drill in by_key.items() if key not in self._failed
         )
 
     @property
     def leftover_locks(self) -> LeftoverLocks | None:
-        """The lock and the latch that the last check found, unless they were removed since."""
+        """Return the lock and latch that the last check found, unless since removed."""
         return (
             self._locks if self._locks and (self._locks.lock_holder or self._locks.latch) else None
         )
@@ -130,8 +132,8 @@ class UndoTracker:
             self._locks = replace(self._locks, latch=False)
 
     def _add_verdict(self, record: GateRecord, line: LogLine, identity: str | None) -> None:
-        # A drill that a statement or a deferral stands for has brought nothing back, nor has one
-        # of another cluster, or of nobody knows which.
+        # An attested or deferred drill proves no recovery. Neither does one that ran on another
+        # cluster or on an unidentified one.
         if record.verdict is Verdict.PASS and record.identity == identity:
             self._failed.pop(record.gate + UNDO_SUFFIX, None)
             self._last_pass_seqs[record.gate] = line.seq
@@ -140,18 +142,22 @@ class UndoTracker:
             self._failed[record.gate] = record
 
     def _list_open_drills(self) -> list[UnfinishedDrill]:
-        return [each for run in self._steps for each in self._list_open_drills_in_run(run)]
+        return [drill for run in self._steps for drill in self._list_open_drills_in_run(run)]
 
     def _list_open_drills_in_run(self, run: str) -> list[UnfinishedDrill]:
-        return [each for each in find_unfinished_drills(self._steps[run]) if self._is_open(each)]
+        return [drill for drill in find_unfinished_drills(self._steps[run]) if self._is_open(drill)]
 
     def _is_open(self, drill: UnfinishedDrill) -> bool:
-        decided = self._verdict_seqs_by_run.get(drill.run, {}).get(drill.gate, 0)
-        # Its own line tells of its undo, unless there is none to try, or the next line was lost.
-        told = 0 if drill.is_frozen or not drill.run_ended else decided
-        settled = max(self._last_recovered_seq, self._last_pass_seqs.get(drill.gate, 0), told)
+        """Return whether the drill made changes that nothing in the log shows to be undone."""
+        verdict_seq = self._verdict_seqs_by_run.get(drill.run, {}).get(drill.gate, 0)
+        # A drill's verdict settles it, unless it is frozen or its run was killed before it could
+        # log a failed undo.
+        reported_seq = 0 if drill.is_frozen or not drill.run_ended else verdict_seq
+        settled_seq = max(
+            self._last_recovered_seq, self._last_pass_seqs.get(drill.gate, 0), reported_seq
+        )
         recovered = drill.recovered or any(map(_confirms_recovery, drill.checks))
-        return drill.made_changes and not recovered and settled < drill.steps[-1].seq
+        return drill.made_changes and not recovered and settled_seq < drill.steps[-1].seq
 
 
 def _confirms_recovery(check: LogLine) -> bool:
@@ -160,6 +166,7 @@ def _confirms_recovery(check: LogLine) -> bool:
 
 
 def _build_undo_record(drill: UnfinishedDrill) -> GateRecord:
+    """Return an UNKNOWN undo record that describes a drill which did not finish."""
     gate, last = gates.find_gate(drill.gate), drill.steps[-1]
     summary, problems = f"{drill}; the next run checks the cluster", []
     if drill.is_frozen:

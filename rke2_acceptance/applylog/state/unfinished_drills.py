@@ -1,4 +1,4 @@
-"""The drills that the log says were begun, and does not say are over."""
+"""Finds the drills that the log shows as started but not as finished."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -11,71 +11,69 @@ from rke2_acceptance.queries.requests import KUBERNETES
 
 @dataclass(frozen=True, slots=True)
 class UnfinishedDrill:
-    """A drill whose cluster was never seen to be back, or the last one of a dead run."""
+    """A drill after which no recovery was logged, or the last drill of a killed run."""
 
     run: str
     gate: str
     operator: str
     steps: tuple[LogLine, ...]
-    run_ended: bool  # its run wrote its end
-    servers_released: bool = (
-        False  # a restore that never began its reset, and whose servers run again
-    )
+    run_ended: bool  # whether its run wrote `run-end`
+    servers_released: bool = False  # a restore that never reset, and whose servers run again
     checks: tuple[LogLine, ...] = ()  # what later runs found when they checked the cluster
 
     def _list_field_values(self, name: str, **filters: str) -> list[object]:
-        """One field of each step that has these others."""
+        """Return the field `name` of each step whose other fields match the filters."""
         return [
             line.fields.get(name) for line in self.steps if filters.items() <= line.fields.items()
         ]
 
     @property
     def made_changes(self) -> bool:
-        """Whether it may have changed anything but the lock."""
+        """Return whether the drill may have changed anything besides taking the lock."""
         return any(
             step != milestones.LOCKING for step in self._list_field_values("step", state="sending")
         )
 
     @property
     def target(self) -> str | None:
-        """The name of the node it was to hurt; None if it did not come to that."""
+        """Return the name of the node that the drill disrupts, or None if it chose none."""
         return next(map(str, self._list_field_values("host", step=milestones.BEGIN)), None)
 
     @property
     def nodes(self) -> tuple[str, ...]:
-        """The names of the nodes that it disrupts: its target, or every server in a restore."""
+        """Return the names of the disrupted nodes: the target, or every server in a restore."""
         guarded = map(str, self._list_field_values("host", step=milestones.GUARDING))
         return tuple(dict.fromkeys(filter(None, [self.target, *guarded])))
 
     @property
     def acquired_lock(self) -> bool:
-        """Whether it got the lock, without which no drill begins."""
+        """Return whether the drill got the lock, without which no drill begins."""
         return "done" in self._list_field_values("state", step=milestones.LOCKING)
 
     @property
     def started_drain(self) -> bool:
-        """Whether it may have cordoned its target."""
+        """Return whether the drill may have cordoned its target."""
         return milestones.DRAINING in self._list_field_values("step", state="sending")
 
     @property
     def changed_api_objects(self) -> bool:
-        """Whether it may have changed objects of the API, and so no service of any host."""
+        """Return whether the drill may have changed Kubernetes objects instead of hosts."""
         return KUBERNETES in self._list_field_values("host", state="sending")
 
     @property
     def recovered(self) -> bool:
-        """Whether its cluster was seen to be back; then only its lock may be left."""
+        """Return whether the cluster's recovery was logged, so that only the lock may remain."""
         return any(_marks_drill_end(line) for line in self.steps)
 
     @property
     def is_frozen(self) -> bool:
-        """Whether it is a restore whose reset may have begun: nothing may be started then."""
+        """Return whether this restore may have begun its reset, so nothing may be started."""
         states = self._list_field_values("state", step=milestones.RESET)
         return "sending" in states and "not sent" not in states and not self.servers_released
 
     @property
     def installed_start_guard(self) -> bool:
-        """Whether it is a restore that may have put its guard on the control planes."""
+        """Return whether this restore may have installed its start guard on the servers."""
         return milestones.GUARDING in self._list_field_values("step")
 
     def __str__(self) -> str:
@@ -89,11 +87,11 @@ class UnfinishedDrill:
 
 
 def find_unfinished_drills(lines: Iterable[LogLine]) -> list[UnfinishedDrill]:
-    """The drills of all runs that nothing in the log says are over, oldest first."""
+    """Return the drills of all runs that the log does not show as finished, oldest first."""
     steps: dict[tuple[str, str], list[LogLine]] = {}
     checks: dict[tuple[str, str], list[LogLine]] = {}
     operators: dict[str, str] = {}
-    ended, freed, over = set(), set(), set()
+    ended, freed, finished = set(), set(), set()
     for line in lines:
         if line.kind is LineKind.RUN_START:
             operators[line.run] = str(line.fields.get("operator"))
@@ -108,21 +106,21 @@ def find_unfinished_drills(lines: Iterable[LogLine]) -> list[UnfinishedDrill]:
             elif step == milestones.LOCKING or (line.run, gate) in steps:
                 steps.setdefault((line.run, gate), []).append(line)
             if _marks_drill_end(line):
-                over.add((line.run, gate))
+                finished.add((line.run, gate))
     # A run that was killed may have left its lock, also after its last drill was over.
-    last = {run: gate for run, gate in steps if run not in ended}
+    last_drills = {run: gate for run, gate in steps if run not in ended}
     drills = [
         UnfinishedDrill(
             run,
             gate,
             operators.get(run, "unknown"),
-            tuple(own),
+            tuple(drill_steps),
             run in ended,
             run in freed,
             tuple(checks.get((run, gate), ())),
         )
-        for (run, gate), own in steps.items()
-        if (run, gate) not in over or last.get(run) == gate
+        for (run, gate), drill_steps in steps.items()
+        if (run, gate) not in finished or last_drills.get(run) == gate
     ]
     return [
         drill
@@ -133,5 +131,5 @@ def find_unfinished_drills(lines: Iterable[LogLine]) -> list[UnfinishedDrill]:
 
 
 def _marks_drill_end(line: LogLine) -> bool:
-    over = (milestones.RECOVERED, milestones.RESTORED, milestones.SETTLED)
-    return line.fields.get("step") in over and line.fields.get("state") == "done"
+    final_steps = (milestones.RECOVERED, milestones.RESTORED, milestones.SETTLED)
+    return line.fields.get("step") in final_steps and line.fields.get("state") == "done"

@@ -8,7 +8,8 @@ from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.health.results import Finding, Level, get_findings
 from rke2_acceptance.inventory.text import format_count, format_first_names
 from rke2_acceptance.report import advice
-from rke2_acceptance.report.cards import FAILING_VERDICTS, Card
+from rke2_acceptance.report.cards import FAILING_VERDICTS, Card, CardStatus
+from rke2_acceptance.report.findings import unique_nonempty
 from rke2_acceptance.report.health.causes import Problem, group_by_cause
 
 if TYPE_CHECKING:
@@ -37,7 +38,9 @@ def build_health_cards(records: Sequence[GateRecord], log: LogState) -> list[Car
     cards = []
     for problem in group_by_cause(findings):
         main = problem.main
-        checks = _unique(finding.check for finding in (*problem.findings, *problem.symptoms))
+        checks = unique_nonempty(
+            finding.check for finding in (*problem.findings, *problem.symptoms)
+        )
         selection = [f"--check={','.join(checks)}"] if len(checks) <= _MAX_NAMED_CHECKS else []
         rows = _build_rows(problem, checks)
         if main.level is not Level.WARN:
@@ -45,24 +48,28 @@ def build_health_cards(records: Sequence[GateRecord], log: LogState) -> list[Car
             rows["re-run"] = [format_command("-m", "health", *selection)]
         cards.append(
             Card(
-                main.level.value,
+                CardStatus(main.level.value),
                 to_single_line(main.check if main.level is Level.UNKNOWN else main.code),
                 to_single_line(main.headline),
                 {label: list(map(to_single_line, lines)) for label, lines in rows.items() if lines},
                 records=[by_check[check] for check in checks if check in by_check],
+                is_health=True,
             )
         )
     return cards
 
 
 def _build_rows(problem: Problem, checks: Sequence[str]) -> dict[str, list[str]]:
+    """Return the rows of a problem's card, by label."""
     main = problem.main
     everything = [*problem.findings, *problem.symptoms]
     others = [finding for finding in problem.findings[1:] if finding.level is not Level.UNKNOWN]
     if main.level is Level.UNKNOWN and not main.cause:
         others = [finding for finding in problem.findings if finding.subject != main.subject]
     symptoms = [finding for finding in problem.symptoms if finding.level is not Level.UNKNOWN]
-    unchecked = _unique(finding.check for finding in everything if finding.level is Level.UNKNOWN)
+    unchecked = unique_nonempty(
+        finding.check for finding in everything if finding.level is Level.UNKNOWN
+    )
     if checks[1:] and unchecked:
         names = format_first_names(unchecked, _MAX_NAMED_CHECKS)
         incomplete = [f"{format_count(len(unchecked), 'check')} could not run completely: {names}"]
@@ -85,7 +92,7 @@ def _summarize(findings: Iterable[Finding], main_finding: Finding | None = None)
         groups.setdefault(_get_kind(finding), []).append(finding)
     lines = []
     for kind, group in groups.items():
-        subjects = _unique(finding.subject for finding in group)
+        subjects = list(dict.fromkeys(finding.subject for finding in group))
         if main_finding and kind == _get_kind(main_finding):
             lines.append(f"the same on {format_first_names(subjects, 5)}")
         else:
@@ -95,9 +102,6 @@ def _summarize(findings: Iterable[Finding], main_finding: Finding | None = None)
 
 
 def _get_kind(finding: Finding) -> tuple[str, str]:
+    """Return a key that is equal for findings that differ only in their subject."""
     code = "" if finding.level is Level.UNKNOWN else finding.code
     return code, finding.message.replace(finding.subject, "")
-
-
-def _unique(texts: Iterable[str]) -> list[str]:
-    return list(dict.fromkeys(texts))

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 @dataclass(slots=True)
 class Problem:
-    """One cause.
+    """One cause, with the findings that it accounts for.
 
     Attributes:
         findings: The findings that state the cause itself, most urgent first.
@@ -25,12 +25,15 @@ class Problem:
 
     @property
     def main(self) -> Finding:
-        """The finding whose headline and advice stand for the problem."""
+        """Return the finding whose headline and advice represent the problem."""
         return self.findings[0]
 
     @property
     def rank(self) -> tuple[int, int]:
-        """The key that sorts the most urgent problem first. A symptom can raise its urgency."""
+        """Return the key that sorts the most urgent problem first.
+
+        A symptom can raise its urgency.
+        """
         return min(finding.rank for finding in (*self.findings, *self.symptoms))
 
 
@@ -71,6 +74,6 @@ def _find_root(finding: Finding, by_name: Mapping[str, Finding]) -> Finding:
         if not causes:
             return current
         if causes[0] in path:
-            circle = path[path.index(causes[0]) :]
-            return min(circle, key=lambda member: (member.rank, member.id))
+            cycle = path[path.index(causes[0]) :]
+            return min(cycle, key=lambda member: (member.rank, member.id))
         path.append(causes[0])

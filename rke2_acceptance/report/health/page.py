@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.applylog.health.results import Level, get_findings
+from rke2_acceptance.applylog.health.results import get_findings
 from rke2_acceptance.applylog.state import history
 from rke2_acceptance.inventory.health.catalog import find_check
+from rke2_acceptance.report.cards import Card, CardStatus
 from rke2_acceptance.report.health import charts, values
 from rke2_acceptance.report.health.cards import build_health_cards
 from rke2_acceptance.report.pages import evidence, templating
@@ -16,21 +17,20 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.applylog.record import GateRecord
     from rke2_acceptance.applylog.state.log_state import LogState
-    from rke2_acceptance.report.cards import Card
 
 
 def render_health_page(
     run: str, log: LogState, records: Sequence[GateRecord], cards: Sequence[Card], **context: Any
 ) -> str:
-    """Return the page. The arguments are those of `frame.run_page`."""
-    warnings = [card for card in build_health_cards(records, log) if card.status == Level.WARN]
+    """Return the page. The arguments are those of `templating.render_run_page`."""
+    warnings = [card for card in build_health_cards(records, log) if card.status is CardStatus.WARN]
     template = templating.get_jinja_environment().get_template("health.html")
     return template.render(
         run=next((logged for logged in history.group_by_run(log.lines) if logged.id == run), None),
         records=records,
         cards=[*cards, *(card for card in warnings if card not in cards)],
         trends=list(charts.build_charts(records, log.health)),
-        cap=evidence.compute_stream_limit(records, templating.MAX_EVIDENCE_LENGTH),
+        stream_limit=evidence.compute_stream_limit(records, templating.MAX_EVIDENCE_LENGTH),
         charts=charts,
         values=values,
         find_check=find_check,

@@ -1,1 +1,1 @@
-"""The apply log as self-contained HTML."""
+"""Renders the apply log as self-contained HTML pages."""

@@ -1,4 +1,4 @@
-"""The picture of the cluster: each node by what was found of it, and who holds the VIP."""
+"""The data for the cluster diagram: the state of each node, and which one holds the VIP."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections import Counter
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.inventory.verdicts import Verdict
-from rke2_acceptance.report.cards import FAILING_VERDICTS
+from rke2_acceptance.report.cards import FAILING_VERDICTS, CardStatus
 from rke2_acceptance.report.findings import get_record_findings
 from rke2_acceptance.report.run_summary import list_vip_holders
 
@@ -19,43 +19,52 @@ if TYPE_CHECKING:
 
 _MAX_NODE_BOXES: Final = 18
 NodeBox = tuple[str, str, str, bool]
-"""Name, state, the same in words, and whether it holds the VIP."""
+"""A node's name, its state as a CSS class and as text, and whether it holds the VIP."""
 
 
 def build_node_boxes(
     nodes: Mapping[str, Sequence[str]], records: Sequence[GateRecord], cards: Sequence[Card]
 ) -> Iterator[tuple[str, list[NodeBox]]]:
-    """By role; of very many nodes those that are not well, and how many there are of the rest."""
-    found: dict[str, tuple[str, str]] = {}
+    """Yield each role with the boxes of its nodes.
+
+    If a role has very many nodes, the unhealthy ones come first and the rest are only counted.
+    """
+    states: dict[str, tuple[str, str]] = {}
     vip: list[str] = []
-    for record in sorted(records, key=lambda each: each.started):
+    for record in sorted(records, key=lambda candidate: candidate.started):
         vip = list_vip_holders(record) if "vip" in record.facts else vip
-        answered = {str(each.get("host")) for each in record.evidence if not each.get("unanswered")}
-        for host in (str(each.get("host")) for each in record.evidence):
-            found[host] = ("ok", "answers") if host in answered else ("silent", "does not answer")
-    for card in reversed(cards):
-        if card.status == "FROZEN":
-            vip = []
-            found |= dict.fromkeys(nodes.get("control-plane", ()), ("FAIL", "FROZEN"))
-            continue
-        for record in (each for each in card.records if each.verdict in FAILING_VERDICTS):
-            places = " ".join(
-                each.where or f"{record.node} {each.observed}"
-                for each in get_record_findings(record)
+        reachable = {
+            str(entry.get("host")) for entry in record.evidence if not entry.get("unanswered")
+        }
+        for host in (str(entry.get("host")) for entry in record.evidence):
+            states[host] = (
+                ("ok", "reachable") if host in reachable else ("unreachable", "unreachable")
             )
-            for name in re.findall(r"[\w.-]*\w", places):
-                if found.get(name, ("",))[0] != "silent":
-                    what = "fails" if record.verdict is Verdict.FAIL else "not decided"
-                    found[name] = (
+    for card in reversed(cards):
+        if card.status is CardStatus.FROZEN:
+            vip = []
+            states |= dict.fromkeys(nodes.get("control-plane", ()), ("FAIL", "FROZEN"))
+            continue
+        for record in (
+            candidate for candidate in card.records if candidate.verdict in FAILING_VERDICTS
+        ):
+            locations = " ".join(
+                finding.where or f"{record.node} {finding.observed}"
+                for finding in get_record_findings(record)
+            )
+            for name in re.findall(r"[\w.-]*\w", locations):
+                if states.get(name, ("",))[0] != "unreachable":
+                    outcome = "failed" if record.verdict is Verdict.FAIL else "inconclusive"
+                    states[name] = (
                         record.verdict,
-                        f"{'a check' if '::' in record.gate else record.gate} {what}",
+                        f"{'a check' if '::' in record.gate else record.gate} {outcome}",
                     )
     for role, names in nodes.items():
-        drawn = [(name, *found.get(name, ("none", "not asked")), name in vip) for name in names]
-        if drawn[_MAX_NODE_BOXES:]:
-            drawn.sort(key=lambda box: box[1] in {"ok", "none"})
-            rest = Counter(box[1:3] for box in drawn[_MAX_NODE_BOXES:])
-            drawn[_MAX_NODE_BOXES:] = [
-                (f"{count} more", *state, False) for state, count in rest.items()
+        boxes = [(name, *states.get(name, ("none", "not queried")), name in vip) for name in names]
+        if boxes[_MAX_NODE_BOXES:]:
+            boxes.sort(key=lambda box: box[1] in {"ok", "none"})
+            omitted = Counter(box[1:3] for box in boxes[_MAX_NODE_BOXES:])
+            boxes[_MAX_NODE_BOXES:] = [
+                (f"{count} more", *state, False) for state, count in omitted.items()
             ]
-        yield role, drawn
+        yield role, boxes

@@ -1,4 +1,4 @@
-"""What was said at other times: of one gate, by each run, by people."""
+"""The history that the HTML pages show: earlier verdicts, drills, attestations and deviations."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ _RECENT_VERDICT_COUNT: Final = 10
 
 
 class RunHistory:
-    """Every run of a cluster.
+    """All runs of a cluster.
 
     Attributes:
-        reports: by id of a run, the file of its report, of those that are there.
-        records: by id, what the run said, in order.
-        records_by_key: by key of a gate, what any run said of it, in the log's order.
+        reports: The file name of each existing report, by run id.
+        records: The records of each run in order, by run id.
+        records_by_key: The records of all runs in the log's order, by gate key.
     """
 
     def __init__(self, runs: Sequence[LoggedRun], reports: Mapping[str, str]) -> None:
@@ -34,14 +34,15 @@ class RunHistory:
         self.records = {run.id: run.records for run in runs}
         self.operators = {run.id: run.start.fields.get("operator") for run in runs if run.start}
         self._all_records = sorted(
-            (e for each in self.records.values() for e in each), key=lambda e: e.seq or 0
+            (logged for records in self.records.values() for logged in records),
+            key=lambda logged: logged.seq or 0,
         )
         self.records_by_key: dict[str, list[GateRecord]] = {}
         for record in self._all_records:
             self.records_by_key.setdefault(record.key, []).append(record)
 
     def get_run_lines(self, record: GateRecord) -> Sequence[LogLine]:
-        """The lines of the run that decided it, if it may have changed something."""
+        """Return the log lines of the record's run, or nothing if the gate is read-only."""
         run, gate = self.runs.get(record.run or ""), gates.find_gate(record.gate)
         return (
             run.lines
@@ -50,67 +51,93 @@ class RunHistory:
         )
 
     def list_recent_records(self, key: str) -> list[GateRecord]:
-        """The last ten times that it was decided, oldest first."""
+        """Return the gate's last ten records, oldest first, without those where it did not run."""
         return [
-            each for each in self.records_by_key.get(key, ()) if each.verdict.supersedes_earlier
+            record
+            for record in self.records_by_key.get(key, ())
+            if record.verdict.supersedes_earlier
         ][-_RECENT_VERDICT_COUNT:]
 
     def list_verdict_changes(
         self, records: Iterable[GateRecord]
     ) -> list[tuple[GateRecord, Verdict]]:
-        """Those whose verdict was another one the time before, and which."""
+        """Return each record whose verdict differs from the previous run's, with that verdict."""
         earlier = (
-            (each, [e for e in self.list_recent_records(each.key) if e.run != each.run])
-            for each in records
-            if each.verdict.supersedes_earlier
+            (
+                record,
+                [
+                    other
+                    for other in self.list_recent_records(record.key)
+                    if other.run != record.run
+                ],
+            )
+            for record in records
+            if record.verdict.supersedes_earlier
         )
         return [
-            (each, was[-1].verdict)
-            for each, was in earlier
-            if was and was[-1].verdict != each.verdict
+            (record, previous[-1].verdict)
+            for record, previous in earlier
+            if previous and previous[-1].verdict != record.verdict
         ]
 
     def group_other_records(self, record: GateRecord) -> list[list[GateRecord]]:
-        """Every other verdict on its gate, newest first; those in the same words together."""
-        rest = (
-            each
-            for each in reversed(self.records_by_key.get(record.key, ()))
-            if each.seq != record.seq
+        """Return the gate's other records, newest first, grouping consecutive equal ones."""
+        others = (
+            other
+            for other in reversed(self.records_by_key.get(record.key, ()))
+            if other.seq != record.seq
         )
-        return [list(each) for _, each in groupby(rest, lambda e: (e.verdict, e.summary))]
+        return [
+            list(group)
+            for _, group in groupby(others, lambda other: (other.verdict, other.summary))
+        ]
 
     def list_drills(self) -> tuple[list[GateRecord], list[GateRecord]]:
-        """Each time that one was run: the last of each gate, and the earlier ones."""
+        """Return the latest record of each drill, and separately all earlier ones."""
         drills = {gate.id for gate in gates.GATES if gate.drill}
         return _split_latest_and_earlier(
-            [e for e in self._all_records if e.gate in drills and e.verdict.supersedes_earlier]
+            [
+                record
+                for record in self._all_records
+                if record.gate in drills and record.verdict.supersedes_earlier
+            ]
         )
 
     def list_attestations(self) -> tuple[list[GateRecord], list[GateRecord]]:
-        """The same of what people stated, each statement once."""
-        once = {
-            (e.key, Attestation.from_facts(e.facts)): e
-            for e in reversed(self._all_records)
-            if e.verdict is Verdict.ATTESTED
+        """Return the latest attestation of each gate, and separately the distinct earlier ones."""
+        distinct = {
+            (record.key, Attestation.from_facts(record.facts)): record
+            for record in reversed(self._all_records)
+            if record.verdict is Verdict.ATTESTED
         }
-        return _split_latest_and_earlier(sorted(once.values(), key=lambda each: each.seq or 0))
+        return _split_latest_and_earlier(
+            sorted(distinct.values(), key=lambda record: record.seq or 0)
+        )
 
     def collect_deviations(self) -> dict[str, dict[str, str]]:
-        """By deviation, the gates that deviate so and when each last did."""
-        told: dict[str, dict[str, str]] = {}
-        for each in self._all_records:
-            if each.deviation:
-                told.setdefault(each.deviation, {})[each.gate] = format_utc(each.started)
+        """Return each deviation from the runbook with its gates and when each last recorded it."""
+        deviations: dict[str, dict[str, str]] = {}
+        for record in self._all_records:
+            if record.deviation:
+                deviations.setdefault(record.deviation, {})[record.gate] = format_utc(
+                    record.started
+                )
         for line in (
-            e for run in self.runs.values() for e in run.lines if e.kind is LineKind.DEVIATION
+            entry
+            for run in self.runs.values()
+            for entry in run.lines
+            if entry.kind is LineKind.DEVIATION
         ):
             text, gate = (str(line.fields.get(name) or "") for name in ("deviation", "gate"))
-            told.setdefault(text, {})[gate] = format_utc(parse_timestamp(line.at))
-        return told
+            deviations.setdefault(text, {})[gate] = format_utc(parse_timestamp(line.at))
+        return deviations
 
 
 def _split_latest_and_earlier(
     records: list[GateRecord],
 ) -> tuple[list[GateRecord], list[GateRecord]]:
-    last, newest = {each.key: each for each in records}, records[::-1]
-    return [e for e in newest if last[e.key] is e], [e for e in newest if last[e.key] is not e]
+    """Return the last record of each gate key and all the others, both newest first."""
+    latest, newest_first = {record.key: record for record in records}, records[::-1]
+    return [record for record in newest_first if latest[record.key] is record], [
+        record for record in newest_first if latest[record.key] is not record
+    ]

@@ -1,4 +1,4 @@
-"""The two pages, from their templates: whatever is put into one is text."""
+"""Renders the run report and the log page from Jinja templates, escaping every value."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.text import format_count
 from rke2_acceptance.report import advice, run_summary
 from rke2_acceptance.report.advice import is_suite_command
-from rke2_acceptance.report.cards import FAILING_VERDICTS
+from rke2_acceptance.report.cards import FAILING_VERDICTS, CardStatus
 from rke2_acceptance.report.findings import format_finding_headline, get_record_findings
 from rke2_acceptance.report.freshness import split_checks_by_cluster
 from rke2_acceptance.report.pages import cluster_diagram, drills, evidence
@@ -38,37 +38,37 @@ if TYPE_CHECKING:
     from rke2_acceptance.report.cards import Card
 
 MAX_EVIDENCE_LENGTH: Final = 1_100_000
-"""Characters of escaped evidence a page shows: below 5 MB even at four bytes each."""
+"""The characters of escaped evidence on a page, which stay below 5 MB at four bytes each."""
 _TEMPLATES: Final = Path(__file__).with_name("templates")
 
 
 def read_asset(name: str) -> str:
-    """The style sheet, or the script."""
+    """Return the text of the style sheet or the script with that file name."""
     return (_TEMPLATES / name).read_text(encoding="utf-8")
 
 
 def compute_csp_hash(text: str) -> str:
-    """What a policy calls an inline style sheet or script of this text."""
+    """Return the Content-Security-Policy hash that allows this inline style sheet or script."""
     return f"'sha256-{base64.b64encode(hashlib.sha256(text.encode()).digest()).decode()}'"
 
 
 def split_text_and_commands(text: str) -> list[str]:
-    """A line of advice as words and commands in turn."""
+    """Split a line of advice into alternating pieces of prose and commands, starting with prose."""
     if is_suite_command(text) or re.fullmatch(r"kubectl [^`;,]+", text):
         return ["", text]
-    on_a_host = re.fullmatch(r"(on [^:]+: |[^`]+[:?] (?=kubectl [^;,]+$))([^`]+)", text)
-    return list(on_a_host.groups()) if on_a_host else text.split("`")
+    match = re.fullmatch(r"(on [^:]+: |[^`]+[:?] (?=kubectl [^;,]+$))([^`]+)", text)
+    return list(match.groups()) if match else text.split("`")
 
 
 @cache
 def get_jinja_environment() -> jinja2.Environment:
-    """Escapes everything, and spells out what cannot be seen."""
-    # Compiling takes longer than most runs' gates; the result is kept beside Python's own.
-    compiled = _TEMPLATES.with_name("__pycache__")
-    found = jinja2.Environment(
+    """Return the Jinja environment, which escapes HTML and spells out invisible characters."""
+    # Compiling takes longer than most runs' gates, so the result is cached in `__pycache__`.
+    cache_directory = _TEMPLATES.with_name("__pycache__")
+    environment = jinja2.Environment(
         loader=jinja2.FileSystemLoader(_TEMPLATES),
-        bytecode_cache=jinja2.FileSystemBytecodeCache(str(compiled))
-        if os.access(compiled, os.W_OK)
+        bytecode_cache=jinja2.FileSystemBytecodeCache(str(cache_directory))
+        if os.access(cache_directory, os.W_OK)
         else None,
         autoescape=True,
         finalize=lambda value: (
@@ -77,7 +77,7 @@ def get_jinja_environment() -> jinja2.Environment:
         trim_blocks=True,
         lstrip_blocks=True,
     )
-    for each in (
+    for helper in (
         anchors,
         run_summary,
         describe,
@@ -92,16 +92,24 @@ def get_jinja_environment() -> jinja2.Environment:
         format_count,
         parse_timestamp,
         Phase,
+        CardStatus,
     ):
-        found.globals[each.__name__.rpartition(".")[2]] = each
-    found.globals |= {"RED": FAILING_VERDICTS, "COMMAND": COMMAND, "NEWEST": MAX_RECENT_LINES}
-    return found
+        environment.globals[helper.__name__.rpartition(".")[2]] = helper
+    environment.globals |= {
+        "FAILING_VERDICTS": FAILING_VERDICTS,
+        "COMMAND": COMMAND,
+        "MAX_RECENT_LINES": MAX_RECENT_LINES,
+    }
+    return environment
 
 
 def render_run_page(
     run: str, log: LogState, records: Sequence[GateRecord], cards: Sequence[Card], **context: Any
 ) -> str:
-    """One run's report, by the log as it left it; `context` is `at`, `head`, and what pytest adds."""
+    """Return the HTML report of one run, given the log as that run left it.
+
+    `context` holds `at`, `head` and whatever pytest adds.
+    """
     past = RunHistory(history.group_by_run(log.lines), {})
     return _render_page(
         "run.html",
@@ -118,27 +126,29 @@ def render_run_page(
 def render_log_page(
     cluster_name: str, log: LogState, past: RunHistory, *, at: datetime, head: LogHead
 ) -> str:
-    """Everything that the log has of a cluster, with the evidence of what stands now."""
-    found = list_gate_statuses(log)
+    """Return the HTML page of a cluster's whole log, with evidence for the current verdicts."""
+    statuses = list_gate_statuses(log)
     checks, replaced_checks = split_checks_by_cluster(log)
-    records = [*(each.record for each in found if each.record), *checks]
-    known = {each.key for each in found}
+    records = [*(status.record for status in statuses if status.record), *checks]
+    listed_keys = {status.key for status in statuses}
     return _render_page(
         "log.html",
         log,
         records,
-        run_summary.build_status_cards(log, found),
+        run_summary.build_status_cards(log, statuses),
         name=cluster_name,
         past=past,
         at=at,
         head=head,
-        standings=found,
+        statuses=statuses,
         checks=checks,
         replaced_checks=replaced_checks,
-        run=next((each for each in reversed(past.runs.values()) if each.start), None),
-        done=done_progress.build_done_progress(found, log.open_undos),
-        step=advice.get_next_step(found, log),
-        foreign=[record for key, record in log.latest_records.items() if key not in known],
+        run=next((run for run in reversed(past.runs.values()) if run.start), None),
+        done=done_progress.build_done_progress(statuses, log.open_undos),
+        step=advice.get_next_step(statuses, log),
+        unlisted_records=[
+            record for key, record in log.latest_records.items() if key not in listed_keys
+        ],
     )
 
 
@@ -154,9 +164,13 @@ def _render_page(
             history.get_nodes_by_role(log.lines, log.latest_records), records, cards
         )
     )
-    given = {"log": log, "records": records, "cards": cards, "boxes": boxes}
+    variables = {"log": log, "records": records, "cards": cards, "boxes": boxes}
     return (
         get_jinja_environment()
         .get_template(template)
-        .render(given, cap=evidence.compute_stream_limit(records, MAX_EVIDENCE_LENGTH), **context)
+        .render(
+            variables,
+            stream_limit=evidence.compute_stream_limit(records, MAX_EVIDENCE_LENGTH),
+            **context,
+        )
     )

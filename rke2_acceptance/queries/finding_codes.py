@@ -1,4 +1,4 @@
-"""Codes for the findings that the suite itself reacts to, so that it never depends on their text."""
+"""Codes for the findings that the suite reacts to, so that it never depends on their text."""
 
 from enum import StrEnum
 

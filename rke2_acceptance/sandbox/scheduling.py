@@ -99,9 +99,9 @@ def _explain_pod_state(pod: Pod | None, image: str) -> str:
 def _describe_termination(pod: Pod) -> str:
     reasons = [excerpt(text) for text in (pod.status_reason, pod.message) if text]
     codes = [
-        f"its container exited with status {text.exit_code} ({excerpt(text.reason)})"
-        for text in pod.containers
-        if text.exit_code is not None
+        f"its container exited with status {container.exit_code} ({excerpt(container.reason)})"
+        for container in pod.containers
+        if container.exit_code is not None
     ]
     return ", ".join([pod.phase, *reasons, *codes])
 

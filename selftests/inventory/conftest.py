@@ -1,4 +1,4 @@
-"""A small correct inventory that the tests of the loader break in one place at a time."""
+"""A small valid inventory, which the loader's tests break in one place at a time."""
 
 import pytest
 
@@ -105,13 +105,13 @@ group_vars:
 
 @pytest.fixture
 def good():
-    """The text of the correct inventory."""
+    """Return the text of the valid inventory."""
     return GOOD
 
 
 @pytest.fixture
 def write(tmp_path):
-    """Writes text or bytes to a file of the test's folder."""
+    """Return a function that writes text or bytes to a file in the test's directory."""
 
     def write_(content, name="inventory.yaml"):
         path = tmp_path / name
@@ -122,6 +122,7 @@ def write(tmp_path):
 
 
 def refused(path, hosts=None):
+    """Return the `InventoryError` that loading the inventory must raise."""
     with pytest.raises(InventoryError) as caught:
         load_inventory(path, hosts_json=hosts)
     return caught.value

@@ -1,4 +1,4 @@
-"""A message about a value that looks right names the cause."""
+"""Tests that the error for a value that looks correct names the hidden cause."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Addresses from an Ansible hosts.json, in both shapes, and every way they can disagree."""
+"""Tests of reading addresses from both formats of hosts.json, and of conflicting addresses."""
 
 import hashlib
 import json
@@ -50,8 +50,8 @@ def grouped(addresses):
 def nested(addresses):
     flat = grouped(addresses)["all"]
     cluster = {"children": flat["children"]}
-    again = {"hosts": {name: {} for name in addresses}}
-    return {"all": {"children": {"cluster": cluster, "again": again}}, "ungrouped": flat}
+    repeated = {"hosts": {name: {} for name in addresses}}
+    return {"all": {"children": {"cluster": cluster, "again": repeated}}, "ungrouped": flat}
 
 
 def dynamic(addresses):
@@ -68,23 +68,23 @@ shapes = pytest.mark.parametrize("shape", [grouped, nested, dynamic])
 
 @pytest.fixture
 def bare(good):
-    """The inventory without the addresses that Ansible knows."""
+    """Return the inventory without the addresses that hosts.json provides."""
     return re.sub(r"(?<! ns1:)\n +address: \S+", "", good)
 
 
 @shapes
 @pytest.mark.parametrize("indent", [None, 2, "\t"])
-def test_it_gives_or_repeats_every_address(shape, indent, good, bare, write):
+def test_hosts_json_provides_or_confirms_every_address(shape, indent, good, bare, write):
     hosts = write(json.dumps(shape(ADDRESSES), indent=indent), "hosts.json")
     for inventory in (bare, good):
         cluster = load_inventory(write(inventory), hosts_json=hosts)
         machines = (cluster.bastion, *cluster.nodes, cluster.gateway)
-        assert {each.name: str(each.address) for each in machines} == ADDRESSES
+        assert {machine.name: str(machine.address) for machine in machines} == ADDRESSES
         assert cluster.bastion.lan_address == IPv4Address("10.72.0.10")
         assert cluster.nodes == load_inventory(write(good)).nodes
 
 
-def test_the_key_names_it_relative_to_the_inventory_and_the_argument_beats_the_key(bare, write):
+def test_the_key_is_relative_to_the_inventory_and_the_argument_overrides_it(bare, write):
     write(json.dumps(grouped(ADDRESSES)), "hosts.json")
     path = write(f"{bare}hosts_json: hosts.json\n")
     assert load_inventory(path).nodes[0].address == IPv4Address("10.72.0.21")
@@ -104,7 +104,7 @@ def test_the_bastion_may_be_known_by_its_lan_address(good, write):
 
 
 @shapes
-def test_a_missing_vm(shape, bare, write):
+def test_a_missing_vm_is_rejected(shape, bare, write):
     rest = {name: address for name, address in ADDRESSES.items() if name != "cp02"}
     hosts = write(json.dumps(shape(rest)), "hosts.json")
     error = refused(write(bare), hosts)
@@ -113,7 +113,7 @@ def test_a_missing_vm(shape, bare, write):
 
 
 @shapes
-def test_an_unknown_vm(shape, bare, write):
+def test_an_unknown_vm_is_rejected(shape, bare, write):
     hosts = write(json.dumps(shape({**ADDRESSES, "cp04": "10.72.0.24"}), indent=1), "hosts.json")
     error = refused(write(bare), hosts)
     assert error.file == str(hosts)
@@ -124,22 +124,22 @@ def test_an_unknown_vm(shape, bare, write):
 @pytest.mark.parametrize(
     ("name", "line", "key"), [("cp02", 24, "nodes[1].address"), ("ops01", 8, "bastion.address")]
 )
-def test_another_address(name, line, key, good, write):
+def test_an_address_that_differs_from_the_inventory_is_rejected(name, line, key, good, write):
     hosts = write(json.dumps(grouped({**ADDRESSES, name: "10.72.0.99"})), "hosts.json")
     error = refused(write(good), hosts)
     assert (error.line, error.key) == (line, key)
     assert f"but {hosts}:1 says '10.72.0.99'; expected one address" in str(error)
 
 
-def test_two_addresses_of_one_host(bare, write):
+def test_two_addresses_for_one_host_are_rejected(bare, write):
     tree = grouped(ADDRESSES)
     tree["all"]["hosts"]["cp01"] = {"ansible_host": "10.72.0.99"}
     error = refused(write(bare), write(json.dumps(tree), "hosts.json"))
     assert error.key == "all.children.rke_control_plane.hosts.cp01.ansible_host"
-    assert "line 1 says '10.72.0.99'; expected one address a host" in str(error)
+    assert "line 1 says '10.72.0.99'; expected one address per host" in str(error)
 
 
-def test_an_address_twice_is_told_in_the_file_it_stands_in(bare, write):
+def test_a_duplicate_address_is_reported_in_hosts_json(bare, write):
     hosts = write(json.dumps(grouped({**ADDRESSES, "cp02": "10.72.0.21"}), indent=1), "hosts.json")
     error = refused(write(bare), hosts)
     assert error.file == str(hosts)
@@ -147,7 +147,7 @@ def test_an_address_twice_is_told_in_the_file_it_stands_in(bare, write):
 
 
 @pytest.mark.parametrize("address", ["{{ ip }}", "rke-cp02", 10, None, ["10.72.0.22"]])
-def test_an_address_that_is_none(address, bare, write):
+def test_an_invalid_address_is_rejected(address, bare, write):
     tree = grouped(ADDRESSES)
     tree["all"]["children"]["rke_control_plane"]["hosts"]["cp02"]["ansible_host"] = address
     error = refused(write(bare), write(json.dumps(tree), "hosts.json"))
@@ -156,7 +156,7 @@ def test_an_address_that_is_none(address, bare, write):
 
 
 @pytest.mark.parametrize(
-    ("content", "says"),
+    ("content", "expected"),
     [
         ("", "is empty"),
         ("{", "is not valid YAML"),
@@ -171,14 +171,14 @@ def test_an_address_that_is_none(address, bare, write):
         ("[" * 9999, "found more than 16 levels"),
     ],
 )
-def test_a_file_that_is_no_inventory(content, says, bare, write):
+def test_a_malformed_file_is_rejected(content, expected, bare, write):
     hosts = write(content, "hosts.json")
     error = refused(write(bare), hosts)
     assert error.file == str(hosts)
-    assert says in str(error)
+    assert expected in str(error)
 
 
-def test_a_missing_file(bare, write, tmp_path):
+def test_a_missing_file_is_rejected(bare, write, tmp_path):
     error = refused(write(bare), tmp_path / "none.json")
     assert str(error) == f"{tmp_path}/none.json: cannot be read: No such file or directory"
 
@@ -186,7 +186,7 @@ def test_a_missing_file(bare, write, tmp_path):
 @pytest.mark.parametrize(
     ("top", "key"), [({"_meta": {"hostvars": {}}}, "ansible_host"), ({}, "ansible_ssh_host")]
 )
-def test_an_empty_meta_and_the_older_name_of_the_address(top, key, good, bare, write):
-    tree = top | {"all": {"hosts": {name: {key: each} for name, each in ADDRESSES.items()}}}
+def test_an_empty_meta_and_ansible_ssh_host_are_accepted(top, key, good, bare, write):
+    tree = top | {"all": {"hosts": {name: {key: address} for name, address in ADDRESSES.items()}}}
     hosts = write(json.dumps(tree), "hosts.json")
     assert load_inventory(write(bare), hosts_json=hosts).nodes == load_inventory(write(good)).nodes

@@ -1,4 +1,4 @@
-"""Whatever a file holds, loading gives a cluster or an `InventoryError` of one printable line."""
+"""Tests that any file either loads or raises an `InventoryError` with one printable line."""
 
 import json
 import string
@@ -35,31 +35,31 @@ TREES = st.recursive(
 )
 
 
-def judged(path, hosts=None):
-    """Whether it loads; anything but a cluster or one printable line is a failed test."""
+def loads(path, hosts=None):
+    """Return whether the inventory loads, and assert that any error is one printable line."""
     try:
         return bool(load_inventory(path, hosts_json=hosts))
     except InventoryError as error:
-        said = str(error)
-    assert said.isprintable()
-    assert said.startswith((str(path), str(hosts)))
+        message = str(error)
+    assert message.isprintable()
+    assert message.startswith((str(path), str(hosts)))
     return False
 
 
-def spots(tree, at=()):
-    """Every place in a tree, as the keys that lead there."""
+def iterate_key_paths(tree, at=()):
+    """Yield the key path of every value in a tree."""
     yield at
     if isinstance(tree, dict | list):
         for key, child in tree.items() if isinstance(tree, dict) else enumerate(tree):
-            yield from spots(child, (*at, key))
+            yield from iterate_key_paths(child, (*at, key))
 
 
-def changed(tree, at, value):
-    """A copy of a tree with another value in one place."""
+def replace_value(tree, at, value):
+    """Return a copy of a tree in which the value at the key path `at` is replaced."""
     if not at:
         return value
     tree = tree.copy()
-    tree[at[0]] = changed(tree[at[0]], at[1:], value)
+    tree[at[0]] = replace_value(tree[at[0]], at[1:], value)
     return tree
 
 
@@ -72,7 +72,7 @@ def path(tmp_path):
 @RELAXED
 def test_bytes(content, path):
     path.write_bytes(content)
-    assert not judged(path)
+    assert not loads(path)
 
 
 @given(content=YAMLISH)
@@ -85,24 +85,24 @@ def test_bytes(content, path):
 @RELAXED
 def test_text(content, path):
     path.write_text(content, encoding="utf-8")
-    assert not judged(path)
+    assert not loads(path)
 
 
 @given(tree=TREES)
 @RELAXED
 def test_trees(tree, path):
     path.write_text(yaml.safe_dump(tree, allow_unicode=True), encoding="utf-8")
-    assert not judged(path)
+    assert not loads(path)
 
 
 @given(data=st.data())
 @RELAXED
 def test_one_value_replaced(data, path, good):
     tree = yaml.safe_load(good)
-    at = data.draw(st.sampled_from(list(spots(tree))))
-    broken = changed(tree, at, data.draw(TREES))
+    at = data.draw(st.sampled_from(list(iterate_key_paths(tree))))
+    broken = replace_value(tree, at, data.draw(TREES))
     path.write_text(yaml.safe_dump(broken, sort_keys=False), encoding="utf-8")
-    judged(path)
+    loads(path)
 
 
 @given(data=st.data())
@@ -111,7 +111,7 @@ def test_text_spliced_in(data, path, good):
     begin = data.draw(st.integers(0, len(good)))
     end = data.draw(st.integers(begin, min(len(good), begin + 20)))
     path.write_text(good[:begin] + data.draw(YAMLISH) + good[end:], encoding="utf-8")
-    judged(path)
+    loads(path)
 
 
 @given(tree=TREES)
@@ -120,7 +120,7 @@ def test_hosts_json(tree, path, good):
     path.write_text(good, encoding="utf-8")
     hosts = path.with_name("hosts.json")
     hosts.write_text(json.dumps({"all": {"children": {"a": {"hosts": tree}}}}), encoding="utf-8")
-    assert not judged(path, hosts)
+    assert not loads(path, hosts)
 
 
 @given(data=st.data())

@@ -1,4 +1,4 @@
-"""A file that cannot be an inventory is told in one sentence, whatever it is."""
+"""Tests that a file that cannot be an inventory is reported in one sentence."""
 
 import os
 from pathlib import Path
@@ -10,7 +10,7 @@ from selftests.inventory.conftest import refused
 CONTENTS = {
     b"": " is empty, expected an inventory",
     b" \n\n": " is empty, expected an inventory",
-    b"# one\n": "1: holds only comments, expected an inventory",
+    b"# one\n": "1: contains only comments, expected an inventory",
     b"null\n": "1: found nothing, expected a table (`key: value` lines)",
     b"- a\n": "1: found a list, expected a table (`key: value` lines)",
     b"hello\n": "1: found 'hello', expected a table (`key: value` lines)",
@@ -34,14 +34,14 @@ CONTENTS = {
 
 
 @pytest.mark.parametrize("content", CONTENTS, ids=lambda content: repr(content[:20]))
-def test_contents(content, write):
+def test_invalid_content_is_rejected(content, write):
     assert str(refused(path := write(content))) == f"{path}:{CONTENTS[content]}"
 
 
-def test_what_is_no_file(tmp_path, good, write):
+def test_a_path_that_is_not_a_regular_file_is_rejected(tmp_path, good, write):
     os.mkfifo(tmp_path / "pipe")
     (tmp_path / "loop").symlink_to("loop")
-    for path, says in {
+    for path, expected in {
         tmp_path / "none.yaml": "cannot be read: No such file or directory",
         tmp_path: "is a directory, expected a YAML file of a few pages",
         tmp_path / "pipe": "is not a regular file, expected a YAML file of a few pages",
@@ -49,19 +49,19 @@ def test_what_is_no_file(tmp_path, good, write):
         tmp_path / "loop": "cannot be read: Too many levels of symbolic links",
         Path("~nosuchuser/inventory.yaml"): "this user has no home directory here",
     }.items():
-        assert str(refused(path)) == f"{path}: {says}"
+        assert str(refused(path)) == f"{path}: {expected}"
 
 
 def test_a_file_without_permission(good, write):
-    path, before, nobody = write(good), os.geteuid(), 65534
+    path, original_uid, unprivileged_uid = write(good), os.geteuid(), 65534
     path.chmod(0)
-    os.seteuid(before or nobody)
+    os.seteuid(original_uid or unprivileged_uid)
     try:
         assert "cannot be read: Permission denied" in str(refused(path))
     finally:
-        os.seteuid(before)
+        os.seteuid(original_uid)
 
 
-def test_a_nul_in_the_name_is_told_without_it():
-    assert "cannot be read" in (said := str(refused(Path("a\0b\x1b[31m.yaml"))))
-    assert said.isprintable()
+def test_control_characters_in_the_file_name_are_escaped():
+    assert "cannot be read" in (message := str(refused(Path("a\0b\x1b[31m.yaml"))))
+    assert message.isprintable()

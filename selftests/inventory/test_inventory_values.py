@@ -1,4 +1,4 @@
-"""What a correct inventory becomes: types, defaults, paths."""
+"""Tests of the types, defaults and paths that a valid inventory loads into."""
 
 import hashlib
 from dataclasses import FrozenInstanceError
@@ -50,16 +50,20 @@ def test_lookups(good, write):
         cluster.node("cp04")
 
 
-def test_who_is_asked_about_a_vm(good, write):
+def test_each_vm_maps_to_its_proxmox_node(good, write):
     cluster = load_inventory(write(good))
     node = ProxmoxNode("ns1", "192.0.2.11", 2201, "root")
     assert cluster.proxmox == (node,)
     assert list(cluster.vms) == ["ops01", "cp01", "cp02", "cp03", "worker01", "natgw01"]
-    asked = {name: cluster.find_proxmox_node(vm) for name, vm in cluster.vms.items()}
-    assert {name for name, whom in asked.items() if whom == node} == {"ops01", "cp01", "natgw01"}
-    assert {whom for whom in asked.values() if whom != node} == {None}
-    plain = load_inventory(write(good.replace("    port: 2201\n    user: root\n", "")))
-    assert plain.proxmox == (ProxmoxNode("ns1", "192.0.2.11", 22, "ubuntu"),)
+    proxmox_nodes = {name: cluster.find_proxmox_node(vm) for name, vm in cluster.vms.items()}
+    assert {name for name, host in proxmox_nodes.items() if host == node} == {
+        "ops01",
+        "cp01",
+        "natgw01",
+    }
+    assert {host for host in proxmox_nodes.values() if host != node} == {None}
+    with_defaults = load_inventory(write(good.replace("    port: 2201\n    user: root\n", "")))
+    assert with_defaults.proxmox == (ProxmoxNode("ns1", "192.0.2.11", 22, "ubuntu"),)
 
 
 def test_defaults(good, write):
@@ -88,9 +92,7 @@ def test_local_paths_are_relative_to_the_file_and_remote_ones_stay_text(
     assert cluster.operations == {"kubeconfig": "~/secrets/kubeconfig"}
 
 
-def test_a_relative_inventory_and_one_under_the_home_folder_load(
-    good, write, tmp_path, monkeypatch
-):
+def test_relative_and_home_directory_paths_load(good, write, tmp_path, monkeypatch):
     path = write(good)
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.chdir(tmp_path)
@@ -103,7 +105,7 @@ def test_the_digest_is_that_of_the_file(good, write):
     assert load_inventory(path).sha256 == hashlib.sha256(path.read_bytes()).hexdigest()
 
 
-def test_windows_line_ends_are_fine(good, write):
+def test_windows_line_endings_are_accepted(good, write):
     assert load_inventory(write(good.replace("\n", "\r\n"))).name == "example"
 
 

@@ -1,4 +1,4 @@
-"""Each limit is positive, finite and says where it comes from."""
+"""Tests that each limit is positive, finite and used, and that its source is documented."""
 
 import inspect
 import math
@@ -8,27 +8,27 @@ from rke2_acceptance.inventory.limits import Limits
 from selftests.project.tree import ROOT
 
 
-def test_source_and_value():
-    source = r'(\w+): .*\n    """(?:Suite:|Design|Runbook|Handbook|gates.md)'
-    of_health = "".join(map(inspect.getsource, Limits.__bases__))
-    described = re.findall(r'(\w+): .*\n    """', of_health)
+def test_each_limit_has_a_source_and_a_positive_default():
+    source = r'(\w+): .*\n    """(?:Suite:|Runbook|Handbook)'
+    health_source = "".join(map(inspect.getsource, Limits.__bases__))
+    described = re.findall(r'(\w+): .*\n    """', health_source)
     described += re.findall(source, inspect.getsource(Limits))
     assert sorted(described) == sorted(Limits.list_keys())
     assert all(0 < getattr(Limits(), name) < math.inf for name in Limits.list_keys())
 
 
-def test_whole_limits():
+def test_counts_are_integers():
     counted = {"parallel_commands", "read_cap_bytes", "evidence_cap_bytes", "hubble_last"}
     assert Limits.list_integer_keys() >= counted
 
 
-def test_each_limit_limits_something():
-    """A number that nobody reads is a promise that nobody keeps."""
+def test_each_limit_is_used():
+    """A limit that no code reads would be a setting without any effect."""
     texts = [
         path.read_text()
-        for folder in ("rke2_acceptance", "fixtures", "tests")
-        for path in (ROOT / folder).rglob("*.py")
+        for directory in ("rke2_acceptance", "fixtures", "tests")
+        for path in (ROOT / directory).rglob("*.py")
         if not path.name.endswith("limits.py")
     ]
-    read = {name for text in texts for name in re.findall(r"\blimits\.(\w+)", text)}
-    assert set(Limits.list_keys()) - read == set()
+    used = {name for text in texts for name in re.findall(r"\blimits\.(\w+)", text)}
+    assert set(Limits.list_keys()) - used == set()

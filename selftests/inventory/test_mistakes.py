@@ -1,4 +1,4 @@
-"""Each mistake in an inventory is one sentence with file, line and key (`mistakes/*.yaml`)."""
+"""Tests that each mistake in `mistakes/*.yaml` gives one sentence with file, line and key."""
 
 from pathlib import Path
 
@@ -43,20 +43,21 @@ def _dotted(tables):
 
 
 def _without(text, dotted):
+    """Return the inventory text with the given dotted key removed."""
     tree = yaml.safe_load(text)
-    holder = tree
+    parent = tree
     *parents, last = dotted.replace("[0]", ".0").split(".")
     for part in parents:
-        holder = holder[int(part)] if part.isdigit() else holder[part]
-    del holder[last]
+        parent = parent[int(part)] if part.isdigit() else parent[part]
+    del parent[last]
     return yaml.safe_dump(tree, sort_keys=False)
 
 
-@pytest.mark.parametrize(("text", "by", "says"), MISTAKES)
-def test_mistake(text, by, says, good, write):
+@pytest.mark.parametrize(("text", "replacement", "expected"), MISTAKES)
+def test_mistake(text, replacement, expected, good, write):
     assert text in good
-    error = refused(path := write(good.replace(text, by, 1)))
-    assert str(error) == f"{path}:{says}"
+    error = refused(path := write(good.replace(text, replacement, 1)))
+    assert str(error) == f"{path}:{expected}"
     assert str(error).startswith(f"{error.file}:{error.line}: {error.key}")
 
 

@@ -1,4 +1,4 @@
-"""`inventories/wetopi.yaml` says what the runbook and the handbook say, value by value."""
+"""Tests that each value in `inventories/wetopi.yaml` matches the runbook and the handbook."""
 
 import re
 from ipaddress import IPv4Address, IPv4Network
@@ -95,7 +95,7 @@ def test_network(wetopi):
     )
 
 
-def test_the_plan_of_the_leg(wetopi):
+def test_the_tofu_plan_for_the_ceph_interface(wetopi):
     assert wetopi.tofu == cluster.Tofu(
         on_workstation=False,
         program="tofu",
@@ -170,7 +170,7 @@ def test_limits_of_the_runbook(wetopi):
 
 def test_the_limits_table_is_complete_commented_and_in_order(wetopi):
     text = PATH.read_text(encoding="utf-8")
-    # The inherited fields are the thresholds of health, which the runbook does not use.
+    # The inherited fields are health check thresholds, which the runbook does not use.
     assert tuple(yaml.safe_load(text)["limits"]) == tuple(Limits.__annotations__)
     assert wetopi.limits == Limits()
     lines = text[text.index("\nlimits:") :].splitlines()[2:]

@@ -1,4 +1,4 @@
-"""Which line of stderr says why."""
+"""Tests of how a failed command is reported, and of which stderr line is quoted."""
 
 import pytest
 
@@ -7,29 +7,29 @@ from rke2_acceptance.queries.requests import CommandResult, HostCommand
 from rke2_acceptance.queries.results import require_success, stderr_reason
 from selftests.components.world import AT
 
-DUMP = 'error: no template\n\tobject was:\n\t\tmap[string]interface {}{"data":"hush"}\n'
+OBJECT_DUMP = 'error: no template\n\tobject was:\n\t\tmap[string]interface {}{"data":"hush"}\n'
 
 
 @pytest.mark.parametrize(
-    ("stderr", "said"),
+    ("stderr", "expected"),
     [
         ("", "nothing"),
         ("a\nb\n", "`b`"),
         ("why\ncommand terminated with exit code 1\n", "`why`"),
         ('{"level":"warn"}\n', '`{"level":"warn"}`'),
-        # What is indented only explains it.
-        (DUMP, "`error: no template`"),
+        # Indented lines only add detail, so they are skipped.
+        (OBJECT_DUMP, "`error: no template`"),
         ("\tonly that\n", "`only that`"),
         ("why\n  because\n\n", "`why`"),
     ],
 )
-def test_the_telling_line(stderr, said):
+def test_the_most_relevant_stderr_line_is_quoted(stderr, expected):
     request = HostCommand("rke-cp01", "true", 1.0)
-    assert stderr_reason(CommandResult(request, 1, b"", stderr.encode(), AT, 0.0)) == said
+    assert stderr_reason(CommandResult(request, 1, b"", stderr.encode(), AT, 0.0)) == expected
 
 
 @pytest.mark.parametrize(
-    ("command", "named"),
+    ("command", "program"),
     [
         ("sudo -n env A=/b/c /usr/bin/kubectl get nodes", "kubectl"),
         ("hostname", "hostname"),
@@ -38,23 +38,26 @@ def test_the_telling_line(stderr, said):
         ("cat a | wc -l", "a command"),
     ],
 )
-def test_a_failure_names_the_program_only_where_there_is_one(command, named):
-    with pytest.raises(InconclusiveError, match=f"^rke-cp01: {named} fails"):
+def test_a_failure_names_the_program_only_for_simple_commands(command, program):
+    with pytest.raises(InconclusiveError, match=f"^rke-cp01: {program} failed"):
         require_success(
             CommandResult(HostCommand("rke-cp01", command, 1.0), 1, b"", b"why", AT, 0.0)
         )
 
 
 @pytest.mark.parametrize(
-    ("stderr", "said"),
+    ("stderr", "expected"),
     [
-        (b"", r"qm fails .* ended with rc 1, without a word"),
-        (b"sudo: qm: command not found\n", r"a tool is missing .* install it on rke-cp01"),
-        (b"sudo: qm: Permission denied\n", r"sudo does not run a command .* sudo -n -l"),
+        (b"", r"qm failed .* exited with status 1 and no error message"),
+        (
+            b"sudo: qm: command not found\n",
+            r"a required command is missing .* install it on rke-cp01",
+        ),
+        (b"sudo: qm: Permission denied\n", r"sudo refused to run a command .* sudo -n -l"),
     ],
 )
-def test_a_failure_is_told_by_its_cause(stderr, said):
-    with pytest.raises(InconclusiveError, match=said):
+def test_a_failure_message_names_the_cause(stderr, expected):
+    with pytest.raises(InconclusiveError, match=expected):
         require_success(
             CommandResult(HostCommand("rke-cp01", "sudo -n qm list", 1.0), 1, b"", stderr, AT, 0.0)
         )

@@ -1,4 +1,4 @@
-"""What kubectl says on stderr, and what only stands beside it."""
+"""Tests of the filter that separates kubectl's errors from noise on stderr."""
 
 from datetime import UTC, datetime
 
@@ -12,7 +12,7 @@ METRICS = "couldn't get resource list for metrics.k8s.io/v1beta1: the server can
 NOT_FOUND = 'Error from server (NotFound): configmaps "x" not found'
 
 
-def said(*lines, group=""):
+def filter_lines(*lines, group=""):
     request = HostCommand("rke-cp01", "kubectl get x", 1)
     stderr = "".join(f"{line}\n" for line in lines).encode()
     return filter_kubectl_stderr(
@@ -21,7 +21,7 @@ def said(*lines, group=""):
 
 
 @pytest.mark.parametrize(
-    "beside",
+    "noise",
     [
         f'E{KLOG}"Unhandled Error" err="{METRICS}"',
         f"E{KLOG}{METRICS}",
@@ -34,9 +34,9 @@ def said(*lines, group=""):
         "",
     ],
 )
-def test_what_stands_beside_it(beside):
-    assert said(beside) == ()
-    assert said(beside, NOT_FOUND, beside) == (NOT_FOUND,)
+def test_noise_is_dropped(noise):
+    assert filter_lines(noise) == ()
+    assert filter_lines(noise, NOT_FOUND, noise) == (NOT_FOUND,)
 
 
 @pytest.mark.parametrize(
@@ -54,11 +54,11 @@ def test_what_stands_beside_it(beside):
         f"said {METRICS}",
     ],
 )
-def test_what_it_says(line):
-    assert said(line) == (line,)
+def test_errors_are_kept(line):
+    assert filter_lines(line) == (line,)
 
 
-def test_the_group_that_was_asked_for_is_never_beside():
+def test_a_discovery_error_for_the_requested_group_is_kept():
     line = f"E{KLOG}{METRICS}"
-    assert said(line, group="metrics.k8s.io") == (line,)
-    assert said(line, group="k8s.io") == ()
+    assert filter_lines(line, group="metrics.k8s.io") == (line,)
+    assert filter_lines(line, group="k8s.io") == ()

@@ -1,4 +1,4 @@
-"""One line of a log has its own level, whatever it quotes."""
+"""Tests of the log line parser. A line keeps its level even if it quotes another line."""
 
 import json
 
@@ -9,19 +9,23 @@ from hypothesis import strategies as st
 from rke2_acceptance.queries.log_lines import LogLevel, parse_log_line, unquote_go_string
 from selftests.components import k3s
 
-WHEN = "2026-11-30T13:22:42Z"
+TIMESTAMP = "2026-11-30T13:22:42Z"
 
 
 @pytest.mark.parametrize(
     ("line", "level", "message"),
     [
-        (f'time="{WHEN}" level=info msg="Snapshot a saved."', LogLevel.INFO, "Snapshot a saved."),
-        (f'time="{WHEN}" level=error msg="said: \\"no\\""', LogLevel.ERROR, 'said: "no"'),
-        (f'time="{WHEN}" level=info msg=start', LogLevel.INFO, "start"),
-        ('level=warning msg="Unknown flag\\n"', LogLevel.WARNING, "Unknown flag\n"),
-        (f'time="{WHEN}" level=fatal msg="x"', LogLevel.FATAL, "x"),
         (
-            f'time="{WHEN}" level=info msg="it printed level=error msg=\\"bad\\""',
+            f'time="{TIMESTAMP}" level=info msg="Snapshot a saved."',
+            LogLevel.INFO,
+            "Snapshot a saved.",
+        ),
+        (f'time="{TIMESTAMP}" level=error msg="said: \\"no\\""', LogLevel.ERROR, 'said: "no"'),
+        (f'time="{TIMESTAMP}" level=info msg=start', LogLevel.INFO, "start"),
+        ('level=warning msg="Unknown flag\\n"', LogLevel.WARNING, "Unknown flag\n"),
+        (f'time="{TIMESTAMP}" level=fatal msg="x"', LogLevel.FATAL, "x"),
+        (
+            f'time="{TIMESTAMP}" level=info msg="it printed level=error msg=\\"bad\\""',
             LogLevel.INFO,
             'it printed level=error msg="bad"',
         ),
@@ -49,25 +53,25 @@ WHEN = "2026-11-30T13:22:42Z"
         ("", None, ""),
     ],
 )
-def test_a_line(line, level, message):
+def test_level_and_message_are_parsed(line, level, message):
     parsed = parse_log_line(line)
     assert parsed.level is level
     assert message is None or parsed.message == message
     assert parsed.is_error is (level in {LogLevel.ERROR, LogLevel.FATAL, LogLevel.PANIC})
 
 
-def test_where_a_line_was_written_is_not_what_it_says():
+def test_the_source_location_is_not_part_of_the_text():
     line = '{"level":"error","caller":"corrupt.go:1","msg":"m","error":"e","stacktrace":"panic"}'
     assert parse_log_line(line).text == "m e"
 
 
-def test_fields_of_logrus_are_detail():
+def test_logrus_fields_become_the_detail():
     parsed = parse_log_line('level=error msg="m" error="disk" url="wss://x"')
     assert (parsed.message, parsed.detail) == ("m", 'error="disk" url="wss://x"')
 
 
 @given(st.text())
-def test_any_line_is_read(line):
+def test_no_input_raises(line):
     parse_log_line(line)
 
 
@@ -75,23 +79,23 @@ def test_any_line_is_read(line):
     st.sampled_from(["info", "error", "fatal"]),
     st.text(st.characters(exclude_categories=["Cs"], exclude_characters="\x1b")),
 )
-def test_a_quoted_message_comes_back_whole(level, message):
-    parsed = parse_log_line(f'time="{WHEN}" level={level} msg={json.dumps(message)}')
+def test_a_quoted_message_round_trips(level, message):
+    parsed = parse_log_line(f'time="{TIMESTAMP}" level={level} msg={json.dumps(message)}')
     assert (parsed.level, parsed.message) == (level, message)
 
 
 @given(st.text(max_size=40))
-def test_other_text_stays_as_it_is(content):
+def test_unquoted_text_is_unchanged(content):
     assert unquote_go_string(f"x{content}") == f"x{content}"
 
 
 @pytest.mark.parametrize("name", ["snapshot", "encrypt", "reset", "logs"])
-def test_no_line_of_logrus_in_the_captures_goes_without_a_level(name):
+def test_every_complete_captured_logrus_line_has_a_level(name):
     lines = [line for line in k3s.text(name).splitlines() if line.startswith('time="')]
     assert lines
-    cut = [line for line in lines if parse_log_line(line).level is None]
+    without_level = [line for line in lines if parse_log_line(line).level is None]
     assert all(
         line.endswith(("[...]", "GET /readyz failed: the server is currently unable to "))
         or line.count('"') % 2
-        for line in cut
-    ), cut
+        for line in without_level
+    ), without_level

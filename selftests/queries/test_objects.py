@@ -1,4 +1,4 @@
-"""B.6, C.4, C.7 and C.8: what the API says of nodes and pods."""
+"""Tests of gates B.6, C.4, C.7 and C.8, which check Node and Pod objects."""
 
 import pytest
 
@@ -17,7 +17,7 @@ from selftests.components.world import Reply, healthy
 
 FIRST = "rke-cp01"
 GATES = ("B.6", "C.4", "C.7", "C.8")
-UNANSWERED = [
+UNUSABLE_REPLIES = [
     Reply(stderr="The connection to the server 127.0.0.1:6443 was refused - did you\n", rc=1),
     Reply(stderr="error: You must be logged in to the server (Unauthorized)\n", rc=1),
     Reply(stderr="Unable to connect to the server: x509: certificate has expired\n", rc=1),
@@ -36,20 +36,22 @@ UNANSWERED = [
 ]
 
 
-def nodes(world, *objects):
+def with_nodes(world, *objects):
+    """Make kubectl list these Node objects in the world, and return the world."""
     world.say(FIRST, GET_NODES, Reply(items(objects)))
     return world
 
 
-def pods(*objects):
+def world_with_pods(*objects):
+    """Return a healthy world whose pods are the mirror pods and these objects."""
     world = healthy()
     world.say(FIRST, GET_PODS, Reply(items([*mirrors(CPS), *objects])))
     return world
 
 
-@pytest.mark.parametrize("reply", UNANSWERED)
+@pytest.mark.parametrize("reply", UNUSABLE_REPLIES)
 @pytest.mark.parametrize("gate", GATES)
-def test_an_answer_that_is_none_is_unknown(gate, reply):
+def test_an_unusable_reply_is_unknown(gate, reply):
     world = healthy()
     world.say(FIRST, GET_NODES, reply)
     expect(world, gate, "UNKNOWN")
@@ -79,33 +81,33 @@ def test_noise_on_stderr_with_rc_0_changes_nothing():
 )
 def test_registration_is_by_exact_name(names, verdicts):
     for gate, verdict in verdicts.items():
-        world = nodes(healthy(), *(node_object(name) for name in names))
+        world = with_nodes(healthy(), *(node_object(name) for name in names))
         assert decide(world, gate).verdict == verdict, gate
 
 
 def test_a_node_listed_twice_is_unknown():
-    world = nodes(healthy(), *(node_object(name) for name in (*CPS, FIRST)))
+    world = with_nodes(healthy(), *(node_object(name) for name in (*CPS, FIRST)))
     expect(world, "C.4", "UNKNOWN")
 
 
 @pytest.mark.parametrize("status", ["True", "False", "Unknown", None])
-def test_ready_is_recorded_in_kubernetes_words_and_not_judged(status):
+def test_the_ready_status_is_recorded_verbatim_and_not_checked(status):
     first = node_object(FIRST)
     conditions = [{"type": "Ready", "status": status}] if status else []
     first["status"]["conditions"] = [{"type": "NotReady", "status": "True"}, *conditions]
-    world = nodes(healthy(), first, *(node_object(name) for name in (*CPS[1:], "stranger")))
-    decided = expect(world, "C.4", "PASS")
-    assert decided.facts["nodes"] == {
+    world = with_nodes(healthy(), first, *(node_object(name) for name in (*CPS[1:], "stranger")))
+    outcome = expect(world, "C.4", "PASS")
+    assert outcome.facts["nodes"] == {
         "ready": {FIRST: status or "absent", "rke-cp02": "False", "rke-cp03": "False"},
         "not in the inventory": ["stranger"],
     }
 
 
 @pytest.mark.parametrize("status", [True, "true", "Ready", ""])
-def test_a_ready_status_that_is_none_is_unknown(status):
+def test_an_invalid_ready_status_is_unknown(status):
     first = node_object(FIRST)
     first["status"]["conditions"] = [{"type": "Ready", "status": status}]
-    world = nodes(healthy(), first, *(node_object(name) for name in CPS[1:]))
+    world = with_nodes(healthy(), first, *(node_object(name) for name in CPS[1:]))
     expect(world, "B.6", "UNKNOWN")
 
 
@@ -115,10 +117,10 @@ def test_every_taint_of_each_control_plane_is_recorded():
         "value": "true",
         "effect": "NoSchedule",
     }
-    beside = {"key": "node.kubernetes.io/not-ready", "effect": "NoExecute", "timeAdded": "2026"}
-    world = nodes(
+    additional = {"key": "node.kubernetes.io/not-ready", "effect": "NoExecute", "timeAdded": "2026"}
+    world = with_nodes(
         healthy(),
-        node_object(FIRST, taints=[control_plane, beside]),
+        node_object(FIRST, taints=[control_plane, additional]),
         *(node_object(name) for name in CPS[1:]),
     )
     assert decide(world, "C.7").facts["taints"] == {
@@ -134,16 +136,25 @@ def test_every_taint_of_each_control_plane_is_recorded():
 PLATFORM = {"wetopi.io/role": "platform"}
 
 
-def role(operator, *values, beside=()):
-    wanted = {"key": "wetopi.io/role", "operator": operator, "values": values}
-    return {"matchExpressions": [wanted, *beside]}
+def role_term(operator, *values, additional=()):
+    """Return a node selector term for the role label, with optional further expressions."""
+    expression = {"key": "wetopi.io/role", "operator": operator, "values": values}
+    return {"matchExpressions": [expression, *additional]}
 
 
-WHEN = "DuringSchedulingIgnoredDuringExecution"
+AFFINITY_SUFFIX = "DuringSchedulingIgnoredDuringExecution"
 ANY_OS = [{"key": "kubernetes.io/os", "operator": "Exists"}]
-REQUIRED = {f"required{WHEN}": {"nodeSelectorTerms": [role("In", "other", "platform")]}}
-PREFERRED = {f"preferred{WHEN}": [{"weight": 1, "preference": role("In", "platform")}]}
-ELSEWHERE = {f"required{WHEN}": {"nodeSelectorTerms": [role("NotIn", "platform", beside=ANY_OS)]}}
+REQUIRED = {
+    f"required{AFFINITY_SUFFIX}": {"nodeSelectorTerms": [role_term("In", "other", "platform")]}
+}
+PREFERRED = {
+    f"preferred{AFFINITY_SUFFIX}": [{"weight": 1, "preference": role_term("In", "platform")}]
+}
+ELSEWHERE = {
+    f"required{AFFINITY_SUFFIX}": {
+        "nodeSelectorTerms": [role_term("NotIn", "platform", additional=ANY_OS)]
+    }
+}
 CP = "rke-cp03"
 
 
@@ -173,22 +184,22 @@ CP = "rke-cp03"
         (pod_object("web", CP, "default", phase="Strange"), "UNKNOWN"),
     ],
 )
-def test_platform_workload(pod, verdict):
-    decided = expect(pods(pod), "C.8", verdict)
+def test_platform_workloads_on_a_control_plane_node_fail(pod, verdict):
+    outcome = expect(world_with_pods(pod), "C.8", verdict)
     if verdict == "FAIL":
-        assert pod["metadata"]["name"] in decided.text
-        assert CP in decided.text
+        assert pod["metadata"]["name"] in outcome.text
+        assert CP in outcome.text
 
 
 def test_a_terminating_pod_still_counts():
     pod = pod_object("web", CP, "default")
     pod["metadata"]["deletionTimestamp"] = "2026-11-30T12:00:00Z"
-    expect(pods(pod), "C.8", "FAIL")
+    expect(world_with_pods(pod), "C.8", "FAIL")
 
 
 def test_finished_pods_are_recorded():
-    decided = decide(pods(pod_object("job", CP, "default", phase="Succeeded")), "C.8")
-    assert decided.facts["finished"][CP] == ["default/job"]
+    outcome = decide(world_with_pods(pod_object("job", CP, "default", phase="Succeeded")), "C.8")
+    assert outcome.facts["finished"][CP] == ["default/job"]
 
 
 @pytest.mark.parametrize("objects", [[], mirrors(CPS[:2])])
@@ -208,6 +219,8 @@ def test_workload_fails_though_the_list_is_not_complete():
 
 
 def test_a_pod_with_a_hostile_name_is_harmless_in_the_message():
-    decided = expect(pods(pod_object("\x1b[31m<script>\n", CP, "default")), "C.8", "FAIL")
-    assert "\x1b" not in decided.text
-    assert "\n" not in decided.text
+    outcome = expect(
+        world_with_pods(pod_object("\x1b[31m<script>\n", CP, "default")), "C.8", "FAIL"
+    )
+    assert "\x1b" not in outcome.text
+    assert "\n" not in outcome.text

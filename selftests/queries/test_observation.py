@@ -1,4 +1,4 @@
-"""How an observation is called: from the batch, anew, and for a wait."""
+"""Tests of the ways to run a query: from the cache, refreshed, and for polling."""
 
 import pytest
 
@@ -27,13 +27,13 @@ def node(world):
     return world.cluster.node("rke-cp01")
 
 
-def test_two_calls_share_the_answer_of_the_batch(world, node):
+def test_two_calls_share_the_cached_result(world, node):
     observe = Units(world.cluster, world).keepalived
     assert [observe(node).active, observe(node).active] == ["first", "first"]
     assert len(world.sent) == 1
 
 
-def test_again_asks_anew(world, node):
+def test_refresh_bypasses_the_cache(world, node):
     observe = Units(world.cluster, world).keepalived
     assert [observe(node).active, observe.refresh(node).active, observe(node).active] == [
         "first",
@@ -42,43 +42,49 @@ def test_again_asks_anew(world, node):
     ]
 
 
-def test_polling_takes_the_first_from_the_batch(world, node):
+def test_polling_uses_the_cache_only_on_its_first_call(world, node):
     units = Units(world.cluster, world)
     units.keepalived(node)
     poll = units.keepalived.polling()
     assert [poll(node).active for _ in range(4)] == ["first", "second", "third", "third"]
 
 
-def test_what_is_asked_is_known_without_asking(world, node):
+def test_first_requests_are_listed_without_being_sent(world, node):
     expected = HostCommand("rke-cp01", SHOW_KEEPALIVED, world.cluster.limits.command)
     assert Units.keepalived.first_requests(world.cluster, node) == [expected]
     assert world.sent == []
 
 
-def test_an_observation_carries_the_words_of_its_method():
+def test_a_query_keeps_the_docstring_of_its_method():
     assert Units.keepalived.__doc__ is not None
     assert "keepalived.service" in Units.keepalived.__doc__
 
 
 @pytest.mark.parametrize(
-    ("reply", "says"),
+    ("reply", "expected"),
     [
         (Reply(silent="rke-cp01: the link is gone"), "rke-cp01: the link is gone"),
-        (Reply(stderr="sudo: a password is required\n", rc=1), "its NOPASSWD rule back"),
-        (Reply(stderr="bash: systemctl: command not found\n", rc=127), "tool missing, rc 127"),
-        (Reply(stderr="Failed to connect to bus\n", rc=1), "ended with rc 1: `Failed to connect"),
-        (Reply("x" * 5000), "not Key=Value, seen `xxx"),
+        (Reply(stderr="sudo: a password is required\n", rc=1), "restore the NOPASSWD rule"),
+        (
+            Reply(stderr="bash: systemctl: command not found\n", rc=127),
+            "command missing, exit status 127",
+        ),
+        (
+            Reply(stderr="Failed to connect to bus\n", rc=1),
+            "exited with status 1: `Failed to connect",
+        ),
+        (Reply("x" * 5000), "not Key=Value, got `xxx"),
         (Reply("\x1b[2Jx\x07"), r"\x1b[2Jx\x07"),
         (Reply(raw=b"Id=\xff"), "not UTF-8"),
         (Reply(unit(UNIT), cut=9), "9 bytes more than the read cap"),
     ],
 )
-def test_what_cannot_be_decided_says_where_what_and_what_next(world, node, reply, says):
+def test_an_inconclusive_query_names_the_host_and_the_problem(world, node, reply, expected):
     world.say("rke-cp01", SHOW_KEEPALIVED, reply)
     with pytest.raises(InconclusiveError) as raised:
         Units(world.cluster, world).keepalived(node)
     text = str(raised.value)
     assert text.startswith("rke-cp01: ")
-    assert says in text
+    assert expected in text
     assert len(text) < 800
     assert text.isprintable()

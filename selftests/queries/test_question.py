@@ -1,4 +1,4 @@
-"""A question's shapes and rounds, and a finding's parts on their way to the log."""
+"""Tests of query shapes and rounds, and of how the parts of a finding reach the log."""
 
 import pytest
 
@@ -11,52 +11,55 @@ from rke2_acceptance.session.records import serialize_findings
 
 
 class Echo(list):
+    """A fake client that records its calls and returns each request in upper case."""
+
     def send(self, requests):
         self.append(requests)
-        return {each: each.upper() for each in requests}
+        return {request: request.upper() for request in requests}
 
     def refresh(self, requests):
-        self.append("anew")
+        self.append("refresh")
         return self.send(requests)
 
 
-def asking(shape):
+def one_round(shape):
     return (yield shape)
 
 
-def twice(first):
-    answer = yield first
-    if answer == "BAD":
+def two_rounds(first):
+    result = yield first
+    if result == "BAD":
         raise InconclusiveError("bad")
-    return (yield f"{answer}x")
+    return (yield f"{result}x")
 
 
-def test_answers_come_in_the_shape_that_was_asked():
+def test_results_have_the_shape_of_the_requests():
     shape = ["a", ("b", None), {1: "a"}, []]
-    assert run_query(client := Echo(), asking(shape)) == ["A", ("B", None), {1: "A"}, []]
+    assert run_query(client := Echo(), one_round(shape)) == ["A", ("B", None), {1: "A"}, []]
     assert client == [["a", "b"]]
 
 
-def test_parts_go_in_step_and_one_that_is_unknown_hides_no_other():
-    shape = [twice("a"), or_unknown(twice("bad")), twice("b")]
-    assert run_query(client := Echo(), asking(shape)) == ["AX", Unknown("bad"), "BX"]
+def test_subqueries_share_rounds_and_an_unknown_one_hides_no_other():
+    shape = [two_rounds("a"), or_unknown(two_rounds("bad")), two_rounds("b")]
+    assert run_query(client := Echo(), one_round(shape)) == ["AX", Unknown("bad"), "BX"]
     assert client == [["a", "bad", "b"], ["Ax", "Bx"]]
     with pytest.raises(InconclusiveError, match="bad"):
-        run_query(Echo(), asking([twice("a"), twice("bad")]))
+        run_query(Echo(), one_round([two_rounds("a"), two_rounds("bad")]))
 
 
-def test_what_is_wanted_anew_is_not_taken_from_the_batch():
-    run_query(client := Echo(), asking(Uncached(twice("a"))))
-    assert client == ["anew", ["a"], "anew", ["Ax"]]
+def test_an_uncached_shape_bypasses_the_cache():
+    run_query(client := Echo(), one_round(Uncached(two_rounds("a"))))
+    assert client == ["refresh", ["a"], "refresh", ["Ax"]]
 
 
 def test_a_finding_keeps_its_parts_through_exceptions():
-    parts = {"seen": "no link", "where": "cp02", "right": "must have one", "look": "ip a"}
-    reason = value_or_unknown(lambda: combine_findings((), [Finding(**parts), "more"])).reason
+    log_fields = {"seen": "no link", "where": "cp02", "right": "must have one", "look": "ip a"}
+    finding = Finding("no link", where="cp02", expected="must have one", hint="ip a")
+    reason = value_or_unknown(lambda: combine_findings((), [finding, "more"])).reason
     assert reason == "cp02: no link, must have one; next: ip a; more"
-    told = serialize_findings(format_findings([reason], "no drill", "3 s"))
-    assert told == {
-        "findings": [parts, {"seen": "more"}],
+    serialized = serialize_findings(format_findings([reason], "no drill", "3 s"))
+    assert serialized == {
+        "findings": [log_fields | {"hint_label": "next"}, {"seen": "more"}],
         "consequence": "no drill",
         "since": "3 s",
     }
@@ -67,7 +70,7 @@ class Sized(JsonModel, frozen=True):
 
 
 @pytest.mark.parametrize("size", ["true", '"1"', "1.5", "-1", "null", "[" * 5000])
-def test_a_row_takes_its_type_and_no_other(size):
+def test_a_json_model_rejects_other_types(size):
     assert as_json(Sized)('{"dbSize": 1, "more": 2}') == Sized(1)
     with pytest.raises(ParseError):
         as_json(Sized)(f'{{"dbSize": {size}}}')

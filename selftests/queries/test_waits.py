@@ -1,4 +1,4 @@
-"""`poll_until` against a clock that only moves when someone sleeps or asks."""
+"""Tests of `poll_until` with a fake clock that advances only during sleeps and samples."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 @dataclass
 class Time:
-    """Seconds that pass only by `sleep` and by observations that take some."""
+    """A fake clock that advances only through `sleep` and through slow observations."""
 
     now: float = 1000.0
     slept: list[float] = field(default_factory=list)
@@ -35,20 +35,20 @@ class Time:
 
 @dataclass
 class Observation:
-    """Answers one after the other, the last for ever; an exception among them is raised."""
+    """A callable that returns its results in order, and raises those that are exceptions."""
 
     time: Time
-    answers: Iterator[Any]
-    takes: float = 0.0
-    began: list[float] = field(default_factory=list)
+    results: Iterator[Any]
+    duration: float = 0.0
+    start_times: list[float] = field(default_factory=list)
 
     def __call__(self):
-        self.began.append(self.time.now)
-        self.time.now += self.takes
-        answer = next(self.answers)
-        if isinstance(answer, BaseException):
-            raise answer
-        return answer
+        self.start_times.append(self.time.now)
+        self.time.now += self.duration
+        result = next(self.results)
+        if isinstance(result, BaseException):
+            raise result
+        return result
 
 
 @pytest.fixture
@@ -58,14 +58,14 @@ def time():
 
 @pytest.fixture
 def observe(time):
-    def observe_(*answers, takes=0.0):
-        return Observation(time, chain(answers, repeat(answers[-1])), takes)
+    def observe_(*results, duration=0.0):
+        return Observation(time, chain(results, repeat(results[-1])), duration)
 
     return observe_
 
 
 def wait(time, observation, **changes):
-    settings = {"within": 10, "every": 3, "what": "the VIP is on cp02", **changes}
+    settings = {"within": 10, "every": 3, "description": "the VIP is on cp02", **changes}
     return poll_until(
         observation, lambda value: value == "cp02", clock=time.clock, sleep=time.sleep, **settings
     )
@@ -81,45 +81,45 @@ class TestDeadline:
         assert (deadline.elapsed, deadline.remaining, deadline.expired) == (8, 0, True)
 
     @pytest.mark.parametrize("limit", [-1, float("nan"), float("inf")])
-    def test_a_limit_that_is_none(self, limit):
+    def test_an_invalid_limit_is_rejected(self, limit):
         with pytest.raises(ValueError, match="a limit must be finite and not negative"):
             Deadline.after(limit)
 
-    def test_the_clock_is_the_monotonic_one_unless_told(self):
+    def test_the_default_clock_is_monotonic(self):
         deadline = Deadline.after(3600)
         assert 3599 < deadline.remaining <= 3600
 
 
-class TestEventually:
-    def test_the_first_look_is_immediate(self, time, observe):
+class TestPollUntil:
+    def test_the_first_sample_is_immediate(self, time, observe):
         assert wait(time, observe("cp02")) == "cp02"
         assert time.slept == []
 
-    def test_it_looks_at_every_poll_and_a_last_time_at_the_limit(self, time, observe):
+    def test_it_samples_at_every_interval_and_at_the_timeout(self, time, observe):
         observation = observe("cp01")
         with pytest.raises(AssertionError):
             wait(time, observation)
-        assert observation.began == [1000, 1003, 1006, 1009, 1010]
+        assert observation.start_times == [1000, 1003, 1006, 1009, 1010]
 
-    def test_yes_at_the_limit_is_in_time(self, time, observe):
+    def test_success_at_the_timeout_counts(self, time, observe):
         assert wait(time, observe(*["cp01"] * 4, "cp02")) == "cp02"
 
-    def test_the_last_sample_said_no(self, time, observe):
+    def test_it_fails_if_the_last_sample_fails(self, time, observe):
         observation = observe(InconclusiveError("rke-cp02: no link"), "cp01")
         with pytest.raises(AssertionError) as caught:
             wait(time, observation)
-        assert str(caught.value) == ("cp01; 10 s, 5 looks, waiting until the VIP is on cp02")
+        assert str(caught.value) == ("cp01; 10 s, 5 attempts, waiting until the VIP is on cp02")
 
-    def test_the_last_sample_could_not_be_asked(self, time, observe):
+    def test_it_is_inconclusive_if_the_last_sample_is(self, time, observe):
         gone = InconclusiveError("rke-cp02: no link")
         with pytest.raises(InconclusiveError) as caught:
             wait(time, observe("cp01", gone))
         assert str(caught.value) == (
-            "rke-cp02: no link; 10 s, 5 looks, waiting until the VIP is on cp02"
+            "rke-cp02: no link; 10 s, 5 attempts, waiting until the VIP is on cp02"
         )
 
-    def test_nothing_was_ever_seen(self, time, observe):
-        with pytest.raises(InconclusiveError, match=r"^no link; 0 s, 1 look, waiting"):
+    def test_a_zero_timeout_takes_one_sample(self, time, observe):
+        with pytest.raises(InconclusiveError, match=r"^no link; 0 s, 1 attempt, waiting"):
             wait(time, observe(InconclusiveError("no link")), within=0)
 
     def test_only_named_errors_are_retried(self, time, observe):
@@ -129,11 +129,11 @@ class TestEventually:
         with pytest.raises(InconclusiveError, match=r"^not retried$"):
             wait(time, observe(InconclusiveError("not retried"), "cp02"), retry=(KeyError,))
 
-    def test_any_named_error_at_the_end_means_undecided(self, time, observe):
+    def test_a_retried_error_in_the_last_sample_is_inconclusive(self, time, observe):
         with pytest.raises(InconclusiveError, match=r"ConnectionResetError\(.gone"):
             wait(time, observe(ConnectionResetError("gone")), retry=(ConnectionError,))
 
-    def test_a_judge_that_cannot_decide_is_asked_again(self, time, observe):
+    def test_an_inconclusive_predicate_is_retried(self, time, observe):
         def until(value):
             if value < 2:
                 raise InconclusiveError("cut output")
@@ -167,14 +167,14 @@ class TestEventually:
                 observe(""), bool, within=1, every=1, description="x", clock=time.clock, sleep=sleep
             )
 
-    def test_the_live_line_is_told_before_each_pause(self, time, observe):
-        told = []
-        wait(time, observe("cp01", "cp01", "cp02"), on_wait=lambda *line: told.append(line))
-        assert told == [("the VIP is on cp02", 0, 10), ("the VIP is on cp02", 3, 10)]
+    def test_progress_is_reported_before_each_pause(self, time, observe):
+        progress = []
+        wait(time, observe("cp01", "cp01", "cp02"), on_wait=lambda *line: progress.append(line))
+        assert progress == [("the VIP is on cp02", 0, 10), ("the VIP is on cp02", 3, 10)]
 
     @pytest.mark.parametrize("every", [0, -1, float("nan"), float("inf")])
-    def test_a_poll_that_is_none(self, every, time, observe):
-        with pytest.raises(ValueError, match="a poll must be finite and positive"):
+    def test_an_invalid_interval_is_rejected(self, every, time, observe):
+        with pytest.raises(ValueError, match="a polling interval must be finite and positive"):
             wait(time, observe("cp02"), every=every)
 
     def test_a_hostile_value_stays_harmless_and_short(self, time, observe):
@@ -186,14 +186,14 @@ class TestEventually:
     @given(
         within=st.floats(0, 1000),
         every=st.floats(0.01, 1000),
-        takes=st.floats(0, 50),
+        duration=st.floats(0, 50),
     )
-    def test_no_sample_begins_after_the_limit_but_the_one_at_it(self, within, every, takes):
+    def test_no_sample_starts_after_the_timeout(self, within, every, duration):
         every = max(every, within / 100)
         time = Time(now=0.0)
-        observation = Observation(time, repeat("cp01"), takes)
+        observation = Observation(time, repeat("cp01"), duration)
         with pytest.raises(AssertionError):
             wait(time, observation, within=within, every=every)
-        assert observation.began[0] == 0
-        assert observation.began[-1] <= within + 1e-6
+        assert observation.start_times[0] == 0
+        assert observation.start_times[-1] <= within + 1e-6
         assert all(pause <= every for pause in time.slept)

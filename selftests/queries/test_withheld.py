@@ -1,4 +1,4 @@
-"""What people wrote into an object is in no piece of an answer that is shown."""
+"""Tests that the free-form fields of an object never appear in output that is shown."""
 
 import json
 
@@ -15,12 +15,12 @@ ITEM = {
 }
 
 
-def test_the_rest_stays():
-    kept = json.loads(withhold_user_fields(json.dumps(ITEM).encode()))
-    assert (kept["metadata"]["name"], kept["status"]) == ("shop", ITEM["status"])
+def test_other_fields_are_kept():
+    redacted = json.loads(withhold_user_fields(json.dumps(ITEM).encode()))
+    assert (redacted["metadata"]["name"], redacted["status"]) == ("shop", ITEM["status"])
 
 
 @given(st.text(max_size=3), st.integers(0, 600), st.sampled_from([None, 4]))
-def test_wherever_it_is_cut_and_whatever_stands_before_it(before, end, indent):
-    text = before + json.dumps(ITEM, indent=indent)[:end]
+def test_fields_are_withheld_from_truncated_or_prefixed_json(prefix, end, indent):
+    text = prefix + json.dumps(ITEM, indent=indent)[:end]
     assert "tul" not in withhold_user_fields(text.encode()).decode() + excerpt(text)

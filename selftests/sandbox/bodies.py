@@ -1,4 +1,4 @@
-"""Runs the body of a gate that makes pods, and removes what it made."""
+"""A helper that runs the test function of a gate that creates pods, and then cleans up."""
 
 import importlib.util
 import inspect
@@ -12,37 +12,38 @@ from selftests.project.tree import ROOT
 
 @cache
 def module():
+    """Import and return the module with the D2 pod gates."""
     spec = importlib.util.spec_from_file_location("d2_pods", ROOT / "tests" / "d2" / "test_pods.py")
     assert spec is not None
     assert spec.loader is not None
-    found = importlib.util.module_from_spec(spec)
-    spec.loader.exec_module(found)
-    return found
+    loaded = importlib.util.module_from_spec(spec)
+    spec.loader.exec_module(loaded)
+    return loaded
 
 
 def decide(api, gate):
-    """Verdict, what was said, and what was recorded; whatever was made is removed again."""
+    """Run a gate against the fake API, clean up, and return its verdict, message and facts."""
     (body,) = (
-        each
-        for name, each in vars(module()).items()
-        if name.startswith("test_") and any(mark.args == (gate,) for mark in each.pytestmark)
+        function
+        for name, function in vars(module()).items()
+        if name.startswith("test_") and any(mark.args == (gate,) for mark in function.pytestmark)
     )
-    trial, facts = api.trial(gate), dict[str, Any]()
-    given = {
-        "trial": trial,
+    sandbox, facts = api.trial(gate), dict[str, Any]()
+    fixtures = {
+        "trial": sandbox,
         "dns": Dns(api.cluster, api),
         "cluster": api.cluster,
         "record": facts.__setitem__,
     }
     try:
-        body(**{name: given[name] for name in inspect.signature(body).parameters})
+        body(**{name: fixtures[name] for name in inspect.signature(body).parameters})
     except AssertionError as error:
-        verdict, said = "FAIL", str(error)
+        verdict, message = "FAIL", str(error)
     except InconclusiveError as error:
-        verdict, said = "UNKNOWN", str(error)
+        verdict, message = "UNKNOWN", str(error)
     else:
-        verdict, said = "PASS", ""
+        verdict, message = "PASS", ""
     finally:
-        trial.clean_up()
+        sandbox.clean_up()
     assert api.objects == {}
-    return verdict, said, facts
+    return verdict, message, facts

@@ -1,4 +1,4 @@
-"""A Kubernetes API that does what trials ask of it, and what goes wrong with it on request."""
+"""A fake Kubernetes API for sandbox tests, with configurable failures."""
 
 import json
 from collections.abc import Callable
@@ -25,11 +25,11 @@ from selftests.components.world import AT, wetopi
 
 RUN = "20261130T120000Z-3fa2bc"
 
-Ran = tuple[int, str, str]
+ExecReply = tuple[int, str, str]
 
 
 def running(pod):
-    """A pod that its kubelet runs."""
+    """Return the pod with the status that it has when it is running and Ready."""
     spec = pod["spec"] | {"nodeName": pod["spec"].get("nodeName", "rke-platform01")}
     state = {"name": "trial", "ready": True, "state": {"running": {}}}
     return pod | {
@@ -45,18 +45,18 @@ def running(pod):
 
 @dataclass
 class Api:
-    """Objects by path. Every look lets a second pass.
+    """A fake Kubernetes API client that stores objects by path and has a fake clock.
 
     Attributes:
-        becomes: what the cluster makes of a pod that was posted, at each look.
-        refuses: parts of a request's line to the HTTP status that answers it.
-        loses: parts of a request's line; what was ordered is done, and not answered.
-        silent: parts of a request's line; nothing is done, and not answered.
-        lingers: looks for which a namespace is Terminating; None is for ever.
-        runs: what a program in a pod does.
-        says: what a command on the bastion prints.
-        warns: messages of warnings on every pod.
-        events: the same with their reasons.
+        becomes: Returns the current state of a created pod each time that it is read.
+        refuses: Maps a substring of a request line to the HTTP error status for it.
+        loses: Substrings of requests that take effect but get no response.
+        silent: Substrings of requests that have no effect and get no response.
+        lingers: For how many reads a deleted namespace stays Terminating, or None for ever.
+        runs: Returns the exit status, stdout and stderr of a command in a pod.
+        says: Returns the stdout of a command on the bastion.
+        warns: The messages of the warning events on every pod.
+        events: Further warning events, as pairs of reason and message.
     """
 
     objects: dict[str, dict[str, Any]] = field(default_factory=dict)
@@ -65,7 +65,7 @@ class Api:
     loses: tuple[str, ...] = ()
     silent: tuple[str, ...] = ()
     lingers: int | None = 1
-    runs: Callable[[tuple[str, ...]], Ran] = lambda _: (0, "", "")
+    runs: Callable[[tuple[str, ...]], ExecReply] = lambda _: (0, "", "")
     says: Callable[[str], str] = lambda _: ""
     warns: tuple[str, ...] = ()
     events: list[tuple[str, str]] = field(default_factory=list)
@@ -79,27 +79,29 @@ class Api:
 
     @property
     def lines(self):
-        """What the API was sent, in order."""
+        """Return the request lines that the API has received, in order."""
         return [
-            format_kube_request(each) for each in self.sent if not isinstance(each, HostCommand)
+            format_kube_request(request)
+            for request in self.sent
+            if not isinstance(request, HostCommand)
         ]
 
     def trial(self, gate="D2.dns"):
-        """The trial of a gate on this cluster."""
+        """Return a sandbox for a gate that uses this API."""
 
-        def log(what, /, **fields):
+        def log(title, /, **fields):
             if not self.log_breaks:
-                self.log.append({"step": what, **fields})
+                self.log.append({"step": title, **fields})
             return not self.log_breaks
 
-        def forget():
+        def clear_cache():
             self.forgotten += 1
 
-        return Sandbox(self.cluster, self, RUN, gate, forget, log, self.wait)
+        return Sandbox(self.cluster, self, RUN, gate, clear_cache, log, self.wait)
 
     @property
     def wait(self):
-        """`poll_until`, whose pauses take no time."""
+        """Return a `poll_until` that advances the fake clock instead of sleeping."""
 
         def sleep(seconds):
             self.now += seconds
@@ -107,11 +109,11 @@ class Api:
         return partial(poll_until, clock=lambda: self.now, sleep=sleep)
 
     def states(self, title):
-        """The states that the log has of a step."""
-        return [each["state"] for each in self.log if each["step"] == title]
+        """Return the states that were logged for a step, in order."""
+        return [entry["state"] for entry in self.log if entry["step"] == title]
 
     def namespace(self, name, **labels):
-        """Put a namespace there, as somebody else would."""
+        """Create a namespace as another user of the cluster would."""
         body = {"kind": "Namespace", "metadata": {"name": name, "labels": labels}}
         return self._put("/api/v1/namespaces", body)
 
@@ -133,10 +135,10 @@ class Api:
         if status:
             refusal = {"kind": "Status", "message": "not today", "code": status}
             return HttpResponse(request, status, json.dumps(refusal).encode(), AT, 0.1)
-        answer = self._done(request)
+        result = self._done(request)
         if any(part in line for part in self.loses):
             return NoResponse(request, f"{line}: no answer within 20 s", AT, 20.0)
-        return answer
+        return result
 
     def _done(self, request):
         if isinstance(request, KubeExec):
@@ -157,9 +159,9 @@ class Api:
             "uid": f"uid-{self._serial}",
             "creationTimestamp": "2026-11-30T12:00:00Z",
         }
-        place = path.partition("/namespaces/")[2].partition("/")[0]
-        if place:
-            metadata["namespace"] = place
+        namespace = path.partition("/namespaces/")[2].partition("/")[0]
+        if namespace:
+            metadata["namespace"] = namespace
         else:
             account = f"{path}/{name}/serviceaccounts/default"
             self.objects[account] = {"metadata": {"name": "default", "uid": "uid-account"}}
@@ -170,12 +172,12 @@ class Api:
         path = target.partition("?")[0]
         self._age(path)
         if path.endswith("/events"):
-            events = [*(("Failed", each) for each in self.warns), *self.events]
+            events = [*(("Failed", message) for message in self.warns), *self.events]
             items = [{"type": "Warning", "reason": r, "message": m} for r, m in events]
             return 200, {"kind": "EventList", "items": items}
         if path == "/api/v1/namespaces":
-            found = [o for p, o in self.objects.items() if p.rpartition("/")[0] == path]
-            return 200, {"kind": "NamespaceList", "items": found}
+            namespaces = [o for p, o in self.objects.items() if p.rpartition("/")[0] == path]
+            return 200, {"kind": "NamespaceList", "items": namespaces}
         item = self.objects.get(path)
         name = path.rpartition("/")[2]
         if item is None:
@@ -187,21 +189,25 @@ class Api:
         item = self.objects.get(request.path)
         if item is None:
             return 404, {"reason": "NotFound", "message": "not found"}
-        wanted = json.loads(request.body or "")["preconditions"]["uid"]
-        if item["metadata"]["uid"] != wanted:
+        expected_uid = json.loads(request.body or "")["preconditions"]["uid"]
+        if item["metadata"]["uid"] != expected_uid:
             return 409, {"reason": "Conflict", "message": "another one"}
         item["metadata"]["deletionTimestamp"] = "x"
         return 200, item
 
     def _age(self, path):
-        """A namespace that goes is gone after some looks at it, and all in it."""
+        """Count a read of a terminating namespace, and delete it after `lingers` reads."""
         item = self.objects.get(path, {})
         if "deletionTimestamp" not in item.get("metadata", {}) or self.lingers is None:
             return
-        looks = item.setdefault("looks", 0)
-        item["looks"] += 1
-        if looks >= self.lingers:
+        reads = item.setdefault("reads", 0)
+        item["reads"] += 1
+        if reads >= self.lingers:
             inside = f"/namespaces/{path.rpartition('/')[2]}/"
-            gone = [each for each in self.objects if each == path or inside in each]
-            for each in gone:
-                del self.objects[each]
+            gone = [
+                object_path
+                for object_path in self.objects
+                if object_path == path or inside in object_path
+            ]
+            for object_path in gone:
+                del self.objects[object_path]

@@ -1,4 +1,4 @@
-"""What a trial makes is recorded before it is sent, is its run's own, and goes again."""
+"""Tests that a sandbox logs its objects before creating them, labels them and removes them."""
 
 import json
 
@@ -15,50 +15,52 @@ REMOVE = f"remove Namespace {SPACE}"
 
 
 def begin(api):
-    trial = api.trial()
-    trial.start(trial.build_idle_pod_spec("rke2-dns-check", "dns_check"))
-    return trial
+    """Return a started sandbox with one idle pod."""
+    sandbox = api.trial()
+    sandbox.start(sandbox.build_idle_pod_spec("rke2-dns-check", "dns_check"))
+    return sandbox
 
 
 def wait_until_ready(api):
-    trial = api.trial()
-    trial.wait_until_ready(
-        *trial.start(trial.build_idle_pod_spec("rke2-dns-check", "dns_check")), within=300.0
+    sandbox = api.trial()
+    sandbox.wait_until_ready(
+        *sandbox.start(sandbox.build_idle_pod_spec("rke2-dns-check", "dns_check")), within=300.0
     )
 
 
 def posted(api):
+    """Return the manifests that were posted to the API."""
     return [
-        json.loads(each.body or "")
-        for each in api.sent
-        if isinstance(each, KubeChange) and each.method == "POST"
+        json.loads(request.body or "")
+        for request in api.sent
+        if isinstance(request, KubeChange) and request.method == "POST"
     ]
 
 
-def test_everything_carries_labels_and_a_name_of_its_run():
+def test_every_object_has_the_labels_and_the_name_of_its_run():
     api = Api()
-    trial = begin(api)
-    assert [each["metadata"]["name"] for each in posted(api)] == [SPACE, POD]
-    for each in posted(api):
-        labels = each["metadata"]["labels"]
+    sandbox = begin(api)
+    assert [manifest["metadata"]["name"] for manifest in posted(api)] == [SPACE, POD]
+    for manifest in posted(api):
+        labels = manifest["metadata"]["labels"]
         assert labels["app.kubernetes.io/managed-by"] == "rke2-acceptance"
         assert labels["rke2-acceptance/run"] == RUN
-    trial.clean_up()
+    sandbox.clean_up()
     assert api.objects == {}
 
 
-def test_an_api_that_cannot_be_asked_is_told_to_make_nothing():
+def test_nothing_is_created_if_the_api_is_unreachable():
     api = Api(silent=(f"GET /api/v1/namespaces/{SPACE}",))
-    trial = api.trial()
+    sandbox = api.trial()
     with pytest.raises(InconclusiveError):
-        trial.start(trial.build_idle_pod_spec("rke2-dns-check", "dns_check"))
+        sandbox.start(sandbox.build_idle_pod_spec("rke2-dns-check", "dns_check"))
     assert posted(api) == []
-    trial.clean_up()
+    sandbox.clean_up()
     assert api.log == []
     assert len(api.sent) == 1
 
 
-def test_a_pod_is_small_harmless_and_mortal():
+def test_a_pod_has_limits_no_privileges_and_a_deadline():
     api = Api()
     begin(api)
     spec = posted(api)[1]["spec"]
@@ -77,65 +79,70 @@ def test_a_pod_is_small_harmless_and_mortal():
 
 def test_each_step_is_in_the_log_before_it_is_sent():
     api = Api()
-    seen = []
-    trial = api.trial()
-    write = trial.log
+    steps = []
+    sandbox = api.trial()
+    write = sandbox.log
 
-    def log(what, /, **fields):
+    def log(title, /, **fields):
         if fields["state"] == "sending":
-            seen.append((what, len(api.sent)))
-        return write(what, **fields)
+            steps.append((title, len(api.sent)))
+        return write(title, **fields)
 
-    trial.log = log
-    trial.start(trial.build_idle_pod_spec("rke2-dns-check", "dns_check"))
-    trial.clean_up()
-    assert [what for what, _ in seen] == [MAKE, f"make Pod {POD}", REMOVE]
-    for what, at in seen:
-        verb = "DELETE" if what.startswith("remove") else "POST"
-        assert api.lines[at].startswith(verb), what
-    assert all("command" in each for each in api.log if each["state"] == "sending")
+    sandbox.log = log
+    sandbox.start(sandbox.build_idle_pod_spec("rke2-dns-check", "dns_check"))
+    sandbox.clean_up()
+    assert [title for title, _ in steps] == [MAKE, f"make Pod {POD}", REMOVE]
+    for title, index in steps:
+        verb = "DELETE" if title.startswith("remove") else "POST"
+        assert api.lines[index].startswith(verb), title
+    assert all("command" in entry for entry in api.log if entry["state"] == "sending")
     assert api.states(MAKE) == ["sending", "done"]
     assert api.states(REMOVE) == ["sending", "done"]
 
 
-def test_a_broken_log_forbids_making_and_never_removing():
+def test_a_broken_log_prevents_creation_but_not_removal():
     api = Api()
-    trial = begin(api)
+    sandbox = begin(api)
     api.log_breaks = True
-    with pytest.raises(InconclusiveError, match="not made, the apply log is broken"):
-        trial.start(trial.build_idle_pod_spec("other", "dns_check"))
+    with pytest.raises(
+        InconclusiveError, match="not created because the apply log is not writable"
+    ):
+        sandbox.start(sandbox.build_idle_pod_spec("other", "dns_check"))
     assert len(posted(api)) == 2
-    trial.clean_up()
+    sandbox.clean_up()
     assert api.objects == {}
 
 
-def test_without_anything_made_nothing_is_asked():
+def test_an_unused_sandbox_sends_no_requests():
     api = Api()
     api.trial().clean_up()
     assert api.sent == []
 
 
-def test_an_image_that_the_inventory_does_not_name_is_told():
+def test_an_image_that_is_missing_from_the_inventory_is_reported():
     api = Api()
-    with pytest.raises(InconclusiveError, match="`images:` names no `nginx`"):
+    with pytest.raises(InconclusiveError, match="`images:` has no key `nginx`"):
         api.trial().build_idle_pod_spec("web", "nginx")
 
 
 @pytest.mark.parametrize(
-    ("trouble", "told"),
+    ("failure", "expected"),
     [
-        ({"refuses": {"POST /api/v1/namespaces": 403}}, "refuses to make .*HTTP 403: `not today`"),
-        ({"silent": ("/pods",)}, "nobody knows whether it was made: POST"),
+        (
+            {"refuses": {"POST /api/v1/namespaces": 403}},
+            "refused to create .*HTTP 403: `not today`",
+        ),
+        ({"silent": ("/pods",)}, "it is unknown whether it was created: POST"),
         ({"silent": ("serviceaccounts",)}, "no answer.*has its default service account"),
         ({"refuses": {"serviceaccounts": 500}}, "500.*has its default service account"),
     ],
 )
-def test_what_was_not_made_is_undecided_and_what_was_is_removed(trouble, told):
-    api = Api(**trouble)
-    trial = api.trial()
-    with pytest.raises(InconclusiveError, match=told):
-        trial.start(trial.build_idle_pod_spec("rke2-dns-check", "dns_check"))
-    trial.clean_up()
+def test_a_failed_start_is_inconclusive_and_is_cleaned_up(failure, expected):
+    api = Api(**failure)
+    sandbox = api.trial()
+    with pytest.raises(InconclusiveError, match=expected):
+        sandbox.start(sandbox.build_idle_pod_spec("rke2-dns-check", "dns_check"))
+    sandbox.clean_up()
     assert api.objects == {}
 
 
@@ -146,6 +153,8 @@ def test_pods_are_waited_for_until_they_are_ready():
 
 
 def stuck(reason, message=""):
+    """Return a function that leaves a pod's container waiting for the given reason."""
+
     def becomes(pod):
         state = {"waiting": {"reason": reason, "message": message}}
         item = running(pod)
@@ -160,18 +169,18 @@ def stuck(reason, message=""):
 
 
 @pytest.mark.parametrize(
-    ("conditions", "says"),
+    ("conditions", "expected"),
     [
         (
             [{"type": "Ready", "status": "False", "reason": "NodeNotReady"}],
             "its Ready condition is False (`NodeNotReady`)",
         ),
         ([{"type": "Ready", "status": "Unknown"}], "its Ready condition is Unknown: its node"),
-        ([], "nobody says that the pod is"),
+        ([], "the pod has no Ready condition"),
     ],
 )
-def test_a_pod_whose_containers_alone_are_ready_is_not_asked(conditions, says):
-    """The node died: its containers stay ready in the API, the pod's condition does not."""
+def test_ready_containers_do_not_make_a_pod_ready(conditions, expected):
+    """When a node dies, its containers stay ready in the API but the pod's condition does not."""
 
     def becomes(pod):
         item = running(pod)
@@ -179,16 +188,16 @@ def test_a_pod_whose_containers_alone_are_ready_is_not_asked(conditions, says):
         return item
 
     api = Api(becomes=becomes)
-    with pytest.raises(InconclusiveError) as told:
+    with pytest.raises(InconclusiveError) as raised:
         wait_until_ready(api)
-    assert "is not Ready (on `rke-platform01`, " in str(told.value)
-    assert says in str(told.value)
+    assert "is not Ready (on `rke-platform01`, " in str(raised.value)
+    assert expected in str(raised.value)
 
 
 @pytest.mark.parametrize("reason", ["ErrImagePull", "ImagePullBackOff", "InvalidImageName"])
-def test_an_image_that_cannot_be_had_is_named_with_its_node(reason):
+def test_an_image_pull_error_names_the_image_and_the_node(reason):
     api = Api(becomes=stuck(reason, "dial tcp: i/o timeout"), warns=("first", "pull failed"))
-    with pytest.raises(InconclusiveError) as told:
+    with pytest.raises(InconclusiveError) as raised:
         wait_until_ready(api)
     for part in (
         api.cluster.images["dns_check"],
@@ -197,7 +206,7 @@ def test_an_image_that_cannot_be_had_is_named_with_its_node(reason):
         "`images:`",
         "last warning: `Failed: pull failed`",
     ):
-        assert part in str(told.value)
+        assert part in str(raised.value)
     assert 299 < api.now < 302
 
 
@@ -208,6 +217,6 @@ def test_a_pod_that_has_ended_is_not_waited_for():
         }
 
     api = Api(becomes=becomes)
-    with pytest.raises(InconclusiveError, match="it has ended, Failed, `Evicted`, `full`"):
+    with pytest.raises(InconclusiveError, match="it has terminated: Failed, `Evicted`, `full`"):
         wait_until_ready(api)
     assert api.now < 5

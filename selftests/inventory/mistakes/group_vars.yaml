@@ -7,7 +7,7 @@
 
 "  vip: rke2_vip\n  server_url: rke2_server_url\n":
   - by: ''
-    says: '92: group_vars: names no variable, expected one for a fact at least'
+    says: '92: group_vars: found no variable, expected at least one'
 
 '  file: ansible/group_vars/all.yml':
   - by: '  file: ../all.yml'

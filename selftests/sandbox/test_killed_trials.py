@@ -90,7 +90,7 @@ def test_after_sigkill_the_next_run_removes_what_is_left_and_only_that(tmp_path)
         assert reported > 8
         assert list_runs_with_namespaces(lab) == []
         assert list_unrelated_namespaces(lab) == UNRELATED_NAMESPACES.keys()
-        assert "it is removed, and gone" not in runners.run(SELECTED).text
+        assert "it has been removed" not in runners.run(SELECTED).text
 
 
 def test_after_a_signal_all_is_removed_at_once(tmp_path):
@@ -128,7 +128,7 @@ def test_leftovers_of_a_long_disconnect_are_reported_and_removed_by_the_next_run
         lab.inside(lab.relay.mend)
         following = runners.run(SELECTED)
         assert following.status == 0, following.text
-        assert f"a dead run had left rke2-acceptance-netpol-{dead.lower()} (run {dead})" in (
+        assert f"a dead run left rke2-acceptance-netpol-{dead.lower()} (run {dead})" in (
             following.text
         )
         assert list_runs_with_namespaces(lab) == []
@@ -149,6 +149,6 @@ def test_a_run_that_is_alive_keeps_its_objects(tmp_path):
         first = runners.end()
         for result in (other_log, same_log, first):
             assert result.status == 0, result.text
-        assert f"is of run {alive}, which is running: it is left alone" in same_log.text
-        assert "is left alone: its run is not in this log" in " ".join(other_log.text.split())
+        assert f"was not removed: its run {alive} is still running" in same_log.text
+        assert "was not removed: its run is not in this log" in " ".join(other_log.text.split())
         assert list_runs_with_namespaces(lab) == []

@@ -62,7 +62,7 @@ def test_what_is_sent_is_what_was_planned(tmp_path, phase, gates, minimum):
         pass_also(tmp_path, *(gate.id for gate in (*f1.GATES, *before)))
     plan = suite("--plan", "--lab", f"--reports={tmp_path}", gates)
     assert plan.status == 0, plan.text
-    assert "depends on the answers" not in plan.text
+    assert "depend on the results" not in plan.text
     assert "…" not in plan.text.replace("<…>", "")
     real_run = suite("--lab", f"--reports={tmp_path}", gates)
     assert real_run.status == 0, real_run.text

@@ -52,8 +52,8 @@ class Command:
     def gates(self):
         """The gates that it selects."""
         given = self.options
-        if given.adopt_namespaces:
-            phases, _ = adoption.parse_adopt_options(given.adopt_namespaces, None)
+        if given.adopt:
+            phases, _ = adoption.parse_adopt_options(given.adopt, None)
             return [gate for gate in GATES if gate.phase in phases]
         if given.marker == "destructive":
             return [gate for gate in GATES if gate.phase is Phase.F6]

@@ -103,7 +103,7 @@ def test_pytest_is_known_to_the_session_only():
     assert not knows, f"only {', '.join(TOUCHES_PYTEST)} may import pytest"
 
 
-def test_no_import_cycles():
+def test_no_import_cycles_at_run_time():
     graph = {
         name: imports(path, run_time=True) & modules().keys() - {name}
         for name, path in modules().items()
@@ -112,6 +112,21 @@ def test_no_import_cycles():
         tuple(TopologicalSorter(graph).static_order())
     except CycleError as error:
         pytest.fail(f"modules import each other: {' -> '.join(error.args[1])}")
+
+
+def test_type_only_cycles_are_small_and_only_in_the_embedded_lab():
+    graph = {name: own(name) for name in modules()}
+    reachable = {}
+    for name in graph:
+        visited, pending = set(), list(graph[name])
+        while pending:
+            if (module := pending.pop()) not in visited:
+                visited.add(module)
+                pending += graph[module]
+        reachable[name] = visited
+    for name in graph:
+        cycle = sorted(other for other in reachable[name] if name in reachable[other])
+        assert len(cycle) <= (15 if within(name, "lab") else 0), cycle
 
 
 def test_collecting_imports_nothing_heavy():

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.api import check_all, check_eventually, gate, require_no_findings
 from rke2_acceptance.components.nodes.readiness import StableReadinessCheck
 from rke2_acceptance.components.nodes.units import check_unit_running, check_unit_stays_up
 from rke2_acceptance.components.workers.agents import (
@@ -14,16 +15,13 @@ from rke2_acceptance.components.workers.agents import (
     check_worker_joined,
     check_worker_joins_through_vip,
 )
-from rke2_acceptance.queries.findings import check_all, require_no_findings
-from rke2_acceptance.queries.settling import check_eventually, node_join_policy, node_ready_policy
-from rke2_acceptance.session.marks import gate
+from rke2_acceptance.queries.settling import node_join_policy, node_ready_policy
 
 if TYPE_CHECKING:
+    from rke2_acceptance.api import Cluster, Findings, Node, Wait
     from rke2_acceptance.components.nodes.node_heartbeat import NodeHeartbeat
     from rke2_acceptance.components.nodes.rke2 import Rke2
     from rke2_acceptance.components.workers.agents import Agents
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.findings import Findings, Wait
     from rke2_acceptance.queries.host.units import Units
     from rke2_acceptance.queries.kube.nodes import Nodes
 

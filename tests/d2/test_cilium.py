@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.api import check_all, check_eventually, gate, require_no_findings
 from rke2_acceptance.components.cilium.status import (
     check_agent_on_every_node,
     check_cilium_status,
@@ -13,20 +14,16 @@ from rke2_acceptance.components.cilium.traffic import connectivity
 from rke2_acceptance.components.cilium.traffic import hubble as hubble_checks
 from rke2_acceptance.components.cilium.traffic.connectivity import run_connectivity_test
 from rke2_acceptance.components.pods.rollouts import Rollouts, check_rollout_completes_in_time
-from rke2_acceptance.queries.findings import check_all, require_no_findings
-from rke2_acceptance.queries.settling import check_eventually, cilium_start_policy
-from rke2_acceptance.session.marks import gate
+from rke2_acceptance.queries.settling import cilium_start_policy
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from rke2_acceptance.api import Cluster, Findings, Sandbox, Wait
     from rke2_acceptance.components.cilium.status import CiliumStatus
     from rke2_acceptance.components.cilium.traffic.hubble import Hubble
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.findings import Findings, Wait
     from rke2_acceptance.queries.kube.nodes import Nodes
     from rke2_acceptance.queries.requests import StreamCommand
-    from rke2_acceptance.sandbox.sandbox import Sandbox
 
     Record = Callable[[str, object], None]
 

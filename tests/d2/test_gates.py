@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.api import check_all, check_eventually, gate, require_no_findings
 from rke2_acceptance.components.cilium.ciliumnodes import check_ciliumnodes, summarize_pod_cidrs
 from rke2_acceptance.components.nodes.readiness import (
     StableReadinessCheck,
@@ -26,22 +27,15 @@ from rke2_acceptance.components.pods.system_components import (
     map_pods_to_nodes,
 )
 from rke2_acceptance.components.workers.agents import check_exactly_workers_labelled
-from rke2_acceptance.queries.findings import check_all, require_no_findings
-from rke2_acceptance.queries.settling import (
-    after_restart_policy,
-    check_eventually,
-    node_ready_policy,
-)
-from rke2_acceptance.session.marks import gate
+from rke2_acceptance.queries.settling import after_restart_policy, node_ready_policy
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from rke2_acceptance.api import Cluster, Findings, Wait
     from rke2_acceptance.components.cilium.ciliumnodes import CiliumNodes
     from rke2_acceptance.components.nodes.node_heartbeat import NodeHeartbeat
     from rke2_acceptance.components.pods.system_components import Component, Components
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.findings import Findings, Wait
     from rke2_acceptance.queries.host.units import Units
     from rke2_acceptance.queries.kube.nodes import Nodes
     from rke2_acceptance.queries.kube.pods import PodList

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.api import gate, require_no_findings
 from rke2_acceptance.components.cilium.traffic.network_policy import NetworkPolicyScenario
 from rke2_acceptance.components.pods.dns import (
     KUBERNETES_SERVICE,
@@ -11,20 +12,17 @@ from rke2_acceptance.components.pods.dns import (
     check_resolves_to_service_cidr,
     summarize_dns_lookup,
 )
-from rke2_acceptance.queries.findings import require_no_findings
 from rke2_acceptance.queries.results import value_or_unknown
 from rke2_acceptance.sandbox.scheduling import (
     check_pods_on_platform_workers,
     describe_pod_placements,
 )
-from rke2_acceptance.session.marks import gate
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from rke2_acceptance.api import Cluster, Sandbox
     from rke2_acceptance.components.pods.dns import Dns
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.sandbox.sandbox import Sandbox
 
     Record = Callable[[str, object], None]
 

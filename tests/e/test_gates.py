@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.api import check_all, check_eventually, gate, require_no_findings
 from rke2_acceptance.components.cilium.agents import check_agent_taint_removed, list_joined_nodes
 from rke2_acceptance.components.cilium.cni import (
     check_network_before_cilium,
@@ -37,13 +38,12 @@ from rke2_acceptance.components.preconditions.bastion.provisioning import (
     check_bastion_provisioned,
     summarize_bastion_state,
 )
-from rke2_acceptance.queries.findings import check_all, require_no_findings
-from rke2_acceptance.queries.settling import check_eventually, cilium_start_policy
-from rke2_acceptance.session.marks import gate
+from rke2_acceptance.queries.settling import cilium_start_policy
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
+    from rke2_acceptance.api import Cluster, Findings, Wait
     from rke2_acceptance.components.cilium.endpoints import CiliumEndpoints
     from rke2_acceptance.components.cilium.lan import CiliumLan
     from rke2_acceptance.components.cilium.release import CiliumRelease
@@ -51,9 +51,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.pods.daemonsets import DaemonSets
     from rke2_acceptance.components.preconditions.bastion.provisioning import Provisioning
     from rke2_acceptance.inventory.attestations import Attestation
-    from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.inventory.verdicts import Verdict
-    from rke2_acceptance.queries.findings import Findings, Wait
     from rke2_acceptance.queries.kube.nodes import NodeList, Nodes
     from rke2_acceptance.queries.kube.pods import Pods
 

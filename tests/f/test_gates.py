@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING, Any, NoReturn
 
+from rke2_acceptance.api import check_all, gate, require_no_findings
 from rke2_acceptance.components.ceph.network.address_conflicts import (
     ArpProbes,
     check_address_as_attested,
@@ -41,21 +42,18 @@ from rke2_acceptance.components.ceph.tofu.changes import (
 )
 from rke2_acceptance.components.ceph.tofu.new_nic import check_plan_adds_one_nic
 from rke2_acceptance.components.preconditions.checkout import check_checkout_on_clean_main
-from rke2_acceptance.queries.findings import check_all, require_no_findings
 from rke2_acceptance.queries.results import value_or_unknown
-from rke2_acceptance.session.marks import gate
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
     from ipaddress import IPv4Address
 
+    from rke2_acceptance.api import Cluster, Findings
     from rke2_acceptance.components.ceph.network.nftables import Rulesets
     from rke2_acceptance.components.ceph.network.routes import Interface, Routes
     from rke2_acceptance.components.ceph.tofu.plan import TofuPlans
     from rke2_acceptance.components.preconditions.checkouts import Checkouts
     from rke2_acceptance.inventory.attestations import Attestation
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.findings import Findings
 
     Record = Callable[[str, object], None]
     Fact = Callable[[str, str], Any]

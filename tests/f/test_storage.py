@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.api import check_all, check_eventually, gate, require_no_findings
 from rke2_acceptance.components.ceph.csi.settings import (
     check_csi_config_complete,
     check_csi_monitors_match,
@@ -34,13 +35,12 @@ from rke2_acceptance.components.secrets.encryption import (
     wait_for_encryption_status,
 )
 from rke2_acceptance.inventory.attestations import Attestation
-from rke2_acceptance.queries.findings import check_all, require_no_findings
-from rke2_acceptance.queries.settling import check_eventually, csi_start_policy
-from rke2_acceptance.session.marks import gate
+from rke2_acceptance.queries.settling import csi_start_policy
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
+    from rke2_acceptance.api import Cluster, Wait
     from rke2_acceptance.components.ceph.csi.settings import CephSettings
     from rke2_acceptance.components.ceph.csi.storage_class import StorageClasses
     from rke2_acceptance.components.pods.system_components import Components
@@ -49,8 +49,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.secrets.credential import CredentialCleanup
     from rke2_acceptance.components.secrets.encryption import Encryption
     from rke2_acceptance.inventory.attestations import Attestation
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.findings import Wait
 
     Record = Callable[[str, object], None]
     History = Callable[[], Sequence[Mapping[str, object]]]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.api import gate, run_drill
 from rke2_acceptance.components.control_plane.outage import ControlPlaneOutage
 from rke2_acceptance.components.restore.cleanup import clean_up_after_restore
 from rke2_acceptance.components.restore.restore import RestoreDrill
@@ -13,17 +14,13 @@ from rke2_acceptance.components.restore.snapshot.take import (
     take_snapshot,
     verify_snapshot_copies,
 )
-from rke2_acceptance.drills.run_drill import run_drill
-from rke2_acceptance.session.marks import gate
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from rke2_acceptance.api import AvailabilityMonitor, Cluster, DrillContext
     from rke2_acceptance.components.restore.snapshot.shared_state import RestoreState
     from rke2_acceptance.components.restore.snapshot.take import Copier, Snapshot
-    from rke2_acceptance.drills.availability.monitor import AvailabilityMonitor
-    from rke2_acceptance.drills.context import DrillContext
-    from rke2_acceptance.inventory.cluster import Cluster
 
     Record = Callable[[str, object], None]
 

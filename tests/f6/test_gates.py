@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.api import check_all, gate, require_no_findings
 from rke2_acceptance.components.etcd.etcd import check_etcd_voter_on_every_server
 from rke2_acceptance.components.restore.journal import check_journal_becomes_clean
 from rke2_acceptance.components.restore.snapshot.quorum import verify_quorum
-from rke2_acceptance.queries.findings import check_all, require_no_findings
-from rke2_acceptance.session.marks import gate
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from rke2_acceptance.api import Cluster, Findings, Node, Wait
     from rke2_acceptance.components.etcd.etcd import Etcd
     from rke2_acceptance.components.nodes.api import Api
     from rke2_acceptance.components.nodes.journal import Journals
@@ -20,8 +20,6 @@ if TYPE_CHECKING:
         RestoreBaseline,
         RestoreState,
     )
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.findings import Findings, Wait
 
 
 @gate("F6-1")

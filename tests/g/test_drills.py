@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from rke2_acceptance.api import gate
 from rke2_acceptance.components.argocd.drift import DriftDrill
-from rke2_acceptance.session.marks import gate
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import NoReturn
 
-    from rke2_acceptance.drills.context import DrillContext
+    from rke2_acceptance.api import DrillContext
 
     Record = Callable[[str, Any], None]
 

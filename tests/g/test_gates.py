@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.api import check_all, check_eventually, gate, require_no_findings
 from rke2_acceptance.components.argocd.application import (
     check_last_sync_succeeded,
     check_root_application,
@@ -35,14 +36,12 @@ from rke2_acceptance.components.secrets.encryption import (
     check_encryption_enabled,
     wait_for_encryption_status,
 )
-from rke2_acceptance.queries.findings import check_all, require_no_findings
 from rke2_acceptance.queries.results import value_or_unknown
-from rke2_acceptance.queries.settling import check_eventually
-from rke2_acceptance.session.marks import gate
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
+    from rke2_acceptance.api import Cluster, Wait
     from rke2_acceptance.components.argocd.argocd import ArgoCd
     from rke2_acceptance.components.argocd.cli import ArgoCdCli
     from rke2_acceptance.components.argocd.manifest import ArgoCdManifest
@@ -52,8 +51,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.secrets.credential import CredentialCleanup
     from rke2_acceptance.components.secrets.encryption import Encryption
     from rke2_acceptance.inventory.attestations import Attestation
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.findings import Wait
 
     Record = Callable[[str, object], None]
     History = Callable[..., Sequence[Mapping[str, object]]]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.api import check
 from rke2_acceptance.health.checks import (
     capacity,
     certificates,
@@ -25,10 +26,9 @@ from rke2_acceptance.health.checks import (
 )
 from rke2_acceptance.health.checks import nodes as kube_nodes
 from rke2_acceptance.health.checks.addons import argocd, cilium
-from rke2_acceptance.session.marks import check
 
 if TYPE_CHECKING:
-    from rke2_acceptance.health.context import HealthContext
+    from rke2_acceptance.api import HealthContext
 
 
 @check("H1")

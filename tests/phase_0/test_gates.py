@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.api import check_all, gate, require_no_findings
 from rke2_acceptance.components.preconditions.ansible_hosts import check_ansible_inventory
 from rke2_acceptance.components.preconditions.checkout import summarize_checkout
 from rke2_acceptance.components.preconditions.checkouts import (
@@ -28,13 +29,12 @@ from rke2_acceptance.components.secrets.encryption import (
     get_encryption_defer_reason,
     wait_for_encryption_status,
 )
-from rke2_acceptance.queries.findings import check_all, require_no_findings
-from rke2_acceptance.session.marks import gate
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import NoReturn
 
+    from rke2_acceptance.api import Cluster, Wait
     from rke2_acceptance.components.nodes.rke2 import Rke2
     from rke2_acceptance.components.preconditions.ansible_hosts import AnsibleHosts
     from rke2_acceptance.components.preconditions.checkouts import Checkouts
@@ -45,8 +45,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.secrets.encryption import Encryption
     from rke2_acceptance.components.secrets.probe_secret import ProbeSecret
     from rke2_acceptance.inventory.attestations import Attestation
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.findings import Wait
 
     Record = Callable[[str, object], None]
     Defer = Callable[[str], NoReturn]

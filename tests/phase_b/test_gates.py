@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.api import gate, require_no_findings
 from rke2_acceptance.components.etcd.etcd import check_etcd_voters_where_applied
 from rke2_acceptance.components.nodes.api import check_api_ready
 from rke2_acceptance.components.nodes.network import check_no_packet_loss
@@ -19,20 +20,18 @@ from rke2_acceptance.components.vip.vip import (
     check_vip_stable,
     format_vip_locations,
 )
-from rke2_acceptance.queries.findings import require_no_findings, wait_for
-from rke2_acceptance.session.marks import gate
+from rke2_acceptance.queries.findings import wait_for
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from rke2_acceptance.api import Cluster, Findings, Wait
     from rke2_acceptance.components.etcd.etcd import Etcd
     from rke2_acceptance.components.nodes.api import Api
     from rke2_acceptance.components.nodes.network import Network
     from rke2_acceptance.components.nodes.rke2 import Rke2
     from rke2_acceptance.components.vip.keepalived import Keepalived
     from rke2_acceptance.components.vip.vip import Vip
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.findings import Findings, Wait
     from rke2_acceptance.queries.host.units import Units
     from rke2_acceptance.queries.kube.nodes import Nodes
 

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.api import gate, run_drill
 from rke2_acceptance.components.control_plane.outage import ControlPlaneOutage
 from rke2_acceptance.components.vip.failover import VipFailover
-from rke2_acceptance.drills.run_drill import run_drill
-from rke2_acceptance.session.marks import gate
 
 if TYPE_CHECKING:
-    from rke2_acceptance.drills.availability.monitor import AvailabilityMonitor
-    from rke2_acceptance.drills.context import DrillContext
+    from rke2_acceptance.api import AvailabilityMonitor, DrillContext
 
 
 @gate("C.5")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.api import check_all, gate, require_no_findings
 from rke2_acceptance.components.etcd.etcd import check_etcd_voter_on_every_server
 from rke2_acceptance.components.etcd.status import check_etcd_version_matches
 from rke2_acceptance.components.nodes.api import check_api_ready
@@ -24,18 +25,16 @@ from rke2_acceptance.components.vip.vip import (
     check_vip_stable,
     format_vip_locations,
 )
-from rke2_acceptance.queries.findings import check_all, require_no_findings, wait_for
-from rke2_acceptance.session.marks import gate
+from rke2_acceptance.queries.findings import wait_for
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from rke2_acceptance.api import Cluster, Findings, Node, Wait
     from rke2_acceptance.components.etcd.etcd import Etcd
     from rke2_acceptance.components.etcd.status import EtcdStatus
     from rke2_acceptance.components.nodes.api import Api
     from rke2_acceptance.components.vip.vip import Vip
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.findings import Findings, Wait
     from rke2_acceptance.queries.host.units import Units
     from rke2_acceptance.queries.kube.nodes import Nodes
     from rke2_acceptance.queries.kube.pods import Pods

@@ -4,16 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from rke2_acceptance.api import gate, run_drill
 from rke2_acceptance.components.workers.drain_drill import WorkerDrain
 from rke2_acceptance.components.workers.reboot_drill import WorkerReboot
-from rke2_acceptance.drills.run_drill import run_drill
-from rke2_acceptance.session.marks import gate
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rke2_acceptance.drills.availability.monitor import AvailabilityMonitor
-    from rke2_acceptance.drills.context import DrillContext
+    from rke2_acceptance.api import AvailabilityMonitor, DrillContext
 
     Record = Callable[[str, Any], None]
 

@@ -131,7 +131,7 @@ def test_a_components_clock_is_that_of_its_node():
         ([pod(node="somewhere\nelse")], "runs on"),
         ([pod(), pod(node="rke-platform02")], "runs on `rke-platform01, rke-platform02`"),
         ([pod()], "rke-platform01: no answer"),
-        ([pod(node="rke-platform02")], "cannot be read"),
+        ([pod(node="rke-platform02")], "could not be parsed"),
     ],
 )
 def test_an_unreadable_clock_is_inconclusive(pods, message):

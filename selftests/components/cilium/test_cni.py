@@ -104,7 +104,9 @@ def test_once_installed_a_pass_of_the_previous_gate_counts():
 
 
 def test_once_installed_and_never_measured_is_unknown():
-    expect(installed(), "E.1", "UNKNOWN", "Cilium is installed already", "nobody has stated it")
+    expect(
+        installed(), "E.1", "UNKNOWN", "Cilium is installed already", "the gate was not attested"
+    )
 
 
 def test_an_agent_pod_alone_counts_as_installed(world):

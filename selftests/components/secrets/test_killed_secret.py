@@ -80,7 +80,9 @@ def test_a_run_that_is_alive_keeps_its_secret(tmp_path):
         others.reports = runners.reports
         other_result = others.run(OTHER_GATE)
         assert other_result.status == 0, other_result.text
-        assert f"(run {alive}) is of a run that may be alive" in " ".join(other_result.text.split())
+        assert f"(run {alive}) belongs to a run that may be alive" in " ".join(
+            other_result.text.split()
+        )
         assert list(secrets(lab).values()) == [alive]
         lab.go.set()
         result = runners.end()

@@ -52,7 +52,9 @@ def test_after_sigkill_the_next_run_removes_it_and_only_it(tmp_path):
             assert next_result.status == 0, next_result.text
             assert set(secrets(lab).values()) == {"no run"}, struck
             gone = struck.startswith("remove") and struck.endswith("done")
-            is_reported = f"(run {killed_run}); it is gone" in " ".join(next_result.text.split())
+            is_reported = f"(run {killed_run}); it no longer exists" in " ".join(
+                next_result.text.split()
+            )
             assert is_reported is not gone, struck
             assert "(run " not in runners.run(OTHER_GATE).text
             runners.verify()

@@ -1,1 +1,1 @@
-"""`make bench`: round trips and milliseconds, beside testinfra's own backends in the same run."""
+"""Benchmarks that compare this suite with testinfra's backends. `make bench` runs them."""

@@ -1,4 +1,4 @@
-"""Chromium without a window, driven by its own protocol: what a reader of a page meets."""
+"""Controls headless Chromium through the DevTools protocol."""
 
 from __future__ import annotations
 
@@ -29,20 +29,20 @@ KEY_CODES: Final = {"Tab": 9, "Enter": 13, "Escape": 27, " ": 32, "ArrowDown": 4
 
 
 class BrowserError(Exception):
-    """The browser is not there, or did not do it."""
+    """Chromium is not installed, or a command to it failed."""
 
 
 def find_chromium() -> str | None:
-    """The browser's program; None if there is none."""
+    """Return the path of Chromium, or None if it is not installed."""
     return shutil.which("chromium") or shutil.which("chromium-browser")
 
 
 class Browser:
-    """One tab.
+    """One browser tab.
 
     Attributes:
-        requested_urls: every address that was asked for since the tab was opened.
-        console_messages: what its console said, refused scripts among it.
+        requested_urls: Every URL that the tab has requested since it was opened.
+        console_messages: The messages on its console, including those about blocked scripts.
     """
 
     def __init__(self, address: str) -> None:
@@ -54,62 +54,61 @@ class Browser:
             self.send(f"{domain}.enable")
 
     def close(self) -> None:
-        """Leave the tab."""
+        """Close the connection to the tab."""
         self._socket.close()
 
     def send(self, method: str, **parameters: Any) -> dict[str, Any]:
-        """One command and its answer.
+        """Send a DevTools command, and return its result.
 
         Raises:
-            BrowserError: it was refused, or not answered in time.
+            BrowserError: The command failed or timed out.
         """
-        number = next(self._message_ids)
-        self._socket.send(json.dumps({"id": number, "method": method, "params": parameters}))
+        message_id = next(self._message_ids)
+        self._socket.send(json.dumps({"id": message_id, "method": method, "params": parameters}))
         while True:
             message = self._receive(method)
-            if message.get("id") == number:
+            if message.get("id") == message_id:
                 if "error" in message:
                     raise BrowserError(f"{method}: {message['error'].get('message')}")
-                answer: dict[str, Any] = message["result"]
-                return answer
+                result: dict[str, Any] = message["result"]
+                return result
 
     def _receive(self, waiting_for: str) -> dict[str, Any]:
+        """Return the next DevTools message, and record requested URLs and console output."""
         try:
             message: dict[str, Any] = json.loads(self._socket.recv())
         except WebSocketTimeoutException:
-            raise BrowserError(
-                f"{waiting_for}: not answered within {_TIMEOUT_SECONDS:g} s"
-            ) from None
-        told = message.get("params", {})
+            raise BrowserError(f"{waiting_for}: timed out after {_TIMEOUT_SECONDS:g} s") from None
+        parameters = message.get("params", {})
         if message.get("method") == "Network.requestWillBeSent":
-            self.requested_urls.append(told["request"]["url"])
+            self.requested_urls.append(parameters["request"]["url"])
         elif message.get("method") == "Log.entryAdded":
-            self.console_messages.append(told["entry"]["text"])
+            self.console_messages.append(parameters["entry"]["text"])
         elif message.get("method") == "Runtime.consoleAPICalled":
-            self.console_messages += [str(each.get("value")) for each in told["args"]]
+            self.console_messages += [str(argument.get("value")) for argument in parameters["args"]]
         return message
 
     def open(self, page: Path | str) -> None:
-        """Go there, and come back when it has loaded."""
+        """Navigate to the page, and wait until it has loaded."""
         self.send("Page.navigate", url=page if isinstance(page, str) else page.as_uri())
-        until = time.monotonic() + _TIMEOUT_SECONDS
+        deadline = time.monotonic() + _TIMEOUT_SECONDS
         while self.evaluate("document.readyState") != "complete":
-            if time.monotonic() > until:
-                raise BrowserError(f"{page}: not loaded within {_TIMEOUT_SECONDS:g} s")
+            if time.monotonic() > deadline:
+                raise BrowserError(f"{page}: loading timed out after {_TIMEOUT_SECONDS:g} s")
             time.sleep(0.01)
 
     def evaluate(self, expression: str) -> Any:
-        """The value of an expression on the page, awaited.
+        """Evaluate a JavaScript expression on the page, and return its awaited value.
 
         Raises:
-            BrowserError: it threw.
+            BrowserError: The expression threw an exception.
         """
-        answer = self.send(
+        result = self.send(
             "Runtime.evaluate", expression=expression, returnByValue=True, awaitPromise=True
         )
-        if "exceptionDetails" in answer:
-            raise BrowserError(f"{expression}: {answer['exceptionDetails'].get('exception')}")
-        return answer["result"].get("value")
+        if "exceptionDetails" in result:
+            raise BrowserError(f"{expression}: {result['exceptionDetails'].get('exception')}")
+        return result["result"].get("value")
 
     def press(self, key: str, *, shift: bool = False) -> None:
         """Press and release a key of `KEY_CODES`, or type a character."""
@@ -124,7 +123,7 @@ class Browser:
     def set_viewport(
         self, width: int, height: int, *, phone: bool = False, dark: bool = False
     ) -> None:
-        """Show pages on a screen of that size from now on."""
+        """Set the screen size, the device type and the color scheme of the tab."""
         self.send(
             "Emulation.setDeviceMetricsOverride",
             width=width,
@@ -137,11 +136,11 @@ class Browser:
         self.send("Emulation.setEmulatedMedia", features=features)
 
     def take_screenshot(self) -> bytes:
-        """What the screen shows, as PNG."""
+        """Return a PNG image of the visible part of the page."""
         return base64.b64decode(self.send("Page.captureScreenshot", format="png")["data"])
 
     def print_to_pdf(self) -> bytes:
-        """What a printer would get, as PDF on A4."""
+        """Return the page printed as an A4 PDF."""
         printed = self.send(
             "Page.printToPDF", printBackground=False, paperWidth=8.27, paperHeight=11.69
         )
@@ -150,18 +149,18 @@ class Browser:
 
 @contextmanager
 def start_browser() -> Iterator[Browser]:
-    """A browser with a profile of its own; it ends with the block.
+    """Start Chromium with a temporary profile, and stop it when the block exits.
 
     Raises:
-        BrowserError: there is none, or it does not start.
+        BrowserError: Chromium is not installed, or did not start.
     """
-    program = find_chromium()
-    if program is None:
+    executable = find_chromium()
+    if executable is None:
         raise BrowserError("chromium is not installed")
     with (
         tempfile.TemporaryDirectory(prefix="rke2-browser-", ignore_cleanup_errors=True) as profile,
         subprocess.Popen(
-            [program, *_CHROMIUM_OPTIONS.split(), f"--user-data-dir={profile}"],
+            [executable, *_CHROMIUM_OPTIONS.split(), f"--user-data-dir={profile}"],
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
@@ -182,13 +181,15 @@ def start_browser() -> Iterator[Browser]:
 
 
 def _wait_for_debugger_url(port_file: Path, process: subprocess.Popen[bytes]) -> str:
-    """The address of the first tab's protocol."""
-    until = time.monotonic() + _TIMEOUT_SECONDS
-    while time.monotonic() < until and process.poll() is None:
+    """Wait for Chromium to start, and return the DevTools URL of its first tab."""
+    deadline = time.monotonic() + _TIMEOUT_SECONDS
+    while time.monotonic() < deadline and process.poll() is None:
         port = port_file.read_text().partition("\n")[0] if port_file.is_file() else ""
         if port:
-            with urlopen(f"http://127.0.0.1:{port}/json/list", timeout=_TIMEOUT_SECONDS) as answer:
-                tabs = [each for each in json.load(answer) if each["type"] == "page"]
+            with urlopen(
+                f"http://127.0.0.1:{port}/json/list", timeout=_TIMEOUT_SECONDS
+            ) as response:
+                tabs = [target for target in json.load(response) if target["type"] == "page"]
             if tabs:
                 return str(tabs[0]["webSocketDebuggerUrl"])
         time.sleep(0.05)

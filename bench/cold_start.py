@@ -1,4 +1,4 @@
-"""The two times that somebody waits for, from the start of a process, 10 ms from the cluster."""
+"""Measures the API queries and the node logins from process start, at 10 ms round-trip time."""
 
 from __future__ import annotations
 
@@ -13,21 +13,30 @@ _ROUNDS = 5
 
 
 def main() -> int:
-    """Print medians; 1 if the API answers later than to testinfra, or logins grow too fast."""
+    """Print the medians, and return 1 if a goal is missed.
+
+    The API queries must not be slower than with testinfra, and the time for the logins must not
+    grow too fast with the number of nodes.
+    """
     ratios, logins = [], []
     for nodes in (6, 100):
-        with start_bench_lab(nodes, ROUND_TRIP_SECONDS) as (built, _):
-            rounds = [[measure_cold_start(built, *turn) for turn in _TURNS] for _ in range(_ROUNDS)]
-        ours, theirs, login = map(median, zip(*rounds, strict=True))
-        ratios.append(ours / theirs)
+        with start_bench_lab(nodes, ROUND_TRIP_SECONDS) as (testbed, _):
+            rounds = [
+                [measure_cold_start(testbed, *turn) for turn in _TURNS] for _ in range(_ROUNDS)
+            ]
+        suite_seconds, testinfra_seconds, login = map(median, zip(*rounds, strict=True))
+        ratios.append(suite_seconds / testinfra_seconds)
         logins.append(login)
         print(
-            f"{nodes} nodes: API {ours:.2f} s, {ratios[-1]:.2f} times testinfra's shared ssh "
+            f"{nodes} nodes: API {suite_seconds:.2f} s, {ratios[-1]:.2f} times as long as "
+            f"testinfra's shared ssh "
             f"(at most 1); logins {login:.2f} s"
         )
-    grown = logins[1] / logins[0]
-    print(f"logins, 100 nodes instead of 6: {grown:.1f} times (at most {MAX_LOGIN_GROWTH:g})")
-    return int(max(ratios) > 1 or grown > MAX_LOGIN_GROWTH)
+    growth = logins[1] / logins[0]
+    print(
+        f"logins, 100 nodes instead of 6: {growth:.1f} times as long (at most {MAX_LOGIN_GROWTH:g})"
+    )
+    return int(max(ratios) > 1 or growth > MAX_LOGIN_GROWTH)
 
 
 if __name__ == "__main__":

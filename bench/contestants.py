@@ -1,4 +1,4 @@
-"""The ways to ask that are compared: this suite's, testinfra's backends, and Ansible."""
+"""The clients that the benchmark compares: this suite, testinfra's backends and Ansible."""
 
 from __future__ import annotations
 
@@ -19,40 +19,40 @@ if TYPE_CHECKING:
 
 _SAMPLE_COMMAND = "hostname"
 _KUBECTL_RESOURCES = ("nodes", "pods -A", "leases -n kube-node-lease", "ciliumnodes")
-"""What the API answers to D2's read-only gates, as the runbook's kubectl asks it on cp01."""
+"""The resources that D2's read-only gates query, as the runbook lists them on cp01."""
 
 
 class BenchError(Exception):
-    """A contestant was not answered; a time of it would mean nothing."""
+    """A contestant's request failed, so its timing would be meaningless."""
 
 
 class Contestant(Protocol):
-    """One way to ask, for one turn: connected, used, closed."""
+    """A client to measure. Each instance is connected, used and closed once."""
 
     def connect(self) -> None:
-        """Do what can be done ahead of the first question."""
+        """Open the connections that can be opened before the first query."""
 
     def command(self) -> None:
-        """Ask one control plane one thing."""
+        """Run one command on the first control-plane node."""
 
     def quorum(self) -> None:
-        """Ask what the read-only gates of C need."""
+        """Send the queries of the read-only gates of phase C."""
 
     def state(self) -> None:
-        """Ask for what the API answers to the read-only gates of D2."""
+        """Send the API queries of the read-only gates of phase D2."""
 
     def every_node(self) -> None:
-        """Log in to every node and ask for the unit that D2 looks at."""
+        """Log in to every node, and query the systemd unit that phase D2 checks."""
 
     def close(self) -> None:
-        """End every connection."""
+        """Close all connections."""
 
 
 class SuiteContestant:
-    """One bastion connection, everything at once."""
+    """This suite's client, which sends requests concurrently over one bastion connection."""
 
     def __init__(self, testbed: BenchLab) -> None:
-        # Here, so that the memory of others is not that of what they don't use.
+        # These are imported here so that they do not add to the other contestants' memory.
         from rke2_acceptance.transport.remote_client import RemoteClient  # noqa: PLC0415
         from rke2_acceptance.transport.ssh.bastion import BastionTransport  # noqa: PLC0415
 
@@ -60,7 +60,7 @@ class SuiteContestant:
         self._client = RemoteClient(testbed.cluster, BastionTransport(testbed.cluster))
 
     def connect(self) -> None:
-        """Reach the bastion and every node, and read the kubeconfig."""
+        """Connect to the bastion and to every node, and read the kubeconfig."""
         cluster = self._testbed.cluster
         hosts = [
             HostCommand(node.name, _SAMPLE_COMMAND, cluster.limits.command)
@@ -69,34 +69,42 @@ class SuiteContestant:
         self._send([*hosts, KubeGet("/version", cluster.limits.kubectl)])
 
     def command(self) -> None:
-        """Ask one control plane one thing, anew."""
+        """Run one command on the first control-plane node, bypassing the cache."""
         cluster = self._testbed.cluster
         self._send(
             [HostCommand(cluster.first_control_plane.name, _SAMPLE_COMMAND, cluster.limits.command)]
         )
 
     def quorum(self) -> None:
-        """Ask everything in one batch, `/readyz` through the VIP included."""
+        """Send the queries of phase C in one batch, including `/readyz` through the VIP."""
         self._send(self._testbed.quorum_requests)
 
     def state(self) -> None:
-        """Ask for every list at once, page by page."""
+        """Request all lists of phase D2 concurrently, page by page."""
         self._send(
-            [each for each in self._testbed.validation_requests if isinstance(each, KubeGet)]
+            [
+                request
+                for request in self._testbed.validation_requests
+                if isinstance(request, KubeGet)
+            ]
         )
 
     def every_node(self) -> None:
-        """Ask all at once, eight on the wire."""
+        """Send the commands for all nodes in one batch, of which eight run at a time."""
         self._send(
-            [each for each in self._testbed.validation_requests if isinstance(each, HostCommand)]
+            [
+                request
+                for request in self._testbed.validation_requests
+                if isinstance(request, HostCommand)
+            ]
         )
 
     def all_d2_queries(self) -> None:
-        """Ask everything that D2's read-only gates need in one batch."""
+        """Send all queries of D2's read-only gates in one batch."""
         self._send(self._testbed.validation_requests)
 
     def close(self) -> None:
-        """End the bastion connection."""
+        """Close the bastion connection."""
         self._client.close()
 
     def _send(self, requests: Iterable[Request]) -> None:
@@ -104,14 +112,16 @@ class SuiteContestant:
 
 
 class TestinfraContestant:
-    """A backend of testinfra: one command after the other.
+    """A testinfra backend, which runs commands sequentially.
 
-    It asks less than the suite: `/readyz` through the VIP needs a channel that it can't open.
+    It does less than the suite, because it cannot open the channel that `/readyz` through the VIP
+    needs.
 
     Args:
-        testbed: what is asked.
-        backend: `ssh` or `paramiko`.
-        shared: with one control socket a host, and one for the bastion.
+        testbed: The lab to query.
+        backend: Either `ssh` or `paramiko`.
+        shared: Whether to reuse connections, with a control socket per node and one for the
+            bastion.
     """
 
     def __init__(self, testbed: BenchLab, backend: str, *, shared: bool = False) -> None:
@@ -122,32 +132,32 @@ class TestinfraContestant:
         config = testbed.shared_config if shared else testbed.ssh_config
         self._hosts = {}
         for node in testbed.cluster.nodes:
-            more = {"controlpath": str(testbed.socket_directory / node.name)} if shared else {}
+            options = {"controlpath": str(testbed.socket_directory / node.name)} if shared else {}
             self._hosts[node.name] = testinfra.get_host(
-                f"{backend}://{node.name}", ssh_config=str(config), **more
+                f"{backend}://{node.name}", ssh_config=str(config), **options
             )
 
     def connect(self) -> None:
-        """Reach every node, where the backend keeps a connection."""
+        """Run a command on every node, which opens the connections if the backend keeps them."""
         for name in self._hosts:
             self._run(name, _SAMPLE_COMMAND)
 
     def command(self) -> None:
-        """Ask one control plane one thing."""
+        """Run one command on the first control-plane node."""
         self._run(self._testbed.cluster.first_control_plane.name, _SAMPLE_COMMAND)
 
     def quorum(self) -> None:
-        """Run the commands of the gates one by one."""
+        """Run the commands of phase C's read-only gates one by one."""
         for request in self._testbed.quorum_requests:
             if isinstance(request, HostCommand):
                 self._run(request.host, request.command)
 
     def state(self) -> None:
-        """Run kubectl on the first control plane, a list a time."""
-        for what in _KUBECTL_RESOURCES:
+        """Run `kubectl get` on the first control-plane node, once for each resource."""
+        for resource in _KUBECTL_RESOURCES:
             self._run(
                 self._testbed.cluster.first_control_plane.name,
-                self._testbed.build_list_command(what),
+                self._testbed.build_list_command(resource),
             )
 
     def every_node(self) -> None:
@@ -157,7 +167,7 @@ class TestinfraContestant:
                 self._run(request.host, request.command)
 
     def close(self) -> None:
-        """End what the backend keeps open; testinfra hands out the same host object again."""
+        """Close the backend's connections, because testinfra caches and reuses its host objects."""
         for host in self._hosts.values():
             if client := vars(host.backend).pop("client", None):
                 client.close()
@@ -166,41 +176,41 @@ class TestinfraContestant:
 
     def _run(self, host: str, command: str) -> None:
         with warnings.catch_warnings():
-            # As shipped, the paramiko backend loads no host keys and warns of every one.
+            # By default, the paramiko backend loads no host keys and warns about each host.
             warnings.simplefilter("ignore")
             result = self._hosts[host].run(command)
         if result.rc != 0:
-            raise BenchError(f"{host}: `{command}` ended with rc {result.rc}: {result.stderr}")
+            raise BenchError(f"{host}: `{command}` exited with status {result.rc}: {result.stderr}")
 
 
 class AnsibleContestant:
-    """`ansible` ad-hoc with its own defaults: five hosts at a time, a kept connection to each."""
+    """Ansible's ad hoc commands with its defaults: five forks and persistent connections."""
 
     def __init__(self, testbed: BenchLab) -> None:
         self._testbed = testbed
 
     def connect(self) -> None:
-        """Reach every node; the masters stay for a minute."""
+        """Connect to every node. The SSH control masters persist for a minute."""
         self._run("all", _SAMPLE_COMMAND)
 
     def command(self) -> None:
-        """Ask one control plane one thing."""
+        """Run one command on the first control-plane node."""
         self._run(self._testbed.cluster.first_control_plane.name, _SAMPLE_COMMAND)
 
     def quorum(self) -> None:
-        """Run the commands of the gates one by one, each on all hosts that it is for."""
+        """Run the commands of phase C one by one, each on all the hosts that need it."""
         self._run_grouped_by_command(self._testbed.quorum_requests)
 
     def state(self) -> None:
-        """Run kubectl on the first control plane, a list a time."""
-        for what in _KUBECTL_RESOURCES:
+        """Run `kubectl get` on the first control-plane node, once for each resource."""
+        for resource in _KUBECTL_RESOURCES:
             self._run(
                 self._testbed.cluster.first_control_plane.name,
-                self._testbed.build_list_command(what),
+                self._testbed.build_list_command(resource),
             )
 
     def every_node(self) -> None:
-        """Run the command of each kind of node on all of that kind."""
+        """Run one command on all servers, and one on all workers."""
         self._run_grouped_by_command(self._testbed.validation_requests)
 
     def _run_grouped_by_command(self, requests: Iterable[Request]) -> None:
@@ -212,11 +222,11 @@ class AnsibleContestant:
             self._run(",".join(names), command)
 
     def close(self) -> None:
-        """End the masters that stayed."""
+        """Stop the remaining SSH control masters."""
         _close_control_masters(self._testbed.socket_directory)
 
     def _run(self, pattern: str, command: str) -> None:
-        ended = subprocess.run(
+        process = subprocess.run(
             [
                 *(Path(sys.executable).with_name("ansible"), pattern, "-m", "raw", "-a", command),
                 *("-i", str(self._testbed.ansible_hosts)),
@@ -226,25 +236,25 @@ class AnsibleContestant:
             text=True,
             check=False,
         )
-        if ended.returncode != 0:
-            said = (ended.stdout + ended.stderr)[-400:]
+        if process.returncode != 0:
+            output = (process.stdout + process.stderr)[-400:]
             raise BenchError(
-                f"ansible {pattern}: `{command}` ended with {ended.returncode}: {said}"
+                f"ansible {pattern}: `{command}` exited with status {process.returncode}: {output}"
             )
 
 
 CONTESTANTS: dict[str, Callable[[BenchLab], Contestant]] = {
     "this suite": SuiteContestant,
-    "testinfra ssh": lambda stand: TestinfraContestant(stand, "ssh"),
-    "testinfra ssh, shared": lambda stand: TestinfraContestant(stand, "ssh", shared=True),
-    "testinfra paramiko": lambda stand: TestinfraContestant(stand, "paramiko"),
+    "testinfra ssh": lambda testbed: TestinfraContestant(testbed, "ssh"),
+    "testinfra ssh, shared": lambda testbed: TestinfraContestant(testbed, "ssh", shared=True),
+    "testinfra paramiko": lambda testbed: TestinfraContestant(testbed, "paramiko"),
     "ansible": AnsibleContestant,
 }
-"""By the name in the table; each is made for one stand."""
+"""The factory of each contestant, by its name in the table of results."""
 
 
-def _close_control_masters(folder: Path) -> None:
-    for socket in folder.iterdir():
+def _close_control_masters(directory: Path) -> None:
+    for socket in directory.iterdir():
         with contextlib.suppress(OSError):
             subprocess.run(
                 ["ssh", "-O", "exit", "-S", str(socket), "any"],
@@ -254,9 +264,9 @@ def _close_control_masters(folder: Path) -> None:
 
 
 def _require_all_succeeded(results: Mapping[Request, Result]) -> None:
-    for answer in results.values():
-        if isinstance(answer, HttpResponse) and answer.status == 200:
+    for result in results.values():
+        if isinstance(result, HttpResponse) and result.status == 200:
             continue
-        if isinstance(answer, CommandResult) and answer.rc == 0:
+        if isinstance(result, CommandResult) and result.rc == 0:
             continue
-        raise BenchError(f"not answered as hoped: {answer}")
+        raise BenchError(f"a request failed: {result}")

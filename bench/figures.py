@@ -1,4 +1,4 @@
-"""What was measured, and how it reads beside the goals."""
+"""Stores and formats the benchmark's measurements, and compares them with the goals."""
 
 from __future__ import annotations
 
@@ -21,14 +21,17 @@ SUITE_NAME = "this suite"
 ACTION_LABELS = {
     "command": "one command",
     "quorum": "read-only gates of C",
-    "state": "what the API answers to D2",
-    "every_node": "every node logged in to",
+    "state": "API queries of D2",
+    "every_node": "login to every node",
     "all_d2_queries": "read-only gates of D2",
-    "cold state": "the same API answers, from nothing",
-    "cold every_node": "the same logins, from nothing",
+    "cold state": "cold start, API queries",
+    "cold every_node": "cold start, logins",
 }
-"""What is timed: the contestants' methods on what is connected already; `cold` ones from the start
-of a process to its end, logging in included, as somebody waits for them."""
+"""The label of each timed action.
+
+Most actions are methods of a contestant that is already connected. A `cold` action is timed from
+the start of a process to its exit, so it includes logging in.
+"""
 
 GROWTH_LIMITS = {"cold state": MAX_API_GROWTH, "cold every_node": MAX_LOGIN_GROWTH}
 """How many times as long the largest cluster may take as the smallest."""
@@ -39,9 +42,9 @@ class Samples:
     """The measurements of one action.
 
     Attributes:
-        near: seconds without added round-trip time.
-        far: seconds with `ROUND_TRIP_SECONDS` added.
-        round_trips: as counted by the relay. Load can raise a count, but never lower it.
+        near: The durations in seconds without added round-trip time.
+        far: The durations in seconds with `ROUND_TRIP_SECONDS` added.
+        round_trips: The relay's counts. Load can raise a count, but never lower it.
     """
 
     near: list[float] = field(default_factory=list)
@@ -49,18 +52,18 @@ class Samples:
     round_trips: list[int] = field(default_factory=list)
 
     def get_timings(self, round_trip: float) -> list[float]:
-        """The list to add to while that much is added to each round trip."""
+        """Return the list of durations that were measured with that added round-trip time."""
         return self.far if round_trip else self.near
 
 
 @dataclass
 class Measurements:
-    """One contestant on a cluster of one size.
+    """The measurements of one contestant on a cluster of one size.
 
     Attributes:
-        samples: by what was timed.
-        connections: to the bastion, a turn.
-        peak_memory_mib: peak memory, a turn.
+        samples: The samples of each action.
+        connections: The number of bastion connections in each round.
+        peak_memory_mib: The peak memory in each round.
     """
 
     name: str
@@ -69,47 +72,52 @@ class Measurements:
     peak_memory_mib: list[float] = field(default_factory=list)
 
     def get_samples(self, action: str) -> Samples:
-        """The samples of that action."""
+        """Return the samples of an action, which are empty if it has not been measured."""
         return self.samples.setdefault(action, Samples())
 
 
 def format_table(nodes: int, figures: list[Measurements]) -> str:
-    """Medians on that many nodes, each with its ratio to the first contestant's."""
-    rows = [_format_row(f"{nodes} nodes", [each.name for each in figures])]
-    for action, told in ACTION_LABELS.items():
+    """Return a table of the medians, each with its ratio to the first contestant's."""
+    rows = [_format_row(f"{nodes} nodes", [contestant.name for contestant in figures])]
+    for action, label in ACTION_LABELS.items():
         for name in ("near", "far"):
-            timed = [
-                median(found) if (found := getattr(each.get_samples(action), name)) else None
-                for each in figures
+            medians = [
+                median(timings)
+                if (timings := getattr(contestant.get_samples(action), name))
+                else None
+                for contestant in figures
             ]
-            if any(each is not None for each in timed):
+            if any(seconds is not None for seconds in medians):
                 delay = "+0 ms" if name == "near" else f"+{ROUND_TRIP_SECONDS * 1000:.0f} ms"
-                cells = [_format_with_ratio(each, timed[0]) for each in timed]
-                rows.append(_format_row(f"{told}, {delay} [ms]", cells))
+                cells = [_format_with_ratio(seconds, medians[0]) for seconds in medians]
+                rows.append(_format_row(f"{label}, {delay} [ms]", cells))
                 spreads = [
-                    _format_range(getattr(each.get_samples(action), name), 1000) for each in figures
+                    _format_range(getattr(contestant.get_samples(action), name), 1000)
+                    for contestant in figures
                 ]
                 rows.append(_format_row("  fastest to slowest", spreads))
         if figures[0].get_samples(action).round_trips:
-            trips = [_format_range(each.get_samples(action).round_trips) for each in figures]
-            rows.append(_format_row(f"{told} [round trips]", trips))
-    rows.append(
-        _format_row("bastion connections", [str(max(each.connections)) for each in figures])
-    )
-    memory = [median(each.peak_memory_mib) for each in figures]
+            trips = [
+                _format_range(contestant.get_samples(action).round_trips) for contestant in figures
+            ]
+            rows.append(_format_row(f"{label} [round trips]", trips))
     rows.append(
         _format_row(
-            "peak memory [MiB]", [_format_with_ratio(each, memory[0], 1) for each in memory]
+            "bastion connections", [str(max(contestant.connections)) for contestant in figures]
         )
+    )
+    memory = [median(contestant.peak_memory_mib) for contestant in figures]
+    rows.append(
+        _format_row("peak memory [MiB]", [_format_with_ratio(mib, memory[0], 1) for mib in memory])
     )
     return "\n".join(rows)
 
 
 def check_performance_goals(sizes: dict[int, Measurements]) -> list[str]:
-    """The goals that the suite's figures do not reach even in their best measurement.
+    """Return the goals that the suite misses even in its best measurement.
 
     Args:
-        sizes: the suite's own figures by number of nodes.
+        sizes: The suite's measurements, by number of nodes.
     """
     smallest, largest = sizes[min(sizes)], sizes[max(sizes)]
     goals = {
@@ -117,25 +125,29 @@ def check_performance_goals(sizes: dict[int, Measurements]) -> list[str]:
         "quorum": MAX_QUORUM_ROUND_TRIPS,
         "all_d2_queries": MAX_VALIDATION_ROUND_TRIPS,
     }
-    missing = [
+    missed_goals = [
         f"round trips of {ACTION_LABELS[action]}: at most {goal}"
         for action, goal in goals.items()
         if min(smallest.get_samples(action).round_trips) > goal
     ]
     for action, goal in GROWTH_LIMITS.items():
-        if len(sizes) > 1 and (grown := compute_growth_range(smallest, largest, action)[0]) > goal:
-            missing.append(
-                f"{max(sizes)} nodes for {ACTION_LABELS[action]}: {grown:.1f} times "
-                f"{min(sizes)} nodes, "
-                f"at most {goal:g}"
+        if len(sizes) > 1 and (growth := compute_growth_range(smallest, largest, action)[0]) > goal:
+            missed_goals.append(
+                f"{ACTION_LABELS[action]}: {max(sizes)} nodes take {growth:.1f} times as long "
+                f"as {min(sizes)} nodes, expected at most {goal:g}"
             )
-    if any(set(each.connections) != {EXPECTED_CONNECTIONS} for each in sizes.values()):
-        missing.append(f"bastion connections: exactly {EXPECTED_CONNECTIONS}")
-    return missing
+    if any(
+        set(measurements.connections) != {EXPECTED_CONNECTIONS} for measurements in sizes.values()
+    ):
+        missed_goals.append(f"bastion connections: exactly {EXPECTED_CONNECTIONS}")
+    return missed_goals
 
 
 def compute_growth(smallest: Measurements, largest: Measurements, action: str) -> float:
-    """How many times as long the larger cluster takes, with a round trip of `ROUND_TRIP_SECONDS`."""
+    """Return the ratio of the largest cluster's median time to the smallest cluster's.
+
+    Both times include the added round-trip time.
+    """
     return median(largest.get_samples(action).far) / median(smallest.get_samples(action).far)
 
 
@@ -148,6 +160,7 @@ def compute_growth_range(
 
 
 def _format_range(values: Sequence[float], scale: float = 1) -> str:
+    """Return `MIN to MAX` for the scaled values, or a dash if there are none."""
     if not values:
         return "-"
     return " to ".join(dict.fromkeys(f"{end(values) * scale:.0f}" for end in (min, max)))

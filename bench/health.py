@@ -1,4 +1,4 @@
-"""What a health run costs, on a new log and after a year: `python -m bench.health`."""
+"""Measures a health run on a new log and on a year-old one: `python -m bench.health`."""
 
 from __future__ import annotations
 
@@ -49,6 +49,7 @@ def main() -> int:
 
 
 def _count_round_trips(lab: BenchLab, relay: RelayProcess) -> bool:
+    """Print the round trips of the health checks' batch, and return whether they meet the goal."""
     client = RemoteClient(lab.cluster, BastionTransport(lab.cluster))
 
     def send_batch() -> None:
@@ -64,6 +65,7 @@ def _count_round_trips(lab: BenchLab, relay: RelayProcess) -> bool:
 
 
 def _measure_duration() -> None:
+    """Print how long a health run takes on 6 and on 60 nodes."""
     seconds = []
     for nodes in (6, 60):
         with start_bench_lab(nodes, ROUND_TRIP_SECONDS, "g") as (lab, _):
@@ -74,6 +76,7 @@ def _measure_duration() -> None:
 
 
 def _measure_history(lab: BenchLab, runs: int) -> bool:
+    """Print the disk and CPU cost of a log with that many runs, and return whether it is OK."""
     new, old, name = lab.folder / "new", lab.folder / "old", lab.cluster.name
     _time_command(_build_health_arguments(lab, new))
     lines = list(read_log_lines(new / name))

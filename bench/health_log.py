@@ -75,6 +75,7 @@ def generate_health_log(
 
 
 def _randomize_values(record: GateRecord, now: datetime, generator: random.Random) -> GateRecord:
+    """Return a copy of the record with a new start time and random measurements."""
     values = [
         row | {"value": round(generator.uniform(20, 80), 4), "trend": row.get("trend", not index)}
         for index, row in enumerate(map(dict_or_empty, list_or_empty(record.facts.get(VALUES))))
@@ -84,6 +85,7 @@ def _randomize_values(record: GateRecord, now: datetime, generator: random.Rando
 
 
 def _add_daily_finding(record: GateRecord, now: datetime) -> GateRecord:
+    """Return a copy of the record with one warning whose subject is the current date."""
     since = format_timestamp(now.replace(hour=0, minute=0, second=0, microsecond=0))
     finding = Finding(f"{record.gate}.daily", f"{now:%F}", "it changed", Level.WARN, since=since)
     return replace(record, facts={**record.facts, RESULTS: [encode_for_log(finding)]})

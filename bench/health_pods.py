@@ -59,6 +59,8 @@ def main() -> None:
 
 
 def _serve(reports: Path, pods: int, sender: Connection) -> None:
+    """Run a lab with that many extra pods, and send the path of its inventory to `sender`."""
+
     def add_pods(world: World) -> None:
         model = world.objects.select("Pod", "kube-system", {"k8s-app": "kube-dns"})[0]
         del model["metadata"]["ownerReferences"]

@@ -1,4 +1,4 @@
-"""What every contestant is measured on: the embedded lab, validated, behind the relay."""
+"""Starts the embedded lab behind the relay, as the target for all contestants."""
 
 from __future__ import annotations
 
@@ -54,17 +54,17 @@ Host {node.name}
 
 
 class BenchLabError(Exception):
-    """The lab did not start, or did not do what was asked; the text says what it said."""
+    """The lab did not start, or it rejected a control command."""
 
 
 @dataclass(frozen=True)
 class BenchLab:
-    """The lab's cluster as reached through the relay.
+    """The lab's cluster, reached through the relay.
 
     Attributes:
-        inventory: the suite's.
-        cluster: what it says.
-        folder: holds everything else: OpenSSH's configurations, Ansible's inventory, sockets.
+        inventory: The path of the suite's inventory.
+        cluster: The loaded inventory.
+        folder: The directory for OpenSSH's configuration, Ansible's inventory and the sockets.
     """
 
     inventory: Path
@@ -73,32 +73,32 @@ class BenchLab:
 
     @classmethod
     def from_inventory(cls, inventory: Path) -> BenchLab:
-        """The stand that another process has set up."""
+        """Return the testbed that another process has started."""
         return cls(inventory, load_inventory(inventory), inventory.parent)
 
     @property
     def ssh_config(self) -> Path:
-        """For OpenSSH and for what reads its configuration."""
+        """Return the path of the OpenSSH configuration."""
         return self.folder / "ssh_config"
 
     @property
     def shared_config(self) -> Path:
-        """The same with one kept connection to the bastion."""
+        """Return the path of the OpenSSH configuration that reuses one bastion connection."""
         return self.folder / "ssh_config_shared"
 
     @property
     def socket_directory(self) -> Path:
-        """Where control sockets lie."""
+        """Return the directory of the SSH control sockets."""
         return self.folder / "cm"
 
     @property
     def ansible_hosts(self) -> Path:
-        """Ansible's inventory."""
+        """Return the path of Ansible's inventory."""
         return self.folder / "hosts"
 
     @property
     def ansible_environment(self) -> dict[str, str]:
-        """Ansible as it comes, with its own folders in ours."""
+        """Return the environment that makes Ansible use the lab's directory and SSH settings."""
         return {
             **os.environ,
             "ANSIBLE_HOME": str(self.folder / "ansible"),
@@ -109,18 +109,18 @@ class BenchLab:
 
     @cached_property
     def quorum_requests(self) -> tuple[Request, ...]:
-        """What the read-only gates of C ask, each once."""
+        """Return the distinct requests of phase C's read-only gates."""
         return self._collect_requests(
             [gate for gate in list_phase_gates(Phase.C) if not gate.needs_authorization]
         )
 
     @cached_property
     def validation_requests(self) -> tuple[Request, ...]:
-        """What the read-only gates of D2 about nodes and components ask, each once."""
+        """Return the distinct requests of D2's read-only gates about nodes and components."""
         return self._collect_requests(phase_d2.GATES)
 
     def build_list_command(self, resource: str) -> str:
-        """The runbook's form of asking a control plane for objects."""
+        """Return the runbook's kubectl command that lists a resource on a control-plane node."""
         return f"{KUBECTL} get {resource} -o json"
 
     def _collect_requests(self, gates: Iterable[Gate]) -> tuple[Request, ...]:
@@ -135,14 +135,19 @@ class BenchLab:
 def start_bench_lab(
     nodes: int, round_trip: float, phase: str = "d2"
 ) -> Iterator[tuple[BenchLab, RelayProcess]]:
-    """Start a lab of that size that is so many seconds away, and a relay; end both on leaving.
+    """Start a lab and a relay in front of it, and stop both when the block exits.
+
+    Args:
+        nodes: The number of nodes.
+        round_trip: The round-trip time to add, in seconds.
+        phase: The phase that the lab's cluster has reached.
 
     Raises:
-        BenchLabError: the lab did not start.
+        BenchLabError: The lab did not start.
     """
     with ExitStack() as stack:
-        folder = Path(stack.enter_context(TemporaryDirectory(prefix="rke2-bench-")))
-        options = [f"--reports={folder}", f"--rtt={round_trip * 1000:.0f}ms", f"--nodes={nodes}"]
+        directory = Path(stack.enter_context(TemporaryDirectory(prefix="rke2-bench-")))
+        options = [f"--reports={directory}", f"--rtt={round_trip * 1000:.0f}ms", f"--nodes={nodes}"]
         lab = subprocess.Popen(
             [sys.executable, "-m", "lab", "serve", "--control", *options],
             stdin=subprocess.PIPE,
@@ -154,25 +159,28 @@ def start_bench_lab(
         _send_lab_command(lab, {"apply": phase})
         relay = RelayProcess(int(ready["port"]))
         stack.callback(relay.close)
-        built = _route_through_relay(Path(ready["inventory"]), relay.port)
-        _write_tool_configs(built)
-        yield built, relay
+        testbed = _route_through_relay(Path(ready["inventory"]), relay.port)
+        _write_tool_configs(testbed)
+        yield testbed, relay
 
 
 def _route_through_relay(inventory: Path, port: int) -> BenchLab:
-    """The stand whose bastion listens at the relay's port, under the same host key."""
+    """Point the inventory and known_hosts at the relay's port, and return the testbed."""
     cluster = load_inventory(inventory)
     bastion = cluster.bastion
-    here = f"[{bastion.address}]:"
-    known = bastion.known_hosts.read_text("utf-8")
-    bastion.known_hosts.write_text(known.replace(f"{here}{bastion.port}", f"{here}{port}"), "utf-8")
+    host_prefix = f"[{bastion.address}]:"
+    known_hosts = bastion.known_hosts.read_text("utf-8")
+    bastion.known_hosts.write_text(
+        known_hosts.replace(f"{host_prefix}{bastion.port}", f"{host_prefix}{port}"), "utf-8"
+    )
     text = inventory.read_text("utf-8").replace(f"port: {bastion.port}", f"port: {port}")
     inventory.write_text(text, "utf-8")
-    moved = replace(cluster, bastion=replace(bastion, port=port))
-    return BenchLab(inventory, moved, inventory.parent)
+    relayed_cluster = replace(cluster, bastion=replace(bastion, port=port))
+    return BenchLab(inventory, relayed_cluster, inventory.parent)
 
 
 def _write_tool_configs(testbed: BenchLab) -> None:
+    """Write the OpenSSH configurations and Ansible's inventory."""
     testbed.socket_directory.mkdir(mode=0o700)
     for path, sharing in (
         (testbed.ssh_config, ""),
@@ -193,15 +201,15 @@ def _send_lab_command(lab: subprocess.Popen[str], command: dict[str, str]) -> No
     assert lab.stdin is not None
     lab.stdin.write(json.dumps(command) + "\n")
     lab.stdin.flush()
-    answer = _read_lab_reply(lab)
-    if not answer.get("ok"):
-        raise BenchLabError(f"the lab answered {answer} to {command}")
+    reply = _read_lab_reply(lab)
+    if not reply.get("ok"):
+        raise BenchLabError(f"the lab replied {reply} to {command}")
 
 
 def _read_lab_reply(lab: subprocess.Popen[str]) -> dict[str, str]:
     assert lab.stdout is not None
     line = lab.stdout.readline()
     if not line:
-        raise BenchLabError(f"the lab did not start (exit {lab.wait(timeout=10)})")
-    answer: dict[str, str] = json.loads(line)
-    return answer
+        raise BenchLabError(f"the lab did not start (exit status {lab.wait(timeout=10)})")
+    reply: dict[str, str] = json.loads(line)
+    return reply

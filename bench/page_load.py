@@ -1,4 +1,4 @@
-"""How long a reader waits for the page of a long apply log, beside that of a short one."""
+"""Measures how fast the apply log's page loads, for a short log and for a long one."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from rke2_acceptance.report.pages import render
 LONG_LOG_ENTRIES: Final = 10_000
 SHORT_LOG_ENTRIES: Final = 100
 MAX_LOAD_SECONDS: Final = 1.0
-"""Seconds from asking for the page to the first answer of a filter."""
+"""The limit for the time from requesting the page to the result of the first search."""
 
 MAX_PAGE_BYTES: Final = 6_000_000
 _REPETITIONS: Final = 7
@@ -28,12 +28,12 @@ _FIRST_SEARCH_SCRIPT: Final = """
 new Promise((done) => {
   const [loaded] = performance.getEntriesByType("navigation");
   const box = document.getElementById("filter-text");
-  const asked = performance.now();
+  const searchStart = performance.now();
   box.value = "keepalived";
   box.dispatchEvent(new Event("input"));
   requestAnimationFrame(() => setTimeout(() => done([
     loaded.domContentLoadedEventEnd / 1000,
-    (performance.now() - asked) / 1000,
+    (performance.now() - searchStart) / 1000,
     document.getElementById("filter-count").textContent,
   ]), 0));
 })
@@ -42,15 +42,15 @@ new Promise((done) => {
 
 @dataclass(frozen=True)
 class PageTimings:
-    """One page, opened several times.
+    """The measurements of one page, which is opened several times.
 
     Attributes:
-        entries: verdicts on gates in its log.
-        log_bytes: bytes of the log.
-        page_bytes: bytes of the page.
-        render_seconds: seconds to make it.
-        load_seconds: seconds until its document and its script were done, each time.
-        search_seconds: seconds from then until a first search was answered on the screen, each time.
+        entries: The number of gate verdicts in the log.
+        log_bytes: The size of the log.
+        page_bytes: The size of the page.
+        render_seconds: How long it took to generate the page.
+        load_seconds: For each load, the time until the document and its script were ready.
+        search_seconds: For each load, the further time until the first search showed its result.
     """
 
     entries: int
@@ -62,24 +62,24 @@ class PageTimings:
 
     @property
     def seconds_until_usable(self) -> float:
-        """Seconds until it can be used, the median."""
+        """Return the median time to load the page and complete the first search."""
         return median(map(sum, zip(self.load_seconds, self.search_seconds, strict=True)))
 
 
 def measure_pages() -> list[PageTimings] | None:
-    """Both pages; None without a browser."""
+    """Return the timings for the short and the long log, or None if Chromium is missing."""
     if find_chromium() is None:
         return None
-    with tempfile.TemporaryDirectory(prefix="rke2-bench-") as folder, start_browser() as tab:
+    with tempfile.TemporaryDirectory(prefix="rke2-bench-") as directory, start_browser() as tab:
         tab.set_viewport(1280, 900)
         return [
-            _measure_page(tab, Path(folder) / str(entries), entries)
+            _measure_page(tab, Path(directory) / str(entries), entries)
             for entries in (SHORT_LOG_ENTRIES, LONG_LOG_ENTRIES)
         ]
 
 
 def format_comparison(short_log: PageTimings, long_log: PageTimings) -> list[str]:
-    """The figures, the longer log's beside the shorter one's."""
+    """Return a line with the timings of each page, and a line with their ratios."""
     longer, slower, larger = (
         long_log.entries // short_log.entries,
         long_log.seconds_until_usable / short_log.seconds_until_usable,
@@ -98,39 +98,42 @@ def _format_timings(timings: PageTimings) -> str:
         f"{timings.seconds_until_usable * 1000:.0f} ms "
         f"({median(timings.load_seconds) * 1000:.0f} ms loaded, then "
         f"{median(timings.search_seconds) * 1000:.0f} ms "
-        f"to the first search's answer); page {timings.page_bytes / 1e6:.1f} MB of a log of "
+        f"for the first search); page {timings.page_bytes / 1e6:.1f} MB of a log of "
         f"{timings.log_bytes / 1e6:.1f} MB, rendered in {timings.render_seconds:.1f} s"
     )
 
 
 def check_page_goals(timings: PageTimings) -> list[str]:
-    """The goals that the page of the longer log does not reach."""
-    found = []
+    """Return the goals for load time and size that the page misses."""
+    missed_goals = []
     if timings.seconds_until_usable >= MAX_LOAD_SECONDS:
-        found.append(
+        missed_goals.append(
             f"apply-log.html of {timings.entries:,} entries: usable within {MAX_LOAD_SECONDS:g} s"
         )
     if timings.page_bytes >= MAX_PAGE_BYTES:
-        found.append(
+        missed_goals.append(
             f"apply-log.html of {timings.entries:,} entries: below {MAX_PAGE_BYTES / 1e6:g} MB"
         )
-    return found
+    return missed_goals
 
 
-def _measure_page(tab: Browser, folder: Path, entries: int) -> PageTimings:
-    written = synthetic_log.write_synthetic_log(folder, entries)
+def _measure_page(tab: Browser, directory: Path, entries: int) -> PageTimings:
+    """Generate a log with that many entries, render its page, and time loading it."""
+    log_bytes = synthetic_log.write_synthetic_log(directory, entries)
     started = time.perf_counter()
     log = LogState(LogExcerpt(max_recent_lines=None))
-    for line in read_log_lines(folder):
+    for line in read_log_lines(directory):
         log.add_line(line)
-    page = render.write_log_page(folder, log, datetime.now(UTC))
-    rendering = time.perf_counter() - started
-    loaded, reacted = [], []
+    page = render.write_log_page(directory, log, datetime.now(UTC))
+    render_seconds = time.perf_counter() - started
+    load_times, search_times = [], []
     for _ in range(_REPETITIONS):
         tab.open("about:blank")
         tab.open(page)
-        ready, reaction, _ = tab.evaluate(_FIRST_SEARCH_SCRIPT)
-        loaded.append(ready)
-        reacted.append(reaction)
+        load_seconds, search_seconds, _ = tab.evaluate(_FIRST_SEARCH_SCRIPT)
+        load_times.append(load_seconds)
+        search_times.append(search_seconds)
     size = page.stat().st_size
-    return PageTimings(entries, written, size, rendering, tuple(loaded), tuple(reacted))
+    return PageTimings(
+        entries, log_bytes, size, render_seconds, tuple(load_times), tuple(search_times)
+    )

@@ -1,6 +1,6 @@
 """A TCP relay that runs in its own process and counts connections and round trips.
 
-Every contestant is measured by this one instrument, from outside.
+It measures all contestants in the same way, from outside their processes.
 
 Round trips are counted, not derived from times. While it counts, the relay holds back everything
 that the server sends until both sides have been silent for a moment, and then delivers it all at
@@ -32,7 +32,7 @@ class Relay:
     """Forwards connections to a port of this machine.
 
     Attributes:
-        silence: while round trips are counted, the seconds of silence that end one; otherwise 0.
+        silence: While round trips are counted, the seconds of silence that end one; otherwise 0.
     """
 
     target: int
@@ -56,20 +56,21 @@ class Relay:
     async def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.connections += 1
         try:
-            far_reader, far_writer = await asyncio.open_connection("127.0.0.1", self.target)
+            server_reader, server_writer = await asyncio.open_connection("127.0.0.1", self.target)
         except ConnectionError:
             writer.close()
             return
         await asyncio.gather(
-            self._forward(reader, far_writer, replies=False),
-            self._forward(far_reader, writer, replies=True),
+            self._forward(reader, server_writer, replies=False),
+            self._forward(server_reader, writer, replies=True),
         )
 
     async def _forward(
         self, source: asyncio.StreamReader, sink: asyncio.StreamWriter, *, replies: bool
     ) -> None:
-        end: socket.socket = sink.get_extra_info("socket")
-        end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        """Copy one direction of a connection until it is closed."""
+        sink_socket: socket.socket = sink.get_extra_info("socket")
+        sink_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         with contextlib.suppress(ConnectionError):
             while (piece := await source.read(_CHUNK_BYTES)) and not sink.is_closing():
                 self._send(sink, piece, hold=replies)
@@ -77,6 +78,7 @@ class Relay:
         self._send(sink, b"", hold=replies)
 
     def _send(self, sink: asyncio.StreamWriter, piece: bytes, *, hold: bool) -> None:
+        """Write or buffer the bytes, and restart the timer that waits for silence."""
         if hold and self.silence:
             self._buffered_replies.append((sink, piece))
         else:
@@ -88,6 +90,7 @@ class Relay:
             self._timer = loop.call_later(self.silence, self._deliver_replies)
 
     def _deliver_replies(self) -> None:
+        """Write all buffered replies, and count them as one round trip."""
         replies, self._buffered_replies = self._buffered_replies, []
         self.round_trips += any(piece for _, piece in replies)
         for sink, piece in replies:
@@ -118,7 +121,7 @@ async def _run(target: int) -> None:
 
 
 class RelayProcess:
-    """The relay as its user sees it. Closing it ends the process."""
+    """Controls a relay that runs in a child process. Closing it stops the process."""
 
     def __init__(self, target: int) -> None:
         self._process = subprocess.Popen(
@@ -148,12 +151,13 @@ class RelayProcess:
         return counted
 
     def close(self) -> None:
-        """End the process."""
+        """Stop the relay's process."""
         _require_pipe(self._process.stdin).close()
         self._process.wait(timeout=10)
         _require_pipe(self._process.stdout).close()
 
     def _query(self, line: str) -> int:
+        """Send a command to the relay, and return the number that it prints."""
         print(line, file=_require_pipe(self._process.stdin), flush=True)
         return self._read_number()
 

@@ -1,4 +1,4 @@
-"""An apply log as long as one gets: runs of every phase, with evidence, drills and statements."""
+"""Generates a long apply log with runs of every phase, evidence, drills and attestations."""
 
 from __future__ import annotations
 
@@ -33,17 +33,17 @@ _STEPS: Final = (
     "start",
 )
 _OUTPUT_LINE: Final = (
-    "2026-12-01T03:04:05Z rke-cp01 what a host says, one line of many: state=active ok\n"
+    "2026-12-01T03:04:05Z rke-cp01 one of many lines of sample output: state=active ok\n"
 )
 _FAILURE_SUMMARY: Final = (
-    "rke-cp01: not as it must be ({}); next: look at it there, then decide the gate again"
+    "rke-cp01: the state is unexpected ({}); next: inspect the node, then re-run the gate"
 )
 _NON_PASSING_VERDICTS: Final = {7: Verdict.FAIL, 31: Verdict.UNKNOWN, 57: Verdict.BLOCKED}
 
 
 @dataclass
 class _LogBuilder:
-    """Writes lines without syncing each; the chain is whole nevertheless."""
+    """Builds a valid hash chain of log lines in memory, which avoids a sync per line."""
 
     at: datetime = datetime(2026, 8, 29, tzinfo=UTC)
     head: LogHead = EMPTY_HEAD
@@ -57,6 +57,7 @@ class _LogBuilder:
         self.encoded_lines.append(line.encode())
 
     def add_gate(self, run: str, gate: Gate, node: str | None) -> None:
+        """Add a verdict for the gate, preceded by its steps if it is a drill."""
         self.verdict_count += 1
         if gate.drill:
             self.add_drill(run, gate)
@@ -82,30 +83,34 @@ class _LogBuilder:
         self.add_line(run, LineKind.GATE, identity=_IDENTITY, **record.to_fields())
 
     def add_drill(self, run: str, gate: Gate) -> None:
+        """Add the steps and the availability samples of a drill."""
         for step in _STEPS:
-            about = {"gate": gate.id, "host": "rke-cp02", "step": step}
+            fields = {"gate": gate.id, "host": "rke-cp02", "step": step}
             command = f"sudo -n systemd-run --quiet --unit=rke2-drill-{run}-{gate.id} -- {step}"
-            self.add_line(run, LineKind.STEP, **about, command=command, state="sending")
-            self.add_line(run, LineKind.STEP, **about, command=command, state="done")
-        for now, then in (("start", "up"), ("up", "down"), ("down", "up")):
+            self.add_line(run, LineKind.STEP, **fields, command=command, state="sending")
+            self.add_line(run, LineKind.STEP, **fields, command=command, state="done")
+        for old_state, new_state in (("start", "up"), ("up", "down"), ("down", "up")):
             self.add_line(
-                run, LineKind.SAMPLE, **{"gate": gate.id, "target": "new", "from": now}, to=then
+                run,
+                LineKind.SAMPLE,
+                **{"gate": gate.id, "target": "new", "from": old_state},
+                to=new_state,
             )
 
 
 def write_synthetic_log(folder: Path, entries: int) -> int:
-    """Write a log in which so many gates were decided; its size in bytes.
+    """Write a log with that many gate verdicts, and return its size in bytes.
 
     Args:
-        folder: of the cluster; made if it is not there.
-        entries: verdicts on gates; steps, samples and the rest come on top.
+        folder: The cluster's directory. It is created if it does not exist.
+        entries: The number of gate verdicts. Steps, samples and other lines are added to these.
     """
-    book = _LogBuilder()
+    builder = _LogBuilder()
     number = 0
-    while book.verdict_count < entries:
+    while builder.verdict_count < entries:
         number += 1
         run = f"run-{number:04d}"
-        book.add_line(
+        builder.add_line(
             run,
             LineKind.RUN_START,
             cluster="lab",
@@ -116,18 +121,18 @@ def write_synthetic_log(folder: Path, entries: int) -> int:
             inventory="cd" * 32,
             nodes=NODES,
         )
-        book.add_line(run, LineKind.IDENTITY, identity=_IDENTITY)
+        builder.add_line(run, LineKind.IDENTITY, identity=_IDENTITY)
         for gate, node in _list_gates_and_nodes():
-            if book.verdict_count < entries:
-                book.add_gate(run, gate, node)
-        book.add_line(
+            if builder.verdict_count < entries:
+                builder.add_gate(run, gate, node)
+        builder.add_line(
             run, LineKind.DEVIATION, gate="C.6", deviation="the server is stopped by killall"
         )
-        book.add_line(run, LineKind.RUN_END, status=1)
+        builder.add_line(run, LineKind.RUN_END, status=1)
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-    (folder / chain.LOG_FILE).write_bytes(b"\n".join([*book.encoded_lines, b""]))
-    (folder / chain.HEAD_FILE).write_bytes(book.head.encode())
-    return sum(map(len, book.encoded_lines)) + len(book.encoded_lines)
+    (folder / chain.LOG_FILE).write_bytes(b"\n".join([*builder.encoded_lines, b""]))
+    (folder / chain.HEAD_FILE).write_bytes(builder.head.encode())
+    return sum(map(len, builder.encoded_lines)) + len(builder.encoded_lines)
 
 
 def _list_gates_and_nodes() -> Iterator[tuple[Gate, str | None]]:
@@ -149,19 +154,20 @@ def _build_evidence(node: str | None) -> Iterator[dict[str, Any]]:
 
 
 def _build_facts(gate: Gate, at: datetime, number: int) -> dict[str, Any]:
+    """Return sample facts of a realistic size for a drill, an attested gate or another gate."""
     if gate.drill:
         gaps = [{"start": 0.4, "end": 0.7, "kinds": ["no-route"]}]
         lane = {"longest": 0.3, "total": 0.3, "gaps": gaps, "first_failure": 0.4}
-        picture = (
+        timeline = (
             f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 900 200">{"<g/>" * 600}</svg>'
         )
         lanes = dict.fromkeys(("new", "reused", "combined"), lane)
-        return {"availability": {"seconds": 3.1, **lanes}, "timeline": picture}
+        return {"availability": {"seconds": 3.1, **lanes}, "timeline": timeline}
     if gate.attested:
-        said = {
+        attestation = {
             "text": f"seen in the settings, {number}",
             "name": "Ada Lovelace",
             "at": format_timestamp(at),
         }
-        return {"attested": said}
+        return {"attested": attestation}
     return {"seen": "six of six", "versions": {"rke2": "v1.36.3+rke2r1", "etcd": "3.6.14"}}

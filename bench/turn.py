@@ -1,6 +1,6 @@
-"""One turn of one contestant in a process of its own, so that its memory is its own.
+"""Runs one round of one contestant in a separate process, to measure its memory alone.
 
-Prints one JSON object: seconds of each thing it was asked to do, and its memory.
+It prints one JSON object with the duration of each action and the peak memory.
 """
 
 from __future__ import annotations
@@ -24,12 +24,14 @@ _KIB_PER_MIB = 1024
 
 
 def main() -> int:
-    """Do what the command line says; 1 if the contestant was not answered."""
+    """Run the actions on the command line, and return 1 if a request failed."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("contestant", choices=CONTESTANTS)
     parser.add_argument("inventory", type=Path)
     parser.add_argument("actions", nargs="+", help="methods of the contestant, in order")
-    parser.add_argument("--cold", action="store_true", help="connect to no more than is asked")
+    parser.add_argument(
+        "--cold", action="store_true", help="do not connect before the first action"
+    )
     options = parser.parse_args()
     contestant = CONTESTANTS[options.contestant](BenchLab.from_inventory(options.inventory))
     seconds: dict[str, list[float]] = {}
@@ -48,21 +50,21 @@ def main() -> int:
 
 
 def run_turn(testbed: BenchLab, name: str, arguments: list[str]) -> dict[str, Any]:
-    """Start that process, and read what it prints."""
-    ended = subprocess.run(
+    """Run this module in a child process for that contestant, and return its JSON output."""
+    process = subprocess.run(
         [sys.executable, "-m", "bench.turn", name, str(testbed.inventory), *arguments],
         capture_output=True,
         text=True,
         check=False,
     )
-    if ended.returncode != 0:
-        raise BenchError(f"{name}: {ended.stderr.strip()[-600:]}")
-    answer: dict[str, Any] = json.loads(ended.stdout)
-    return answer
+    if process.returncode != 0:
+        raise BenchError(f"{name}: {process.stderr.strip()[-600:]}")
+    result: dict[str, Any] = json.loads(process.stdout)
+    return result
 
 
 def measure_cold_start(testbed: BenchLab, name: str, action: str) -> float:
-    """Seconds from the start of that process to its end, logging in included."""
+    """Return the seconds that a new process needs for the action, including logging in."""
     return _measure_seconds(lambda: run_turn(testbed, name, ["--cold", action]))
 
 
@@ -73,8 +75,8 @@ def _measure_seconds(action: Callable[[], object]) -> float:
 
 
 def _get_peak_memory_mib() -> float:
-    """Peak of this process and of the largest it started, in MiB."""
-    peaks = (resource.getrusage(each).ru_maxrss for each in _RUSAGE_TARGETS)
+    """Return the peak memory of this process plus that of its largest child, in MiB."""
+    peaks = (resource.getrusage(target).ru_maxrss for target in _RUSAGE_TARGETS)
     return sum(peaks) / _KIB_PER_MIB
 
 

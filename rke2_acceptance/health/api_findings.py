@@ -1,4 +1,4 @@
-"""What the checks that read the Kubernetes API have in common."""
+"""Helpers shared by the checks that read the Kubernetes API."""
 
 from __future__ import annotations
 
@@ -60,12 +60,12 @@ def has_lasted(ctx: HealthContext, state: str) -> bool:
 
 
 def get_level_for_age(ctx: HealthContext, seconds: float) -> Level:
-    """Return the level of a problem that is a warning until it has been neglected."""
+    """Return WARN, or FAIL if the problem is older than `limits.neglected`."""
     return Level.FAIL if seconds > ctx.limits.neglected else Level.WARN
 
 
 def format_duration(seconds: float) -> str:
-    """Return a duration in the largest unit that it holds at least twice."""
+    """Format a duration in the largest unit that fits into it at least twice."""
     for unit, size in (("days", 86400), ("hours", 3600), ("minutes", 60)):
         if seconds >= 2 * size:
             return f"{seconds // size:.0f} {unit}"

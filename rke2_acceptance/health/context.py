@@ -1,4 +1,4 @@
-"""What a health check works with: the cluster, its own history, and the way to a verdict."""
+"""The context of a health check: the cluster, the check's history, and its verdict."""
 
 from __future__ import annotations
 
@@ -44,9 +44,9 @@ class HealthContext:
 
     Attributes:
         check: The id of the check.
-        now: When the batch of queries was answered.
-        facts: What goes into the check's row in the log.
-        previous_facts: What its previous row holds.
+        now: When the results of the batch of queries arrived.
+        facts: The facts to store in the check's row in the log.
+        previous_facts: The facts of the check's previous row.
         drill_count: How many drills so far may have increased its counters.
         running_drills: The drills that other runs are performing right now.
     """
@@ -63,7 +63,7 @@ class HealthContext:
 
     @property
     def limits(self) -> Limits:
-        """The thresholds and timeouts of this cluster."""
+        """Return the thresholds and timeouts of this cluster."""
         return self.cluster.limits
 
     def query(self, observer: type[ObserverT]) -> ObserverT:
@@ -98,7 +98,7 @@ class HealthContext:
         return self.history.find_baseline(name, self.now)
 
     def measure_duration(self, state: str) -> timedelta:
-        """Record a state that has no timestamp of its own, and return how long it has lasted."""
+        """Record a state that has no timestamp, and return how long it has lasted."""
         self.facts.setdefault(STATES, []).append(state)
         return self.now - self.history.states.get(state, self.now)
 

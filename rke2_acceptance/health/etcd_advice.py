@@ -40,13 +40,17 @@ def list_reclaim_steps(
     """Yield the steps in order. Each command has the form `on NODE: COMMAND`."""
     # A server whose etcd is full can crash-loop when it starts, and containerd stops with it.
     yield "Do not restart RKE2 while etcd is full. Stop at the first step that fails."
-    if len(members) < len(ctx.cluster.control_planes) or not any(m.is_leader for m in members):
+    if len(members) < len(ctx.cluster.control_planes) or not any(
+        member.is_leader for member in members
+    ):
         yield (
-            "Defragmenting blocks a member, which is not safe until every member answers and one "
+            "Defragmenting blocks a member, which is not safe until every member responds and one "
             "is the leader. Fix that first (H8, H10), then run this check again for the commands."
         )
         return
-    if any(100 * m.in_use >= ctx.limits.etcd_quota_percent * m.quota for m in members):
+    if any(
+        100 * member.in_use >= ctx.limits.etcd_quota_percent * member.quota for member in members
+    ):
         yield (
             "The bytes in use are near the quota, so defragmenting will not help unless the "
             "compaction frees old revisions. If they are still near it afterwards, delete data, "
@@ -75,7 +79,7 @@ def list_reclaim_steps(
 
     # `endpoint health` fails for as long as an alarm is active.
     verify = "endpoint status --cluster -w table" if disarm else "endpoint health --cluster"
-    yield "Defragment one member at a time, the leader last. All members must answer in between."
+    yield "Defragment one member at a time, the leader last. All members must respond in between."
     for name, data_dir in data_dirs.items():
         yield f"on {name}: {format_etcdctl(data_dir)} {_TIMEOUT} defrag"
         yield f"on {name}: {format_etcdctl(data_dir)} {verify}"

@@ -6,11 +6,18 @@ from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.applylog.health.results import Finding, Level, node_cause
 from rke2_acceptance.queries.findings import Finding as GateFinding
+from rke2_acceptance.queries.findings import Fix
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from rke2_acceptance.inventory.cluster import Cluster
+
+
+def split_hint(hint: str) -> dict[str, Any]:
+    """Return the steps of a gate's hint as the `fix` or the `diagnose` field of a finding."""
+    steps = tuple(filter(None, hint.split("\n")))
+    return {"fix" if isinstance(hint, Fix) else "diagnose": steps}
 
 
 def convert_message(
@@ -23,21 +30,21 @@ def convert_message(
     """
     for part in map(GateFinding, getattr(message, "findings", None) or (message,)):
         text = part.removesuffix(part.hint)
-        named = [node.name for node in cluster.nodes if node.name in text]
-        node = min(named, key=lambda name: (text.index(name), -len(name)), default=None)
-        # What could not be checked is never waived, so it can be named where it happened.
-        place = node or (fields.get("level") is Level.UNKNOWN and part.where) or subject
-        has_own_place = part.where not in {"", place} and part.where not in part.observed
+        mentioned_nodes = [node.name for node in cluster.nodes if node.name in text]
+        node = min(mentioned_nodes, key=lambda name: (text.index(name), -len(name)), default=None)
+        # An UNKNOWN finding is never waived, so its subject can be wherever the query failed.
+        location = node or (fields.get("level") is Level.UNKNOWN and part.where) or subject
+        needs_prefix = part.where not in {"", location} and part.where not in part.observed
         defaults: dict[str, Any] = {
             "expected": part.expected,
             "details": part.details,
-            "diagnose": tuple(filter(None, part.hint.split("\n"))),
+            **split_hint(part.hint),
             "cause": part.cause,
         }
         causes = (*fields.get("symptom_of", ()), *([node_cause(node)] if node else ()))
         yield Finding(
             code,
-            place,
-            f"{part.where}: {part.observed}" if has_own_place else part.observed,
+            location,
+            f"{part.where}: {part.observed}" if needs_prefix else part.observed,
             **defaults | fields | {"symptom_of": tuple(dict.fromkeys(causes))},
         )

@@ -28,12 +28,13 @@ def apply_waivers(finding: Finding, waivers: Sequence[Waiver], today: date) -> F
     if finding.level is Level.UNKNOWN:
         return finding
     names = [(finding.check, finding.subject), *finding.waivable_as]
-    names += [(finding.code, place) for check, place in names if check == finding.check]
+    names += [(finding.code, subject) for check, subject in names if check == finding.check]
     matching = [
         waiver
         for waiver in waivers
         if any(
-            waiver.check == check and fnmatchcase(place, waiver.object) for check, place in names
+            waiver.check == check and fnmatchcase(subject, waiver.object)
+            for check, subject in names
         )
     ]
     if not matching:
@@ -61,7 +62,7 @@ def attribute_to_drill(finding: Finding, drills: Sequence[RunningDrill]) -> Find
 
 def summarize_tenants(findings: Iterable[Finding], platform: Sequence[str] | None) -> list[Finding]:
     """Replace the findings about workloads outside the platform's namespaces by one warning."""
-    kept: list[Finding] = []
+    platform_findings: list[Finding] = []
     tenants: list[Finding] = []
     for finding in findings:
         is_tenant = (
@@ -70,9 +71,9 @@ def summarize_tenants(findings: Iterable[Finding], platform: Sequence[str] | Non
             and finding.namespace not in {"", "kube-system"}
             and not any(fnmatchcase(finding.namespace, pattern) for pattern in platform)
         )
-        (tenants if is_tenant else kept).append(finding)
+        (tenants if is_tenant else platform_findings).append(finding)
     if not tenants:
-        return kept
+        return platform_findings
     tenants = merge_findings(tenants)
     namespaces = format_first_names(sorted({finding.namespace for finding in tenants}), 5)
     summary = Finding(
@@ -85,7 +86,7 @@ def summarize_tenants(findings: Iterable[Finding], platform: Sequence[str] | Non
         cause=TENANTS,
         notify=False,
     )
-    return [*kept, summary]
+    return [*platform_findings, summary]
 
 
 def merge_findings(findings: Iterable[Finding]) -> list[Finding]:
@@ -97,6 +98,7 @@ def merge_findings(findings: Iterable[Finding]) -> list[Finding]:
 
 
 def _merge_group(group: Sequence[Finding]) -> Finding:
+    """Return the first finding of the group, with the details and advice of the others."""
     first = group[0]
     details = [
         line
@@ -112,12 +114,14 @@ def _merge_group(group: Sequence[Finding]) -> Finding:
         first,
         details=_truncate(details),
         diagnose=tuple(commands[: max(_MAX_COMMANDS, len(first.diagnose))]),
+        fix=next((finding.fix for finding in group if finding.fix), ()),
         symptom_of=tuple(causes)[:_MAX_DETAILS] if explained else (),
         waivable_as=(),
     )
 
 
 def _truncate(lines: Sequence[str]) -> tuple[str, ...]:
+    """Return the distinct lines, and replace those beyond `_MAX_DETAILS` with their count."""
     lines = list(dict.fromkeys(lines))
     omitted = len(lines) - _MAX_DETAILS
     return (*lines[:_MAX_DETAILS], f"and {omitted} more") if omitted > 1 else tuple(lines)

@@ -10,8 +10,8 @@ from msgspec.structs import replace
 from rke2_acceptance.applylog.canonical_json import format_timestamp
 from rke2_acceptance.applylog.health.results import RESULTS, Finding, Level
 from rke2_acceptance.inventory.text import sanitize
+from rke2_acceptance.queries.findings import Diagnose, Fix, combine_findings, require_no_findings
 from rke2_acceptance.queries.findings import Finding as GateFinding
-from rke2_acceptance.queries.findings import combine_findings, require_no_findings
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -43,13 +43,13 @@ def record_and_require_pass(
     recorded: list[Finding] = []
     messages: dict[Level, list[str]] = {}
     for level in Level:
-        kept = [_sanitize(finding) for finding in _limit_findings(findings, level)]
-        for finding in kept:
+        sanitized = [_sanitize(finding) for finding in _limit_findings(findings, level)]
+        for finding in sanitized:
             earlier = history.findings.get(finding.id)
             recorded.append(
                 replace(finding, since=earlier.since if earlier else format_timestamp(now))
             )
-        messages[level] = [_to_gate_finding(finding) for finding in kept]
+        messages[level] = [_to_gate_finding(finding) for finding in sanitized]
     facts[RESULTS] = list(map(encode_for_log, recorded))
     for key, level in (("remarks", Level.WARN), ("findings", Level.FAIL)):
         if messages[level]:
@@ -60,10 +60,10 @@ def record_and_require_pass(
 def _limit_findings(findings: Iterable[Finding], level: Level) -> list[Finding]:
     """Return the most urgent findings of a level, and one more that counts the others."""
     matching = [finding for finding in findings if finding.level is level]
-    kept, omitted = matching[:_MAX_FINDINGS_PER_LEVEL], matching[_MAX_FINDINGS_PER_LEVEL:]
+    most_urgent, omitted = matching[:_MAX_FINDINGS_PER_LEVEL], matching[_MAX_FINDINGS_PER_LEVEL:]
     if not omitted[1:]:
         return matching
-    last = kept[-1]
+    last = most_urgent[-1]
     overflow = Finding(
         f"{last.check}.more",
         "",
@@ -73,7 +73,7 @@ def _limit_findings(findings: Iterable[Finding], level: Level) -> list[Finding]:
         symptom_of=(last.cause or last.id,),
         notify=any(finding.notify for finding in omitted),
     )
-    return [*kept, overflow]
+    return [*most_urgent, overflow]
 
 
 def _sanitize(finding: Finding) -> Finding:
@@ -100,10 +100,15 @@ def _sanitize(finding: Finding) -> Finding:
 
 def _to_gate_finding(finding: Finding) -> GateFinding:
     """Return the finding as the text that JUnit and the log's summary show."""
+    hint = "" if finding.waived else "\n".join((*finding.diagnose, *finding.fix))
+    if not finding.fix:
+        hint = Diagnose(hint)
+    elif not finding.diagnose:
+        hint = Fix(hint)
     return GateFinding(
         finding.message,
         where=finding.subject,
         expected=finding.expected,
         details=finding.details,
-        hint="" if finding.waived else "\n".join((*finding.diagnose, *finding.fix)),
+        hint=hint,
     )

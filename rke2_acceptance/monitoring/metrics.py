@@ -53,6 +53,7 @@ def write_metrics(
 def _list_samples(
     result: Result, state: MonitoringState, *, webhook_failed: bool
 ) -> Iterable[_Sample]:
+    """Yield the name, the value and the labels of every Prometheus sample."""
     yield "last_run_timestamp_seconds", round(time.time()), {}
     yield "run_duration_seconds", result.duration_seconds, {}
     yield "run_completed", result.error is None, {}

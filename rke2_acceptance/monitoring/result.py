@@ -123,7 +123,7 @@ def _list_findings(key: str, record: GateRecord) -> list[results.Finding]:
     """Return the findings of a record. A custom or a crashed check has only its summary."""
     findings = results.get_findings(record)
     if not record.verdict.satisfies_dependents and all(
-        f.level is results.Level.WARN for f in findings
+        finding.level is results.Level.WARN for finding in findings
     ):
         level = results.Level.FAIL if record.verdict is Verdict.FAIL else results.Level.UNKNOWN
     elif not findings and list_or_empty(record.facts.get("remarks")):

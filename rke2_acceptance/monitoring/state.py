@@ -39,7 +39,7 @@ class MonitoringState(msgspec.Struct):
         inventory: The inventory of the last run. It identifies the cluster when it is broken.
         guessed: Whether `cluster` is only the inventory's file name, since it never loaded.
         open: The findings that the metrics show, by id.
-        announced: The findings that the webhook has been told about, or is still due, by id.
+        announced: The findings that were sent to the webhook or still have to be, by id.
     """
 
     cluster: str
@@ -53,15 +53,23 @@ def update_findings(previous: dict[str, OpenFinding], result: Result) -> dict[st
     """Return the run's findings, and the earlier ones whose check did not run completely."""
     completed = {check.id for check in result.checks if check.status != "UNKNOWN"}
     completed -= {finding.check for finding in result.findings if finding.level == "UNKNOWN"}
-    ran = {finding.check for finding in result.findings}
+    attempted = {finding.check for finding in result.findings}
     current: dict[str, OpenFinding] = {}
-    for f in result.findings:
+    for reported in result.findings:
         current.setdefault(
-            f.id, OpenFinding(f.check, f.code, f.subject, f.level, f.message, f.notify)
+            reported.id,
+            OpenFinding(
+                reported.check,
+                reported.code,
+                reported.subject,
+                reported.level,
+                reported.message,
+                reported.notify,
+            ),
         )
     for key, finding in previous.items():
         # An UNKNOWN finding describes an attempt, so the next attempt replaces it.
-        replaced = finding.level == "UNKNOWN" and finding.check in ran
+        replaced = finding.level == "UNKNOWN" and finding.check in attempted
         if finding.check not in completed and not replaced:
             current.setdefault(key, finding)
     return current
@@ -69,11 +77,11 @@ def update_findings(previous: dict[str, OpenFinding], result: Result) -> dict[st
 
 def load_state(reports: Path, cluster: str | None, inventory: str) -> MonitoringState:
     """Return the cluster's state. If its name is unknown, use the last one of this inventory."""
-    folder, states = PrivateDirectory(reports / STATE_DIRECTORY), []
+    directory, states = PrivateDirectory(reports / STATE_DIRECTORY), []
     with suppress(OSError, LedgerError):
-        for name in (name for name in folder.list_names() if name.endswith(".json")):
+        for name in (name for name in directory.list_names() if name.endswith(".json")):
             with suppress(msgspec.DecodeError, UnicodeError):
-                state = msgspec.json.decode(folder.read(name) or b"", type=MonitoringState)
+                state = msgspec.json.decode(directory.read(name) or b"", type=MonitoringState)
                 states += [state] if name == f"{state.cluster}.json" else []
     same_inventory = [state for state in states if state.inventory == inventory]
     if cluster is None:
@@ -86,23 +94,23 @@ def load_state(reports: Path, cluster: str | None, inventory: str) -> Monitoring
     for other in same_inventory:
         if other.guessed and other is not state:
             state.announced |= other.announced
-            folder.remove(f"{other.cluster}.json")
+            directory.remove(f"{other.cluster}.json")
     state.inventory, state.guessed = inventory, False
     return state
 
 
 def save_state(reports: Path, state: MonitoringState) -> None:
     """Write the state atomically."""
-    folder = PrivateDirectory(reports / STATE_DIRECTORY)
-    folder.prepare()
-    folder.replace(f"{state.cluster}.json", msgspec.json.encode(state))
+    directory = PrivateDirectory(reports / STATE_DIRECTORY)
+    directory.prepare()
+    directory.replace(f"{state.cluster}.json", msgspec.json.encode(state))
 
 
 def try_lock_scheduled_run(reports: Path, cluster: str, stack: ExitStack) -> bool:
     """Hold the cluster's lock for scheduled runs until `stack` closes, or return False."""
-    folder = PrivateDirectory(reports / STATE_DIRECTORY)
-    folder.prepare()
-    handle = stack.enter_context(folder.open_file(f"{cluster}.lock"))
+    directory = PrivateDirectory(reports / STATE_DIRECTORY)
+    directory.prepare()
+    handle = stack.enter_context(directory.open_file(f"{cluster}.lock"))
     with suppress(BlockingIOError):
         fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
         return True

@@ -55,8 +55,15 @@ def read_webhook_url(file: str | None) -> str:
 
 def notify_changes(url: str, result: Result, state: MonitoringState) -> None:
     """Send what has changed since the last delivery, and update `state.announced`."""
-    known = state.announced
-    findings = update_findings({k: f for k, f in known.items() if k != _RUN_FINDING_ID}, result)
+    announced = state.announced
+    findings = update_findings(
+        {
+            finding_id: previous
+            for finding_id, previous in announced.items()
+            if finding_id != _RUN_FINDING_ID
+        },
+        result,
+    )
     if result.error:
         message = f"the health run did not complete: {result.error}"
         run = OpenFinding("", _RUN_FINDING_ID, "", f"EXIT {result.exit_code}", message)
@@ -65,26 +72,34 @@ def notify_changes(url: str, result: Result, state: MonitoringState) -> None:
     new = {
         key: finding
         for key, finding in current.items()
-        if key not in known or not known[key].delivered or known[key].level != finding.level
+        if key not in announced
+        or not announced[key].delivered
+        or announced[key].level != finding.level
     }
     passed = {""} | {check.id for check in result.checks if check.status in {"PASS", "WARN"}}
-    gone = [key for key in known if key not in current]
-    resolved = [key for key in gone if known[key].check in passed and key not in findings]
+    gone = [key for key in announced if key not in current]
+    resolved = [key for key in gone if announced[key].check in passed and key not in findings]
     if not new and not gone:
         return
     # If the delivery fails, the next run reports these even if they have cleared by then.
-    state.announced = known | new
+    state.announced = announced | new
     causes = {finding.id for finding in result.findings if finding.id == finding.cause}
     summary = format_count(len(current), "open finding") if current else "no open findings"
     lines = [
         f"Health of {_quote(state.cluster)}: {summary}",
         *_format_section(
-            "New", [new[k] for k in sorted(new, key=lambda k: k not in {_RUN_FINDING_ID, *causes})]
+            "New",
+            [
+                new[finding_id]
+                for finding_id in sorted(
+                    new, key=lambda finding_id: finding_id not in {_RUN_FINDING_ID, *causes}
+                )
+            ],
         ),
-        *_format_section("Resolved", [known[key] for key in resolved]),
+        *_format_section("Resolved", [announced[key] for key in resolved]),
         *_format_section(
             "No longer reported, because it is waived or its check still has other findings",
-            [known[key] for key in gone if key not in resolved],
+            [announced[key] for key in gone if key not in resolved],
         ),
     ]
     post_message(url, "\n".join(lines))
@@ -92,7 +107,10 @@ def notify_changes(url: str, result: Result, state: MonitoringState) -> None:
 
 
 def _format_section(title: str, findings: Sequence[OpenFinding]) -> list[str]:
-    lines = [f"• {f.level} {_quote(f'{f.code}: {f.message}')}" for f in findings[:_MAX_LINES]]
+    lines = [
+        f"• {finding.level} {_quote(f'{finding.code}: {finding.message}')}"
+        for finding in findings[:_MAX_LINES]
+    ]
     if omitted := len(findings[_MAX_LINES:]):
         lines.append(f"• and {omitted} more")
     return [f"{title}:", *lines] if lines else []
@@ -119,7 +137,7 @@ def post_message(url: str, text: str) -> None:
 
 
 def _try_post(url: str, text: str) -> str:
-    """Return why the request failed, or an empty string."""
+    """Send the text, and return why the request failed, or an empty string on success."""
     # There is no handler for redirects: urllib would follow one with a GET and lose the message.
     opener = urllib.request.OpenerDirector()
     for name in ("Proxy", "HTTP", "HTTPS", "HTTPDefaultError"):

@@ -1,4 +1,4 @@
-"""The log that is opened is one that the suite could have written, and its figures are told."""
+"""The page load benchmark generates a valid log and reports its measurements."""
 
 import pytest
 
@@ -9,11 +9,11 @@ from rke2_acceptance.applylog.chain import read_log_lines
 from rke2_acceptance.applylog.record import LineKind
 
 
-def opened(entries, seconds, page=4_000_000):
+def build_timings(entries, seconds, page=4_000_000):
     return PageTimings(entries, 9_000_000, page, 1.0, (seconds, seconds, 9.0), (0.1, 0.1, 0.1))
 
 
-def test_the_log_holds_so_many_verdicts_and_verifies(tmp_path):
+def test_the_log_has_the_requested_number_of_verdicts_and_verifies(tmp_path):
     size = synthetic_log.write_synthetic_log(tmp_path / "lab", 250)
     lines = list(read_log_lines(tmp_path / "lab"))
     assert sum(line.kind is LineKind.GATE for line in lines) == 250
@@ -27,23 +27,23 @@ def test_the_log_holds_so_many_verdicts_and_verifies(tmp_path):
     assert anchors.verify_log(tmp_path / "lab").problems == ()
 
 
-def test_the_median_is_told_with_its_ratio():
-    lines = format_comparison(opened(100, 0.1), opened(10_000, 0.5))
+def test_the_median_is_reported_with_its_ratio():
+    lines = format_comparison(build_timings(100, 0.1), build_timings(10_000, 0.5))
     assert "10,000 entries: usable after 600 ms (500 ms loaded, then 100 ms" in lines[1]
     assert lines[2].startswith("100 times as many entries: 3.0 times as long to open, 1.0 times")
 
 
-def test_a_missed_goal_is_named():
-    assert check_page_goals(opened(10_000, 0.5)) == []
-    assert check_page_goals(opened(10_000, 0.95)) == [
+def test_a_missed_goal_is_reported():
+    assert check_page_goals(build_timings(10_000, 0.5)) == []
+    assert check_page_goals(build_timings(10_000, 0.95)) == [
         "apply-log.html of 10,000 entries: usable within 1 s"
     ]
-    assert check_page_goals(opened(10_000, 0.5, 6_000_000)) == [
+    assert check_page_goals(build_timings(10_000, 0.5, 6_000_000)) == [
         "apply-log.html of 10,000 entries: below 6 MB"
     ]
 
 
 @pytest.mark.external
-def test_a_page_is_measured_and_told(monkeypatch):
+def test_a_page_is_measured_and_reported(monkeypatch):
     monkeypatch.setattr(page_load, "LONG_LOG_ENTRIES", page_load.SHORT_LOG_ENTRIES)
     assert "MB of a log of" in page_load.format_comparison(*page_load.measure_pages())[0]

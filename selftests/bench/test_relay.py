@@ -1,4 +1,4 @@
-"""The benchmark's instrument: it forwards faithfully and counts."""
+"""The benchmark's relay forwards bytes unchanged, and counts connections and round trips."""
 
 import asyncio
 
@@ -8,35 +8,35 @@ from bench.relay import Relay, RelayProcess
 
 
 async def echo(reader, writer):
-    while piece := await reader.read_file(1024):
+    while piece := await reader.read(1024):
         writer.write(piece)
         await writer.drain()
     writer.close()
 
 
-async def through_relay(words):
-    """Send words one by one and wait for each echo: what came, and the connections counted."""
-    far = await asyncio.start_server(echo, "127.0.0.1", 0)
-    relay = Relay(far.sockets[0].getsockname()[1])
-    near = await relay.serve()
-    reader, writer = await asyncio.open_connection(*near.sockets[0].getsockname())
-    came = []
-    for word in words:
-        writer.write(word)
-        came.append(await reader.readexactly(len(word)))
+async def send_through_relay(messages):
+    """Send each message and wait for its echo. Return the echoes and the connection count."""
+    echo_server = await asyncio.start_server(echo, "127.0.0.1", 0)
+    relay = Relay(echo_server.sockets[0].getsockname()[1])
+    relay_server = await relay.serve()
+    reader, writer = await asyncio.open_connection(*relay_server.sockets[0].getsockname())
+    echoes = []
+    for message in messages:
+        writer.write(message)
+        echoes.append(await reader.readexactly(len(message)))
     writer.close()
     assert await reader.read() == b""
-    near.close()
-    far.close()
-    return came, relay.connections
+    relay_server.close()
+    echo_server.close()
+    return echoes, relay.connections
 
 
-def test_forwards_what_it_gets():
-    words = [b"one", b"two" * 1000, b"\x00\xff"]
-    assert asyncio.run(through_relay(words)) == (words, 1)
+def test_bytes_are_forwarded_unchanged():
+    messages = [b"one", b"two" * 1000, b"\x00\xff"]
+    assert asyncio.run(send_through_relay(messages)) == (messages, 1)
 
 
-def test_process_counts_and_ends():
+def test_the_relay_process_counts_connections_and_exits():
     relay = RelayProcess(target=9)
     try:
         assert relay.take_connections() == 0
@@ -49,7 +49,7 @@ def test_process_counts_and_ends():
 
 
 async def connects(port):
-    """Whether the port accepts; the relay then finds nobody behind it and closes."""
+    """Connect to the relay, and return True once it closes because its target is not listening."""
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     with pytest.raises(asyncio.IncompleteReadError):
         await reader.readexactly(1)
@@ -59,10 +59,12 @@ async def connects(port):
 
 async def count_round_trips(batches):
     """Send each batch over three connections at once, and wait for all echoes in between."""
-    far = await asyncio.start_server(echo, "127.0.0.1", 0)
-    relay = Relay(far.sockets[0].getsockname()[1])
-    near = await relay.serve()
-    streams = [await asyncio.open_connection(*near.sockets[0].getsockname()) for _ in range(3)]
+    echo_server = await asyncio.start_server(echo, "127.0.0.1", 0)
+    relay = Relay(echo_server.sockets[0].getsockname()[1])
+    relay_server = await relay.serve()
+    streams = [
+        await asyncio.open_connection(*relay_server.sockets[0].getsockname()) for _ in range(3)
+    ]
     relay.take_round_trips(0.2)
     for batch in batches:
         for _, writer in streams:
@@ -73,8 +75,8 @@ async def count_round_trips(batches):
     for reader, writer in streams:
         writer.close()
         assert await reader.read() == b""
-    near.close()
-    far.close()
+    relay_server.close()
+    echo_server.close()
     return counted
 
 

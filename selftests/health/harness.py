@@ -77,17 +77,17 @@ class Result:
 
     @property
     def codes(self):
-        """The codes of all findings."""
+        """Return the codes of all findings."""
         return {finding.code for finding in self.findings}
 
     @property
     def levels(self):
-        """The most serious level of each finding, by its id: `{"H16.cordoned a": "FAIL"}`."""
+        """Return the worst level of each finding, by its id: `{"H16.cordoned a": "FAIL"}`."""
         return {finding.id: finding.level.value for finding in reversed(self.findings)}
 
     @property
     def text(self):
-        """The headlines, details and advice of all findings."""
+        """Return the headlines, details and advice of all findings."""
         return "\n".join(
             line for f in self.findings for line in (f.headline, *f.details, *f.diagnose, *f.fix)
         )
@@ -152,7 +152,7 @@ class HealthLab:
             try:
                 now = datetime.now(UTC) - ago
                 results = {id_: self._check(id_, test, client, now) for id_, test in tests.items()}
-                self.requests = [answer.request for answer in client.pop_evidence()]
+                self.requests = [result.request for result in client.pop_evidence()]
                 return results
             finally:
                 client.close()

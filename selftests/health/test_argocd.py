@@ -160,7 +160,7 @@ def test_a_tenant_does_not_fail_the_platform_but_the_root_application_does(lab):
 
 def test_a_waiver_names_the_application_as_in_release_0_2(lab):
     waiver = Waiver("H27", "argocd/shop", "Ada", date.max)
-    assert h27(lab, shop(health={"status": "Degraded"}), accepted=(waiver,)).verdict == "PASS"
+    assert h27(lab, shop(health={"status": "Degraded"}), waivers=(waiver,)).verdict == "PASS"
 
 
 def test_an_unreadable_application_does_not_hide_the_others(lab):

@@ -40,8 +40,8 @@ def agent_not_ready(minutes, reason="PodInitializing"):
     return agent_on_worker({"status": {"conditions": [ready], "containerStatuses": [container]}})
 
 
-def waiver(place):
-    return (Waiver("H25", place, "Ada", date.max),)
+def waiver(subject):
+    return (Waiver("H25", subject, "Ada", date.max),)
 
 
 def test_a_healthy_cluster_passes_and_records_its_values(lab):
@@ -151,7 +151,7 @@ def test_identities(lab, others, codes):
 
 
 @pytest.mark.parametrize(
-    ("change", "place"),
+    ("change", "subject"),
     [
         (fault("hubble-disabled"), "cilium"),
         (fault("agent-ails"), "cilium"),
@@ -159,8 +159,8 @@ def test_identities(lab, others, codes):
         (real_status("well", "IPv4: 5/", "IPv4: 250/"), "cilium-*"),
     ],
 )
-def test_waivers_written_for_release_0_2_still_match(lab, change, place):
-    result = h25(lab, change, accepted=waiver(place))
+def test_waivers_written_for_release_0_2_still_match(lab, change, subject):
+    result = h25(lab, change, waivers=waiver(subject))
     assert (result.verdict, [finding.waived for finding in result.findings]) == ("PASS", [True])
 
 

@@ -121,7 +121,7 @@ CASES = {
     "KubeSchedulerInstanceUnreachable": missing("kube-scheduler"),
     "KubeControllerManagerInstanceUnreachable": missing("kube-controller-manager"),
 }
-# These are judged by their change since a run on the healthy cluster a day earlier.
+# These are detected by their change since a run on the healthy cluster a day earlier.
 COUNTER_CASES = {
     "KubeClientErrors": kubelet(
         'rest_client_requests_total{code="200"} 3000', 'rest_client_requests_total{code="503"} 90'
@@ -146,13 +146,13 @@ def test_every_alert_with_a_finding_has_a_case_and_a_known_code():
 
 
 @pytest.mark.parametrize("alert", CASES)
-def test_one_reading_decides(lab, alert):
+def test_the_alert_is_detected_from_one_reading(lab, alert):
     code = FINDINGS[alert]
     assert lab.run(code.partition(".")[0], *CASES[alert]).codes == {code}
 
 
 @pytest.mark.parametrize("alert", COUNTER_CASES)
-def test_a_daily_counter_decides(lab, alert):
+def test_the_alert_is_detected_from_a_daily_counter(lab, alert):
     check = FINDINGS[alert].partition(".")[0]
     assert lab.run(check, ago=timedelta(hours=24)).codes == set()
     assert lab.run(check, *COUNTER_CASES[alert]).codes == {FINDINGS[alert]}

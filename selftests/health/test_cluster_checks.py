@@ -46,7 +46,7 @@ def test_a_healthy_cluster_has_no_findings_and_every_check_records_a_value(lab):
 
 
 @pytest.mark.parametrize(("status", "body"), [(403, "no"), (200, "<html>"), (200, "{}")])
-def test_a_refused_or_unreadable_answer_is_unknown(lab, status, body):
+def test_a_refused_or_unreadable_response_is_unknown(lab, status, body):
     results = lab.run_all(CHECKS, api_answers("GET /", body, status))
     assert {result.verdict for result in results.values()} == {"UNKNOWN"}
 
@@ -62,7 +62,7 @@ def test_a_list_that_repeats_a_page_is_unknown(lab):
     assert lab.run("H36", api_answers("/namespaces", body)).verdict == "UNKNOWN"
 
 
-def test_pods_after_the_first_page_are_judged(lab):
+def test_pods_after_the_first_page_are_checked(lab):
     def add_pods(world):
         for number in range(600):
             metadata = {"name": f"a-{number}", "namespace": "default", "uid": str(number)}
@@ -112,7 +112,7 @@ def test_a_tenant_gives_one_warning_that_does_not_notify(lab):
 def test_a_waiver_for_a_pod_also_covers_its_controller(lab):
     waivers = (Waiver("H17", "shop/web-*", "Ada", date.max),)
     findings = find_all(
-        lab, CRASH_LOOP, controller("Deployment", availableReplicas=2), accepted=waivers
+        lab, CRASH_LOOP, controller("Deployment", availableReplicas=2), waivers=waivers
     )
     assert [(f.check, f.waived) for f in findings] == [("H17", True), ("H30", True)]
 
@@ -159,7 +159,7 @@ def test_a_recreated_mirror_pod_keeps_its_count(lab):
     assert lab.run("H17", mirror("b")).codes == set()
 
 
-def test_kernel_oom_kills_are_judged_by_their_growth(lab):
+def test_kernel_oom_kills_are_reported_when_their_counter_grows(lab):
     assert lab.run("H14", reply(WORKER, "oom_kill", "oom_kill 4\n"), ago=DAY).codes == set()
     result = lab.run("H14", reply(WORKER, "oom_kill", "oom_kill 6\n"))
     assert (result.verdict, result.value("kernel_oom_kills", WORKER)) == ("PASS", 2)

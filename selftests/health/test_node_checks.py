@@ -177,8 +177,8 @@ CASES = {
 def test_finding(lab, case):
     code, level, *changes = CASES[case]
     result = lab.run(code.partition(".")[0], *changes)
-    found = {(finding.code, finding.level.value) for finding in result.findings}
-    assert found == ({(code, level)} if level else set()), result.text
+    reported = {(finding.code, finding.level.value) for finding in result.findings}
+    assert reported == ({(code, level)} if level else set()), result.text
     assert level in {None, "UNKNOWN"} or code in find_check(code.partition(".")[0]).codes
 
 
@@ -277,6 +277,6 @@ def test_defragmenting_is_not_advised_while_a_member_is_down(lab):
         (metrics(fsyncs=(500, 1000)), metrics(fsyncs=(500, 2000), started=1.8e9), "FAIL"),
     ],
 )
-def test_latency_is_judged_by_its_change(lab, before, after, verdict):
+def test_latency_is_measured_since_the_previous_day(lab, before, after, verdict):
     lab.run("H9", before, ago=DAY)
     assert lab.run("H9", after).verdict == verdict

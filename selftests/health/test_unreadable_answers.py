@@ -19,7 +19,7 @@ CHECKS = {
 }
 
 
-class UniformAsker(SimpleNamespace):
+class UniformClient(SimpleNamespace):
     """Answers every request with the same `reply`, and every API request with one `status`."""
 
     __hash__ = object.__hash__
@@ -44,7 +44,7 @@ class UniformAsker(SimpleNamespace):
         pytest.param(Reply("{}\n"), 200, id="empty-object"),
     ],
 )
-def test_an_unreadable_answer_is_unknown(check, reply, status):
-    client = UniformAsker(reply=reply, status=status)
+def test_an_unreadable_response_is_unknown(check, reply, status):
+    client = UniformClient(reply=reply, status=status)
     with pytest.raises(InconclusiveError):
         CHECKS[check](HealthContext(wetopi(), client, check, AT, {}, {}, CheckHistory()))

@@ -1,4 +1,4 @@
-"""Compact records and the checkpoint give the same answers as full records and a full read."""
+"""Compact records and the checkpoint give the same state as full records and a full read."""
 
 import os
 import shutil
@@ -35,8 +35,8 @@ def summarize(log):
     return log.health, log.checks, log.lines, log.current.identity, log.open_undos
 
 
-def run_command(folder, *words):
-    return command.main([*words, f"--reports={folder.parent}"])
+def run_command(folder, *arguments):
+    return command.main([*arguments, f"--reports={folder.parent}"])
 
 
 @given(VALUES, VALUES)

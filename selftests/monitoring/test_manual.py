@@ -32,8 +32,8 @@ CASES = {
 
 
 def run(*command, **options):
-    done = subprocess.run(command, capture_output=True, text=True, check=False, **options)
-    return done.returncode, done.stdout + done.stderr
+    process = subprocess.run(command, capture_output=True, text=True, check=False, **options)
+    return process.returncode, process.stdout + process.stderr
 
 
 def read_units(tmp_path):
@@ -98,8 +98,8 @@ def test_the_service_and_the_ci_job_run_as_printed(tmp_path):
     job = yaml.safe_load(re.search(r"(?s)```yaml\n(.+?)```", PAGE)[1])["health"]
     (tmp_path / ".venv").symlink_to(Path(sys.prefix))
     for command in (re.search(r"ExecStart=(.+)", service)[1], *job["script"]):
-        ended = run("sh", "-c", f"{command} --lab etcd-quota", cwd=tmp_path, env=environment())
-        assert ended == (0, "")
+        outcome = run("sh", "-c", f"{command} --lab etcd-quota", cwd=tmp_path, env=environment())
+        assert outcome == (0, "")
     assert "rke2_health_check_status" in (tmp_path / "rke2-health.prom").read_text()
     printed = json.loads((tmp_path / "health.json").read_text())
     assert (printed["status"], printed["report"]) == ("PASS", None)

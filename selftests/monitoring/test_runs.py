@@ -18,9 +18,9 @@ from selftests.monitoring.results import SECRET
 from selftests.session.suite import WETOPI, log_lines, suite
 
 
-def parse(ended):
+def parse(result):
     """Decode the JSON strictly. The harness merges stderr into stdout."""
-    text = ended.screen
+    text = result.screen
     return msgspec.json.decode(text[text.index("{\n") : text.index("\n}\n") + 2], type=Result)
 
 
@@ -34,7 +34,7 @@ def run_custom_check(tmp_path, body, *options, **environment):
 
 
 @pytest.mark.parametrize(
-    ("words", "expected"),
+    ("arguments", "expected"),
     [
         ("H7 -v nodes,pods", "--rke2-check=H7 -v --rke2-check=nodes,pods"),
         ("--reports nodes --lab etcd-qouta", "--reports nodes --lab --rke2-check=etcd-qouta"),
@@ -44,8 +44,8 @@ def run_custom_check(tmp_path, body, *options, **environment):
         ),
     ],
 )
-def test_words_that_name_checks_select_them(words, expected):
-    assert to_pytest_arguments(words.split()) == ["-m", "health", *expected.split()]
+def test_arguments_that_name_checks_select_them(arguments, expected):
+    assert to_pytest_arguments(arguments.split()) == ["-m", "health", *expected.split()]
 
 
 @pytest.mark.parametrize(
@@ -80,15 +80,15 @@ def test_scheduled_runs_are_silent_and_compact_until_something_changes(tmp_path,
     options = ["--lab", f"--reports={tmp_path}", "--scheduled", "--check=H7,pods,clocks"]
     options += ["--skip-check=H12", f"--prometheus={tmp_path}/health.prom"]
     for _ in range(2):
-        ended = suite(*options, RKE2_WEBHOOK_URL=hook.url)
-        assert (ended.status, ended.screen) == (0, "")
+        result = suite(*options, RKE2_WEBHOOK_URL=hook.url)
+        assert (result.status, result.screen) == (0, "")
     assert len(list(tmp_path.glob("lab/*-health.html"))) == 1
     assert [row["check"] for row in log_lines(tmp_path)[-1]["unchanged"]] == ["H7", "H17"]
 
     options += [f"--scenario={tmp_path}/fault.yaml", "--format=json"]
-    ended = suite(*options, RKE2_WEBHOOK_URL=hook.url)
-    assert json.loads(ended.screen)["exit_code"] == ended.status == 1
-    assert [check.status for check in parse(ended).checks] == ["PASS", "FAIL"]
+    result = suite(*options, RKE2_WEBHOOK_URL=hook.url)
+    assert json.loads(result.screen)["exit_code"] == result.status == 1
+    assert [check.status for check in parse(result).checks] == ["PASS", "FAIL"]
     assert len(list(tmp_path.glob("lab/*-health.html"))) == 2
     rows = [line for line in log_lines(tmp_path) if line["kind"] == "check"]
     assert [(row["gate"], bool(row["evidence"])) for row in rows] == [
@@ -112,11 +112,11 @@ def test_scheduled_runs_are_silent_and_compact_until_something_changes(tmp_path,
 )
 def test_a_refused_run_prints_json_updates_the_metrics_and_notifies(tmp_path, hook, option, reason):
     options = [f"--inventory={WETOPI}", f"--reports={tmp_path}", f"--prometheus={tmp_path}/m.prom"]
-    ended = suite(*options, "--format=json", option, RKE2_WEBHOOK_URL=hook.url)
-    assert ended.status == parse(ended).exit_code == 4
-    assert reason in parse(ended).error
+    result = suite(*options, "--format=json", option, RKE2_WEBHOOK_URL=hook.url)
+    assert result.status == parse(result).exit_code == 4
+    assert reason in parse(result).error
     assert "did not complete" in hook.texts[0]
-    assert SECRET not in ended.screen + hook.texts[0]
+    assert SECRET not in result.screen + hook.texts[0]
     assert "} 4.0" in (tmp_path / "m.prom").read_text()
     assert list(tmp_path.rglob("*.html")) == []
 
@@ -124,9 +124,9 @@ def test_a_refused_run_prints_json_updates_the_metrics_and_notifies(tmp_path, ho
 def test_scheduled_runs_do_not_overlap(tmp_path, hook):
     with ExitStack() as stack:
         assert state.try_lock_scheduled_run(tmp_path / "r", "wetopi", stack)
-        ended = run_custom_check(tmp_path, "pass", "--scheduled", RKE2_WEBHOOK_URL=hook.url)
-    assert (ended.status, hook.texts) == (4, [])
-    assert "still running" in ended.screen
+        result = run_custom_check(tmp_path, "pass", "--scheduled", RKE2_WEBHOOK_URL=hook.url)
+    assert (result.status, hook.texts) == (4, [])
+    assert "still running" in result.screen
 
 
 @pytest.mark.parametrize(
@@ -141,22 +141,22 @@ def test_scheduled_runs_do_not_overlap(tmp_path, hook):
 )
 def test_the_deadline_ends_the_run(tmp_path, hook, body):
     options = ["--scheduled", "--deadline=3s", "--format=json"]
-    ended = run_custom_check(tmp_path, body, *options, RKE2_WEBHOOK_URL=hook.url)
-    assert (ended.status, parse(ended).status) == (2, "UNKNOWN")
+    result = run_custom_check(tmp_path, body, *options, RKE2_WEBHOOK_URL=hook.url)
+    assert (result.status, parse(result).status) == (2, "UNKNOWN")
     assert "deadline of 3 s" in hook.texts[0]
 
 
 @pytest.mark.parametrize(("level", "status"), [("failure", 0), ("warning", 1)])
 def test_fail_on_decides_whether_a_warning_fails(tmp_path, level, status):
     body = "print('noise'); run.record('remarks', ['soon'])"
-    ended = run_custom_check(tmp_path, body, f"--fail-on={level}", "--format=json", "-s")
-    assert (ended.status, json.loads(ended.screen)["status"]) == (status, "WARN")
+    result = run_custom_check(tmp_path, body, f"--fail-on={level}", "--format=json", "-s")
+    assert (result.status, json.loads(result.screen)["status"]) == (status, "WARN")
 
 
 def test_a_run_that_cannot_write_its_log_notifies(tmp_path, hook):
     body = "run.ledger.path.unlink(); run.ledger.path.mkdir()"
-    ended = run_custom_check(tmp_path, body, "--scheduled", RKE2_WEBHOOK_URL=hook.url)
-    assert ended.status == 3, ended.screen
+    result = run_custom_check(tmp_path, body, "--scheduled", RKE2_WEBHOOK_URL=hook.url)
+    assert result.status == 3, result.screen
     assert "EXIT 3" in hook.texts[0]
 
 

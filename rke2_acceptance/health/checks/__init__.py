@@ -1,1 +1,1 @@
-"""One module per subject. Each has `check_…` functions and a function `list_requests`."""
+"""One module per component. Each has `check_…` functions and `list_requests`."""

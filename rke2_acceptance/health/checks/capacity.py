@@ -108,7 +108,9 @@ def check_node_capacity(ctx: HealthContext) -> Iterator[Finding]:
             message = f"{name} runs {counts[name]} of at most {capacity:.0f} pods"
             yield _warn("H33.pods", "node", node.metadata, message)
     for resource in ("cpu", "memory"):
-        sizes = [parse_quantity(n.status.allocatable.get(resource, 0)) for n in nodes.values()]
+        sizes = [
+            parse_quantity(node.status.allocatable.get(resource, 0)) for node in nodes.values()
+        ]
         if not (total := sum(sizes)):
             continue
         requested = 100 * sum(getattr(pod, resource) for pod in pods) / total
@@ -201,18 +203,24 @@ def check_namespaces(ctx: HealthContext) -> Iterator[Finding]:
                 f"the namespace has been Terminating for {format_duration(age)}",
                 level=get_level_for_age(ctx, age),
                 urgency=Urgency.AT_RISK,
-                details=tuple(str(c) for c in namespace.status.conditions if c.status == "True"),
+                details=tuple(
+                    str(condition)
+                    for condition in namespace.status.conditions
+                    if condition.status == "True"
+                ),
                 namespace=namespace.metadata.name,
                 symptom_of=("H22.unavailable",),
             )
 
 
 def _warn(code: str, kind: str, name: Reference, message: str, **fields: Any) -> Finding:
+    """Return a warning about a Kubernetes object."""
     return build_object_finding(
         code, kind, name, message, level=Level.WARN, urgency=Urgency.AT_RISK, **fields
     )
 
 
 def _warn_cluster(code: str, resource: str, message: str, expected: str, command: str) -> Finding:
+    """Return a warning about the cluster's CPU or memory. `command` is kubectl's arguments."""
     diagnose = (f"kubectl {command}",)
     return Finding(code, resource, message, Level.WARN, Urgency.AT_RISK, expected, (), diagnose)

@@ -181,6 +181,7 @@ def check_kubeconfig_certificate(ctx: HealthContext) -> Iterator[Finding]:
 def _check_renewable(
     ctx: HealthContext, code: str, node: Node, name: str, expiry: datetime
 ) -> Iterator[Finding]:
+    """Yield a finding if a certificate that RKE2 renews at a restart expires soon."""
     limits, days = ctx.limits, _count_days(ctx, expiry)
     _record_days_remaining(ctx, node.name, days, limits.certificate_fail_days)
     fails = days < limits.certificate_fail_days
@@ -205,6 +206,7 @@ def _find_first_to_expire(pem: str) -> x509.Certificate:
 
 
 def _count_days(ctx: HealthContext, expiry: datetime) -> int:
+    """Return the number of days until the expiry date, which is negative if it has passed."""
     return (expiry.date() - ctx.now.date()).days
 
 

@@ -83,14 +83,15 @@ def _request_metrics(cluster: Cluster, node: Node) -> Request:
 @needs_api
 def check_kubelets(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the Ready nodes whose kubelet is unreachable from the API server, or in trouble."""
-    answered = 0
-    for name, answer in query_kubelets(ctx, "metrics"):
-        answered += isinstance(answer, HttpResponse) and answer.status == 200
-        yield from ctx.isolate(name, _check_kubelet(ctx, name, answer))
-    ctx.record(Measurement("reachable_kubelets", answered))
+    reachable = 0
+    for name, result in query_kubelets(ctx, "metrics"):
+        reachable += isinstance(result, HttpResponse) and result.status == 200
+        yield from ctx.isolate(name, _check_kubelet(ctx, name, result))
+    ctx.record(Measurement("reachable_kubelets", reachable))
 
 
 def _check_kubelet(ctx: HealthContext, name: str, result: Result) -> Iterator[Finding]:
+    """Yield a finding if the kubelet is unreachable, and warnings based on its metrics."""
     # The API server has just listed the nodes, so a timeout is the kubelet's or its tunnel's.
     if isinstance(result, NoResponse) or (
         isinstance(result, HttpResponse) and result.status >= 500
@@ -114,12 +115,12 @@ def _check_kubelet(ctx: HealthContext, name: str, result: Result) -> Iterator[Fi
         if growth := ctx.measure_growth(f"{code} {name}", int(_sum(series, metric))):
             explanations = causes.full_disk_cause(name), causes.memory_cause(name)
             yield _warn(code, name, f"{format_count(growth, noun)} in 24 hours", explanations)
-    for code, metric, seconds, what in (
+    for code, metric, seconds, operations in (
         ("H34.pleg", "kubelet_pleg_relist", limits.pleg_relist, "container listings (PLEG)"),
         ("H34.pod-start", "kubelet_pod_worker", limits.pod_sync, "pod starts and updates"),
     ):
         counts = _count_slower(series, f"{metric}_duration_seconds_bucket", seconds)
-        message = f"of the kubelet's {what} took over {seconds:g} s"
+        message = f"of the kubelet's {operations} took over {seconds:g} s"
         yield from _check_share(ctx, code, name, counts, message, limit=limits.kubelet_slow_percent)
     yield from _check_client(ctx, "H34.client-errors", name, series)
 
@@ -131,32 +132,35 @@ def check_api_servers(ctx: HealthContext) -> Iterator[Finding]:
 
 
 def _check_vip(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield a finding if the API at the VIP rejects the connection or is not ready."""
     request = _request_vip_readiness(ctx.cluster)
-    answer = ctx.client.send([request])[request]
-    if isinstance(answer, ConnectionRejected) or (
-        isinstance(answer, HttpResponse) and answer.status >= 500
+    result = ctx.client.send([request])[request]
+    if isinstance(result, ConnectionRejected) or (
+        isinstance(result, HttpResponse) and result.status >= 500
     ):
         yield Finding(
             "H35.down",
             "cluster",
             f"the Kubernetes API is not ready at the VIP {ctx.cluster.network.vip}",
             urgency=Urgency.CLUSTER_DOWN,
-            details=_list_failures(answer.body.decode(errors="replace"))
-            if isinstance(answer, HttpResponse)
-            else (answer.reason,),
+            details=_list_failures(result.body.decode(errors="replace"))
+            if isinstance(result, HttpResponse)
+            else (result.reason,),
             diagnose=("kubectl get --raw '/readyz?verbose'",),
             cause=API_CAUSE,
             symptom_of=_ETCD_CAUSES,
         )
-    elif objects.parse_response(answer, str) != "ok":
-        raise ParseError("/readyz did not answer `ok`")
+    elif objects.parse_response(result, str) != "ok":
+        raise ParseError("/readyz did not return `ok`")
 
 
 def _list_failures(readyz: str) -> tuple[str, ...]:
+    """Return the checks that a `/readyz` response marks as failed."""
     return tuple(re.findall(r"(?m)^\[-\](.*)", readyz))
 
 
 def _check_api_server(ctx: HealthContext, node: Node) -> Iterator[Finding]:
+    """Yield a finding if the node's API server is not ready, or else check its error rates."""
     name, limits = node.name, ctx.limits
     request = _request_readiness(ctx.cluster, node)
     readyz = read_local_readyz(ctx.client.send([request])[request])
@@ -192,6 +196,7 @@ def _check_api_server(ctx: HealthContext, node: Node) -> Iterator[Finding]:
 
 
 def _check_client(ctx: HealthContext, code: str, name: str, series: _Series) -> Iterator[Finding]:
+    """Warn if too many of a component's own API requests got 5xx errors."""
     metric = "rest_client_requests_total"
     counts = _sum(series, metric, _SERVER_ERROR), _sum(series, metric)
     message = "of its requests as an API client got 5xx errors"
@@ -207,7 +212,10 @@ def _check_share(
     *,
     limit: float,
 ) -> Iterator[Finding]:
-    """Warn if too many of the last day's events were bad. `counts` is the bad ones and all."""
+    """Warn if more than `limit` percent of the last day's events were bad.
+
+    `counts` holds two counters: the bad events and all events.
+    """
     if (baseline := ctx.exchange_sample(f"{code} {name}", counts)) is None:
         return
     bad, total = (now - before for now, before in zip(counts, baseline.values, strict=True))
@@ -221,7 +229,7 @@ def _check_share(
 def _parse_metrics(text: str) -> _Series:
     series = [(name, labels, float(value)) for name, labels, value in _SAMPLE.findall(text)]
     if not series:
-        raise ParseError("the answer has no metrics")
+        raise ParseError("the response has no metrics")
     return series
 
 
@@ -245,6 +253,7 @@ def _count_slower(series: _Series, metric: str, seconds: float) -> tuple[float, 
 
 
 def _warn(code: str, name: str, message: str, symptom_of: tuple[str, ...] = ()) -> Finding:
+    """Return a warning about the node `name` that advises reading RKE2's journal."""
     diagnose = (_format_journal_command(name),)
     return Finding(code, name, message, Level.WARN, diagnose=diagnose, symptom_of=symptom_of)
 

@@ -124,7 +124,9 @@ def check_webhooks(ctx: HealthContext) -> Iterator[Finding]:
     ctx.record(Measurement("webhooks", len(webhooks)))
     for kind, name, webhook in webhooks:
         service = webhook.client_config.service
-        is_served = not service or any(e.ready for e in endpoints.get(str(service), ()))
+        is_served = not service or any(
+            endpoint.ready for endpoint in endpoints.get(str(service), ())
+        )
         if service and not is_served and webhook.failure_policy != "Ignore":
             yield Finding(
                 "H21.no-endpoint",
@@ -141,6 +143,7 @@ def check_webhooks(ctx: HealthContext) -> Iterator[Finding]:
 def _check_ca_bundle(
     ctx: HealthContext, kind: str, name: Reference, webhook: _Webhook
 ) -> Iterator[Finding]:
+    """Yield a finding if the newest certificate in the webhook's caBundle expires soon."""
     # The library is slow to import, and most runs that collect this module never need it.
     from cryptography import x509  # noqa: PLC0415
 

@@ -43,7 +43,10 @@ def list_requests(cluster: Cluster) -> Iterable[Request]:
 
 
 def check_encryption(ctx: HealthContext) -> Iterator[Finding]:
-    """Yield what gate G.3 would find, but with each server's own provider, and plaintext."""
+    """Yield a finding unless every server encrypts Secrets with its configured provider.
+
+    This is gate G.3's check, followed by a check that a sample Secret is not stored as plaintext.
+    """
     servers, providers = ctx.cluster.control_planes, {}
     for node in servers:
         # A server that cannot be reached has no status either, which is reported below.

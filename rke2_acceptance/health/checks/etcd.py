@@ -139,10 +139,10 @@ def check_consistency(ctx: HealthContext) -> Iterator[Finding]:
 def check_members(ctx: HealthContext) -> Iterator[Finding]:
     """Yield findings unless every server has exactly one healthy, voting member."""
     cluster, servers = ctx.cluster, ctx.cluster.control_planes
-    answering = {member.node for member in find_members(ctx)}
+    responding = {member.node for member in find_members(ctx)}
     quorum = len(servers) // 2 + 1
-    ctx.record(Measurement("etcd_members", len(answering), minimum=len(servers)))
-    stopped = [node.name for node in servers if node not in answering and _is_stopped(ctx, node)]
+    ctx.record(Measurement("etcd_members", len(responding), minimum=len(servers)))
+    stopped = [node.name for node in servers if node not in responding and _is_stopped(ctx, node)]
     for name in stopped:
         yield Finding(
             "H10.stopped",
@@ -175,6 +175,7 @@ def check_members(ctx: HealthContext) -> Iterator[Finding]:
 def _check_database(
     ctx: HealthContext, node: Node, cause: str, steps: tuple[str, ...]
 ) -> Iterator[Finding]:
+    """Yield findings if the member's database is nearly full, fragmented or has errors."""
     member, limits = get_member(ctx, node), ctx.limits
     percent, limit = 100 * member.size / member.quota, limits.etcd_quota_percent
     used = Measurement("etcd_quota_used", percent, "percent", node.name, None, limit, trend=True)
@@ -217,6 +218,7 @@ def _describe_size(member: Member) -> str:
 
 
 def _is_stopped(ctx: HealthContext, node: Node) -> bool:
+    """Return whether etcd's metrics port on the node refuses connections."""
     with suppress(InconclusiveError):
         return ctx.query(EtcdMetrics).alarms(node) is None
     return False
@@ -227,6 +229,7 @@ def _attach_causes(ctx: HealthContext, findings: Iterable[Finding]) -> Iterator[
     servers = {node.name for node in ctx.cluster.control_planes}
     for finding in findings:
         name, text = finding.subject, " ".join((finding.message, *finding.details))
+        # The alarm names come from etcd's own output, which the gates quote unchanged.
         if alarm := next((alarm for alarm in _ALARM_CAUSES if alarm in text), None):
             yield Finding(
                 f"{finding.check}.alarm",
@@ -234,6 +237,7 @@ def _attach_causes(ctx: HealthContext, findings: Iterable[Finding]) -> Iterator[
                 f"etcd has a {alarm} alarm",
                 urgency=Urgency.CLUSTER_DOWN if alarm == "CORRUPT" else Urgency.DEGRADED,
                 diagnose=finding.diagnose,
+                fix=finding.fix,
                 cause=_ALARM_CAUSES[alarm],
                 waivable_as=((finding.check, name),),
             )

@@ -45,6 +45,7 @@ def check_performance(ctx: HealthContext) -> Iterator[Finding]:
 
 
 def _check_member(ctx: HealthContext, node: Node) -> Iterator[Finding]:
+    """Yield findings if too many of the member's operations were slow or failed."""
     metrics, limits = ctx.query(EtcdMetrics).metrics(node), ctx.limits
     for code, operations, histogram, seconds, level in (
         ("H9.fsync", "fsyncs", _FSYNC_METRIC, limits.etcd_fsync_fail, Level.FAIL),
@@ -78,7 +79,7 @@ def _check_member(ctx: HealthContext, node: Node) -> Iterator[Finding]:
             ctx.record(Measurement(name, percent, "percent", node.name, maximum=limit))
         if percent > limits.etcd_slow_percent:
             message = f"{percent:.1f} % of etcd's {operations} took longer than {seconds:g} s"
-            yield _report(code, node, message, level)
+            yield _build_finding(code, node, message, level)
     if _HANDLED_REQUESTS_METRIC in metrics.series:
         counts = (
             metrics.total(_HANDLED_REQUESTS_METRIC, _SERVER_ERRORS),
@@ -86,11 +87,15 @@ def _check_member(ctx: HealthContext, node: Node) -> Iterator[Finding]:
         )
         percent = _measure_percent(ctx, f"{node.name} failed requests", metrics, counts)
         if percent > limits.etcd_failed_requests_percent:
-            yield _report("H9.failed-requests", node, f"{percent:.1f} % of etcd's requests failed")
+            yield _build_finding(
+                "H9.failed-requests", node, f"{percent:.1f} % of etcd's requests failed"
+            )
     yield from _check_counters(ctx, node, metrics)
 
 
 def _check_counters(ctx: HealthContext, node: Node, metrics: Metrics) -> Iterator[Finding]:
+    """Yield findings for the last day's leader elections, slow applies and failed proposals."""
+
     def measure(counter: str, metric: str) -> int:
         return ctx.measure_growth(f"{node.name} {counter}", int(metrics.total(metric)))
 
@@ -100,24 +105,30 @@ def _check_counters(ctx: HealthContext, node: Node, metrics: Metrics) -> Iterato
     if elections:
         level = Level.FAIL if elections > limits.etcd_elections else Level.WARN
         message = f"etcd had {format_count(elections, 'leader election')} in 24 hours"
-        yield _report("H9.elections", node, message, level)
+        yield _build_finding("H9.elections", node, message, level)
     slow = measure("slow requests", "etcd_server_slow_apply_total")
     if slow > limits.etcd_slow_applies:
-        yield _report("H9.slow-requests", node, f"etcd applied {slow} requests slowly in 24 hours")
+        yield _build_finding(
+            "H9.slow-requests", node, f"etcd applied {slow} requests slowly in 24 hours"
+        )
     if (metric := "etcd_server_proposals_failed_total") in metrics.series:
         failed = measure("failed proposals", metric)
         if failed > limits.etcd_failed_proposals:
-            yield _report("H9.proposals", node, f"{failed} of etcd's proposals failed in 24 hours")
+            yield _build_finding(
+                "H9.proposals", node, f"{failed} of etcd's proposals failed in 24 hours"
+            )
 
 
 def _measure_percent(
     ctx: HealthContext, name: str, metrics: Metrics, counts: tuple[float, float]
 ) -> float:
+    """Return the increase of the first counter as a percentage of that of the second."""
     part, total = measure_increase(ctx, name, metrics.start_time, counts)
     return 100 * part / max(total, _MIN_OBSERVATIONS)
 
 
-def _report(code: str, node: Node, message: str, level: Level = Level.WARN) -> Finding:
+def _build_finding(code: str, node: Node, message: str, level: Level = Level.WARN) -> Finding:
+    """Return a finding about the performance of the node's etcd member."""
     # Failed writes and elections are what an alarm or a lost member leads to; a slow disk is not.
     has_own_cause = code in {"H9.fsync", "H9.commit"}
     return Finding(

@@ -148,11 +148,11 @@ def check_jobs(ctx: HealthContext) -> Iterator[Finding]:
         is_running = job.status.start_time and not (job.failed or job.complete or job.spec.suspend)
         if is_running and duration > (job.spec.active_deadline_seconds or ctx.limits.job_duration):
             message = f"Job {job.metadata.name} has been running for {format_duration(duration)}"
-            yield _report("H32.running", name, job, message)
+            yield _build_finding("H32.running", name, job, message)
         if parents:
             runs.setdefault(name, []).append(job)
         elif job.failed:
-            yield _report("H32.failed", name, job, "the Job failed")
+            yield _build_finding("H32.failed", name, job, "the Job failed")
     for name, history in runs.items():
         yield from _check_cron_job(ctx, name, cron_jobs.get(str(name)), history)
 
@@ -160,11 +160,14 @@ def check_jobs(ctx: HealthContext) -> Iterator[Finding]:
 def _check_cron_job(
     ctx: HealthContext, name: Reference, cron_job: _CronJob | None, jobs: Sequence[_Job]
 ) -> Iterator[Finding]:
+    """Yield a finding if the CronJob has failed since its last success and is not suspended."""
     successes = [job.started for job in jobs if job.complete]
     if cron_job and cron_job.status.last_successful_time:
         successes.append(cron_job.status.last_successful_time)
     last_success = max(successes, default=None)
-    failures = [j for j in jobs if j.failed and (not last_success or j.started > last_success)]
+    failures = [
+        job for job in jobs if job.failed and (not last_success or job.started > last_success)
+    ]
     if not failures or (cron_job and cron_job.spec.suspend):
         return
     failures.sort(key=lambda job: job.started)
@@ -173,12 +176,15 @@ def _check_cron_job(
     failing_for = max(observed, seconds_since(ctx, failures[0].started))
     since = f"since its last success on {last_success:%F}" if last_success else "and none succeeded"
     message = f"the CronJob has {format_count(len(failures), 'failed run')} {since}"
-    yield _report("H32.cron-job", name, failures[-1], message, get_level_for_age(ctx, failing_for))
+    yield _build_finding(
+        "H32.cron-job", name, failures[-1], message, get_level_for_age(ctx, failing_for)
+    )
 
 
-def _report(
+def _build_finding(
     code: str, name: Reference, job: _Job, message: str, level: Level = Level.WARN
 ) -> Finding:
+    """Return a finding about a Job or CronJob, with the reason why `job` failed."""
     failure = job.status.find("Failed", "True")
     return Finding(
         code,

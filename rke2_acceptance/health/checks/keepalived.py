@@ -34,26 +34,31 @@ def list_requests(cluster: Cluster) -> Iterable[Request]:
     """Return the first requests of this check."""
     requests = [*Vip.status.first_requests(cluster), *Vip.worker_addresses.first_requests(cluster)]
     requests += [
-        r for node in cluster.control_planes for r in build_keepalived_commands(cluster, node.name)
+        request
+        for node in cluster.control_planes
+        for request in build_keepalived_commands(cluster, node.name)
     ]
     return [localize_request(cluster, request) for request in requests]
 
 
 def check_keepalived(ctx: HealthContext) -> Iterator[Finding]:
-    """Yield what gates C.3 and B.7 would find, from a single reading."""
+    """Yield a finding unless the preferred server holds the VIP and keepalived is set up right.
+
+    These are the checks of gates C.3 and B.7, evaluated on a single reading.
+    """
     cluster, vip = ctx.cluster, query_localized(ctx, Vip)
-    holding, workers = vip.status(), vip.worker_addresses()
-    ctx.record(Measurement("vip_holders", len(holding.holders), minimum=1, maximum=1))
+    vip_status, workers = vip.status(), vip.worker_addresses()
+    ctx.record(Measurement("vip_holders", len(vip_status.holders), minimum=1, maximum=1))
     # keepalived gives up the VIP when it stops, and when the local API server is not ready.
     not_ready = (causes.ETCD_NOSPACE_CAUSE, causes.ETCD_QUORUM_CAUSE)
     stopped = tuple(causes.keepalived_cause(node.name) for node in cluster.control_planes)
     yield from ctx.from_gate(
         "H24.vip",
         "VIP",
-        lambda: check_vip_on_preferred_server(holding, cluster),
+        lambda: check_vip_on_preferred_server(vip_status, cluster),
         symptom_of=(*not_ready, *stopped),
-        cause="" if holding.holders else API_CAUSE,
-        urgency=Urgency.DEGRADED if len(holding.holders) == 1 else Urgency.CLUSTER_DOWN,
+        cause="" if vip_status.holders else API_CAUSE,
+        urgency=Urgency.DEGRADED if len(vip_status.holders) == 1 else Urgency.CLUSTER_DOWN,
     )
     for name, addresses in workers.items():
         check = partial(_check_worker, name, addresses)
@@ -68,5 +73,9 @@ def check_keepalived(ctx: HealthContext) -> Iterator[Finding]:
 
 
 def _check_worker(name: str, addresses: tuple[InterfaceAddress, ...] | Unknown) -> Iterable[str]:
-    """Return the gate's findings for a worker, and raise `InconclusiveError` if it is unreachable."""
+    """Return a finding if the worker holds the VIP.
+
+    Raises:
+        InconclusiveError: The worker is unreachable.
+    """
     return check_no_worker_has_vip({name: require_known(addresses)})

@@ -152,6 +152,7 @@ def check_load(ctx: HealthContext, node: Node) -> Iterator[Finding]:
 
 
 def _check_raid(node: Node, mdstat: str) -> Iterator[Finding]:
+    """Yield a finding for each RAID array that is degraded or has a failed disk."""
     for name, text in re.findall(r"(?m)^(md\S+) : (.*(?:\n[ \t]+\S.*)*)", mdstat):
         counts = re.search(r"\[(\d+)/(\d+)\]", text)
         if counts and int(counts[2]) < int(counts[1]):
@@ -176,6 +177,7 @@ def _get_boot_time(files: dict[str, str]) -> float:
 
 
 def _warn(code: str, node: Node, message: str, command: str) -> Finding:
+    """Return a warning about the node that advises running `command` there."""
     return Finding(
         code,
         node.name,

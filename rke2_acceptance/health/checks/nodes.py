@@ -63,7 +63,7 @@ def check_nodes(ctx: HealthContext) -> Iterator[Finding]:
     ready = sum(node.ready for node in nodes.values())
     ctx.record(Measurement("ready_nodes", ready, minimum=len(listed | nodes.keys())))
     for name in sorted(listed - nodes.keys()):
-        yield _report_down("H16.missing", name, "is not registered with the cluster")
+        yield _build_node_down_finding("H16.missing", name, "is not registered with the cluster")
     for name, node in nodes.items():
         if name not in listed:
             yield build_object_finding(
@@ -81,12 +81,15 @@ def check_nodes(ctx: HealthContext) -> Iterator[Finding]:
 
 
 def _check_node(ctx: HealthContext, node: KubeNode) -> Iterator[Finding]:
+    """Yield findings if the node is NotReady, flapping, cordoned or has a bad condition."""
     name, ready = node.metadata.name, node.status.find("Ready")
     if ready is None or ready.status != "True":
         details = (str(ready or "its kubelet has never reported"),)
-        yield _report_down("H16.not-ready", name, "is NotReady", details=details)
+        yield _build_node_down_finding("H16.not-ready", name, "is NotReady", details=details)
     elif taints := [taint.key for taint in node.spec.taints if taint.key in NOT_READY_TAINTS]:
-        yield _report_down("H16.not-ready", name, f"is Ready but has the taint {taints[0]}")
+        yield _build_node_down_finding(
+            "H16.not-ready", name, f"is Ready but has the taint {taints[0]}"
+        )
     else:
         yield from _check_flapping(ctx, node, ready.since)
     if node.spec.unschedulable:
@@ -114,7 +117,11 @@ def _check_node(ctx: HealthContext, node: KubeNode) -> Iterator[Finding]:
 
 
 def _check_flapping(ctx: HealthContext, node: KubeNode, ready_since: datetime) -> Iterator[Finding]:
-    """Count the runs that find the node Ready since another time than the run before."""
+    """Warn if the node has become Ready again too often in the last 24 hours.
+
+    A run counts one recovery if the Ready condition's timestamp differs from that in the previous
+    run.
+    """
     name = node.metadata.name
     counter, state = f"recoveries {name}", f"{name} Ready since {ready_since:%FT%TZ}"
     previous = ctx.history.counters.get(counter)
@@ -132,13 +139,15 @@ def check_heartbeats(ctx: HealthContext) -> Iterator[Finding]:
     read_at = get_first_page(ctx, NodeLease.path).at
     for name in (name for name, node in get_nodes(ctx).items() if node.ready):
         if (written := renewed.get(name)) is None:
-            yield _report_down("H16.heartbeat", name, "is Ready but has never renewed its Lease")
+            yield _build_node_down_finding(
+                "H16.heartbeat", name, "is Ready but has never renewed its Lease"
+            )
         elif (age := measure_age(ctx, written, read_at, name)) > ctx.limits.lease_age:
             message = f"is Ready but has not renewed its Lease for {format_duration(age)}"
-            yield _report_down("H16.heartbeat", name, message)
+            yield _build_node_down_finding("H16.heartbeat", name, message)
 
 
-def _report_down(code: str, name: str, message: str, **fields: Any) -> Finding:
+def _build_node_down_finding(code: str, name: str, message: str, **fields: Any) -> Finding:
     describe = Reference(name).kubectl("describe", "node")
     return Finding(
         code,

@@ -63,6 +63,7 @@ def check_kernel_oom_kills(ctx: HealthContext) -> Iterator[Finding]:
 
 
 def _check_kernel(ctx: HealthContext, node: Node) -> Iterator[Finding]:
+    """Warn if the node's kernel has OOM-killed a process in the last 24 hours."""
     request = _request_oom_kills(ctx.cluster, node)
     _, total = require_success(ctx.client.send([request])[request]).text.split()
     kills = ctx.measure_growth(node.name, int(total))
@@ -90,7 +91,7 @@ def check_container_oom_kills(ctx: HealthContext) -> Iterator[Finding]:
     ]
     ctx.record(Measurement("container_oom_kills", len(killed), maximum=0))
     for pod, container in killed:
-        yield _report(
+        yield _build_finding(
             "H14.container",
             pod,
             f"container {container.name} of pod {pod.name} was OOM-killed",
@@ -107,15 +108,20 @@ def check_pods(ctx: HealthContext) -> Iterator[Finding]:
     ctx.record(Measurement("pods", len(pods)))
     ctx.record(Measurement("unhealthy_pods", len(problems), maximum=0))
     for pod, (code, message) in problems:
-        states = [(c.name, c.state.waiting) for c in pod.containers if c.state.waiting]
-        details = [f"{name}: {s.reason} {s.message}".strip() for name, s in states]
+        states = [
+            (container.name, container.state.waiting)
+            for container in pod.containers
+            if container.state.waiting
+        ]
+        details = [f"{name}: {state.reason} {state.message}".strip() for name, state in states]
         fields: dict[str, Any] = {"details": tuple(filter(None, (pod.reason, *details)))}
         if outside := find_outside_causes(pod, nodes):
             fields |= {"symptom_of": outside, "namespace": ""}
-        yield _report(code, pod, f"pod {pod.name} {message}", **fields)
+        yield _build_finding(code, pod, f"pod {pod.name} {message}", **fields)
 
 
 def _find_problem(ctx: HealthContext, pod: Pod) -> tuple[str, str] | None:
+    """Return the code and the message for an unhealthy pod, or None if the pod is fine."""
     if pod.deletion_due:
         stuck = not is_recent(ctx, pod.deletion_due)
         return ("H17.terminating", "is still Terminating after its grace period") if stuck else None
@@ -153,7 +159,8 @@ def find_outside_causes(pod: Pod, nodes: Mapping[str, KubeNode]) -> tuple[str, .
     if node and not pod.ready and node.status.find("DiskPressure", "True"):
         return (causes.full_disk_cause(pod.node),)
     is_creating = any(
-        c.state.waiting and c.state.waiting.reason == "ContainerCreating" for c in pod.containers
+        container.state.waiting and container.state.waiting.reason == "ContainerCreating"
+        for container in pod.containers
     )
     if is_creating or "PersistentVolumeClaim" in pod.reason or "volume node" in pod.reason:
         return tuple(f"claim {pod.namespace}/{claim}" for claim in pod.claims)
@@ -167,7 +174,7 @@ def check_restarts(ctx: HealthContext) -> Iterator[Finding]:
     for pod in get_pods(ctx):
         if pod.containers and not pod.finished and (restarts := _count_restarts(ctx, pod)):
             most = max(most, restarts)
-            yield _report(
+            yield _build_finding(
                 "H17.restarts",
                 pod,
                 f"a container of pod {pod.name} had {format_count(restarts, 'restart')} in "
@@ -182,7 +189,11 @@ def _count_restarts(ctx: HealthContext, pod: Pod) -> int:
     """Return the highest number of restarts of one container in the last 24 hours."""
     # The API object of a static pod can be recreated while its containers keep their counts.
     key, started = (str(pod), None) if pod.owner == "Node" else (pod.uid, pod.started)
-    counts = {c.name: c.restart_count for c in pod.containers if c.restart_count}
+    counts = {
+        container.name: container.restart_count
+        for container in pod.containers
+        if container.restart_count
+    }
     growth = [
         ctx.measure_growth(f"restarts:{key}/{name}", count, started=started)
         for name, count in counts.items()
@@ -200,7 +211,9 @@ def _count_restarts(ctx: HealthContext, pod: Pod) -> int:
 def check_static_pods(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the static pods that a node lacks, given its roles and RKE2's flags."""
     nodes = get_nodes(ctx)
-    present = {p.name for p in get_pods(ctx) if p.namespace == "kube-system" and not p.finished}
+    present = {
+        pod.name for pod in get_pods(ctx) if pod.namespace == "kube-system" and not pod.finished
+    }
     # Agents take this setting from the servers, so their own flags do not show it.
     has_proxy = not any(node.disables("kube-proxy") for node in nodes.values())
     # Several settings replace RKE2's cloud controller, so it is expected only where it is in use.
@@ -216,7 +229,9 @@ def check_static_pods(ctx: HealthContext) -> Iterator[Finding]:
             expected.append("kube-proxy")
         if not node.ready and is_recent(ctx, node.metadata.creation_timestamp):
             continue
-        for component in (c for c in expected if f"{c}-{name}" not in present):
+        for component in (
+            candidate for candidate in expected if f"{candidate}-{name}" not in present
+        ):
             unit = "rke2-server" if node.has_role("control-plane") else "'rke2-*'"
             yield Finding(
                 "H17.static-pod",
@@ -228,9 +243,12 @@ def check_static_pods(ctx: HealthContext) -> Iterator[Finding]:
             )
 
 
-def _report(code: str, pod: Pod, message: str, **fields: Any) -> Finding:
+def _build_finding(code: str, pod: Pod, message: str, **fields: Any) -> Finding:
+    """Return a finding about the pod's workload, with the commands that diagnose the pod."""
     diagnose = [pod.kubectl("describe", "pod")]
-    if restarted := next((c for c in pod.containers if c.restart_count), None):
+    if restarted := next(
+        (container for container in pod.containers if container.restart_count), None
+    ):
         diagnose.append(pod.kubectl("logs", "--previous", "-c", restarted.name))
     defaults: dict[str, Any] = {
         "diagnose": tuple(diagnose),

@@ -65,8 +65,8 @@ class Resources(Observer):
         if output.rc != 1 or not output.stdout:
             require_success(output)
         _, first, *others = output.text.splitlines()
-        found = {system.target: system for system in map(_parse_row, (first, *others))}
-        return list(found.values()), errors if output.rc else []
+        by_target = {system.target: system for system in map(_parse_row, (first, *others))}
+        return list(by_target.values()), errors if output.rc else []
 
     @query
     def read_only_mounts(self, node: Node) -> Query[set[str]]:
@@ -86,6 +86,7 @@ class Resources(Observer):
 
 
 def _parse_row(row: str) -> FileSystem:
+    """Parse one row of the output of `df`."""
     target, size, free, inodes, free_inodes = row.strip().rsplit(maxsplit=4)
     inodes_free = None if inodes in {"0", "-"} else 100 * int(free_inodes) / int(inodes)
     return FileSystem(target, 100 * int(free) / int(size), inodes_free)
@@ -140,6 +141,7 @@ def check_memory(ctx: HealthContext, node: Node) -> Iterator[Finding]:
 def _check_free(
     ctx: HealthContext, node: Node, target: str, kind: str, percent: float
 ) -> Iterator[Finding]:
+    """Yield a finding if a file system has too little free space or inodes, or soon will."""
     limit, is_space = ctx.limits.disk_free_percent, kind == "disk"
     free = Measurement(
         f"{kind}_free", percent, "percent", f"{node.name}:{target}", limit, trend=True

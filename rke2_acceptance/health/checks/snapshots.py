@@ -67,17 +67,18 @@ def check_snapshot_copies(ctx: HealthContext) -> Iterator[Finding]:
 
 
 def _check_servers(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the findings about each server's local snapshots, and verify new files."""
     local = [snapshot for snapshot in ctx.query(Snapshots).api_snapshots() if not snapshot.in_s3]
     ctx.facts[_VERIFIED_FILES_KEY] = []
     to_hash: dict[str, str] = {}
 
     def check_server(ctx: HealthContext, node: Node) -> Iterator[Finding]:
-        own = [snapshot for snapshot in local if snapshot.spec.node_name == node.name]
-        yield from _check_newest(ctx, node, own[-1] if own else None)
-        if not own or own[-1].defect:
+        node_snapshots = [snapshot for snapshot in local if snapshot.spec.node_name == node.name]
+        yield from _check_newest(ctx, node, node_snapshots[-1] if node_snapshots else None)
+        if not node_snapshots or node_snapshots[-1].defect:
             return
         files = installation.query_localized(ctx, Snapshots).files(node)
-        path = posixpath.normpath(own[-1].path)
+        path = posixpath.normpath(node_snapshots[-1].path)
         file = files.get(path)
         key = file and f"{node.name}:{path}:{file.size}:{file.modified.timestamp():.0f}"
         if key in ctx.previous_facts.get(_VERIFIED_FILES_KEY, ()):
@@ -85,11 +86,11 @@ def _check_servers(ctx: HealthContext) -> Iterator[Finding]:
         else:
             to_hash[node.name] = path
         directories = set(map(posixpath.dirname, files))
-        for older in own[:-1]:
+        for older in node_snapshots[:-1]:
             gone = posixpath.dirname(older.path) in directories and older.path not in files
             if problem := older.defect or ("is listed, but its file is gone" if gone else ""):
                 message = f"the older snapshot {older.spec.snapshot_name} {problem}"
-                yield _report("H5.older", node.name, message, Level.WARN)
+                yield _build_finding("H5.older", node.name, message, Level.WARN)
 
     yield from ctx.for_each_node(ctx.cluster.control_planes, check_server)
     for host, result in ctx.query(Snapshots).hash_files(to_hash).items():
@@ -98,26 +99,30 @@ def _check_servers(ctx: HealthContext) -> Iterator[Finding]:
 
 
 def _check_newest(ctx: HealthContext, node: Node, newest: Snapshot | None) -> Iterator[Finding]:
+    """Yield a finding if the server's newest snapshot failed, is overdue or does not exist."""
     if newest and newest.defect:
         message = f"the newest snapshot, {newest.spec.snapshot_name}, {newest.defect}"
-        yield _report("H5.failed", node.name, message)
+        yield _build_finding("H5.failed", node.name, message)
     disabled = installation.get_setting(ctx, node, "etcd-disable-snapshots")
     if disabled.lower() in {"true", "yes", "1"}:
         message = "scheduled snapshots are turned off by etcd-disable-snapshots"
         yield Finding("H5.disabled", node.name, message, Level.WARN, Urgency.AT_RISK)
     elif newest is None:
-        yield _report("H5.overdue", node.name, f"{node.name} has no snapshot")
+        yield _build_finding("H5.overdue", node.name, f"{node.name} has no snapshot")
     else:
         age, limit = (ctx.now - newest.created) / _HOUR, _get_max_age(ctx, node) / _HOUR
         ctx.record(Measurement("snapshot_age", age, "hours", node.name, maximum=limit))
         if age > limit:
             message = f"the newest snapshot is {age:.0f} hours old; its schedule allows {limit:.3g}"
-            yield _report("H5.overdue", node.name, message)
+            yield _build_finding("H5.overdue", node.name, message)
 
 
 def _check_file(ctx: HealthContext, host: str, path: str, result: Result) -> Iterator[Finding]:
+    """Yield a finding if the snapshot file is missing or corrupt, or record it as verified."""
     if is_file_missing(require_executed(result)):
-        yield _report("H5.missing", host, f"the newest snapshot is listed, but {path} is gone")
+        yield _build_finding(
+            "H5.missing", host, f"the newest snapshot is listed, but {path} is gone"
+        )
         return
     stat, digest, end = require_success(result).text.split("\n", 2)
     (_, size, modified), trailer = parse_snapshot_stat(stat), parse_trailer(end)
@@ -125,10 +130,13 @@ def _check_file(ctx: HealthContext, host: str, path: str, result: Result) -> Ite
     if _ZIP_END.search(trailer) if path.endswith(".zip") else trailer == parse_sha256sum(digest):
         ctx.facts[_VERIFIED_FILES_KEY].append(f"{host}:{path}:{size}:{modified}")
     else:
-        yield _report("H5.corrupt", host, f"the newest snapshot, {path}, is truncated or corrupt")
+        yield _build_finding(
+            "H5.corrupt", host, f"the newest snapshot, {path}, is truncated or corrupt"
+        )
 
 
-def _report(code: str, host: str, message: str, level: Level = Level.FAIL) -> Finding:
+def _build_finding(code: str, host: str, message: str, level: Level = Level.FAIL) -> Finding:
+    """Return a finding about the snapshots of a server."""
     return Finding(
         code,
         host,
@@ -154,6 +162,7 @@ def _get_max_age(ctx: HealthContext, node: Node) -> timedelta:
 
 
 def _check_copies(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield a finding unless S3 or the bastion has a complete copy of a recent snapshot."""
     snapshots, host = ctx.query(Snapshots).api_snapshots(), ctx.cluster.bastion.name
     yield from _check_tokens(ctx, [snapshot for snapshot in snapshots if not snapshot.defect])
     uploads = [snapshot for snapshot in snapshots if snapshot.in_s3]
@@ -173,10 +182,10 @@ def _check_copies(ctx: HealthContext) -> Iterator[Finding]:
                 continue
             taken = datetime.fromtimestamp(int(match["taken"]), UTC)
             written = min(file.modified, ctx.now)
-            is_whole = file.size > PAGE_BYTES and (
+            is_complete = file.size > PAGE_BYTES and (
                 match["extensions"] or file.size % PAGE_BYTES == TRAILER_BYTES
             )
-            if is_whole and file.size == (sizes.get(name) or file.size):
+            if is_complete and file.size == (sizes.get(name) or file.size):
                 # Copying an old snapshot again does not make it recent.
                 ages.append(ctx.now - (written if written - taken <= interval else taken))
                 problem = f"holds a snapshot of {taken:%Y-%m-%d %H:%M} UTC"
@@ -207,10 +216,19 @@ def _get_cluster_max_age(ctx: HealthContext) -> timedelta:
 
 
 def _check_tokens(ctx: HealthContext, snapshots: Sequence[Snapshot]) -> Iterator[Finding]:
+    """Yield a finding if the snapshots were not all made with the same server token."""
     hashed = [snapshot for snapshot in snapshots if snapshot.token_hash]
-    outdated = [s.spec.snapshot_name for s in hashed if s.token_hash != hashed[-1].token_hash]
+    outdated = [
+        snapshot.spec.snapshot_name
+        for snapshot in hashed
+        if snapshot.token_hash != hashed[-1].token_hash
+    ]
     servers = {node.name for node in ctx.cluster.control_planes}
-    newest = {s.spec.node_name: s.token_hash for s in hashed if s.spec.node_name in servers}
+    newest = {
+        snapshot.spec.node_name: snapshot.token_hash
+        for snapshot in hashed
+        if snapshot.spec.node_name in servers
+    }
     if len(set(newest.values())) > 1:
         message, level = "the servers' newest snapshots were made with different tokens", Level.FAIL
     elif outdated:

@@ -105,6 +105,7 @@ def check_services(ctx: HealthContext, node: Node) -> Iterator[Finding]:
 
 
 def _check_unit(ctx: HealthContext, node: Node, unit: Unit, cause: str) -> Iterator[Finding]:
+    """Yield findings if the systemd unit is stopped, is disabled or restarts too often."""
     stopped = partial(check_unit_running, unit, node.name)
     yield from ctx.from_gate(
         "H13.stopped", node.name, stopped, urgency=Urgency.NODE_DOWN, cause=cause

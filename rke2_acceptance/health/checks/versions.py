@@ -38,7 +38,7 @@ class StaticPods(Observer):
 
     @query
     def pods(self) -> Query[PodList]:
-        """Return those of all nodes."""
+        """Return the API server, controller manager, scheduler and kube-proxy pods of all nodes."""
         path = "/api/v1/namespaces/kube-system/pods"
         return objects.parse_response(
             (yield objects.build_list_request(self.cluster, path, label_selector=_SELECTOR)),
@@ -57,9 +57,9 @@ def list_requests(cluster: Cluster) -> Iterable[Request]:
     )
     return [
         *(
-            installation.localize_request(cluster, r)
+            installation.localize_request(cluster, request)
             for query in queries
-            for r in query.first_requests(cluster)
+            for request in query.first_requests(cluster)
         ),
         *installation.list_node_requests(cluster, cluster.nodes, Installation.version),
     ]
@@ -71,13 +71,16 @@ def check_versions(ctx: HealthContext) -> Iterator[Finding]:
 
 
 def _check_all(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield a finding for each component that does not run the expected version."""
     cluster, nodes = ctx.cluster, ctx.query(Nodes).via_api()
     kubelets = {node.name: node.kubelet for node in nodes.nodes if node.kubelet}
     versions = sorted(set(kubelets.values()))
     ctx.record(Measurement("kubelet_versions", len(versions), maximum=1))
     if len(versions) > 1:
         message = f"the kubelets run {' and '.join(versions)}"
-        yield _report("H15.mixed", "nodes", message, "Finish the upgrade, one node at a time.")
+        yield _build_finding(
+            "H15.mixed", "nodes", message, "Finish the upgrade, one node at a time."
+        )
     etcd = installation.query_localized(ctx, EtcdStatus).via_all_servers
     for subject, check in (
         ("nodes", lambda: check_nodes_match_inventory(nodes, cluster.nodes, cluster)),
@@ -90,7 +93,7 @@ def _check_all(ctx: HealthContext) -> Iterator[Finding]:
         if on_disk != (active := kubelets.get(node.name, on_disk)):
             message = f"the rke2 binary on disk is {on_disk}, but {active} is running"
             fix = f"The next restart changes the version. Plan it, or reinstall {active}."
-            yield _report("H15.binary", node.name, message, fix)
+            yield _build_finding("H15.binary", node.name, message, fix)
 
     yield from ctx.for_each_node(cluster.nodes, check_binary)
     for pod in ctx.query(StaticPods).pods().pods:
@@ -99,7 +102,7 @@ def _check_all(ctx: HealthContext) -> Iterator[Finding]:
         if image and expected and image[1] != expected:
             message = f"{pod.name} runs {image[1]}, but the kubelet is {expected}"
             fix = "Look for an image override in RKE2's configuration, or finish the upgrade."
-            finding = _report("H15.static-pod", pod.node, message, fix)
+            finding = _build_finding("H15.static-pod", pod.node, message, fix)
             yield replace(finding, waivable_as=(("H15", f"{pod.namespace}/{pod.name}"),))
     rollouts, pods = ctx.query(Rollouts), ctx.query(Components)
     yield from _check_rollout(ctx, rollouts.cilium(), pods.agents())
@@ -107,7 +110,12 @@ def _check_all(ctx: HealthContext) -> Iterator[Finding]:
 
 
 def _check_rollout(ctx: HealthContext, rollout: Rollout, pods: PodList) -> Iterator[Finding]:
-    unfinished = [s for s in rollout.daemonsets if s.updated < s.desired or not s.is_status_current]
+    """Yield the problems of a DaemonSet's rollout, unless it is recent and progressing."""
+    unfinished = [
+        daemonset
+        for daemonset in rollout.daemonsets
+        if daemonset.updated < daemonset.desired or not daemonset.is_status_current
+    ]
     if unfinished:
         # A rollout is still in progress if it began recently and has just replaced a pod.
         transition = timedelta(seconds=ctx.limits.transition)
@@ -123,7 +131,7 @@ def _check_rollout(ctx: HealthContext, rollout: Rollout, pods: PodList) -> Itera
     )
 
 
-def _report(code: str, subject: str, message: str, fix: str) -> Finding:
+def _build_finding(code: str, subject: str, message: str, fix: str) -> Finding:
     return Finding(
         code,
         subject,

@@ -125,7 +125,10 @@ def list_requests(cluster: Cluster) -> Iterable[Request]:
 @needs_api
 def check_volumes(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the claims that are not bound, and the volumes that cannot be attached or deleted."""
-    modes = {c.metadata.name: c.volume_binding_mode for c in get_objects(ctx, _StorageClass)}
+    modes = {
+        storage_class.metadata.name: storage_class.volume_binding_mode
+        for storage_class in get_objects(ctx, _StorageClass)
+    }
     claims = get_objects(ctx, _Claim)
     ctx.record(Measurement("claims", len(claims)))
     for claim in claims:
@@ -136,13 +139,13 @@ def check_volumes(ctx: HealthContext) -> Iterator[Finding]:
             is_overdue = has_consumer and has_lasted(ctx, f"{name} is being provisioned")
         if is_overdue or phase == "Lost":
             fields = {"cause": f"claim {name}", "symptom_of": _STORAGE_CAUSES}
-            yield _report("H20.claim", "pvc", name, f"the claim is {phase}", **fields)
+            yield _build_finding("H20.claim", "pvc", name, f"the claim is {phase}", **fields)
     for volume in get_objects(ctx, _Volume):
         yield from _check_volume(ctx, volume)
     for attachment in get_objects(ctx, _Attachment):
         if error := attachment.status.attach_error or attachment.status.detach_error:
             verb = "attached" if attachment.status.attach_error else "detached"
-            yield _report(
+            yield _build_finding(
                 "H20.attachment",
                 "volumeattachment",
                 attachment.metadata,
@@ -152,16 +155,19 @@ def check_volumes(ctx: HealthContext) -> Iterator[Finding]:
 
 
 def _check_volume(ctx: HealthContext, volume: _Volume) -> Iterator[Finding]:
+    """Yield a finding if the PersistentVolume has failed, or is stuck Pending or Released."""
     name, status = volume.metadata, volume.status
     details = (status.message,) if status.message else ()
     since = status.last_phase_transition_time or name.creation_timestamp
     if status.phase == "Failed" or (status.phase == "Pending" and not is_recent(ctx, since)):
-        yield _report("H20.volume", "pv", name, f"the volume is {status.phase}", details=details)
+        yield _build_finding(
+            "H20.volume", "pv", name, f"the volume is {status.phase}", details=details
+        )
     is_due = status.phase == "Released" and volume.spec.persistent_volume_reclaim_policy == "Delete"
     if is_due and (age := seconds_since(ctx, since)) > ctx.limits.stuck_deletion:
         message = "the volume is Released but has not been deleted"
         fields = {"level": get_level_for_age(ctx, age), "urgency": Urgency.AT_RISK}
-        yield _report("H20.released", "pv", name, message, details=details, **fields)
+        yield _build_finding("H20.released", "pv", name, message, details=details, **fields)
 
 
 @needs_api
@@ -169,7 +175,8 @@ def check_ceph_driver(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the problems of the Ceph driver's pods and connections, if the cluster uses it."""
     pods = ctx.query(Components).csi().pods
     if not pods and all(
-        c.provisioner != "rbd.csi.ceph.com" for c in get_objects(ctx, _StorageClass)
+        storage_class.provisioner != "rbd.csi.ceph.com"
+        for storage_class in get_objects(ctx, _StorageClass)
     ):
         return
     for pod in (pod for pod in pods if pod.finished):
@@ -213,35 +220,38 @@ def check_free_space(ctx: HealthContext) -> Iterator[Finding]:
     }
     lowest: dict[str, float] = {}
 
-    def check_node(answer: Result) -> Iterator[Finding]:
-        summary = objects.parse_response(answer, lambda text: decode(text, _Summary))
+    def check_node(result: Result) -> Iterator[Finding]:
+        summary = objects.parse_response(result, lambda text: decode(text, _Summary))
         for usage in (usage for pod in summary.pods for usage in pod.volume):
             if not (claim := usage.pvc_ref) or str(claim) in read_only:
                 continue
-            for what, free, used, total in (
+            for resource, free, used, total in (
                 ("space", usage.available_bytes, usage.used_bytes, usage.capacity_bytes),
                 ("inodes", usage.inodes_free, usage.inodes_used, usage.inodes),
             ):
                 # Block volumes and some file systems report no usage.
                 if used and total:
                     percent = 100 * free / total
-                    lowest[what] = min(percent, lowest.get(what, percent))
-                    yield from _check_percent_free(ctx, claim, what, percent)
+                    lowest[resource] = min(percent, lowest.get(resource, percent))
+                    yield from _check_percent_free(ctx, claim, resource, percent)
 
-    for node, answer in query_kubelets(ctx, "stats/summary", nodes):
+    for node, result in query_kubelets(ctx, "stats/summary", nodes):
         explanations = node_cause(node), f"H34.unreachable {node}"
-        yield from ctx.isolate(node, check_node(answer), symptom_of=explanations)
-    for what, percent in lowest.items():
+        yield from ctx.isolate(node, check_node(result), symptom_of=explanations)
+    for resource, percent in lowest.items():
         limit = ctx.limits.volume_free_percent
-        ctx.record(Measurement(f"volume_{what}_free", percent, "percent", "", limit, trend=True))
+        ctx.record(
+            Measurement(f"volume_{resource}_free", percent, "percent", "", limit, trend=True)
+        )
 
 
 def _check_percent_free(
     ctx: HealthContext, claim: Reference, resource: str, percent: float
 ) -> Iterator[Finding]:
+    """Yield a finding if the claim's volume has too little free space or too few inodes."""
     warning, failure = ctx.limits.volume_free_warning_percent, ctx.limits.volume_free_percent
     if percent < max(warning, failure):
-        yield _report(
+        yield _build_finding(
             "H20.space" if resource == "space" else "H20.inodes",
             "pvc",
             claim,
@@ -253,6 +263,6 @@ def _check_percent_free(
         )
 
 
-def _report(code: str, kind: str, name: Reference, message: str, **fields: Any) -> Finding:
+def _build_finding(code: str, kind: str, name: Reference, message: str, **fields: Any) -> Finding:
     """Return a finding without a namespace, because storage problems count for tenants too."""
     return api_findings.build_object_finding(code, kind, name, message, namespace="", **fields)

@@ -93,6 +93,7 @@ class _Deployment(Object, frozen=True):
     status: _Status = _Status()
 
     def count(self) -> _Counts:
+        """Return the numbers of desired, available and outdated pods."""
         desired, updated = self.spec.replicas, self.status.updated_replicas
         outdated = 0 if updated is None or self.spec.paused else desired - updated
         return _Counts(desired, self.status.available_replicas or 0, outdated)
@@ -104,6 +105,7 @@ class _StatefulSet(_Deployment, frozen=True):
     pod_owner: ClassVar[str] = "StatefulSet"
 
     def count(self) -> _Counts:
+        """Return the numbers of desired, ready and outdated pods."""
         spec, status = self.spec, self.status
         to_update = spec.replicas - spec.update_strategy.rolling_update.partition
         is_updating = status.current_revision != status.update_revision
@@ -117,6 +119,7 @@ class _DaemonSet(_Deployment, frozen=True):
     pod_owner: ClassVar[str] = "DaemonSet"
 
     def count(self) -> _Counts:
+        """Return the numbers of desired, available and outdated pods."""
         status, desired = self.status, self.status.desired_number_scheduled
         scheduled = status.current_number_scheduled
         available = min(status.number_available, desired if scheduled is None else scheduled)
@@ -149,7 +152,9 @@ def check_controllers(ctx: HealthContext) -> Iterator[Finding]:
         counts = controller.count()
         if controller.metadata.namespace == "kube-system":
             # A status can be stale, so the cluster's own components must show their pods too.
-            counts = counts._replace(available=min(counts.available, sum(p.ready for p in pods)))
+            counts = counts._replace(
+                available=min(counts.available, sum(pod.ready for pod in pods))
+            )
         desired += counts.desired
         available += min(counts.available, counts.desired)
         yield from _check_controller(ctx, controller, counts, pods, nodes)
@@ -163,6 +168,7 @@ def _check_controller(
     pods: Sequence[Pod],
     nodes: Mapping[str, KubeNode],
 ) -> Iterator[Finding]:
+    """Yield the controller's most serious problem, unless it is a normal transition."""
     name, status = controller.metadata, controller.status
     # Pods with a scheduling gate wait on purpose.
     gated = sum(pod.reason.startswith("SchedulingGated") for pod in pods)
@@ -181,7 +187,7 @@ def _check_controller(
     outside = [find_outside_causes(pod, nodes) for pod in broken]
     fields: dict[str, Any] = {"symptom_of": (ETCD_NOSPACE_CAUSE, _NO_LEADER)}
     if outside and all(outside) and not failure:
-        explanations = dict.fromkeys(cause for found in outside for cause in found)
+        explanations = dict.fromkeys(cause for pod_causes in outside for cause in pod_causes)
         fields = {"symptom_of": tuple(explanations), "namespace": ""}
     yield build_object_finding(
         code,
@@ -215,7 +221,11 @@ def _find_problem(controller: _Deployment, counts: _Counts) -> tuple[str, str, L
 @needs_api
 def check_add_ons(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the bundled charts whose workload was deleted or scaled to zero."""
-    wanted = {str(c.metadata): c.count().desired for k in _KINDS for c in get_objects(ctx, k)}
+    wanted = {
+        str(controller.metadata): controller.count().desired
+        for kind in _KINDS
+        for controller in get_objects(ctx, kind)
+    }
     for chart in get_objects(ctx, HelmChart):
         workload = _ADD_ONS.get(chart.metadata.name)
         if not workload or wanted.get(workload) or is_recent(ctx, chart.metadata.changed_at):
@@ -238,7 +248,10 @@ def check_dns(ctx: HealthContext) -> Iterator[Finding]:
     endpoints = [*services.get(_COREDNS, ()), *services.get("kube-system/kube-dns", ())]
     pods = [pod for pod in get_pods(ctx) if pod.namespace == "kube-system"]
     running = {pod.name for pod in pods if pod.ready}
-    ready = sum(e.ready and (not e.target_ref or e.target_ref.name in running) for e in endpoints)
+    ready = sum(
+        endpoint.ready and (not endpoint.target_ref or endpoint.target_ref.name in running)
+        for endpoint in endpoints
+    )
     ctx.record(Measurement("dns_endpoints", ready, minimum=1))
     if not ready:
         yield Finding(

@@ -60,24 +60,24 @@ class Endpoint(JsonModel, frozen=True):
 
 
 class CiliumCluster(Observer):
-    """What health needs to know about Cilium beyond `cilium status`."""
+    """Queries about Cilium that `cilium status` does not cover."""
 
     @query
     def system_pods(self) -> Query[dict[str, Pod]]:
         """Return the pods of kube-system that have not finished, by name."""
-        answer = yield objects.build_list_request(
+        result = yield objects.build_list_request(
             self.cluster, f"/api/v1/namespaces/{SYSTEM_NAMESPACE}/pods"
         )
-        pods = objects.parse_response(answer, parse_selected_pods).pods
+        pods = objects.parse_response(result, parse_selected_pods).pods
         return {pod.name: pod for pod in pods if not pod.finished}
 
     @query
     def count_identities(self) -> Query[int]:
         """Return the number of CiliumIdentities. One is fetched, and the API counts the rest."""
-        answer = yield objects.build_list_request(
+        result = yield objects.build_list_request(
             self.cluster, "/apis/cilium.io/v2/ciliumidentities?limit=1"
         )
-        page = objects.parse_response(answer, as_json(_Page))
+        page = objects.parse_response(result, as_json(_Page))
         return len(page.items or ()) + page.metadata.remaining_item_count
 
     @query

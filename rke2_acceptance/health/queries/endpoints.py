@@ -22,7 +22,7 @@ class Endpoint(Struct, frozen=True):
 
     @property
     def ready(self) -> bool:
-        """Whether it receives traffic. The API defines an absent condition as ready."""
+        """Return whether it receives traffic. The API defines an absent condition as ready."""
         return self.conditions.ready is not False
 
 

@@ -44,7 +44,7 @@ class Metrics:
 
     @property
     def start_time(self) -> float:
-        """The Unix time at which the member started, or 0 if it does not say."""
+        """Return the Unix time at which the member started, or 0 if it does not say."""
         return max(value for _, value in self.series.get("process_start_time_seconds", [("", 0)]))
 
     def count_slower(self, histogram: str, seconds: float) -> tuple[float, float]:

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 ObserverT = TypeVar("ObserverT", bound=Observer)
 
 DATA_DIR: Final = "/var/lib/rancher/rke2"
-"""The default data directory. In a command, `localize` replaces it with the node's own."""
+"""The default data directory. `localize_request` replaces it with the node's own."""
 _KEYS: Final = (
     "data-dir|RKE2_DATA_DIR|encryption-provider"
     "|etcd-snapshot-dir|etcd-snapshot-schedule-cron|etcd-disable-snapshots"
@@ -63,7 +63,14 @@ def localize_request(cluster: Cluster, request: Request) -> Request:
 
     The default paths must not be quoted in the command.
     """
-    node = next((n for n in cluster.nodes if n.name == getattr(request, "host", None)), None)
+    node = next(
+        (
+            candidate
+            for candidate in cluster.nodes
+            if candidate.name == getattr(request, "host", None)
+        ),
+        None,
+    )
     if node is None or not isinstance(request, HostCommand):
         return request
     command, lookups = request.command, ""
@@ -82,6 +89,8 @@ def localize_request(cluster: Cluster, request: Request) -> Request:
 
 @dataclass(frozen=True, slots=True)
 class _LocalizingClient:
+    """A client that applies `localize_request` to every request before sending it."""
+
     cluster: Cluster
     client: Client
 
@@ -97,8 +106,8 @@ class _LocalizingClient:
         requests: Sequence[Request],
     ) -> Mapping[Request, Result]:
         localized = {request: localize_request(self.cluster, request) for request in requests}
-        answers = send(list(localized.values()))
-        return {request: answers[sent] for request, sent in localized.items()}
+        results = send(list(localized.values()))
+        return {request: results[sent] for request, sent in localized.items()}
 
 
 def query_localized(ctx: HealthContext, observer: type[ObserverT]) -> ObserverT:
@@ -157,6 +166,9 @@ def list_node_requests(
 ) -> list[Request]:
     """Return the localized first requests of these queries for each of the nodes."""
     requests = (
-        r for node in nodes for query in queries for r in query.first_requests(cluster, node)
+        request
+        for node in nodes
+        for query in queries
+        for request in query.first_requests(cluster, node)
     )
     return [localize_request(cluster, request) for request in requests]

@@ -43,12 +43,12 @@ class KubeNode(Object, frozen=True):
 
     @property
     def ready(self) -> bool:
-        """Whether its Ready condition is true."""
+        """Return whether its Ready condition is true."""
         return self.status.find("Ready", "True") is not None
 
     @property
     def arguments(self) -> list[str]:
-        """The arguments that RKE2 was started with on it, including those from config.yaml."""
+        """Return the arguments that RKE2 was started with, including those from config.yaml."""
         recorded = self.metadata.annotations.get("rke2.io/node-args", "[]")
         return msgspec.json.decode(recorded, type=list[str])
 
@@ -95,7 +95,7 @@ def measure_age(ctx: HealthContext, written: datetime, read_at: datetime, node: 
     If that clock cannot be read, the local one is used.
     """
     age = (read_at - written).total_seconds()
-    if node not in {known.name for known in ctx.cluster.nodes}:
+    if node not in {listed.name for listed in ctx.cluster.nodes}:
         return age
     request = clocks.build_clock_request(ctx.cluster, node)
     skew = parse_skew(ctx.client.send([request])[request])
@@ -105,7 +105,7 @@ def measure_age(ctx: HealthContext, written: datetime, read_at: datetime, node: 
 def query_kubelets(
     ctx: HealthContext, endpoint: str, only: Collection[str] | None = None
 ) -> Iterator[tuple[str, Result]]:
-    """Yield the name and the answer of each Ready node's kubelet, querying a few at a time."""
+    """Yield the name and the response of each Ready node's kubelet, querying a few at a time."""
     timeout, at_once = ctx.limits.kubelet_request, max(1, ctx.limits.parallel_kubelets)
     requests = [
         (name, KubeGet(f"/api/v1/nodes/{quote(name, safe='')}/proxy/{endpoint}", timeout))
@@ -114,5 +114,5 @@ def query_kubelets(
     ]
     for start in range(0, len(requests), at_once):
         group = requests[start : start + at_once]
-        answers = ctx.client.send([request for _, request in group])
-        yield from ((name, answers[request]) for name, request in group)
+        results = ctx.client.send([request for _, request in group])
+        yield from ((name, results[request]) for name, request in group)

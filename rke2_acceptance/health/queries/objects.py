@@ -70,8 +70,10 @@ class Metadata(Reference, frozen=True):
 
     @property
     def changed_at(self) -> datetime:
-        """When the object or its status was last written."""
-        return max([self.creation_timestamp, *(w.time or LONG_AGO for w in self.managed_fields)])
+        """Return when the object or its status was last written."""
+        return max(
+            [self.creation_timestamp, *(write.time or LONG_AGO for write in self.managed_fields)]
+        )
 
 
 class Condition(Struct, frozen=True):
@@ -89,7 +91,7 @@ class Condition(Struct, frozen=True):
 
     @property
     def since(self) -> datetime:
-        """When the condition got its status."""
+        """Return when the condition got its status."""
         return self.last_transition_time or LONG_AGO
 
 
@@ -101,8 +103,8 @@ class Status(Struct, frozen=True):
 
     def find(self, kind: str, *statuses: str) -> Condition | None:
         """Return the condition of that type, if it has one of the statuses or none is given."""
-        found = next((item for item in self.conditions if item.type == kind), None)
-        return found if found and (not statuses or found.status in statuses) else None
+        condition = next((item for item in self.conditions if item.type == kind), None)
+        return condition if condition and (not statuses or condition.status in statuses) else None
 
 
 class Object(Struct, frozen=True):
@@ -133,7 +135,7 @@ class Pager(Protocol):
         """Make the client usable as a cache key."""
 
     def once(self, request: Request) -> Result:
-        """Send a request without keeping its answer, either for reuse or as evidence."""
+        """Send a request without keeping its result, either for reuse or as evidence."""
 
 
 def request_list(cluster: Cluster, path: str) -> KubeGet:
@@ -159,6 +161,7 @@ def get_objects(ctx: HealthContext, kind: type[ObjectT]) -> list[ObjectT]:
 
 @lru_cache(maxsize=32)
 def _read_all(client: Pager, first_page: Result, kind: type[Object]) -> list[Any]:
+    """Return the objects of all pages of a list. The result is cached."""
     return list(read_pages(client, first_page, kind))
 
 
@@ -171,9 +174,9 @@ def read_pages(client: Pager, result: Result, kind: type[StructT]) -> Iterator[S
     def parse(text: str) -> _Page[StructT]:
         page: _Page[StructT] = decode(text, page_type)
         if not page.kind.endswith("List"):
-            raise ParseError("the answer is not a list")
+            raise ParseError("the response is not a list")
         if page.metadata.token in tokens or len(tokens) >= _MAX_PAGES:
-            raise ParseError("the list does not end")
+            raise ParseError("the list repeats a page or has too many pages")
         return page
 
     while True:

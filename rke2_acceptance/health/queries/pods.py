@@ -97,7 +97,7 @@ class Pod(Reference, frozen=True, kw_only=True):
 
     @property
     def finished(self) -> bool:
-        """Whether it has succeeded or failed, and so will never run again."""
+        """Return whether it has succeeded or failed, and so will never run again."""
         return self.phase in {"Succeeded", "Failed"}
 
 
@@ -166,6 +166,7 @@ def _read_pods(client: Pager, first_page: Result) -> list[Pod]:
 
 
 def _summarize(pod: _Pod) -> Pod:
+    """Return the parts of a pod's API object that the checks need."""
     metadata, spec, status = pod.metadata, pod.spec, pod.status
     owner = metadata.owner_references[0] if metadata.owner_references else Owner()
     condition = status.find("Ready") or status.find("PodScheduled")
@@ -212,6 +213,7 @@ def _summarize(pod: _Pod) -> Pod:
 
 
 def _name_workload(pod: str, owner: Owner) -> str:
+    """Return the name of the pod's Deployment, CronJob or other controller, or else its own."""
     if owner.kind == "ReplicaSet":
         return owner.name.rpartition("-")[0] or owner.name
     if owner.kind == "Job":

@@ -28,9 +28,9 @@ class Ports(Observer):
             f'(r=$(timeout {timeout:g} bash -c "</dev/tcp/$a" 2>&1); echo "$a" $? $r) & '
             "done; wait"
         )
-        answer = yield HostCommand(node, command, timeout + self.cluster.limits.command)
+        output = yield HostCommand(node, command, timeout + self.cluster.limits.command)
         results = parse_stdout(
-            require_success(answer), partial(parse_port_probes, addresses=targets)
+            require_success(output), partial(parse_port_probes, addresses=targets)
         )
         return {
             target: results[target] for target in targets if results[target] is not TcpResult.OPEN

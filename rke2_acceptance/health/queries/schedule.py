@@ -53,6 +53,7 @@ def find_longest_interval(expression: str) -> timedelta:
 
 
 def _parse_field(field: str, lowest: int, highest: int, names: str) -> set[int]:
+    """Return the numbers that one field of a cron expression matches."""
     for number, name in enumerate(names.split(), lowest):
         field = field.replace(name, str(number))
     values: set[int] = set()

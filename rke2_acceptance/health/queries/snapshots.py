@@ -58,34 +58,34 @@ class Snapshot(JsonModel, frozen=True):
 
     @property
     def created(self) -> datetime:
-        """When the snapshot was taken."""
+        """Return when the snapshot was taken."""
         created = self.status.creation_time or self.metadata.creation_timestamp
         return fields.require_time(created, "creationTime")
 
     @property
     def in_s3(self) -> bool:
-        """Whether it is stored in S3 and not on a server."""
+        """Return whether it is stored in S3 and not on a server."""
         return self.metadata.labels.get(f"{_PREFIX}storage-node") == "s3"
 
     @property
     def path(self) -> str:
-        """The path of its file on the server."""
+        """Return the path of its file on the server."""
         return (self.spec.location or "").removeprefix("file://")
 
     @property
     def size(self) -> int:
-        """Its size in bytes. The API has a quantity, such as `5`, `"5"` or `"5Mi"`."""
+        """Return its size in bytes. The API has a quantity, such as `5`, `"5"` or `"5Mi"`."""
         match = re.fullmatch(r"(\d+)([kMG]|[KMG]i|)", str(self.status.size))
         return int(match[1]) * _FACTORS[match[2]] if match else 0
 
     @property
     def token_hash(self) -> str:
-        """The hash of the server token that is needed to restore it, if RKE2 recorded one."""
+        """Return the hash of the server token needed to restore it, if RKE2 recorded one."""
         return str(self.metadata.annotations.get(f"{_PREFIX}token-hash") or "")
 
     @property
     def defect(self) -> str:
-        """Why it cannot be restored according to the API, or an empty string."""
+        """Return why it cannot be restored according to the API, or an empty string."""
         if self.status.error:
             return f"failed: {self.status.error.get('message') or 'RKE2 gives no reason'}"
         if not self.size:
@@ -139,6 +139,7 @@ class Snapshots(Observer):
         return dict((yield {host: self._hash_file(host, path) for host, path in paths.items()}))
 
     def _hash_file(self, host: str, path: str) -> HostCommand:
+        """Return the command that prints a snapshot file's size, SHA-256 and trailer."""
         file = shlex.quote(f"/{path.lstrip('/')}")
         script = (
             f'stat -c "%F %s %Y" {file} && test -f {file} && head -c -{TRAILER_BYTES} '
@@ -150,6 +151,7 @@ class Snapshots(Observer):
 
 
 def _parse_files(output: CommandResult) -> dict[str, File]:
+    """Return the regular files in the output of `stat`, by path."""
     # The pattern of an empty directory is passed on as it is, and `stat` does not find it.
     if not is_file_missing(replace(output, stdout=b"")):
         require_success(output)

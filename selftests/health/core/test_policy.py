@@ -21,8 +21,8 @@ CRASH = Finding(
 )
 
 
-def waiver(check, place, until=date(2099, 1, 1)):
-    return {"accepted": (Waiver(check, place, "the test", until),)}
+def waiver(check, subject, until=date(2099, 1, 1)):
+    return {"waivers": (Waiver(check, subject, "the test", until),)}
 
 
 @pytest.mark.parametrize(

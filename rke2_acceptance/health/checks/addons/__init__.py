@@ -1,1 +1,1 @@
-"""The checks of add-ons that have a status of their own."""
+"""Checks of the add-ons Argo CD, Ceph and Cilium."""

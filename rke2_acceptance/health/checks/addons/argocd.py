@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.requests import Request
 
 _INSTALLED: Final = "argocd installed"
-"""The fact that some run has found Argo CD in this cluster."""
+"""The key of the fact that records that an earlier run found Argo CD in this cluster."""
 _WORKLOADS: Final = frozenset({"Deployment", "StatefulSet", "DaemonSet"})
 _MAX_RESOURCES: Final = 5
 
@@ -55,11 +55,12 @@ def check_applications(ctx: HealthContext) -> Iterator[Finding]:
 
 
 def _check_applications(ctx: HealthContext) -> Iterator[Finding]:
-    (answer,) = ctx.client.send(list_requests(ctx.cluster)).values()
-    if isinstance(answer, HttpResponse) and answer.status == 404:
+    """Fetch the Applications, yield their findings, and record their number and age."""
+    (result,) = ctx.client.send(list_requests(ctx.cluster)).values()
+    if isinstance(result, HttpResponse) and result.status == 404:
         yield _describe_not_installed(ctx)
         return
-    items = objects.parse_response(answer, kubectl.parse_list_items)
+    items = objects.parse_response(result, kubectl.parse_list_items)
     ctx.facts[_INSTALLED] = True
     ctx.record(Measurement("applications", len(items)))
     applications: list[Application] = []
@@ -73,10 +74,10 @@ def _check_applications(ctx: HealthContext) -> Iterator[Finding]:
         yield from ctx.isolate("argocd", check_item(item))
     if len(applications) == len(items):
         yield from _check_root(ctx, applications)
-    compared = [
+    reconcile_times = [
         parse_optional_time(application.status.reconciled_at) for application in applications
     ]
-    if oldest := min(filter(None, compared), default=None):
+    if oldest := min(filter(None, reconcile_times), default=None):
         age, limit = max(0, round(_get_age_seconds(ctx, oldest))), ctx.limits.argocd_status_age
         ctx.record(Measurement("application_status_age", age, "seconds", maximum=limit))
 
@@ -98,10 +99,12 @@ def _get_root(cluster: Cluster) -> str | None:
 
 
 def _get_subject(application: Application) -> str:
+    """Return the Application as `namespace/name`."""
     return f"{application.namespace}/{application.name}"
 
 
 def _check_root(ctx: HealthContext, applications: list[Application]) -> Iterator[Finding]:
+    """Yield a finding if the root Application is missing, or if there are no Applications."""
     root, diagnose = _get_root(ctx.cluster), ("kubectl get applications -A",)
     if root and root not in map(_get_subject, applications):
         files = "-f kubernetes/gitops/app.project.yaml -f kubernetes/gitops/app.root.yaml"
@@ -142,13 +145,13 @@ def _check_application(ctx: HealthContext, application: Application) -> Iterator
 
 def _describe_stale_status(ctx: HealthContext, application: Application) -> Finding | None:
     """Return a finding if the controller has stopped comparing the Application with Git."""
-    compared, limit = (
+    reconciled_at, limit = (
         parse_optional_time(application.status.reconciled_at),
         ctx.limits.argocd_status_age,
     )
-    if compared and _get_age_seconds(ctx, compared) > limit:
-        message = f"Argo CD last compared the Application at {compared:%Y-%m-%d %H:%M}Z"
-    elif not compared and not application.status.sync.status:
+    if reconciled_at and _get_age_seconds(ctx, reconciled_at) > limit:
+        message = f"Argo CD last compared the Application at {reconciled_at:%Y-%m-%d %H:%M}Z"
+    elif not reconciled_at and not application.status.sync.status:
         message = "Argo CD has never compared the Application"
     else:
         return None
@@ -164,6 +167,7 @@ def _describe_stale_status(ctx: HealthContext, application: Application) -> Find
 
 
 def _check_deletion(ctx: HealthContext, application: Application) -> Iterator[Finding]:
+    """Yield a finding if the root Application is terminating, or another one is stuck."""
     subject, since = _get_subject(application), application.deleting
     is_root = subject == _get_root(ctx.cluster)
     if since and (is_root or not _is_recent(ctx, since)):
@@ -172,6 +176,7 @@ def _check_deletion(ctx: HealthContext, application: Application) -> Iterator[Fi
 
 
 def _check_conditions(ctx: HealthContext, application: Application) -> Iterator[Finding]:
+    """Yield a failure for each error condition, and a warning for any other condition."""
     for condition in application.status.conditions:
         subject, details = _get_subject(application), (quote_error(condition.message),)
         message = f"the Application has the condition {excerpt(condition.type)}"
@@ -188,6 +193,7 @@ def _check_conditions(ctx: HealthContext, application: Application) -> Iterator[
 
 
 def _check_health(ctx: HealthContext, application: Application) -> Iterator[Finding]:
+    """Yield a finding unless the Application is Healthy or is still being deployed."""
     subject, health = _get_subject(application), application.status.health.status or "Unknown"
     message = f"the Application's health is {excerpt(health)}"
     if health == "Suspended":
@@ -205,6 +211,7 @@ def _check_health(ctx: HealthContext, application: Application) -> Iterator[Find
 
 
 def _check_sync(ctx: HealthContext, application: Application) -> Iterator[Finding]:
+    """Yield a finding if the Application is not Synced, or its sync is stuck or failed."""
     subject, sync = _get_subject(application), application.operation
     status = application.status.sync.status
     details = tuple(describe_sync(sync)) if sync and (sync.running or sync.failed) else ()
@@ -225,6 +232,7 @@ def _check_sync(ctx: HealthContext, application: Application) -> Iterator[Findin
 def _check_out_of_sync(
     ctx: HealthContext, application: Application, details: tuple[str, ...]
 ) -> Iterator[Finding]:
+    """Yield a finding for an OutOfSync Application unless it is being deployed."""
     subject, sync, status = _get_subject(application), application.operation, application.status
     # A busy Application can be deploying at every run, but not the same commit each time.
     lasted = ctx.measure_duration(f"{subject} OutOfSync at {status.sync.revision}").total_seconds()
@@ -270,11 +278,15 @@ def _is_rolling_out(ctx: HealthContext, application: Application) -> bool:
 
 
 def _began_recently(ctx: HealthContext, since: datetime | None, state: str) -> bool:
-    """Return whether a state is a normal transition. Without a timestamp, earlier runs tell."""
+    """Return whether a state began less than `limits.transition` ago.
+
+    If `since` is None, the start is the first run that observed the state.
+    """
     return _is_recent(ctx, since or ctx.now - ctx.measure_duration(state))
 
 
 def _is_recent(ctx: HealthContext, moment: datetime | None) -> bool:
+    """Return whether the moment is known and less than `limits.transition` ago."""
     return moment is not None and _get_age_seconds(ctx, moment) < ctx.limits.transition
 
 

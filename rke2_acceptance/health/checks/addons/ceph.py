@@ -27,6 +27,7 @@ def list_requests(cluster: Cluster) -> Iterator[Request]:
 
 
 def _list_targets(cluster: Cluster) -> tuple[str, ...]:
+    """Return `host/port` for every port of every Ceph monitor in the inventory."""
     ceph = cluster.ceph
     return tuple(f"{host}/{port}" for host in ceph.monitors for port in ceph.ports) if ceph else ()
 
@@ -47,7 +48,7 @@ def check_monitors(ctx: HealthContext, node: Node) -> Iterator[Finding]:
         for port in ceph.ports
         if all(f"{host}/{port}" in closed for host in ceph.monitors)
     ]
-    first = next(iter(closed)).replace("/", " ")
+    first_target = next(iter(closed)).replace("/", " ")
     yield Finding(
         "H20.monitors",
         node.name,
@@ -55,8 +56,8 @@ def check_monitors(ctx: HealthContext, node: Node) -> Iterator[Finding]:
         if blocked
         else "some of the Ceph monitors are unreachable",
         Level.FAIL if blocked else Level.WARN,
-        details=tuple(f"{target.replace('/', ':')}: {why}" for target, why in closed.items()),
-        diagnose=(f"on {node.name}: nc -vz -w {ctx.limits.ceph_port:g} {first}",),
+        details=tuple(f"{target.replace('/', ':')}: {reason}" for target, reason in closed.items()),
+        diagnose=(f"on {node.name}: nc -vz -w {ctx.limits.ceph_port:g} {first_target}",),
         fix=("Check the monitors, and the gateway's link, routes and rules for the Ceph network.",),
         cause=MONITORS_CAUSE if blocked else "some ceph monitors",
     )

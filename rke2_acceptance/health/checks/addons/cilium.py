@@ -18,6 +18,7 @@ from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG, list_jo
 from rke2_acceptance.components.cilium.status import AGENT_DAEMONSET, CiliumStatus
 from rke2_acceptance.components.cilium.status_report import iter_error_messages
 from rke2_acceptance.health.checks.addons import cilium_network
+from rke2_acceptance.health.gate_findings import split_hint
 from rke2_acceptance.health.queries.cilium import (
     AgentStatus,
     CiliumCluster,
@@ -78,6 +79,7 @@ def check_lost_events(ctx: HealthContext) -> Iterator[Finding]:
 
 
 def _check_status(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the problems that `cilium status` reports, and one if a node has no agent."""
     status, pods = ctx.query(CiliumStatus).report(), _get_pods(ctx)
     if cli.is_uninstalled(status):
         finding = cli.describe_uninstalled(ctx.cluster)
@@ -87,8 +89,8 @@ def _check_status(ctx: HealthContext) -> Iterator[Finding]:
         return
     for component, finding in cli.check_cilium_deployments(status):
         yield _convert_gate_finding(ctx, "H25.missing", component, finding)
-    for component, name, trouble in status.problems:
-        yield from _check_error_entry(ctx, status, pods, (component, name, trouble))
+    for component, name, problems in status.problems:
+        yield from _check_error_entry(ctx, status, pods, (component, name, problems))
     for component, counts in status.pod_counts:
         ctx.record(Measurement("cilium_ready_pods", counts.ready, "", component, counts.desired))
     yield from _check_addresses(ctx, status, pods)
@@ -118,20 +120,24 @@ def _check_error_entry(
     entry: tuple[str, str, ReportedProblems],
 ) -> Iterator[Finding]:
     """Yield a finding for one entry of the report's `errors`, unless it is a normal transition."""
-    component, name, trouble = entry
-    if not trouble.errors and all(_is_harmless(status, name, w) for w in trouble.warnings or ()):
+    component, name, problems = entry
+    if not problems.errors and all(
+        _is_harmless(status, name, warning) for warning in problems.warnings or ()
+    ):
         return
     # The entry is about the whole component, or about a pod that has been replaced meanwhile.
     unready = [pod for pod in pods.values() if is_component_pod(component, pod) and not pod.healthy]
     affected = [pods[name]] if name in pods else unready
-    crashing = any("CrashLoopBackOff" in text for text in iter_error_messages(trouble.errors or ()))
+    crashing = any(
+        "CrashLoopBackOff" in text for text in iter_error_messages(problems.errors or ())
+    )
     if affected and not crashing and all(_is_in_transition(ctx, pod) for pod in affected):
         return
-    finding = cli.describe_problems(status, component, name, trouble, ctx.cluster)
+    finding = cli.describe_problems(status, component, name, problems, ctx.cluster)
     fields: dict[str, Any] = {"symptom_of": _list_node_causes(affected)}
     if component == AGENT_DAEMONSET and name in pods and pods[name].node:
         fields |= {"subject": pods[name].node, "urgency": Urgency.NODE_DOWN}
-    if trouble.errors:
+    if problems.errors:
         yield _convert_gate_finding(ctx, "H25.error", component, finding, **fields)
     else:
         yield _convert_gate_finding(
@@ -161,14 +167,15 @@ def _is_in_transition(ctx: HealthContext, pod: Pod) -> bool:
 def _check_addresses(
     ctx: HealthContext, status: CiliumStatusReport, pods: Mapping[str, Pod]
 ) -> Iterator[Finding]:
+    """Yield a finding for each agent that is running out of pod IP addresses."""
     limit = ctx.limits.pod_addresses_used_percent
     for name, subject, agent in _list_agents(ctx, status, pods):
         if isinstance(agent, Finding):
             yield agent
-        elif not (found := re.search(r"IPv4: (\d+)/(\d+)", agent.ipam.status)):
+        elif not (match := re.search(r"IPv4: (\d+)/(\d+)", agent.ipam.status)):
             yield _describe_unknown(ctx, subject, f"{excerpt(name)} does not report its addresses")
         else:
-            used, total = int(found[1]), int(found[2])
+            used, total = int(match[1]), int(match[2])
             percent = 100 * used / total if total else 100
             if name in pods:
                 ctx.record(
@@ -187,6 +194,7 @@ def _check_addresses(
 
 
 def _check_identities(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield a finding if the cluster is running out of Cilium identities."""
     count = ctx.query(CiliumCluster).count_identities()
     limit = round(_MAX_IDENTITIES * ctx.limits.cilium_identities_used_percent / 100)
     ctx.record(Measurement("cilium_identities", count, maximum=limit, trend=True))
@@ -219,7 +227,7 @@ def _check_pod_network(ctx: HealthContext) -> Iterator[Finding]:
     }
     failed = {node: probe for node, probe in peers.items() if probe.failed}
     ctx.record(Measurement("pod_network_unreachable_nodes", len(failed), maximum=0))
-    # An agent that reaches nobody is more likely cut off itself than all the others are.
+    # If an agent reaches no other node, the problem is most likely on the agent's own node.
     isolated = len(failed) == len(peers) > 1
     for node, probe in failed.items():
         subject = health.local_node if isolated else node
@@ -229,7 +237,9 @@ def _check_pod_network(ctx: HealthContext) -> Iterator[Finding]:
             f"the pod network is down between {health.local_node} and "
             + ("every other node" if isolated else node),
             urgency=Urgency.NODE_DOWN,
-            details=tuple(f"{way} to {node}: {excerpt(error)}" for way, error in probe.failed),
+            details=tuple(
+                f"{protocol} to {node}: {excerpt(error)}" for protocol, error in probe.failed
+            ),
             diagnose=(
                 "kubectl -n kube-system exec ds/cilium -c cilium-agent -- cilium-health status",
             ),
@@ -246,6 +256,7 @@ def _was_serving(agent: Pod | None, probe: EndpointProbe) -> bool:
 
 
 def _check_lost_events(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield a warning for each agent whose count of lost events has grown in 24 hours."""
     status, total = ctx.query(CiliumStatus).report(), 0
     for name, subject, agent in _list_agents(ctx, status, _get_pods(ctx)):
         if isinstance(agent, Finding):
@@ -267,7 +278,8 @@ def _list_agents(
     if not status.cilium_status:
         yield "", "cilium", _describe_unknown(ctx, "cilium", "`cilium status` reached no agent")
     rolling_out = any(
-        is_component_pod(AGENT_DAEMONSET, p) and _is_in_transition(ctx, p) for p in pods.values()
+        is_component_pod(AGENT_DAEMONSET, agent_pod) and _is_in_transition(ctx, agent_pod)
+        for agent_pod in pods.values()
     )
     for name, report in (status.cilium_status or {}).items():
         pod = pods.get(name)
@@ -292,6 +304,7 @@ def _list_node_causes(pods: Iterable[Pod]) -> tuple[str, ...]:
 def _describe_unknown(
     ctx: HealthContext, subject: str, message: str, pods: Iterable[Pod] = ()
 ) -> Finding:
+    """Return an UNKNOWN finding that is a symptom if Cilium, the API or a pod's node is down."""
     causes, diagnose = (
         (*_list_node_causes(pods), *_EXPLAINED_BY),
         (cli.format_cilium_status_hint(ctx.cluster),),
@@ -303,16 +316,20 @@ def _describe_unknown(
 def _convert_gate_finding(
     ctx: HealthContext, code: str, component: str, finding: GateFinding, **fields: Any
 ) -> Finding:
-    """Return a gate's finding about a component. Waivers name `cilium`, or a node in its text."""
-    named = (("H25", node.name) for node in ctx.cluster.nodes if node.name in finding)
+    """Convert a gate's finding about a Cilium component into a health finding.
+
+    A waiver may name `cilium`, or any node that the finding mentions.
+    """
+    text = " ".join((finding.where, finding.observed, finding.expected, *finding.details))
+    node_waivers = (("H25", node.name) for node in ctx.cluster.nodes if node.name in text)
     return Finding(
         code,
         fields.pop("subject", f"kube-system/{component}"),
         finding.observed,
         expected=finding.expected,
         details=finding.details,
-        diagnose=(finding.hint,),
         cause=f"workload kube-system/{component}",
-        waivable_as=(*_WAIVABLE_AS_CILIUM, *named),
+        waivable_as=(*_WAIVABLE_AS_CILIUM, *node_waivers),
+        **split_hint(finding.hint),
         **fields,
     )

@@ -85,17 +85,21 @@ def check_network(ctx: HealthContext) -> Iterator[Finding]:
 
 
 def _check_other_cni(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield a finding for each DaemonSet that belongs to another CNI."""
     for name in (daemon_set.metadata for daemon_set in get_objects(ctx, _DaemonSet)):
         if _OTHER_CNI.search(name.name):
             message = "this DaemonSet is a second CNI, which conflicts with Cilium"
-            yield _report("other-cni", str(name), message, name.kubectl("describe", "daemonset"))
+            yield _build_finding(
+                "other-cni", str(name), message, name.kubectl("describe", "daemonset")
+            )
 
 
 def _check_pod_cidrs(ctx: HealthContext, nodes: Collection[str]) -> Iterator[Finding]:
+    """Yield a finding for each node whose pod CIDR is missing, overlapping or out of range."""
     cidrs = {item.metadata.name: item.spec.ipam.pod_cidrs for item in get_objects(ctx, _CiliumNode)}
     for node in sorted(set(nodes) - cidrs.keys()):
         message = "the node has no CiliumNode, so other nodes have no route to its pods"
-        yield _report("node", node, message, OPERATOR_LOGS, symptom_of=(node_cause(node),))
+        yield _build_finding("node", node, message, OPERATOR_LOGS, symptom_of=(node_cause(node),))
     networks = sorted(
         (network, node)
         for node in cidrs.keys() & nodes
@@ -105,19 +109,22 @@ def _check_pod_cidrs(ctx: HealthContext, nodes: Collection[str]) -> Iterator[Fin
     for network, node in networks:
         if not network.subnet_of(pods := ctx.cluster.network.pods):
             message = f"Cilium gives its pods addresses from {network}, which is outside {pods}"
-            yield _report("pod-cidr", node, message, POD_POOL_HINT, cause="cilium pool")
+            yield _build_finding("pod-cidr", node, message, POD_POOL_HINT, cause="cilium pool")
     for (first, owner), (second, node) in pairwise(networks):
         if first.overlaps(second):
             message = f"its pod CIDR {second} overlaps {first} of {owner}"
-            yield _report("pod-cidr", node, message, OPERATOR_LOGS)
+            yield _build_finding("pod-cidr", node, message, OPERATOR_LOGS)
 
 
 def _check_policy_enforcement(ctx: HealthContext) -> Iterator[Finding]:
-    (answer,) = ctx.client.send([objects.build_list_request(ctx.cluster, _CONFIG_PATH)]).values()
-    config = objects.parse_response(answer, lambda text: decode(text, _ConfigMap)).data
+    """Yield a finding if Cilium is configured never to enforce NetworkPolicies."""
+    (result,) = ctx.client.send([objects.build_list_request(ctx.cluster, _CONFIG_PATH)]).values()
+    config = objects.parse_response(result, lambda text: decode(text, _ConfigMap)).data
     if config.get("enable-policy") == "never":
         message = "NetworkPolicies are not enforced, because `enable-policy` is `never`"
-        yield _report("policies", "cilium", message, f"{SHOW_CILIUM_CONFIG} | grep enable-policy")
+        yield _build_finding(
+            "policies", "cilium", message, f"{SHOW_CILIUM_CONFIG} | grep enable-policy"
+        )
 
 
 def _list_probing_nodes(cluster: Cluster) -> tuple[Node, ...]:
@@ -128,21 +135,28 @@ def _list_probing_nodes(cluster: Cluster) -> tuple[Node, ...]:
 def _list_hubble_targets(cluster: Cluster, source: Node) -> dict[str, str]:
     """Return the names of the nodes that this node probes, by `address/port`."""
     first, *others = cluster.nodes
-    return {f"{n.address}/{HUBBLE_PORT}": n.name for n in (others if source == first else [first])}
+    return {
+        f"{node.address}/{HUBBLE_PORT}": node.name
+        for node in (others if source == first else [first])
+    }
 
 
 def _check_hubble_port(
     ctx: HealthContext, source: Node, nodes: Collection[str]
 ) -> Iterator[Finding]:
+    """Yield a finding for each of `nodes` whose Hubble port is unreachable from `source`."""
     targets = _list_hubble_targets(ctx.cluster, source)
     closed = ctx.query(Ports).find_closed(source.name, tuple(targets), ctx.limits.connect)
-    for target, why in closed.items():
+    for target, reason in closed.items():
         if (node := targets[target]) in nodes:
-            message = f"Hubble's port {HUBBLE_PORT} is unreachable from {source.name}: {why}"
+            message = f"Hubble's port {HUBBLE_PORT} is unreachable from {source.name}: {reason}"
             diagnose = f"on {source.name}: nc -vz -w 3 {target.replace('/', ' ')}"
-            yield _report("hubble-port", node, message, diagnose, symptom_of=(node_cause(node),))
+            yield _build_finding(
+                "hubble-port", node, message, diagnose, symptom_of=(node_cause(node),)
+            )
 
 
-def _report(kind: str, subject: str, message: str, diagnose: str, **fields: Any) -> Finding:
+def _build_finding(kind: str, subject: str, message: str, diagnose: str, **fields: Any) -> Finding:
+    """Return a finding with the code `H25.<kind>` that a waiver for `cilium` covers."""
     fields |= {"diagnose": (diagnose,), "waivable_as": (("H25", "cilium"),)}
     return Finding(f"H25.{kind}", subject, message, **fields)
